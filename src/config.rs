@@ -41,8 +41,8 @@ pub struct Config {
     /// The founding members and their addresses. Must be the same on all of them. Empty for a member
     /// that joins a cluster.
     pub members: BTreeMap<NodeId, MemberAddr>,
-    /// Addresses for peers of some members of the cluster to join. Has no effect once this member has
-    /// joined, so the configuration can stay the same.
+    /// Peer addresses of some members of the cluster to join: `host:port`, or `srv:NAME` (see
+    /// [`discover`](crate::discover)). Has no effect once this member has joined.
     pub join: Vec<String>,
     /// Whether to join as a read replica, which never votes.
     pub learner: bool,

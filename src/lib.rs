@@ -54,6 +54,7 @@ pub mod backup;
 pub mod cli;
 #[doc(hidden)]
 pub mod config;
+mod discovery;
 #[doc(hidden)]
 pub mod node;
 #[doc(hidden)]
@@ -91,6 +92,7 @@ pub use quorate_types::{
 #[doc(inline)]
 pub use self::{
     config::{Config, MemberAddr},
+    discovery::discover,
     node::{Node, Status},
     server::{ServerError, run as serve},
 };

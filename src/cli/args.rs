@@ -41,11 +41,14 @@ pub struct Cli {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Client options")]
 pub struct GlobalArgs {
-    /// Members [env: QUORATE_ENDPOINTS] [default: 127.0.0.1:7401,…2,…3]
+    /// Members, or srv:NAME [env: QUORATE_ENDPOINTS] [default: 127.0.0.1:7401,…2,…3]
     #[arg(long, global = true, env = "QUORATE_ENDPOINTS", value_delimiter = ',', value_name = "HOST:PORT")]
     #[arg(default_value = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")]
     #[arg(hide_default_value = true, hide_env = true)]
     pub endpoints: Vec<String>,
+    /// True if the command connects to the endpoints.
+    #[arg(skip)]
+    pub uses_endpoints: bool,
     /// True if `--endpoints` was given on the command line.
     #[arg(skip)]
     pub endpoints_typed: bool,

@@ -19,7 +19,7 @@ fn accepts(command: &str, option: &str) -> bool {
         // These have options of their own with these names.
         "serve" => matches!(option, "tls_cert" | "tls_key"),
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
-        "cert" | "completion" => false,
+        "cert" | "completion" | "run-locked" | "guard-locked" => false,
         "check" | "recover" => option == "output",
         "torture" => matches!(option, "endpoints" | "output") || for_tls,
         "bench" => !for_single_calls,
@@ -62,7 +62,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
             let why = format!("--{} does not apply to {name}", id.replace('_', "-"));
             return Err(command.error(ErrorKind::ArgumentConflict, why));
         }
-        endpoints = sub.value_source("endpoints");
+        endpoints = sub.value_source("endpoints").filter(|_| accepts(name, "endpoints"));
         if name == "torture"
             && !given("endpoints")
             && ["tls_ca", "tls_cert", "tls_key"].into_iter().any(given)
@@ -72,6 +72,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
         }
     }
     let mut cli = Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
+    cli.global.uses_endpoints = endpoints.is_some();
     cli.global.endpoints_typed = endpoints == Some(ValueSource::CommandLine);
     cli.global.endpoints_defaulted = endpoints == Some(ValueSource::DefaultValue);
     Ok(cli)

@@ -46,14 +46,17 @@ use std::{
     thread,
 };
 
-use tokio::runtime::{Builder, Runtime};
+use tokio::{
+    runtime::{Builder, Runtime},
+    time::timeout,
+};
 
 pub use self::args::Cli;
 use self::{
     args::{Command, GlobalArgs, GuardArgs, OutputForm},
     output::{AnswerObject, ErrorObject, FailureObject},
 };
-use crate::telemetry;
+use crate::{discovery::discover, telemetry};
 use quorate_client::{Client, ClientBuilder};
 use quorate_types::{CallOptions, Error, KeyValue, MemberChange, WriteAnswer};
 use serde::Serialize;
@@ -230,7 +233,11 @@ pub async fn run(cli: Cli) -> ExitCode {
 }
 
 async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-    let global = cli.global;
+    let mut global = cli.global;
+    if global.uses_endpoints {
+        let late = |_| Error::deadline("the SRV records of the endpoints");
+        global.endpoints = timeout(global.timeout, discover(&global.endpoints)).await.map_err(late)??;
+    }
     match cli.command {
         Command::Serve(args) => serve::serve(*args, out).await,
         Command::Restore(args) => backup_commands::run_restore(*args, global.output, out).await,

@@ -72,8 +72,8 @@ pub struct ConfigFlags {
     #[arg(value_parser = member)]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]
     members: Vec<(NodeId, MemberAddr)>,
-    /// Join an existing cluster: the peer address of any member. Repeat for several, or separate
-    /// them by commas. Has no effect once this member has joined
+    /// Join an existing cluster: the peer address of any member, or srv:NAME for SRV records. Repeat
+    /// for several, or separate them by commas. Has no effect once this member has joined
     #[arg(long, env = "QUORATE_JOIN", value_delimiter = ',', value_name = "HOST:PEER_PORT")]
     #[arg(conflicts_with_all = ["id", "members"])]
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -13,6 +13,7 @@ use tracing::{debug, info};
 use super::identity::{DataDir, Identity};
 use crate::{
     config::Config,
+    discovery::discover,
     raft::{
         format::LOG_FORMAT,
         peer_clients::PeerClients,
@@ -72,8 +73,12 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
     let peers = PeerClients::new(0, 0, env.net(), BTreeMap::new());
     let mut rounds = 0;
     loop {
-        let mut last_error = Error::NoLeader;
-        for address in &config.join {
+        // The records may not exist yet, so each round looks them up again.
+        let (addresses, mut last_error) = match discover(&config.join).await {
+            Ok(addresses) => (addresses, Error::NoLeader),
+            Err(error) => (Vec::new(), error),
+        };
+        for address in &addresses {
             match ask(&peers, 0, address, &request).await {
                 Err(error @ (Error::Invalid(_) | Error::MemberNotFound(_) | Error::TooLarge { .. })) => {
                     return Err(error);

@@ -4,16 +4,17 @@
 const ALLOWED: &[(&str, &[&str])] = &[
     ("backup", &[]),
     ("config", &["backup"]),
+    ("discovery", &[]),
     ("telemetry", &[]),
     ("stages", &[]),
     ("watch", &[]),
     ("transport", &[]),
     ("raft", &["transport", "config", "stages"]),
-    ("node", &["raft", "watch", "backup", "config", "stages"]),
+    ("node", &["raft", "watch", "backup", "config", "discovery", "stages"]),
     ("api", &["node", "watch", "transport", "config", "stages"]),
     ("server", &["api", "node", "transport", "config", "telemetry"]),
     // `import` reads the messages of etcd.
-    ("cli", &["server", "api", "node", "backup", "config", "telemetry"]),
+    ("cli", &["server", "api", "node", "backup", "config", "discovery", "telemetry"]),
 ];
 
 /// The modules behind the names that the crate's root re-exports.
