@@ -66,7 +66,7 @@ pub struct GlobalArgs {
     /// With session: minimum revision the answer must reflect
     #[arg(long, global = true, value_name = "REVISION")]
     pub min_revision: Option<Revision>,
-    /// Read from any, leader, follower, or a member id
+    /// Read from any, nearest, leader, follower, or an id
     #[arg(long, global = true, default_value = "any", value_name = "ROUTE")]
     pub route: Route,
     /// Time limit for the whole command, retries included

@@ -212,7 +212,7 @@ impl Inner {
     fn check_route(&self, route: Route) -> Result<(), Error> {
         let role = self.role();
         let served = match route {
-            Route::Any => true,
+            Route::Any | Route::Nearest => true,
             Route::Leader => role == MemberRole::Leader,
             Route::Follower => role != MemberRole::Leader,
             Route::Member(id) => id == self.config.id,

@@ -107,6 +107,7 @@ impl Client {
     /// unknown, or if a member has failed. Errors are ignored: if the members cannot be reached, the call itself fails.
     pub(super) async fn refresh_if_needed(&self, plan: &Plan) {
         let needed = match plan.route {
+            Route::Nearest => return self.measure_if_due(plan).await,
             Route::Member(id) => !self.view().knows(id),
             Route::Leader if self.view().lacks_leader() => self.refresh_due(REFRESH_INTERVAL),
             // The member may have been replaced.

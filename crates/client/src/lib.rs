@@ -41,6 +41,7 @@ mod cluster;
 pub mod env;
 mod kv;
 mod lease;
+mod nearest;
 pub mod pb;
 mod pipeline;
 pub mod recipes;
@@ -99,6 +100,8 @@ struct Inner {
     view: Mutex<ClusterView>,
     /// When the member list was last requested.
     refreshed: Mutex<Instant>,
+    /// When the last measurement of round trips began.
+    measured: Mutex<Option<Instant>>,
 }
 
 /// Configures a [`Client`].
@@ -222,6 +225,7 @@ impl ClientBuilder {
             kv_calls: Arc::default(),
             view: Mutex::new(ClusterView::new(unique, start)),
             refreshed: Mutex::new(Instant::now()),
+            measured: Mutex::default(),
             settings: self,
         };
         Ok(Client { inner: Arc::new(inner) })

@@ -24,14 +24,25 @@ const ADVERTISED_MAX: usize = 64;
 /// serves.
 pub(super) fn route_of_read(consistency: Consistency) -> Route {
     match (consistency.route, consistency.level) {
-        (Route::Any, Level::LeaderLocal | Level::Lease | Level::LeaseOrIndex) => Route::Leader,
+        (Route::Any | Route::Nearest, Level::LeaderLocal | Level::Lease | Level::LeaseOrIndex) => Route::Leader,
         (route, _) => route,
     }
 }
 
-/// Orders endpoints, best first: whether it is down, its tier for the route, whether it was only
-/// advertised, whether its last call failed, and its distance in round-robin order.
-type Rank = (bool, u8, bool, bool, usize);
+/// Orders endpoints, best first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Rank {
+    down: bool,
+    /// How well the member's role suits the route.
+    tier: u8,
+    /// Counts only for [`Route::Nearest`].
+    round_trip: Duration,
+    advertised: bool,
+    /// Whether the last call failed.
+    failed: bool,
+    /// The distance in round-robin order.
+    distance: usize,
+}
 
 #[derive(Debug)]
 struct Endpoint {
@@ -42,6 +53,14 @@ struct Endpoint {
     member: Option<NodeId>,
     /// Set after a failure, until the next answer: the endpoint is ranked last until this moment.
     down_until: Option<Instant>,
+    /// `None` if it was not measured since the last failure.
+    round_trip: Option<Duration>,
+}
+
+impl Endpoint {
+    fn new(address: String) -> Endpoint {
+        Endpoint { address, advertised: false, member: None, down_until: None, round_trip: None }
+    }
 }
 
 /// What the client knows about the cluster.
@@ -66,7 +85,7 @@ impl ClusterView {
     pub fn new(addresses: Vec<String>, start: usize) -> ClusterView {
         let endpoints = addresses
             .into_iter()
-            .map(|address| Endpoint { address, advertised: false, member: None, down_until: None })
+            .map(Endpoint::new)
             .collect();
         ClusterView { endpoints, next: start, ..ClusterView::default() }
     }
@@ -77,6 +96,11 @@ impl ClusterView {
             .iter()
             .filter(|endpoint| !endpoint.advertised)
             .map(|endpoint| endpoint.address.as_str())
+    }
+
+    /// The configured and the advertised addresses.
+    pub fn all_addresses(&self) -> Vec<String> {
+        self.endpoints.iter().map(|endpoint| endpoint.address.clone()).collect()
     }
 
     /// Whether the last call to some endpoint failed.
@@ -101,6 +125,7 @@ impl ClusterView {
 
     /// Selects the best address for `route` that is not in `tried`:
     /// - for any member, each one in turn;
+    /// - for the nearest member, the one with the shortest round trip;
     /// - for the leader, any member if the leader is unknown: it forwards the request or names the
     ///   leader;
     /// - for a follower, the leader last;
@@ -130,7 +155,7 @@ impl ClusterView {
         let endpoint = &self.endpoints[index];
         let leads = endpoint.member.is_some() && endpoint.member == self.leader;
         let tier = match (route, endpoint.member) {
-            (Route::Any, _) => 0,
+            (Route::Any | Route::Nearest, _) => 0,
             (Route::Leader, _) => u8::from(!leads),
             (Route::Follower, None) => 1,
             (Route::Follower, Some(_)) => 2 * u8::from(leads),
@@ -142,7 +167,15 @@ impl ClusterView {
         let count = self.endpoints.len();
         let distance = (index + count - self.next % count) % count;
         let failed = route == Route::Leader && endpoint.down_until.is_some();
-        Some((down, tier, endpoint.advertised, failed, distance))
+        let round_trip = endpoint.round_trip.filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX);
+        Some(Rank { down, tier, round_trip, advertised: endpoint.advertised, failed, distance })
+    }
+
+    /// Records the round trip to `address`. `None` if it did not answer.
+    pub fn learn_round_trip(&mut self, address: &str, round_trip: Option<Duration>) {
+        if let Some(endpoint) = self.endpoint(address) {
+            endpoint.round_trip = round_trip;
+        }
     }
 
     /// Records that `member` itself answered at `address`.
@@ -225,7 +258,7 @@ impl ClusterView {
             Some(_) => {}
             None if count < ADVERTISED_MAX => {
                 let (address, member) = (address.to_owned(), Some(member));
-                self.endpoints.push(Endpoint { address, advertised: true, member, down_until: None });
+                self.endpoints.push(Endpoint { advertised: true, member, ..Endpoint::new(address) });
             }
             None => {}
         }
@@ -249,6 +282,7 @@ impl ClusterView {
             | Error::Removed(_) => {
                 if let Some(endpoint) = self.endpoint(address) {
                     endpoint.down_until = Some(now + DOWN_FOR);
+                    endpoint.round_trip = None;
                 }
             }
             _ => {}

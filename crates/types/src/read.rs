@@ -135,6 +135,8 @@ pub enum Route {
     /// Any member.
     #[default]
     Any,
+    /// Any member, but the client prefers the one with the shortest round trip.
+    Nearest,
     /// Only the leader.
     Leader,
     /// Any member except the leader.
@@ -147,6 +149,7 @@ impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Route::Any => f.write_str("any"),
+            Route::Nearest => f.write_str("nearest"),
             Route::Leader => f.write_str("leader"),
             Route::Follower => f.write_str("follower"),
             Route::Member(id) => write!(f, "{id}"),
@@ -160,11 +163,12 @@ impl FromStr for Route {
     fn from_str(text: &str) -> Result<Self, String> {
         match text {
             "any" => Ok(Route::Any),
+            "nearest" => Ok(Route::Nearest),
             "leader" => Ok(Route::Leader),
             "follower" => Ok(Route::Follower),
             id => match id.parse() {
                 Ok(0) | Err(_) => {
-                    Err(format!("{id:?} is not a route: use any, leader, follower or a member's id"))
+                    Err(format!("{id:?} is not a route: use any, nearest, leader, follower or a member's id"))
                 }
                 Ok(id) => Ok(Route::Member(id)),
             },

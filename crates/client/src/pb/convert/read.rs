@@ -29,7 +29,7 @@ impl From<Route> for v1::Route {
     fn from(route: Route) -> Self {
         use v1::route::{Role, To};
         let to = match route {
-            Route::Any => To::Role(Role::Any.into()),
+            Route::Any | Route::Nearest => To::Role(Role::Any.into()),
             Route::Leader => To::Role(Role::Leader.into()),
             Route::Follower => To::Role(Role::Follower.into()),
             Route::Member(id) => To::MemberId(id),

@@ -24,10 +24,13 @@ pub(super) fn choose(members: &[Member], options: &Options) -> Result<Vec<String
     let route = match options.consistency.route {
         _ if !options.workload.is_read() => Route::Leader,
         Route::Any if options.is_served_by_leader() => Route::Leader,
+        Route::Nearest => {
+            return Err(BenchError::Invalid("--route nearest is not supported: give a member's id".into()));
+        }
         route => route,
     };
     let fits = |member: &&Member| match route {
-        Route::Any => true,
+        Route::Any | Route::Nearest => true,
         Route::Leader => member.is_leader,
         Route::Follower => !member.is_leader,
         Route::Member(id) => member.id == id,

@@ -1,0 +1,74 @@
+//! Measures the round trip to each member, for reads with [`Route::Nearest`].
+
+use std::time::Duration;
+
+use futures::{
+    FutureExt,
+    future::{BoxFuture, join_all},
+};
+use quorate_types::{CallOptions, Route};
+use tokio::time::{Instant, timeout};
+
+use super::{Client, call::Plan, cluster::service, pipeline::Transport, retry::Kind};
+use crate::pb::v1::MembersRequest;
+
+/// The age at which round trips are measured again.
+const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
+/// The time limit for the member list, and for all probes of one member.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Probes per member. The fastest one counts, because the first may have to connect.
+const PROBES: usize = 3;
+/// How long the first read waits for the measurement.
+const FIRST_WAIT_MAX: Duration = Duration::from_millis(500);
+
+impl Client {
+    /// Starts a measurement in the background if the last one is old. Waits only for the first one.
+    pub(super) async fn measure_if_due(&self, plan: &Plan) {
+        let is_first = {
+            let mut measured = self.inner.measured.lock();
+            if measured.is_some_and(|at| at.elapsed() < MEASURE_INTERVAL) {
+                return;
+            }
+            measured.replace(Instant::now()).is_none()
+        };
+        let measuring = tokio::spawn(self.clone().measure());
+        if is_first {
+            // After the timeout, the read chooses among the members that have answered.
+            let _ = timeout(FIRST_WAIT_MAX.min(plan.remaining() / 4), measuring).await;
+        }
+    }
+
+    /// Measures all members. The future is boxed because it makes calls, and calls start it.
+    fn measure(self) -> BoxFuture<'static, ()> {
+        async move {
+            // The nearest member may be a read replica that is not configured. Without the list, the
+            // known members are measured.
+            let _ = self.members(probe_options()).await;
+            let addresses = self.view().all_addresses();
+            let measure = async |address: String| {
+                let round_trip = self.round_trip(&address).await;
+                self.view().learn_round_trip(&address, round_trip);
+            };
+            join_all(addresses.into_iter().map(measure)).await;
+        }
+        .boxed()
+    }
+
+    /// Returns the shortest round trip to `address`, or `None` if no member of this cluster answers there.
+    async fn round_trip(&self, address: &str) -> Option<Duration> {
+        let plan = self.plan(Kind::Read, Route::Any, probe_options()).ok()?;
+        let send = |to: Transport, request| async move { service(to.channel).members(request).await };
+        let mut shortest = Duration::MAX;
+        for _ in 0..PROBES {
+            let sent = Instant::now();
+            let answer = self.attempt(&plan, address, plan.remaining(), MembersRequest {}, &send).await.ok()?;
+            shortest = shortest.min(sent.elapsed());
+            self.learn_members(address, &answer).ok()?;
+        }
+        Some(shortest)
+    }
+}
+
+fn probe_options() -> CallOptions {
+    CallOptions { timeout: Some(PROBE_TIMEOUT), ..CallOptions::default() }
+}
