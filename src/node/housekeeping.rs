@@ -39,6 +39,8 @@ const COMPACTION_BYTES: usize = 32 << 10;
 /// The bytes to read in one step while compaction lags behind. It must then reclaim space as fast
 /// as clients write.
 const COMPACTION_BYTES_LAGGING: usize = 256 << 10;
+/// How long a scan may delay a compaction. A client that does not read must not fill the disk.
+const HOLD_MAX: Duration = Duration::from_secs(60);
 
 impl Inner {
     /// Starts the background tasks. `applied_bytes` counts the bytes of the commands that were
@@ -111,24 +113,29 @@ async fn flush_state(node: Arc<Inner>) -> String {
 /// Removes the data that compactions have made unreadable, in small steps. Pauses while the disk is
 /// full, because the engine writes the remaining data again before it frees any space.
 async fn compact(node: Arc<Inner>, compactor: Compactor) -> String {
-    let mut bytes = COMPACTION_BYTES;
+    let (mut bytes, mut held_since) = (COMPACTION_BYTES, None);
     loop {
         if node.space.check(Purpose::Reclaim).is_err() {
             sleep(CHECK_INTERVAL).await;
             continue;
         }
-        let (compactor, started) = (compactor.clone(), Instant::now());
-        let step = match blocking(move || compactor.step(bytes)).await {
+        let (stepping, started) = (compactor.clone(), Instant::now());
+        let step = match blocking(move || stepping.step(bytes)).await {
             Ok(Ok(step)) => step,
             Ok(Err(error)) => return error.to_string(),
             Err(panic) => return panic.to_string(),
         };
+        match step {
+            Step::Held if held_since.get_or_insert(started).elapsed() >= HOLD_MAX => compactor.break_holds(),
+            Step::Held | Step::Paused => {}
+            Step::More | Step::Lagging | Step::Idle => held_since = None,
+        }
         let proportional = started.elapsed() * COMPACTION_PAUSE_FACTOR;
         let pause;
         (bytes, pause) = match step {
             Step::More => (COMPACTION_BYTES, proportional.clamp(COMPACTION_PAUSE_MIN, COMPACTION_INTERVAL)),
             Step::Lagging => (COMPACTION_BYTES_LAGGING, COMPACTION_PAUSE_MIN),
-            Step::Idle | Step::Paused => (COMPACTION_BYTES, COMPACTION_INTERVAL),
+            Step::Idle | Step::Paused | Step::Held => (COMPACTION_BYTES, COMPACTION_INTERVAL),
         };
         sleep(pause).await;
     }

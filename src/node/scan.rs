@@ -4,7 +4,7 @@ use std::{pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
-use quorate_store::state::{self, Page, PageQuery};
+use quorate_store::state::{self, Hold, Page, PageQuery};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, KeyValue, Range, Scan};
 use tokio::time::Instant;
 
@@ -23,7 +23,8 @@ impl Node {
     /// The timeout applies to each page, not to the whole scan.
     ///
     /// # Errors
-    /// The stream ends with [`Error::Compacted`] if the revision is compacted in the meantime.
+    /// A running scan can continue for a minute after its revision was compacted. After that, or if a
+    /// snapshot has replaced this member's state, the stream ends with [`Error::Compacted`].
     pub async fn scan(
         &self,
         scan: Scan,
@@ -36,13 +37,13 @@ impl Node {
         let permit = node.admission.read(&call)?;
         state::validate_range(&Range::new(scan.keys.clone()), &node.config.limits)?;
         let permission = node.permit(consistency, &call).await?;
-        let view = node.state.view();
+        let (hold, view) = node.state.hold(scan.revision).map_err(|error| node.unreadable(error))?;
         let revision = if scan.revision == 0 { view.revision } else { scan.revision };
         let evidence = node.evidence(permission, &view, scan.revision != 0, &call);
         let header = Header { revision, ..node.header(call.request_id.clone(), &view) };
         let scan = Scan { revision, ..scan };
         let call = Call { deadline: Instant::now() + page_timeout, ..call };
-        let cursor = Cursor { node: self.clone(), call, page_timeout, scan, after: None };
+        let cursor = Cursor { node: self.clone(), call, page_timeout, scan, hold, after: None };
         // The first page is read here, so that this call fails if the revision cannot be read.
         let (first, cursor) = cursor.page(permit).await?;
         let rest = stream::try_unfold(cursor, |cursor| async move {
@@ -62,6 +63,7 @@ struct Cursor {
     call: Call,
     page_timeout: Duration,
     scan: Scan,
+    hold: Hold,
     /// The last key of the previous page.
     after: Option<Bytes>,
 }
@@ -78,7 +80,7 @@ impl Cursor {
 
     /// Reads the next page. `permit` is held until it is read, even if the client has disconnected.
     async fn page(self, permit: Permit) -> Result<PageRead, Error> {
-        let Cursor { node, call, page_timeout, scan, after } = self;
+        let Cursor { node, call, page_timeout, scan, hold, after } = self;
         let state = node.inner.state.clone();
         let read = move || {
             let query = PageQuery {
@@ -93,7 +95,7 @@ impl Cursor {
         let reading = node.inner.admission.large_read(permit, call.deadline, read).await?;
         let (page, scan) = call.within("the next page of the scan", reading).await??;
         let Page { kvs, next, .. } = page.map_err(|error| node.inner.unreadable(error))?;
-        let rest = next.map(|after| Cursor { node, call, page_timeout, scan, after: Some(after) });
+        let rest = next.map(|after| Cursor { node, call, page_timeout, scan, hold, after: Some(after) });
         Ok((kvs, rest))
     }
 }

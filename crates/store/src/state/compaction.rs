@@ -113,6 +113,8 @@ pub enum Step {
     Idle,
     /// A snapshot is being written. Try again later.
     Paused,
+    /// A scan holds the records that remain. See [`Compactor::break_holds`].
+    Held,
 }
 
 /// Removes superseded records. There can be several handles; only one step runs at a time.
@@ -130,9 +132,15 @@ impl Compactor {
         if progress.pins > 0 {
             return Ok(Step::Paused);
         }
-        let compact_revision = core.published.read().head.compact_revision;
-        let compact_revision = compact_revision + u64::from(Mutant::CompactionTooFar.is_on());
-        let Some(from) = progress.start(compact_revision) else { return Ok(Step::Idle) };
+        let (wanted, held) = {
+            let published = core.published.read();
+            (published.head.compact_revision, published.holds.oldest())
+        };
+        let held = held.filter(|held| *held < wanted);
+        let compact_revision = held.unwrap_or(wanted) + u64::from(Mutant::CompactionTooFar.is_on());
+        let Some(from) = progress.start(compact_revision) else {
+            return Ok(if held.is_some() { Step::Held } else { Step::Idle });
+        };
         let target = progress.target;
         let mut rewrite = Rewrite {
             core: &core,
@@ -149,8 +157,17 @@ impl Compactor {
         Ok(match progress.next {
             _ if target < compact_revision => Step::Lagging,
             Some(_) => Step::More,
+            None if held.is_some() => Step::More,
             None => Step::Idle,
         })
+    }
+
+    /// Ends the holds on compacted revisions. Their scans fail at the next page.
+    pub fn break_holds(&self) {
+        let core = self.shared.core();
+        let mut published = core.published.write();
+        let compact_revision = published.head.compact_revision;
+        published.holds.break_below(compact_revision);
     }
 }
 

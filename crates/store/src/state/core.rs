@@ -19,6 +19,7 @@ use super::{
     compaction::Progress,
     digest::SetDigest,
     head::{self, Head},
+    holds::Holds,
     index::{Deleted, Index},
     journal::Journal,
     leases::Leases,
@@ -41,6 +42,7 @@ pub(super) struct Published {
     pub times: RevisionTimes,
     /// All records ever added to the engine.
     pub added: SetDigest,
+    pub holds: Holds,
 }
 
 impl Published {
@@ -59,6 +61,17 @@ impl Published {
             Some(record) => Some(record.meta),
             None => self.index.newest(key),
         }
+    }
+
+    /// Resolves a requested revision (0: the newest), and returns it with the view.
+    pub fn resolve(&self, requested: Revision) -> Result<(Revision, View), ReadError> {
+        let view = self.view();
+        if requested > view.revision {
+            return Err(ReadError::FutureRevision { requested, current: view.revision });
+        }
+        let revision = if requested == 0 { view.revision } else { requested };
+        self.check_readable(revision)?;
+        Ok((revision, view))
     }
 
     /// Fails if a revision is compacted.
@@ -124,23 +137,10 @@ impl Core {
         if content.is_some_and(|content| content.journal != journal.last_checksum) {
             return Err(Corruption::Damaged("the end of the lease journal is lost".to_owned()));
         }
-        let cache = RecordCache::default();
+        let (cache, holds) = (RecordCache::default(), Holds::default());
         let times = RevisionTimes::load(&*engine)?;
-        let published = RwLock::new(Published { index, cache, head, membership, leases, times, added });
+        let published = RwLock::new(Published { index, cache, head, membership, leases, times, added, holds });
         Ok((Core { engine, published, progress: Mutex::new(progress) }, journal))
-    }
-
-    /// Resolves a requested revision (0: the newest), and returns it with the view at the same
-    /// instant.
-    pub fn resolve(&self, requested: Revision) -> Result<(Revision, View), ReadError> {
-        let published = self.published.read();
-        let view = published.view();
-        if requested > view.revision {
-            return Err(ReadError::FutureRevision { requested, current: view.revision });
-        }
-        let revision = if requested == 0 { view.revision } else { requested };
-        published.check_readable(revision)?;
-        Ok((revision, view))
     }
 
     /// Returns the version of a key at a revision, or `None` if the key did not exist then.
@@ -239,12 +239,24 @@ pub(super) struct Walk<'a> {
     chunk: vec::IntoIter<FoundKey>,
     /// Whether `chunk` is the last one.
     done: bool,
+    /// Whether a hold keeps the revision readable. Never set for commands: holds differ between members.
+    uses_holds: bool,
 }
 
 impl<'a> Walk<'a> {
     /// Starts after the key `after`, or at the start of the range.
     pub fn new(core: &'a Core, keys: &'a KeyRange, revision: Revision, after: Option<Bytes>) -> Self {
-        Walk { core, keys, revision, after, chunk: Vec::new().into_iter(), done: false }
+        Walk { core, keys, revision, after, chunk: Vec::new().into_iter(), done: false, uses_holds: false }
+    }
+
+    /// Continues after a compaction for as long as the revision is held.
+    pub fn while_held(self) -> Self {
+        Walk { uses_holds: true, ..self }
+    }
+
+    fn check_readable(&self, published: &Published) -> Result<(), ReadError> {
+        let is_held = self.uses_holds && published.holds.contains(self.revision);
+        if is_held { Ok(()) } else { published.check_readable(self.revision) }
     }
 
     /// Visits up to [`CHUNK_KEYS`] keys under the lock. They are copied into one shared buffer.
@@ -252,14 +264,14 @@ impl<'a> Walk<'a> {
         if let (Some(key), None) = (self.keys.single(), &self.after) {
             self.done = true;
             let published = self.core.published.read();
-            published.check_readable(self.revision)?;
+            self.check_readable(&published)?;
             let meta = published.index.at(key, self.revision);
             return Ok(meta.map(|meta| FoundKey::committed(key.clone(), meta)).into_iter().collect());
         }
         let (mut buffer, mut found) = (Vec::new(), Vec::new());
         let (mut visited, mut last) = (0, &[][..]);
         let published = self.core.published.read();
-        published.check_readable(self.revision)?;
+        self.check_readable(&published)?;
         let deleted = if self.revision == published.head.revision { Deleted::Skip } else { Deleted::Visit };
         let range = published.index.range(self.keys, self.after.as_deref(), self.revision, deleted);
         for (key, meta) in range.take(CHUNK_KEYS) {

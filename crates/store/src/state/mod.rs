@@ -71,6 +71,7 @@ mod digest;
 mod etcd;
 mod head;
 mod history;
+mod holds;
 mod index;
 mod journal;
 mod leases;
@@ -79,6 +80,8 @@ mod range;
 mod reader;
 pub mod snapshot;
 mod stored;
+#[cfg(test)]
+mod testing;
 mod times;
 mod txn;
 mod validate;
@@ -92,6 +95,7 @@ pub use self::{
     compaction::{Compactor, Step},
     etcd::{EtcdOp, EtcdPut, EtcdRange, EtcdTxn},
     history::{HistoryBounds, HistoryPage},
+    holds::Hold,
     leases::{GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord},
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
     reader::{LeaseKeys, Page, PageQuery, RevisionHash, StateReader},

@@ -8,7 +8,7 @@ use quorate_types::{Alarm, KeyRange, KeyValue, LeaseId, Limits, NodeId, Range, R
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    Corruption, HistoryBounds, HistoryPage, Operation, ReadError, Refusal, View,
+    Corruption, HistoryBounds, HistoryPage, Hold, Operation, ReadError, Refusal, View,
     block::{Record, RecordId, RecordReader},
     budget,
     core::{Core, Walk},
@@ -144,29 +144,23 @@ impl StateReader {
         })
     }
 
-    /// Reads one page of a scan. A scan does not protect its revision from compaction. If that
-    /// happens between two pages, the next page fails with [`ReadError::Compacted`].
+    /// Protects a revision (0: the newest) from compaction, for the pages of a scan. Returns the view at the
+    /// same instant.
+    pub fn hold(&self, requested: Revision) -> Result<(Hold, View), ReadError> {
+        let core = self.shared.core();
+        let mut published = core.published.write();
+        let (revision, view) = published.resolve(requested)?;
+        Ok((published.holds.add(revision), view))
+    }
+
+    /// Reads one page of a scan. Fails with [`ReadError::Compacted`] if the revision is compacted and has no
+    /// [`Hold`].
     pub fn scan_page(&self, query: &PageQuery) -> Result<Page, ReadError> {
-        self.at(query.revision, |core, revision, view| {
-            let mut reader = RecordReader::new(&*core.engine);
-            let (mut kvs, mut bytes) = (Vec::<KeyValue>::new(), 0);
-            for found in Walk::new(core, query.keys, revision, query.after.clone()) {
-                let found = found?;
-                let pair = match query.keys_only {
-                    true => found.meta.to_pair(found.key, Bytes::new()),
-                    false => core.record(&mut reader, &found, revision)?.into_pair(),
-                };
-                bytes += range::size(&pair);
-                if bytes > query.bytes_max
-                    && let Some(last) = kvs.last()
-                {
-                    let next = Some(last.key.clone());
-                    return Ok(Page { kvs, revision, next, view });
-                }
-                kvs.push(pair);
-            }
-            Ok(Page { kvs, revision, next: None, view })
-        })
+        let core = self.shared.core();
+        if core.published.read().holds.contains(query.revision) {
+            return page(&core, query, query.revision, self.view());
+        }
+        self.at(query.revision, |core, revision, view| page(core, query, revision, view))
     }
 
     /// Hashes all pairs that exist at a revision (0: the newest). The hash is the same on all
@@ -260,13 +254,34 @@ impl StateReader {
         let mut retries = 0;
         loop {
             let core = self.shared.core();
-            let (revision, view) = core.resolve(requested)?;
+            let (revision, view) = core.published.read().resolve(requested)?;
             match read(&core, revision, view) {
                 Err(ReadError::Compacted { .. }) if requested == 0 && retries < RETRIES_MAX => retries += 1,
                 result => return result,
             }
         }
     }
+}
+
+fn page(core: &Core, query: &PageQuery, revision: Revision, view: View) -> Result<Page, ReadError> {
+    let mut reader = RecordReader::new(&*core.engine);
+    let (mut kvs, mut bytes) = (Vec::<KeyValue>::new(), 0);
+    for found in Walk::new(core, query.keys, revision, query.after.clone()).while_held() {
+        let found = found?;
+        let pair = match query.keys_only {
+            true => found.meta.to_pair(found.key, Bytes::new()),
+            false => core.record(&mut reader, &found, revision)?.into_pair(),
+        };
+        bytes += range::size(&pair);
+        if bytes > query.bytes_max
+            && let Some(last) = kvs.last()
+        {
+            let next = Some(last.key.clone());
+            return Ok(Page { kvs, revision, next, view });
+        }
+        kvs.push(pair);
+    }
+    Ok(Page { kvs, revision, next: None, view })
 }
 
 /// A faster [`range::select`] for the most common request: a single key.

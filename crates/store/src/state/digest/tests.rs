@@ -2,37 +2,15 @@
 
 use std::sync::Arc;
 
-use quorate_types::{LogId, Put};
-
 use super::*;
 use crate::{
     state::{
-        Command, Compactor, Operation, StateMachine, Step,
+        StateMachine,
+        testing::{compact, finish, put},
         codec::{self, put_log_id},
     },
     storage::{Batch, Engine, Key, MemoryEngine},
 };
-
-/// Puts a value that is too large to share a block.
-fn put(machine: &mut StateMachine, key: &str) {
-    let mut batch = machine.begin();
-    let at = LogId { term: 1, index: machine.applied().map_or(0, |at| at.index + 1) };
-    let put = Put { key: key.to_owned().into(), value: vec![7; 9000].into(), ..Put::default() };
-    machine.apply(&mut batch, at, &Operation::Put(put).into()).unwrap();
-    machine.commit(batch).unwrap();
-}
-
-fn compact(machine: &mut StateMachine, revision: u64) {
-    let mut batch = machine.begin();
-    let at = LogId { term: 1, index: machine.applied().unwrap().index + 1 };
-    let compact = Command::from(Operation::Compact(revision));
-    machine.apply(&mut batch, at, &compact).unwrap();
-    machine.commit(batch).unwrap();
-}
-
-fn finish(compactor: &Compactor) {
-    while compactor.step(1).unwrap() != Step::Idle {}
-}
 
 fn blocks(engine: &dyn Engine) -> Vec<bytes::Bytes> {
     let all = engine.scan(&RecordId::default().block_key(), &Key::blocks_end());
