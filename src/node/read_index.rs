@@ -294,6 +294,7 @@ impl ReadIndexHandler for NodeHandler {
 /// changes.
 fn two_are_a_quorum(voters: &[BTreeSet<NodeId>], [one, other]: [NodeId; 2]) -> bool {
     let few = |voters: &BTreeSet<NodeId>| voters.len() <= 3 || Mutant::RequestCountsAsQuorum.is_on();
+    let voters = if Mutant::OldVotersIgnored.is_on() { &voters[voters.len() / 2..] } else { voters };
     one != other && voters.iter().all(|set| few(set) && set.contains(&one) && set.contains(&other))
 }
 

@@ -127,6 +127,12 @@ impl Node {
         self.inner.list_members()
     }
 
+    /// Whether the voters are changing, as far as this member knows. Until the change is complete, every
+    /// decision needs a majority of the old voters and a majority of the new ones.
+    pub fn is_in_joint_consensus(&self) -> bool {
+        self.inner.voters().len() > 1
+    }
+
     /// Hashes all data that is visible at a revision. 0 means the newest revision that this member
     /// has applied. Members with equal data return equal hashes.
     ///

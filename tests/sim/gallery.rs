@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 32] = [
+const ALL: [Mutant; 34] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::SnapshotBeforeDurable,
@@ -50,6 +50,8 @@ const ALL: [Mutant; 32] = [
     Mutant::CompactionTooFar,
     Mutant::RequestCountsAsQuorum,
     Mutant::FoundersCounted,
+    Mutant::OldVotersIgnored,
+    Mutant::PromisesIgnored,
     Mutant::LostLogRebuilt,
 ];
 

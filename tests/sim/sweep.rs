@@ -16,7 +16,7 @@ use std::{
 use crate::world::DURING;
 
 /// Events that a large sweep must reach, in addition to every fault.
-const CELLS: [&str; 36] = [
+const CELLS: [&str; 39] = [
     "lease ok",
     "put ok",
     "put unknown",
@@ -47,6 +47,9 @@ const CELLS: [&str; 36] = [
     "state rebuilt",
     "start refused",
     "write refused for space",
+    "members changed",
+    "member removed",
+    "member moved",
     "transfer ok",
     "transfer failed",
     "register write ok",

@@ -83,6 +83,10 @@ pub enum Mutant {
     RequestCountsAsQuorum,
     /// Quorums are counted among the founding members, although the members have changed since.
     FoundersCounted,
+    /// During joint consensus, the read shortcut counts a quorum only among the new voters.
+    OldVotersIgnored,
+    /// A leader assumes that all voters promise as long a lease as it does.
+    PromisesIgnored,
     /// A member whose log has lost entries rebuilds its state from the remaining ones, and
     /// continues.
     LostLogRebuilt,

@@ -1,5 +1,5 @@
 //! Changes the members at random times, while faults are active: new ones join, and others are
-//! removed, replaced, promoted and demoted.
+//! removed, replaced, promoted and demoted. One member has a new address after each restart.
 //!
 //! At least three voters remain, as many as the faults assume.
 
@@ -18,11 +18,13 @@ pub struct Operator {
     world: Arc<World>,
     rng: SmallRng,
     next: Duration,
+    /// Whether a member moves already. If several moved at once, they might not find each other.
+    has_mover: bool,
 }
 
 impl Operator {
     pub fn new(world: Arc<World>, seed: u64) -> Operator {
-        Operator { world, rng: SmallRng::seed_from_u64(seed ^ 0x0e7a), next: Duration::from_secs(2) }
+        Operator { world, rng: SmallRng::seed_from_u64(seed ^ 0x0e7a), next: Duration::from_secs(2), has_mover: false }
     }
 
     /// Makes a change if one is due. Called between two steps of the simulation.
@@ -37,6 +39,10 @@ impl Operator {
         let running: Vec<_> =
             self.world.members.iter().filter_map(|member| Some((member, member.node()?))).collect();
         let Some((member, node)) = running.choose(&mut self.rng) else { return };
+        if !self.has_mover && *node.readiness().borrow() {
+            self.has_mover = true;
+            member.start_moving();
+        }
         let listed = node.members();
         let Some(target) = listed.choose(&mut self.rng) else { return };
         let may_lose_voter =
@@ -47,7 +53,7 @@ impl Operator {
             2 => MemberChange::Lead(target.id),
             _ => MemberChange::Promote(target.id),
         };
-        member.change(change);
+        member.change(change, false);
     }
 
     /// Lets the next member join. The cluster assigns ids in order, so a member must have joined before

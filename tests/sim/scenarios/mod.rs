@@ -4,6 +4,7 @@
 //! A script runs on the clients' host. It sends orders for crashes and partitions, which the driver
 //! executes between two steps of the simulation.
 
+mod joint;
 mod leases;
 mod locks;
 mod reads;
@@ -38,6 +39,8 @@ pub struct Scenario {
     pub nodes: u64,
     /// Members that join at the beginning.
     joiners: u64,
+    /// Further members, which the script lets join.
+    spares: u64,
     /// The bug that the scenario must catch. `None` if the scenario only has to pass.
     pub twin: Option<Twin>,
     /// The members' lease promise, if it is not the default.
@@ -58,6 +61,7 @@ pub fn all() -> Vec<Scenario> {
         storage::scenarios(),
         snapshots::scenarios(),
         reads::scenarios(),
+        joint::scenarios(),
         leases::scenarios(),
         locks::scenarios(),
         watches::scenarios(),
@@ -68,7 +72,7 @@ pub fn all() -> Vec<Scenario> {
 impl Scenario {
     /// A scenario that only has to pass.
     fn new(name: &'static str, nodes: u64, script: Script) -> Scenario {
-        Scenario { name, nodes, joiners: 0, twin: None, promise: None, script }
+        Scenario { name, nodes, joiners: 0, spares: 0, twin: None, promise: None, script }
     }
 
     /// Adds the bug that the scenario must catch, and the expected violation.
@@ -81,6 +85,11 @@ impl Scenario {
         Scenario { joiners, ..self }
     }
 
+    /// Adds a member that the script lets join.
+    fn with_spare(self) -> Scenario {
+        Scenario { spares: 1, ..self }
+    }
+
     /// Sets the time for which members promise not to vote against their leader.
     fn promising(self, promise: Duration) -> Scenario {
         Scenario { promise: Some(promise), ..self }
@@ -90,7 +99,7 @@ impl Scenario {
     pub fn play(&self, seed: u64, protected: bool) -> Report {
         let mutant = self.twin.filter(|_| !protected).map(|twin| twin.mutant);
         simulating(seed, mutant, || {
-            let world = World::new(seed, self.nodes, self.joiners, true);
+            let world = World::new(seed, self.nodes, self.joiners + self.spares, true);
             world.members.iter().for_each(|member| member.promises(self.promise));
             let parts = Parts { kv: false, locks: false, leases: false, watches: false, registers: false };
             let clients =
@@ -99,8 +108,9 @@ impl Scenario {
                 Arc::new(Stage { clients: clients.clone(), orders: Mutex::default(), serial: Mutex::new(0) });
             let mut sim = build(&world, seed);
             let (script, at, ends) = (self.script, stage.clone(), clients.clone());
+            let joiners = self.joiners as usize;
             sim.client(CLIENTS, async move {
-                at.grow().await;
+                at.grow(joiners).await;
                 script(at.clone()).await;
                 at.heal().await;
                 workload::finish(&ends).await;
@@ -157,9 +167,9 @@ impl Stage {
         .await;
     }
 
-    /// Lets all members join, one at a time, and waits until each has a vote.
-    async fn grow(&self) {
-        for member in self.world().members.iter().filter(|member| !member.is_admitted()) {
+    /// Lets `count` members join, one at a time, and waits until each has a vote.
+    async fn grow(&self, count: usize) {
+        for member in self.world().members.iter().filter(|member| !member.is_admitted()).take(count) {
             member.admit(false, 0);
             self.start(member.id).await;
             let votes = || {
@@ -213,6 +223,16 @@ impl Stage {
             sim.partition(one, other);
         };
         self.links(id, change).await;
+    }
+
+    /// Lets each message between two members take 20 to 40 ms.
+    pub async fn slow_down(&self, a: u64, b: u64) {
+        let (a, b) = (self.member(a).name(), self.member(b).name());
+        self.order(move |sim| {
+            sim.set_link_latency(a.as_str(), b.as_str(), ms(20));
+            sim.set_link_max_message_latency(a.as_str(), b.as_str(), ms(40));
+        })
+        .await;
     }
 
     /// Cuts the link between two members.

@@ -173,7 +173,7 @@ async fn minority(stage: Arc<Stage>) {
 }
 
 /// Writes through the new leader's side, while reading from a member of the old one's.
-async fn contend(
+pub async fn contend(
     stage: &Stage,
     (member, level): (u64, Level),
     (old, new): (&quorate_client::Client, &quorate_client::Client),
@@ -200,13 +200,7 @@ async fn late_proof(stage: Arc<Stage>) {
     let follower = stage.others(leader)[0];
     let (client, reader) = (stage.client_of(&[leader]), stage.client_of(&[follower]));
     stage.put_surely(&client, "k").await;
-    let (a, b) = (stage.member(leader).name(), stage.member(follower).name());
-    stage
-        .order(move |sim| {
-            sim.set_link_latency(a.as_str(), b.as_str(), ms(20));
-            sim.set_link_max_message_latency(a.as_str(), b.as_str(), ms(40));
-        })
-        .await;
+    stage.slow_down(leader, follower).await;
     let until = now() + Duration::from_secs(5);
     let write = async {
         while now() < until {

@@ -31,6 +31,8 @@ const HASH_EVERY: u32 = 12;
 const LEAP: Duration = Duration::from_millis(50);
 const LEAP_LOOK: Duration = Duration::from_millis(4);
 
+const PEER_PORT: u32 = 7501;
+
 pub struct Member {
     pub id: u64,
     pub disk: Arc<SimDisk>,
@@ -64,8 +66,10 @@ struct State {
     /// Whether its node has ever started.
     started: bool,
     removed: bool,
-    /// Changes of the members that it is asked to make.
-    changes: VecDeque<MemberChange>,
+    /// Whether it has another peer address at each start.
+    moves: bool,
+    /// Membership changes that it is asked to make, and whether to force each.
+    changes: VecDeque<(MemberChange, bool)>,
     change: Arc<Notify>,
 }
 
@@ -122,11 +126,22 @@ impl Member {
         self.state().hand_over.notify_one();
     }
 
-    /// Asks the member to change the members.
-    pub fn change(&self, change: MemberChange) {
+    /// Asks the member to change the membership. `force` skips the preflight check.
+    pub fn change(&self, change: MemberChange, force: bool) {
         let mut state = self.state();
-        state.changes.push_back(change);
+        state.changes.push_back((change, force));
         state.change.notify_one();
+    }
+
+    /// Gives the member a new peer address at each of its next starts.
+    pub fn start_moving(&self) {
+        self.state().moves = true;
+    }
+
+    /// The peer address for the current start.
+    fn peer_addr(&self) -> String {
+        let state = self.state();
+        format!("n{}:{}", self.id, PEER_PORT + if state.moves { state.lives } else { 0 })
     }
 
     /// Lets the member join the cluster when it starts next.
@@ -180,23 +195,22 @@ impl Member {
 
     /// The configuration has tiny thresholds, so that snapshots and purges happen all the time.
     fn config(&self) -> Config {
-        let addr = |id: u64| MemberAddr { peer: format!("n{id}:7501"), client: client_addr(id) };
+        let addr = |id: u64| MemberAddr { peer: format!("n{id}:{PEER_PORT}"), client: client_addr(id) };
         let default = self.timings();
         let founders = (1..=self.founders).map(|id| (id, addr(id)));
-        let own = addr(self.id);
         let identity = match self.state().admitted {
             None => Config { id: self.id, members: founders.collect(), ..default.clone() },
             Some(Admission { learner, replaces }) => Config {
                 join: founders.map(|(_, addr)| addr.peer).collect(),
                 learner,
                 replace: replaces,
-                advertise_peer: own.peer,
-                advertise_client: own.client,
+                advertise_client: client_addr(self.id),
                 ..default.clone()
             },
         };
         Config {
             data_dir: self.dir.clone(),
+            advertise_peer: self.peer_addr(),
             snapshot_log_bytes: 4 << 10,
             log_entries_kept: 8,
             free_bytes_min: 2,
@@ -279,6 +293,9 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
             return Ok(());
         }
     };
+    if member.state().moves {
+        world.cover("member moved");
+    }
     if member.disk.has_lost_entries() {
         world.cover("started without its synced entries");
     }
@@ -335,12 +352,12 @@ fn was_removed(world: &World, member: &Member) {
 async fn change_members(member: Arc<Member>, node: Node) {
     let change = member.state().change.clone();
     while let Some(world) = member.world() {
-        let Some(next) = member.state().changes.pop_front() else {
+        let Some((next, force)) = member.state().changes.pop_front() else {
             change.notified().await;
             continue;
         };
         let options = CallOptions { timeout: Some(Duration::from_secs(3)), ..CallOptions::default() };
-        let changed = node.change_members(next.clone(), false, options).await.map(|changed| changed.id);
+        let changed = node.change_members(next.clone(), force, options).await.map(|changed| changed.id);
         world.cover(if changed.is_ok() { "members changed" } else { "members not changed" });
         world.trace.event(&member.name(), format!("{next:?}: {changed:?}"));
     }
