@@ -19,58 +19,10 @@ use std::{
 use bytes::Bytes;
 use quorate_types::{KeyRange, LeaseId, Revision};
 
-use super::block::{RecordId, RecordMeta};
-
-/// The changes of one key, in order. Never empty.
-#[derive(Clone, Debug)]
-enum KeyHistory {
-    One(RecordMeta),
-    Many(Vec<RecordMeta>),
-}
-
-impl KeyHistory {
-    fn changes(&self) -> &[RecordMeta] {
-        match self {
-            KeyHistory::One(change) => std::slice::from_ref(change),
-            KeyHistory::Many(changes) => changes,
-        }
-    }
-
-    fn newest(&self) -> Option<&RecordMeta> {
-        self.changes().last()
-    }
-
-    fn push(&mut self, change: RecordMeta) {
-        match self {
-            KeyHistory::One(first) => *self = KeyHistory::Many(vec![*first, change]),
-            KeyHistory::Many(changes) => changes.push(change),
-        }
-    }
-
-    /// Returns the last change at or below a revision, which may be a tombstone.
-    fn at(&self, revision: Revision) -> Option<&RecordMeta> {
-        let changes = self.changes();
-        let after = changes.partition_point(|change| change.main <= revision);
-        changes[..after].last()
-    }
-
-    /// Returns the history without changes superseded at or below `revision` and without a
-    /// tombstone below it, or `None` if nothing remains. A change at `revision` itself stays,
-    /// because it can still be watched.
-    fn compacted(&self, revision: Revision) -> Option<KeyHistory> {
-        let changes = self.changes();
-        let after = changes.partition_point(|change| change.main <= revision);
-        let first = match changes[..after].last() {
-            Some(last) if !last.tombstone || last.main == revision => after - 1,
-            _ => after,
-        };
-        match &changes[first..] {
-            [] => None,
-            [change] => Some(KeyHistory::One(*change)),
-            kept => Some(KeyHistory::Many(kept.to_vec())),
-        }
-    }
-}
+use super::{
+    block::{RecordId, RecordMeta},
+    key_history::KeyHistory,
+};
 
 /// The slot of a history in the slab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -245,7 +197,7 @@ impl Index {
     /// Appends a change to a history. Returns the previous one, unless it was a tombstone.
     fn push(&mut self, slot: Slot, change: RecordMeta) -> Option<RecordMeta> {
         let history = self.histories.get_mut(slot)?.as_mut()?;
-        let newest = history.newest().filter(|newest| !newest.tombstone).copied();
+        let newest = history.newest().filter(|newest| !newest.tombstone);
         history.push(change);
         newest
     }
@@ -260,13 +212,13 @@ impl Index {
 
     /// Returns the newest change of a key, or `None` if the key does not exist.
     pub fn newest(&self, key: &[u8]) -> Option<RecordMeta> {
-        self.histories.get(*self.keys.get(key)?)?.newest().copied()
+        self.histories.get(*self.keys.get(key)?)?.newest()
     }
 
     /// Returns the change of a key that is visible at a revision, or `None` if the key did not
     /// exist then.
     pub fn at(&self, key: &[u8], revision: Revision) -> Option<RecordMeta> {
-        self.history(key)?.at(revision).filter(|change| !change.tombstone).copied()
+        self.history(key)?.at(revision).filter(|change| !change.tombstone)
     }
 
     /// Iterates over the keys of a range, starting after the key `after`. Each comes with the last
@@ -291,7 +243,7 @@ impl Index {
             (_, None) => existing.next(),
         });
         slots.map(move |(key, slot)| {
-            (&**key, self.histories.get(*slot).and_then(|history| history.at(revision)).copied())
+            (&**key, self.histories.get(*slot).and_then(|history| history.at(revision)))
         })
     }
 
@@ -307,7 +259,8 @@ impl Index {
     /// Compacts the history of one key to `revision`.
     pub fn compact(&mut self, key: &[u8], revision: Revision) {
         let Some(slot) = self.slot(key) else { return };
-        let compacted = self.histories.get(slot).and_then(|history| history.compacted(revision));
+        let history = self.histories.get_mut(slot).and_then(Option::take);
+        let compacted = history.and_then(|history| history.compacted(revision));
         if compacted.is_none() {
             self.deleted.remove(key);
         }
@@ -341,10 +294,8 @@ mod tests {
         RecordMeta::tombstone(RecordId { main, sub: 0 })
     }
 
-    #[test]
-    fn a_history_with_one_change_takes_40_bytes() {
-        assert_eq!(size_of::<RecordMeta>(), 40);
-        assert_eq!(size_of::<Option<KeyHistory>>(), 40);
+    fn changes(index: &Index, key: &[u8]) -> Vec<RecordMeta> {
+        index.history(key).into_iter().flat_map(KeyHistory::changes).collect()
     }
 
     #[test]
@@ -357,9 +308,9 @@ mod tests {
         assert!(index.keeps(b"a", id(3), 4) && !index.keeps(b"a", id(2), 4));
         assert!(!index.keeps(b"a", id(3), 5) && index.keeps(b"a", id(5), 5) && !index.keeps(b"a", id(5), 6));
         index.compact(b"a", 4);
-        assert_eq!(index.history(b"a").map(KeyHistory::changes), Some(&[put(3), tombstone(5), put(7)][..]));
+        assert_eq!(changes(&index, b"a"), [put(3), tombstone(5), put(7)]);
         index.compact(b"a", 6);
-        assert_eq!(index.history(b"a").map(KeyHistory::changes), Some(&[put(7)][..]));
+        assert_eq!(changes(&index, b"a"), [put(7)]);
         assert_eq!(index.live(), 1);
     }
 
@@ -371,8 +322,7 @@ mod tests {
         assert_eq!((index.live(), index.newest(b"a")), (0, None));
         index.compact(b"a", 3);
         assert_eq!(
-            index.history(b"a").map(KeyHistory::changes),
-            Some(&[tombstone(3)][..]),
+            changes(&index, b"a"), [tombstone(3)],
             "the deletion can still be watched"
         );
         index.compact(b"a", 4);

@@ -74,6 +74,7 @@ mod history;
 mod holds;
 mod index;
 mod journal;
+mod key_history;
 mod leases;
 mod machine;
 mod range;

@@ -1,0 +1,166 @@
+//! The changes of one key, as the index keeps them in memory.
+//!
+//! Most changes only replace the value, so their metadata follows from the change before them. Such
+//! changes are stored in *runs*, at about 9 bytes each instead of 40.
+
+use quorate_types::Revision;
+
+use super::block::RecordMeta;
+
+/// The number of changes after the first one in a run. A run then takes 64 bytes.
+const LATER_MAX: usize = 6;
+
+/// The changes of one key, in order. Never empty.
+#[derive(Clone, Debug)]
+pub(super) enum KeyHistory {
+    One(RecordMeta),
+    Many(Vec<Run>),
+}
+
+/// Consecutive changes that differ only in their revision and their version.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Run {
+    first: RecordMeta,
+    /// The revisions of the later changes, relative to that of `first`. 0 marks an unused element.
+    later: [u32; LATER_MAX],
+}
+
+impl Run {
+    fn new(first: RecordMeta) -> Run {
+        Run { first, later: [0; LATER_MAX] }
+    }
+
+    fn changes(&self) -> impl Iterator<Item = RecordMeta> {
+        let later = self.later.iter().take_while(|offset| **offset != 0);
+        [self.first].into_iter().chain(later.enumerate().map(|(at, offset)| self.change(at, *offset)))
+    }
+
+    /// Returns the change that `offset` stands for at position `at` of `later`.
+    fn change(&self, at: usize, offset: u32) -> RecordMeta {
+        let RecordMeta { main, version, .. } = self.first;
+        RecordMeta { main: main + u64::from(offset), version: version + at as u64 + 1, ..self.first }
+    }
+
+    /// Appends a change. Returns `None` if the run is full or cannot represent it.
+    fn push(&mut self, change: RecordMeta) -> Option<()> {
+        let at = self.later.iter().position(|offset| *offset == 0)?;
+        let offset = u32::try_from(change.main.checked_sub(self.first.main)?).ok()?;
+        (offset != 0 && self.change(at, offset) == change).then(|| self.later[at] = offset)
+    }
+}
+
+impl KeyHistory {
+    pub fn changes(&self) -> impl Iterator<Item = RecordMeta> {
+        let (one, runs) = match self {
+            KeyHistory::One(change) => (Some(*change), &[][..]),
+            KeyHistory::Many(runs) => (None, &runs[..]),
+        };
+        one.into_iter().chain(runs.iter().flat_map(Run::changes))
+    }
+
+    pub fn newest(&self) -> Option<RecordMeta> {
+        match self {
+            KeyHistory::One(change) => Some(*change),
+            KeyHistory::Many(runs) => runs.last()?.changes().last(),
+        }
+    }
+
+    pub fn push(&mut self, change: RecordMeta) {
+        if let KeyHistory::One(first) = self {
+            *self = KeyHistory::Many(vec![Run::new(*first)]);
+        }
+        if let KeyHistory::Many(runs) = self
+            && runs.last_mut().and_then(|run| run.push(change)).is_none()
+        {
+            // A vector would grow from one run to four, and most keys never need them.
+            if runs.len() == runs.capacity() {
+                runs.reserve_exact(runs.len().div_ceil(2));
+            }
+            runs.push(Run::new(change));
+        }
+    }
+
+    /// Returns the last change at or below a revision, which may be a tombstone.
+    pub fn at(&self, revision: Revision) -> Option<RecordMeta> {
+        let is_visible = |change: &RecordMeta| change.main <= revision;
+        match self {
+            KeyHistory::One(change) => Some(*change).filter(is_visible),
+            KeyHistory::Many(runs) => {
+                let after = runs.partition_point(|run| is_visible(&run.first));
+                runs[..after].last()?.changes().take_while(is_visible).last()
+            }
+        }
+    }
+
+    /// Returns the history without changes superseded at or below `revision` and without a
+    /// tombstone below it, or `None` if nothing remains. A change at `revision` itself stays,
+    /// because it can still be watched.
+    pub fn compacted(self, revision: Revision) -> Option<KeyHistory> {
+        let visible = self.at(revision).filter(|last| !last.tombstone || last.main == revision);
+        let stays = |change: &RecordMeta| change.main > revision || Some(*change) == visible;
+        // Compaction asks once for each dropped record, and only the first call has work to do.
+        if self.changes().next().as_ref().is_some_and(stays) {
+            return Some(self);
+        }
+        let mut kept = self.changes().filter(stays);
+        let mut history = KeyHistory::One(kept.next()?);
+        kept.for_each(|change| history.push(change));
+        Some(history)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::state::block::RecordId;
+
+    const FIRST: RecordMeta = RecordMeta { main: 2, create: 2, version: 1, lease: 0, sub: 0, tombstone: false };
+
+    /// Returns a change that can follow `last`. Most kinds only replace the value.
+    fn next(last: RecordMeta, kind: u8) -> RecordMeta {
+        let main = last.main + if kind == 0 { 1 << 32 } else { 2 };
+        let update = RecordMeta { main, version: last.version + 1, ..last };
+        match kind {
+            _ if last.tombstone => RecordMeta { main, create: main, ..FIRST },
+            1 => RecordMeta::tombstone(RecordId { main, sub: 0 }),
+            2 => RecordMeta { lease: main, ..update },
+            3 => RecordMeta { sub: last.sub + 1, ..update },
+            _ => update,
+        }
+    }
+
+    fn build(kinds: &[u8]) -> (KeyHistory, Vec<RecordMeta>) {
+        let (mut history, mut list) = (KeyHistory::One(FIRST), vec![FIRST]);
+        for kind in kinds {
+            let change = next(*list.last().unwrap(), *kind);
+            history.push(change);
+            list.push(change);
+        }
+        (history, list)
+    }
+
+    #[test]
+    fn a_single_change_takes_40_bytes_and_an_update_less_than_14() {
+        assert_eq!(size_of::<Option<KeyHistory>>(), 40);
+        let (KeyHistory::Many(runs), _) = build(&[9; 1000]) else { panic!("a single change") };
+        assert!(runs.capacity() * size_of::<Run>() < 14 * 1000, "{} runs", runs.capacity());
+    }
+
+    proptest! {
+        #[test]
+        fn a_history_behaves_like_a_list(kinds in prop::collection::vec(0..20u8, 0..40)) {
+            let (history, list) = build(&kinds);
+            prop_assert_eq!(history.newest(), list.last().copied());
+            for revision in list.iter().flat_map(|change| [change.main - 1, change.main, change.main + 1]) {
+                let (old, new) = list.split_at(list.partition_point(|change| change.main <= revision));
+                prop_assert_eq!(history.at(revision), old.last().copied());
+                let visible = old.last().filter(|last| !last.tombstone || last.main == revision);
+                let compacted = history.clone().compacted(revision);
+                let kept: Vec<_> = compacted.iter().flat_map(KeyHistory::changes).collect();
+                prop_assert_eq!(kept, visible.into_iter().chain(new).copied().collect::<Vec<_>>());
+            }
+        }
+    }
+}
