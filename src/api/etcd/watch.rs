@@ -15,9 +15,10 @@ use std::{
 use futures::{
     FutureExt, StreamExt,
     future::{self, AbortHandle, BoxFuture, FusedFuture},
-    stream::{self, BoxStream, SelectAll, abortable},
+    stream::{self, BoxStream, FuturesUnordered, StreamFuture, abortable},
 };
 use quorate_types::{Error, KeyRange, Revision, Watch, WatchEvent};
+use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::{
@@ -44,6 +45,9 @@ const NO_ID: i64 = -1;
 /// How long a watch with `progress_notify` is idle before it reports its progress. The default of etcd.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
+/// The delay before a watch that is still catching up is asked for its progress again.
+const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+
 /// Limits a revision of a watch without `fragment`, which must fit into one response.
 const REVISION_LIMIT: RevisionLimit = RevisionLimit { name: "of a watch without fragment", bytes: 16 << 20 };
 
@@ -65,18 +69,24 @@ impl pb::watch_server::Watch for Etcd {
     }
 }
 
+/// The items of one watch, each with the id of the watch.
+type Outputs = BoxStream<'static, (i64, Result<Item, Error>)>;
+
 /// Serves all watches of one gRPC stream.
 struct Multiplexer {
     etcd: Etcd,
     call: Call,
     requests: stream::Fuse<Messages<pb::WatchRequest>>,
-    outputs: SelectAll<BoxStream<'static, (i64, Result<Item, Error>)>>,
+    outputs: FuturesUnordered<StreamFuture<Outputs>>,
+    /// The watch that must send next. It is not in `outputs`.
+    turn: Option<Outputs>,
     watches: BTreeMap<i64, OpenWatch>,
     /// The lowest id that the member may choose next.
     next_id: i64,
     /// The responses that were not sent yet.
     ready: VecDeque<pb::WatchResponse>,
     progress: Progress,
+    ask_again_at: Option<Instant>,
     /// Completes when the member ends its watches, or has lost its leader and the client needs one.
     ended: future::Fuse<BoxFuture<'static, Error>>,
 }
@@ -88,7 +98,9 @@ struct OpenWatch {
 
 enum Next {
     Request(Result<pb::WatchRequest, Status>),
-    RequestsEnded,
+    /// The requests or the items of a watch have ended.
+    Nothing,
+    AskAgain,
     Output(i64, Result<Item, Error>),
     Ended(Error),
 }
@@ -106,11 +118,13 @@ impl Multiplexer {
             etcd,
             call,
             requests: requests.fuse(),
-            outputs: SelectAll::new(),
+            outputs: FuturesUnordered::new(),
+            turn: None,
             watches: BTreeMap::new(),
             next_id: 0,
             ready: VecDeque::new(),
             progress: Progress::default(),
+            ask_again_at: None,
             ended: ended.boxed().fuse(),
         }
     }
@@ -124,35 +138,58 @@ impl Multiplexer {
                 return Ok(None);
             }
             match self.next_event().await {
-                Next::Request(request) => self.handle(request?),
+                Next::Request(request) => self.handle(request?)?,
                 Next::Output(id, output) => self.respond(id, output)?,
                 Next::Ended(error) => return Err(self.call.status(error)),
-                Next::RequestsEnded => {}
+                Next::AskAgain => self.ask_again(),
+                Next::Nothing => {}
             }
         }
     }
 
     async fn next_event(&mut self) -> Next {
+        if let Some(mut outputs) = self.turn.take() {
+            return self.output(outputs.next().await, outputs);
+        }
+        let ask_again = future::OptionFuture::from(self.ask_again_at.map(sleep_until));
         tokio::select! {
             request = self.requests.next(), if !self.requests.is_done() => {
-                request.map_or(Next::RequestsEnded, Next::Request)
+                request.map_or(Next::Nothing, Next::Request)
             }
-            Some((id, output)) = self.outputs.next() => Next::Output(id, output),
+            Some((output, outputs)) = self.outputs.next() => self.output(output, outputs),
+            Some(()) = ask_again => Next::AskAgain,
             error = &mut self.ended, if !self.ended.is_terminated() => Next::Ended(error),
         }
     }
 
-    fn handle(&mut self, request: pb::WatchRequest) {
+    /// Turns an item into an event, and queues its watch again.
+    fn output(&mut self, output: Option<(i64, Result<Item, Error>)>, outputs: Outputs) -> Next {
+        let Some((id, item)) = output else { return Next::Nothing };
+        match item {
+            Ok(Item::Events { keeps_turn: true, .. }) => self.turn = Some(outputs),
+            _ => self.outputs.push(outputs.into_future()),
+        }
+        Next::Output(id, item)
+    }
+
+    /// Plans to ask a watch for its progress again if a request still waits for it.
+    fn ask_later(&mut self, id: i64) {
+        if self.progress.awaits(id) {
+            self.ask_again_at.get_or_insert_with(|| Instant::now() + ASK_AGAIN_AFTER);
+        }
+    }
+
+    fn ask_again(&mut self) {
+        self.ask_again_at = None;
+        let ids = self.progress.catching_up(self.etcd.header().revision as Revision);
+        ids.filter_map(|id| self.watches.get(&id)).for_each(|watch| watch.progress.send());
+    }
+
+    fn handle(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
-                if let Err(reason) = self.create(create) {
-                    self.ready.push_back(pb::WatchResponse {
-                        created: true,
-                        canceled: true,
-                        cancel_reason: reason,
-                        ..self.response(NO_ID)
-                    });
-                }
+                let response = self.create(create)?;
+                self.ready.push_back(response);
             }
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id),
             Some(RequestUnion::ProgressRequest(_)) => {
@@ -161,25 +198,38 @@ impl Multiplexer {
             }
             None => {}
         }
+        Ok(())
     }
 
-    /// Creates a watch. An error is the reason that the client gets.
-    fn create(&mut self, create: WatchCreateRequest) -> Result<(), String> {
+    /// Creates a watch or rejects it, and returns the response.
+    ///
+    /// # Errors
+    /// Ends the stream if this member is starting or stopping. The client then tries again, which it never does
+    /// after a rejection.
+    fn create(&mut self, create: WatchCreateRequest) -> Result<pb::WatchResponse, Status> {
         if create.start_revision < 0 {
-            return Err(COMPACTED.text.into_owned());
+            return Ok(self.rejection(&COMPACTED.text));
         }
         let keys = watched_keys(&create);
         if keys.is_empty() {
-            return Err(WATCH_RANGE_EMPTY.to_owned());
+            return Ok(self.rejection(WATCH_RANGE_EMPTY));
         }
-        let id = self.id_for(create.watch_id).ok_or_else(|| WATCH_ID_TAKEN.to_owned())?;
-        let created = pb::WatchResponse { created: true, ..self.response(id) };
-        let present = created.header.as_ref().map_or(0, |header| header.revision as Revision);
-        let watch = self.open(id, &create, keys, present);
-        watch.map_err(|error| EtcdError::from(error).text.into_owned())?;
-        self.progress.created(id, present);
-        self.ready.push_back(created);
-        Ok(())
+        let Some(id) = self.id_for(create.watch_id) else { return Ok(self.rejection(WATCH_ID_TAKEN)) };
+        let present = self.etcd.header().revision as Revision;
+        match self.open(id, &create, keys, present) {
+            Ok(()) => {}
+            Err(error @ (Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_))) => {
+                return Err(self.call.status(error));
+            }
+            Err(error) => return Ok(self.rejection(&EtcdError::from(error).text)),
+        }
+        self.progress.created(id, present.max((create.start_revision as Revision).saturating_sub(1)));
+        self.ask_later(id);
+        Ok(pb::WatchResponse { created: true, ..self.response_at(id, present) })
+    }
+
+    fn rejection(&self, reason: &str) -> pb::WatchResponse {
+        pb::WatchResponse { created: true, canceled: true, cancel_reason: reason.to_owned(), ..self.response(NO_ID) }
     }
 
     /// Opens a watch. Unless the client has chosen a start, it begins after `present`, the revision in the
@@ -211,7 +261,7 @@ impl Multiplexer {
         let (outputs, progress) = self.etcd.node.open_watch(watch)?;
         let outputs = if create.fragment { outputs } else { join_parts(outputs, REVISION_LIMIT) };
         let (batches, abort) = abortable(batches(outputs, create.fragment));
-        self.outputs.push(batches.map(move |batch| (id, batch)).boxed());
+        self.outputs.push(batches.map(move |batch| (id, batch)).boxed().into_future());
         self.watches.insert(id, OpenWatch { progress, abort });
         Ok(())
     }
@@ -254,8 +304,9 @@ impl Multiplexer {
             Ok(Item::Progress(revision)) => {
                 let reports = self.progress.reached(id, revision);
                 self.report(reports);
+                self.ask_later(id);
             }
-            Ok(Item::Events { events, revision, complete_until, fragment }) => {
+            Ok(Item::Events { events, revision, complete_until, fragment, .. }) => {
                 self.progress.sent(id, complete_until, revision);
                 let events = events.into_iter().map(Into::into).collect();
                 self.ready.push_back(pb::WatchResponse {

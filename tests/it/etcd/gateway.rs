@@ -1,7 +1,9 @@
 //! The JSON gateway over HTTP/1.1.
 
+use quorate::Client;
+use serde_json::Value;
 use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Lines},
     net::TcpStream,
 };
 
@@ -15,6 +17,24 @@ async fn send(member: &Member, request: &str, body: &str) -> BufReader<TcpStream
         format!("{request} HTTP/1.1\r\nHost: it\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n");
     stream.write_all(format!("{head}{body}").as_bytes()).await.expect("sent");
     BufReader::new(stream)
+}
+
+/// Returns the next message of a stream.
+async fn next(lines: &mut Lines<BufReader<TcpStream>>) -> String {
+    loop {
+        let line = lines.next_line().await.expect("a line").expect("the stream is open");
+        if line.starts_with('{') {
+            return line;
+        }
+    }
+}
+
+/// Puts `count` keys with the prefix `a` and a value of a megabyte.
+async fn put_megabytes(member: &Member, count: usize) {
+    let client = Client::connect([&member.address]).expect("an endpoint");
+    for number in 0..count {
+        client.put(format!("a{number}"), vec![7; 1_000_000]).await.expect("a write");
+    }
 }
 
 /// Returns the status and the body.
@@ -45,15 +65,30 @@ async fn json_is_translated_in_both_directions() {
 async fn a_watch_is_a_stream_of_lines() {
     let member = api_server::start().await;
     let mut lines = send(&member, "POST /v3/watch", r#"{"create_request":{"key":"YQ=="}}"#).await.lines();
-    let next = async |lines: &mut tokio::io::Lines<BufReader<TcpStream>>| loop {
-        let line = lines.next_line().await.expect("a line").expect("the stream is open");
-        if line.starts_with('{') {
-            return line;
-        }
-    };
     let created = next(&mut lines).await;
     assert!(created.contains(r#""created":true"#), "{created}");
     answer(&member, "POST /v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#).await;
     let event = next(&mut lines).await;
     assert!(event.contains(r#""value":"MQ==""#), "{event}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn fragments_stay_together_and_progress_follows_the_last_event() {
+    let member = api_server::start().await;
+    put_megabytes(&member, 6).await;
+    let create = r#"{"create_request":{"key":"YQ==","range_end":"Yg==","start_revision":1,"fragment":true}}"#;
+    let requests = [create, create, r#"{"progress_request":{}}"#].concat();
+    let mut lines = send(&member, "POST /v3/watch", &requests).await.lines();
+    let (mut events, mut unfinished) = (0, None);
+    loop {
+        let line: Value = serde_json::from_str(&next(&mut lines).await).expect("JSON");
+        let (response, id) = (&line["result"], &line["result"]["watch_id"]);
+        assert!(unfinished.is_none_or(|open: Value| open == *id), "watch {id} interrupts another");
+        unfinished = (response["fragment"] == true).then(|| id.clone());
+        events += response["events"].as_array().map_or(0, Vec::len);
+        if id == "-1" {
+            break;
+        }
+    }
+    assert_eq!(events, 2 * 6);
 }

@@ -13,6 +13,9 @@ use crate::{
 /// larger. etcd splits the responses of a watch with `fragment` at this size.
 const BATCH_BYTES_MAX: usize = 2 << 20;
 
+/// The size after which a watch lets the others of its stream send, at the end of the next revision.
+const TURN_BYTES_MAX: usize = 8 << 20;
+
 /// What a watch sends next.
 #[derive(Debug, PartialEq)]
 pub enum Item {
@@ -24,6 +27,9 @@ pub enum Item {
         complete_until: Revision,
         /// Whether the next events belong to the same response, which was split.
         fragment: bool,
+        /// Whether the stream must take the next item from the same watch. Clients cannot join fragments
+        /// with other responses between them, and only one watch at a time may hold events that did not fit.
+        keeps_turn: bool,
     },
     /// All events up to this revision have been sent.
     Progress(Revision),
@@ -34,7 +40,7 @@ pub fn batches(
     outputs: WatchOutputs,
     may_split: bool,
 ) -> impl Stream<Item = Result<Item, Error>> + Send + 'static {
-    let state = Batcher { outputs, held: None, may_split };
+    let state = Batcher { outputs, held: None, turn_bytes: 0, may_split };
     stream::unfold(state, |mut state| async { state.next().await.map(|item| (item, state)) })
 }
 
@@ -42,6 +48,8 @@ struct Batcher {
     outputs: WatchOutputs,
     /// An output that did not fit into the previous item.
     held: Option<Result<Output, Error>>,
+    /// The bytes of the items in this turn.
+    turn_bytes: usize,
     may_split: bool,
 }
 
@@ -65,7 +73,7 @@ impl Batcher {
     /// Adds the following events that are ready, as long as they fit.
     fn join(&mut self, mut events: Vec<WatchEvent>, mut revision: Revision, mut more: bool) -> Item {
         let mut bytes = size(&events);
-        while let Some(Some(next)) = self.outputs.next().now_or_never() {
+        while self.turn_bytes < TURN_BYTES_MAX && let Some(Some(next)) = self.outputs.next().now_or_never() {
             match next {
                 Ok(Output::Events { revision: next, events: mut new, more: has_more })
                     if bytes + size(&new) < BATCH_BYTES_MAX =>
@@ -84,11 +92,14 @@ impl Batcher {
             Some(Ok(Output::Events { revision, .. })) => Some(*revision),
             _ => None,
         };
+        let keeps_turn = more || held.is_some();
+        self.turn_bytes = if keeps_turn { self.turn_bytes + bytes } else { 0 };
         Item::Events {
             events,
             revision: held.unwrap_or(revision),
             complete_until: if more { revision - 1 } else { revision },
-            fragment: self.may_split && (more || held.is_some()),
+            fragment: self.may_split && keeps_turn,
+            keeps_turn,
         }
     }
 }
@@ -129,6 +140,12 @@ mod tests {
     async fn events_that_are_ready_are_joined() {
         let outputs = vec![events(2, 1, false), events(3, 1, false), Ok(Output::Progress(5))];
         assert_eq!(sent(outputs, false).await, [(2, 3, false), (0, 5, false)]);
+    }
+
+    #[tokio::test]
+    async fn a_long_backlog_is_not_one_response() {
+        let items = sent((2..40).map(|revision| events(revision, 1_000_000, false)).collect(), true).await;
+        assert_eq!(items.iter().position(|(.., fragment)| !fragment), Some(5));
     }
 
     #[tokio::test]

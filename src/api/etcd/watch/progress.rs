@@ -3,6 +3,11 @@
 //! The revision of that response must not be lower than that of an earlier one: clients such as the API
 //! server of Kubernetes would go back in time. Under load, the watches of a stream can reach different
 //! revisions, and each watch then reports its own.
+//!
+//! A client resumes a watch after the last reported revision. A report above what the watch has sent would
+//! make it miss events, and a report below its start would make it repeat some. A watch therefore reports
+//! nothing until it has reached its *floor*: the revision at its creation, or the one before its start if
+//! that is higher.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,8 +18,10 @@ use super::NO_ID;
 /// The progress of the watches of one stream.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// For each watch, the revision up to which all events have been sent.
+    /// For each watch, the revision up to which all events have been sent, but at least its floor.
     reached: BTreeMap<i64, Revision>,
+    /// The watches that have not reported their floor yet.
+    floors: BTreeMap<i64, Revision>,
     /// The highest revision in a response so far.
     sent_revision: Revision,
     /// The watches that have not answered the request yet. Empty if there is no request.
@@ -22,9 +29,25 @@ pub struct Progress {
 }
 
 impl Progress {
-    pub fn created(&mut self, id: i64, revision: Revision) {
-        self.reached.insert(id, revision);
-        self.sent_revision = self.sent_revision.max(revision);
+    /// Adds a watch. A pending request waits for it too, because the answer covers all watches.
+    pub fn created(&mut self, id: i64, floor: Revision) {
+        self.reached.insert(id, floor);
+        self.floors.insert(id, floor);
+        self.sent_revision = self.sent_revision.max(floor);
+        if !self.waiting.is_empty() {
+            self.waiting.insert(id);
+        }
+    }
+
+    /// The watches that delay a request while they catch up with a floor at or below `present`. They must be
+    /// asked again.
+    pub fn catching_up(&self, present: Revision) -> impl Iterator<Item = i64> {
+        self.waiting.iter().copied().filter(move |id| self.floors.get(id).is_some_and(|floor| *floor <= present))
+    }
+
+    /// Whether a request waits for this watch.
+    pub fn awaits(&self, id: i64) -> bool {
+        self.waiting.contains(&id)
     }
 
     /// Records events that are sent with `revision` in their header.
@@ -41,6 +64,10 @@ impl Progress {
     /// Records the progress of a watch, and returns the reports to send. Without a pending request, that is
     /// the watch's own report.
     pub fn reached(&mut self, id: i64, revision: Revision) -> Vec<(i64, Revision)> {
+        if self.floors.get(&id).is_some_and(|floor| revision < *floor) {
+            return Vec::new();
+        }
+        self.floors.remove(&id);
         let revision = self.raise(id, revision);
         if !self.waiting.remove(&id) {
             return vec![(id, revision)];
@@ -50,6 +77,7 @@ impl Progress {
 
     pub fn removed(&mut self, id: i64) -> Vec<(i64, Revision)> {
         self.reached.remove(&id);
+        self.floors.remove(&id);
         if self.waiting.remove(&id) { self.answer() } else { Vec::new() }
     }
 
@@ -100,6 +128,27 @@ mod tests {
         assert_eq!(progress.reached(1, 8), []);
         progress.sent(0, 12, 12);
         assert_eq!(progress.reached(0, 11), [(0, 12), (1, 8)], "watch 0 has sent revision 12");
+    }
+
+    #[test]
+    fn a_watch_below_its_floor_reports_nothing() {
+        let mut progress = Progress::default();
+        progress.created(0, 500);
+        progress.request([0].into_iter());
+        assert_eq!(progress.reached(0, 90), []);
+        assert_eq!(progress.catching_up(500).collect::<Vec<_>>(), [0]);
+        assert_eq!(progress.catching_up(499).count(), 0, "the member itself is behind");
+        assert_eq!(progress.reached(0, 500), [(NO_ID, 500)]);
+    }
+
+    #[test]
+    fn a_pending_request_waits_for_a_new_watch() {
+        let mut progress = Progress::default();
+        progress.created(0, 5);
+        progress.request([0].into_iter());
+        progress.created(1, 5);
+        assert_eq!(progress.reached(0, 5), []);
+        assert_eq!(progress.reached(1, 5), [(NO_ID, 5)]);
     }
 
     #[test]
