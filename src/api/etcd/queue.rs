@@ -53,7 +53,7 @@ pub fn is_entry(key: Bytes, revision: Revision) -> Compare {
 }
 
 /// A client's entry in a queue. If it is dropped while the client is still waiting, it is deleted in the
-/// background, unless it existed before.
+/// background, unless it existed before or has become the oldest.
 pub struct Entry {
     node: Node,
     keys: KeyRange,
@@ -168,10 +168,15 @@ impl Entry {
         timeout(POLL_INTERVAL, deleted).await.unwrap_or(Ok(()))
     }
 
+    /// Deletes this entry unless it is the oldest. The client may have repeated its call at another member
+    /// and got the lock there, with the same entry. Deleting it then would give the lock to a second client.
     fn deletion(&self) -> impl Future<Output = ()> + Send + 'static {
         let (node, key) = (self.node.clone(), self.key.clone());
         let compares = vec![is_entry(key.clone(), self.created)];
-        let txn = Txn { compares, then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
+        let delete = Txn { compares, then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
+        let target = CompareTarget::CreateRevision(self.created - 1);
+        let is_oldest = Compare { keys: self.keys.clone(), operator: Operator::Greater, target };
+        let txn = Txn { compares: vec![is_oldest], then_ops: Vec::new(), else_ops: vec![Op::Txn(delete)] };
         async move {
             for _ in 0..DELETE_ATTEMPTS {
                 if node.txn_with(txn.clone(), CallOptions::default()).await.is_ok() {
@@ -199,4 +204,27 @@ fn is_temporary(error: &Error) -> bool {
 async fn new_lease(node: &Node, options: CallOptions) -> Result<LeaseId, Error> {
     let grant = Grant { id: 0, ttl: LEASE_TTL, session: false };
     Ok(node.etcd_grant(grant, options).await?.result.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_lab::torture::cluster::ports;
+
+    use super::*;
+    use crate::config::Config;
+
+    #[tokio::test]
+    async fn an_abandoned_call_does_not_release_the_lock_of_its_retry() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config { advertise_peer: ports::free_addr().unwrap(), ..Config::standalone(dir.path()) };
+        let node = Node::start(config).await.unwrap();
+        let enter =
+            async |lease| Entry::enter(node.clone(), b"m", lease, "".into(), CallOptions::default()).await.unwrap();
+        let (abandoned, other) = (enter(0).await, enter(0).await);
+        enter(abandoned.lease).await.wait().await.expect("the retry gets the lock");
+        abandoned.deletion().await;
+        assert_eq!(other.blocker().await.unwrap().1.as_ref(), Some(&abandoned.key));
+        other.deletion().await;
+        assert_eq!(other.blocker().await, Err(Error::LeaseNotFound(other.lease)), "a waiter leaves");
+    }
 }
