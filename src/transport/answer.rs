@@ -29,6 +29,12 @@ pub struct Piece {
     _held: Option<Held>,
 }
 
+impl AsRef<[u8]> for Piece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
 impl Buf for Piece {
     fn remaining(&self) -> usize {
         self.bytes.remaining()
@@ -65,6 +71,11 @@ impl Drop for Held {
             self.memory.release(self.bytes);
         }
     }
+}
+
+/// Returns the same data. It counts towards the memory of its call until it is dropped.
+pub fn counted(bytes: Bytes, memory: &Arc<CallMemory>) -> Bytes {
+    Bytes::from_owner(Piece { _held: Some(Held::new(memory, &bytes)), bytes })
 }
 
 /// The call has ended early: the client has cancelled it or disconnected, or was too slow.

@@ -61,6 +61,7 @@ pub struct Connection {
     /// The request bodies that are still arriving.
     pub inboxes: Inboxes,
     received: AtomicU64,
+    sent: AtomicU64,
     /// When the last call began, or the connection was accepted: milliseconds since the port was
     /// opened.
     used_at_ms: AtomicU64,
@@ -75,6 +76,7 @@ impl Connection {
             share: Share::new(memory),
             inboxes: Inboxes::default(),
             received: AtomicU64::new(0),
+            sent: AtomicU64::new(0),
             used_at_ms: AtomicU64::new(0),
             close: CancellationToken::new(),
         }
@@ -88,6 +90,16 @@ impl Connection {
     /// The bytes that have arrived on this connection.
     pub fn received(&self) -> u64 {
         self.received.load(Relaxed)
+    }
+
+    /// Counts bytes that were written.
+    pub fn record_sent(&self, bytes: usize) {
+        self.sent.fetch_add(bytes as u64, Relaxed);
+    }
+
+    /// The bytes that have passed in both directions.
+    pub fn moved(&self) -> u64 {
+        self.received() + self.sent.load(Relaxed)
     }
 
     /// Resolves when the connection must close to make room.

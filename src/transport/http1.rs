@@ -1,17 +1,19 @@
-//! Serves a connection whose client speaks HTTP/1.1: a browser, a probe, or Prometheus.
+//! Serves a connection whose client speaks HTTP/1.1: a probe, Prometheus, or a client of the JSON gateway.
 
 use std::{convert::Infallible, pin::pin, time::Duration};
 
-use http::{Request, Response};
+use http::{Request, Response, header::CONTENT_LENGTH};
+use http_body::Body as _;
+use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::{io::{AsyncRead, AsyncWrite}, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
-use super::{connections::Admitted, memory::CallMemory};
+use super::{answer::counted, connections::{Admitted, Connection}, memory::CallMemory, patience};
 
 /// Time for the client to send the headers of a request. An idle connection is closed after it.
 const HEADER_TIME_MAX: Duration = Duration::from_secs(60);
@@ -33,18 +35,37 @@ where
         request.extensions_mut().insert(memory.clone());
         let answer = service.lock().call(request);
         async move {
-            let _held = memory;
-            answer.await
+            let (mut head, body) = answer.await?.into_parts();
+            // `map_frame` hides the length from hyper.
+            if let Some(length) = body.size_hint().exact() {
+                head.headers.insert(CONTENT_LENGTH, length.into());
+            }
+            let body = body.map_frame(move |frame| frame.map_data(|data| counted(data, &memory)));
+            Ok::<_, Infallible>(Response::from_parts(head, Body::new(body)))
         }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME_MAX).max_buf_size(HEADER_BYTES_MAX);
+    // Otherwise hyper copies each answer into a buffer that is not counted.
+    http.writev(true);
     let mut serving = pin!(http.serve_connection(TokioIo::new(io), answer));
     tokio::select! {
         _ = &mut serving => return,
         () = connection.must_close() => return,
+        () = hoards_memory(connection) => return,
         () = stop.cancelled() => serving.as_mut().graceful_shutdown(),
     }
     // Fails if the client closes the connection first.
     let _ = serving.await;
+}
+
+/// Resolves when the client has stalled while others need the memory that it holds.
+async fn hoards_memory(connection: &Connection) {
+    loop {
+        let before = connection.moved();
+        sleep(patience::INTERVAL).await;
+        if connection.moved() - before < patience::BYTES_MIN as u64 && connection.share.is_greedy() {
+            return;
+        }
+    }
 }

@@ -111,7 +111,7 @@ impl Share {
     }
 
     /// Whether memory is short, and this connection holds more of it than the average one.
-    fn is_greedy(&self) -> bool {
+    pub fn is_greedy(&self) -> bool {
         self.memory.is_short() && self.held() >= self.memory.held() / self.memory.connections()
     }
 }

@@ -9,10 +9,10 @@ use std::{
 use tokio::time::{Sleep, sleep};
 
 /// Interval at which the progress of a waiting call is checked.
-const INTERVAL: Duration = Duration::from_secs(2);
+pub const INTERVAL: Duration = Duration::from_secs(2);
 
 /// A client that moved fewer bytes within an interval counts as stalled.
-const BYTES_MIN: usize = 4 << 10;
+pub const BYTES_MIN: usize = 4 << 10;
 
 /// The wait of one call for its client. The timer is created only if the call has to wait.
 #[derive(Default)]

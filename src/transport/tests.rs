@@ -260,3 +260,15 @@ impl http_body::Body for Frames {
         self.0.poll_next_unpin(cx)
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn an_unread_http1_answer_is_counted_and_dropped_when_memory_is_short() {
+    use tokio::{io::AsyncWriteExt, time::sleep};
+    let large = |_| ready(Ok(Response::new(Body::new("x".repeat(4 * MIB)))));
+    for (bytes_max, open) in [(64 * MIB, 1), (4 * MIB, 0)] {
+        let (mut client, connections) = served(bytes_max, large);
+        client.write_all(b"GET / HTTP/1.1\r\nhost: member\r\n\r\n").await.expect("sent");
+        sleep(Duration::from_secs(10)).await;
+        assert_eq!((connections.count(), connections.memory().held()), (open, open * 4 * MIB));
+    }
+}

@@ -8,15 +8,18 @@ mod health;
 mod json;
 mod routes;
 
-use std::{convert::Infallible, sync::Arc};
+use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
-use futures::{StreamExt, stream};
+use futures::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use prost_reflect::{DynamicMessage, MethodDescriptor};
+use prost::Message;
+use quorate_client::env::blocking;
 use quorate_types::Error;
+use tokio::time::timeout;
 use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc, metadata::MetadataMap};
 use tower::Service;
 
@@ -26,6 +29,12 @@ use crate::transport::CallMemory;
 
 /// The maximum size of a request. Keys and values are in base64, which takes a third more space.
 const REQUEST_BYTES_MAX: usize = 3 << 20;
+
+/// The time for a client to send the body of a request.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// Larger messages are translated on another thread, so that they delay no heartbeat.
+const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Headers that become metadata with another name. Clients send their authentication token as
 /// `authorization`.
@@ -51,9 +60,10 @@ where
     let Some(method) = routes::method(head.uri.path()) else {
         return failure(&Status::not_found("Not Found"));
     };
-    let answered = match read(&head, body).await {
-        Ok(body) => call(services, head, &body, method).await,
-        Err(status) => Err(status),
+    let answered = match timeout(REQUEST_TIME_MAX, read(&head, body)).await {
+        Ok(Ok(body)) => call(services, head, body, method).await,
+        Ok(Err(status)) => Err(status),
+        Err(_) => Err(Status::deadline_exceeded(format!("the request is incomplete after {REQUEST_TIME_MAX:?}"))),
     };
     answered.unwrap_or_else(|status| failure(&status))
 }
@@ -61,32 +71,51 @@ where
 async fn call<S>(
     services: S,
     head: Parts,
-    body: &Bytes,
+    body: Bytes,
     method: MethodDescriptor,
 ) -> Result<Response<Body>, Status>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
-    let requests = stream::iter(json::parse(body, &method)?);
+    let parsed = method.clone();
+    let requests = stream::iter(translate(body.len(), move || json::parse(&body, &parsed)).await??);
     let request = tonic::Request::from_parts(metadata(&head.headers), memory_of(&head), requests);
-    let called = Grpc::new(services).streaming(request, codec::path(&method), Codec::new(&method)).await?;
-    let own = |(name, _): &(&HeaderName, &HeaderValue)| name.as_str().starts_with(OWN);
-    let headers: HeaderMap = called
-        .metadata()
-        .as_ref()
-        .iter()
-        .filter(own)
-        .map(|(name, value)| (name.clone(), value.clone()))
-        .collect();
+    // The services limit the size of their answers.
+    let mut grpc = Grpc::new(services).max_decoding_message_size(usize::MAX);
+    let called = grpc.streaming(request, codec::path(&method), Codec::new(&method)).await?;
+    let headers = own_headers(called.metadata());
     let mut messages = called.into_inner();
     let mut response = if method.is_server_streaming() {
         respond(StatusCode::OK, lines(messages))
     } else {
         let message = messages.message().await?.ok_or_else(|| Status::unknown("there is no answer"))?;
-        respond(StatusCode::OK, Body::new(json::format(&message)))
+        let bytes = message.encoded_len();
+        let memory = head.extensions.get::<Arc<CallMemory>>();
+        // Other calls must see this memory while the message waits for a thread.
+        memory.inspect(|memory| memory.hold(bytes));
+        let text = format(message).await;
+        memory.inspect(|memory| memory.release(bytes));
+        respond(StatusCode::OK, Body::new(text?))
     };
     response.headers_mut().extend(headers);
     Ok(response)
+}
+
+/// Runs the translation of a message of this size.
+async fn translate<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+    if bytes <= INLINE_BYTES_MAX {
+        return Ok(work());
+    }
+    blocking(work).await.map_err(|panic| Status::internal(panic.to_string()))
+}
+
+async fn format(message: DynamicMessage) -> Result<String, Status> {
+    translate(message.encoded_len(), move || json::format(&message)).await
+}
+
+fn own_headers(metadata: &MetadataMap) -> HeaderMap {
+    let own = metadata.as_ref().iter().filter(|(name, _)| name.as_str().starts_with(OWN));
+    own.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
 /// Reads the body of a request. It counts towards the memory of the call until the call ends.
@@ -127,9 +156,9 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
 
 /// Formats each message of a stream as a line. An error is the last line.
 fn lines(messages: Streaming<DynamicMessage>) -> Body {
-    let lines = messages.map(|message| {
+    let lines = messages.and_then(format).map(|message| {
         let line = match message {
-            Ok(message) => format!("{{\"result\":{}}}\n", json::format(&message)),
+            Ok(message) => format!("{{\"result\":{message}}}\n"),
             Err(status) => {
                 format!("{{\"error\":{}}}\n", json::stream_error(&status, http_status(status.code())))
             }
@@ -147,7 +176,9 @@ fn respond(status: StatusCode, body: Body) -> Response<Body> {
 }
 
 fn failure(status: &Status) -> Response<Body> {
-    respond(http_status(status.code()), Body::new(json::error(status)))
+    let mut response = respond(http_status(status.code()), Body::new(json::error(status)));
+    response.headers_mut().extend(own_headers(status.metadata()));
+    response
 }
 
 /// Maps a gRPC code to an HTTP status, like etcd's gateway.

@@ -29,6 +29,9 @@ const REQUEST_BYTES_MAX: usize = 1536 << 10;
 /// The maximum size of the pairs in an answer. etcd has no limit, and its clients may not look at `more`.
 const RANGE_BYTES_MAX: usize = 16 << 20;
 
+/// The maximum number of pairs in an answer. Each takes memory, however small it is.
+const RANGE_PAIRS_MAX: usize = 250_000;
+
 impl Etcd {
     async fn read(
         &self,
@@ -76,17 +79,18 @@ impl Etcd {
         let revision = if range.revision == 0 { first.header.revision } else { range.revision };
         let range = Range { revision, ..range.clone() };
         let limits = self.node.limits().clone();
-        let limits = Limits { range_pairs_max: usize::MAX, range_bytes_max: RANGE_BYTES_MAX, ..limits };
+        let limits = Limits { range_pairs_max: RANGE_PAIRS_MAX, range_bytes_max: RANGE_BYTES_MAX, ..limits };
         let node = self.node(call);
         let read = node.range_within(range.clone(), Level::Eventual.into(), call.options()?, &limits);
         let read = read.await;
         memory.release(RANGE_BYTES_MAX);
         let RangeAnswer { result, .. } = read?;
         if range.limit == 0 && is_cut(&result, &range) {
-            let more = RANGE_BYTES_MAX + 1;
-            return Err(
-                Error::too_large("of an answer to a range without a limit", RANGE_BYTES_MAX, more).into()
-            );
+            let (what, limit, actual) = match result.kvs.len() {
+                RANGE_PAIRS_MAX => ("of pairs in a range without a limit", RANGE_PAIRS_MAX, result.count as usize),
+                _ => ("of an answer to a range without a limit", RANGE_BYTES_MAX, RANGE_BYTES_MAX + 1),
+            };
+            return Err(Error::too_large(what, limit, actual).into());
         }
         Ok(RangeAnswer { result, ..first })
     }

@@ -92,3 +92,20 @@ async fn fragments_stay_together_and_progress_follows_the_last_event() {
     }
     assert_eq!(events, 2 * 6);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_answer_may_exceed_the_default_limit_of_grpc() {
+    let member = api_server::start().await;
+    put_megabytes(&member, 5).await;
+    let (status, body) = answer(&member, "POST /v3/kv/range", r#"{"key":"YQ==","range_end":"Yg=="}"#).await;
+    assert!(status == "200" && body.len() > 5_000_000, "{status}, {} bytes", body.len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_error_has_its_reason_in_a_header() {
+    let member = api_server::start().await;
+    let mut text = String::new();
+    let mut connection = send(&member, "POST /v3/kv/put", r#"{"key":"YQ==","lease":7}"#).await;
+    connection.read_to_string(&mut text).await.expect("an answer");
+    assert!(text.contains("quorate-reason: lease_not_found"), "{text}");
+}

@@ -82,7 +82,7 @@ impl EtcdRange {
             SortBy::ModRevision => read.kvs.sort_by_key(|kv| kv.mod_revision),
             SortBy::Value => read.kvs.sort_by(|a, b| a.value.cmp(&b.value)),
         }
-        read.more = read.kvs.len() as u64 > self.range.limit;
+        read.more |= read.kvs.len() as u64 > self.range.limit;
         read.kvs.truncate(self.range.limit as usize);
         if self.range.keys_only {
             read.kvs.iter_mut().for_each(|kv| kv.value.clear());
