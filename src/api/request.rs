@@ -131,7 +131,7 @@ impl RpcContext {
     /// deadline, or the default timeout if it set none.
     fn part_timeout(&self) -> Duration {
         match self.own_deadline {
-            Some(_) => self.deadline.saturating_duration_since(Instant::now()),
+            Some(end) => end.saturating_duration_since(Instant::now()).min(self.timeouts.max),
             None => self.timeouts.default,
         }
     }
@@ -558,5 +558,15 @@ pub(super) mod tests {
             matches!(&received[..], [Err(status)] if status.message().contains("the lock")),
             "{received:?}"
         );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stream_with_a_long_deadline_outlives_the_maximum_timeout() {
+        let timeouts = Timeouts { default: Duration::from_secs(5), max: Duration::from_secs(60) };
+        let mut metadata = HeaderMap::new();
+        metadata.insert("grpc-timeout", "10M".parse().expect("ASCII"));
+        let context = RpcContext::new(&metadata, timeouts, CallMemory::unlimited()).expect("valid");
+        tokio::time::advance(2 * timeouts.max).await;
+        assert_eq!(context.part_timeout(), timeouts.max);
     }
 }
