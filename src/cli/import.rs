@@ -5,7 +5,8 @@
 //! 2. *Follow.* A watch from the next revision on delivers every change. Each revision is written as one
 //!    transaction, again with its position.
 //!
-//! Leases keep their ids. While the import runs, it renews those that etcd still has ([`leases`]).
+//! Leases keep their ids. While the import runs, it renews those that etcd still has ([`leases`]). They may
+//! expire between two runs, so each further run first copies the keys with leases again.
 
 mod leases;
 mod position;
@@ -13,6 +14,7 @@ mod source;
 
 use std::{process::ExitCode, time::Duration};
 
+use bytes::Bytes;
 use futures::TryStreamExt;
 use quorate_client::{Client, api::KvApi};
 use quorate_types::{CallOptions, Error, Op, Put, Txn};
@@ -21,7 +23,7 @@ use tokio::time::sleep;
 use self::{
     leases::Leases,
     position::Position,
-    source::{Change, Source},
+    source::{Change, Page, Source},
 };
 use super::{Context, Failure, args::ImportArgs, note, progress::Progress, signals::Signals};
 
@@ -41,11 +43,12 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
     let mut signals = Signals::new()?;
     let source = Source::connect(&args.from_etcd)?;
     let cluster = source.cluster_id().await?;
+    let leases = Leases::new(&source, &context.client);
     let mut import = Import {
         position: Position::load(&context.client, cluster).await?,
-        leases: Leases::default(),
-        target: context.client.clone(),
-        source,
+        leases: &leases,
+        target: &context.client,
+        source: &source,
         progress: Progress::new(PROGRESS_INTERVAL),
         written: 0,
     };
@@ -55,6 +58,8 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
     };
     let ended = tokio::select! {
         ended = importing => ended,
+        failure = leases.renew() => Err(failure),
+        never = leases.follow() => match never {},
         _ = signals.next() => Ok(()),
     };
     import.progress.clear();
@@ -64,42 +69,50 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
     ended.map(|()| ExitCode::SUCCESS)
 }
 
-struct Import {
-    source: Source,
-    target: Client,
+struct Import<'a> {
+    source: &'a Source,
+    target: &'a Client,
     position: Position,
-    leases: Leases,
+    leases: &'a Leases<'a>,
     progress: Progress,
     /// The changes written in this run.
     written: u64,
 }
 
-impl Import {
-    /// Copies the keys that exist at one revision.
+impl Import<'_> {
+    /// Copies the keys that exist at one revision. Skips those that an earlier run has copied, unless they have
+    /// a lease.
     async fn copy(&mut self) -> Result<(), Failure> {
         if self.position.revision == 0 {
             self.position.revision = self.source.revision().await?;
         }
-        while !self.position.is_copied {
-            let page = self.source.page(&self.position).await?;
-            let is_last = !page.more;
-            let mut puts = page.puts.into_iter().peekable();
-            while puts.peek().is_some() {
-                let (mut changes, mut bytes) = (Vec::new(), 0);
-                while let Some(put) = puts.next_if(|put| {
-                    changes.is_empty()
-                        || (changes.len() < OPS_MAX && bytes + put.value.len() <= TXN_BYTES_MAX)
-                }) {
-                    bytes += put.key.len() + put.value.len();
-                    self.position.copied_until = put.key.to_vec();
-                    changes.push(Change::Put(put));
-                }
-                self.write(changes, &format!("copying revision {}", self.position.revision)).await?;
-            }
-            if is_last {
+        let mut after = Bytes::new();
+        loop {
+            let Page { mut puts, more } = self.source.page(self.position.revision, &after).await?;
+            after = puts.last().map_or(after, |last| last.key.clone());
+            puts.retain(|put| put.lease != 0 || !self.position.has_copied(&put.key));
+            self.copy_page(puts).await?;
+            if !more {
                 self.position.is_copied = true;
-                self.write(Vec::new(), "copied").await?;
+                return self.write(Vec::new(), "copied").await;
             }
+        }
+    }
+
+    async fn copy_page(&mut self, puts: Vec<Put>) -> Result<(), Failure> {
+        let mut puts = puts.into_iter().peekable();
+        while puts.peek().is_some() {
+            let (mut changes, mut bytes) = (Vec::new(), 0);
+            while let Some(put) = puts.next_if(|put| {
+                changes.is_empty() || (changes.len() < OPS_MAX && bytes + put.value.len() <= TXN_BYTES_MAX)
+            }) {
+                bytes += put.key.len() + put.value.len();
+                if !self.position.has_copied(&put.key) {
+                    self.position.copied_until = put.key.to_vec();
+                }
+                changes.push(Change::Put(put));
+            }
+            self.write(changes, &format!("copying revision {}", self.position.revision)).await?;
         }
         Ok(())
     }
@@ -109,11 +122,7 @@ impl Import {
         loop {
             let failure = match self.source.changes(self.position.revision + 1).await {
                 Ok(mut revisions) => loop {
-                    let next = tokio::select! {
-                        next = revisions.try_next() => next,
-                        () = self.leases.renew_next(&self.source, &self.target) => continue,
-                    };
-                    match next {
+                    match revisions.try_next().await {
                         Ok(Some((revision, changes))) => self.apply(revision, changes).await?,
                         Ok(None) => break Error::NotReady("etcd has ended the watch".to_owned()),
                         Err(error @ Error::Compacted { .. }) => return Err(error.into()),
@@ -146,7 +155,7 @@ impl Import {
             then_ops.push(match change {
                 Change::Delete(key) => Op::delete(key),
                 Change::Put(put) => {
-                    self.leases.copy(put.lease, &self.source, &self.target).await?;
+                    self.leases.copy(put.lease).await?;
                     Op::Put(put)
                 }
             });

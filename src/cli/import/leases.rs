@@ -1,61 +1,117 @@
 //! Copies leases, and renews them while etcd still has them. Without that, their keys would disappear
 //! before the clients have moved.
 
-use std::{collections::HashMap, future::pending, time::Duration};
+use std::{
+    cell::RefCell,
+    collections::{HashMap, HashSet},
+    convert::Infallible,
+    time::Duration,
+};
 
+use futures::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, api::LeaseApi};
 use quorate_types::{CallOptions, Error, Grant, LeaseId};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep};
 
-use super::source::Source;
+use super::{Failure, source::Source};
 
 /// A lease is renewed this many times in its time to live.
 const RENEWALS: u32 = 3;
+/// How often to look for leases that are due.
+const RENEW_INTERVAL: Duration = Duration::from_millis(100);
+/// How often to list the leases of etcd.
+const LIST_INTERVAL: Duration = Duration::from_secs(1);
+/// Leases that are granted or renewed at the same time.
+const CONCURRENCY: usize = 64;
+/// The time to live of a lease that etcd has ended already. The deletion of its keys follows.
+const ENDED_TTL: Duration = Duration::from_secs(60);
 
 /// The leases that this run has copied.
-#[derive(Default)]
-pub struct Leases {
-    renewals: HashMap<LeaseId, Renewal>,
+pub struct Leases<'a> {
+    source: &'a Source,
+    target: &'a Client,
+    renewals: RefCell<HashMap<LeaseId, Renewal>>,
 }
 
-#[derive(Clone, Copy)]
 struct Renewal {
     due: Instant,
     interval: Duration,
 }
 
-impl Leases {
-    /// Grants a lease with the same id and time to live, unless this run has done so.
-    pub async fn copy(&mut self, lease: LeaseId, source: &Source, target: &Client) -> Result<(), Error> {
-        if lease == 0 || self.renewals.contains_key(&lease) {
+impl<'a> Leases<'a> {
+    pub fn new(source: &'a Source, target: &'a Client) -> Self {
+        Leases { source, target, renewals: RefCell::default() }
+    }
+
+    /// Grants a lease with the same id and time to live, unless this run renews it already.
+    pub async fn copy(&self, lease: LeaseId) -> Result<(), Error> {
+        if lease == 0 || self.renewals.borrow().contains_key(&lease) {
             return Ok(());
         }
-        // If etcd has ended the lease since, the deletion of its keys follows.
-        let ttl = source.lease_ttl(lease).await?.unwrap_or(Duration::from_secs(60));
-        let grant = Grant { id: lease, ttl, session: false };
-        match target.grant(grant, CallOptions::default()).await {
-            Ok(_) | Err(Error::LeaseExists(_)) => {}
+        let ttl = self.source.lease_ttl(lease).await?.unwrap_or(ENDED_TTL);
+        // The lease may be left from an earlier run, and about to expire.
+        let copied = match self.target.keep_alive(lease, CallOptions::default()).await {
+            Err(Error::LeaseNotFound(_)) => {
+                self.target.grant(Grant { id: lease, ttl, session: false }, CallOptions::default()).await.map(drop)
+            }
+            renewed => renewed.map(drop),
+        };
+        match copied {
+            Ok(()) | Err(Error::LeaseExists(_)) => {}
             Err(error) => return Err(error),
         }
         let interval = ttl / RENEWALS;
-        self.renewals.insert(lease, Renewal { due: Instant::now() + interval, interval });
+        self.renewals.borrow_mut().insert(lease, Renewal { due: Instant::now() + interval, interval });
         Ok(())
     }
 
-    /// Waits until the next lease is due, and renews it if etcd still has it. Errors are ignored: the next
-    /// attempt follows soon.
-    pub async fn renew_next(&mut self, source: &Source, target: &Client) {
-        let next = self.renewals.iter().min_by_key(|(_, renewal)| renewal.due);
-        let Some((lease, Renewal { due, interval })) = next.map(|(lease, renewal)| (*lease, *renewal)) else {
-            return pending().await;
-        };
-        sleep_until(due).await;
-        // Set first, because the caller may drop this future.
-        self.renewals.insert(lease, Renewal { due: Instant::now() + interval, interval });
-        match source.lease_ttl(lease).await {
-            Ok(None) => drop(self.renewals.remove(&lease)),
-            Ok(Some(_)) => drop(target.keep_alive(lease, CallOptions::default()).await),
-            Err(_) => {}
+    /// Copies new leases, also those without keys, and stops renewing those that etcd has ended.
+    pub async fn follow(&self) -> Infallible {
+        loop {
+            // After an error, the next round tries again.
+            if let Ok(listed) = self.source.leases().await {
+                let known: HashSet<_> = self.renewals.borrow().keys().copied().collect();
+                let update = async |lease: &LeaseId| {
+                    if listed.contains(lease) {
+                        let _ = self.copy(*lease).await;
+                    } else if self.source.lease_ttl(*lease).await == Ok(None) {
+                        // The list may be stale, but this answer comes from the leader.
+                        self.renewals.borrow_mut().remove(lease);
+                    }
+                };
+                stream::iter(known.symmetric_difference(&listed)).for_each_concurrent(CONCURRENCY, update).await;
+            }
+            sleep(LIST_INTERVAL).await;
+        }
+    }
+
+    /// Renews the leases, also while etcd cannot be reached. Returns if one has expired nevertheless.
+    pub async fn renew(&self) -> Failure {
+        loop {
+            sleep(RENEW_INTERVAL).await;
+            let due = stream::iter(self.take_due()).map(Ok);
+            if let Err(failure) = due.try_for_each_concurrent(CONCURRENCY, |lease| self.renew_one(lease)).await {
+                return failure;
+            }
+        }
+    }
+
+    fn take_due(&self) -> Vec<LeaseId> {
+        let (now, mut due) = (Instant::now(), Vec::new());
+        for (lease, renewal) in self.renewals.borrow_mut().iter_mut().filter(|(_, renewal)| renewal.due <= now) {
+            renewal.due = now + renewal.interval;
+            due.push(*lease);
+        }
+        due
+    }
+
+    async fn renew_one(&self, lease: LeaseId) -> Result<(), Failure> {
+        match self.target.keep_alive(lease, CallOptions::default()).await {
+            Err(Error::LeaseNotFound(_)) => {
+                Err(Failure::new(3, format!("lease {lease} has ended in Quorate: run the import again to restore its keys")))
+            }
+            // After any other error, the next renewal is still in time.
+            _ => Ok(()),
         }
     }
 }

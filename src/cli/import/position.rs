@@ -37,6 +37,10 @@ impl Position {
         Ok(Position { cluster, ..position })
     }
 
+    pub fn has_copied(&self, key: &[u8]) -> bool {
+        self.is_copied || key <= &self.copied_until[..]
+    }
+
     pub fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("a position can be written as JSON").into()
     }

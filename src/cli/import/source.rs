@@ -1,6 +1,6 @@
 //! The etcd that is imported.
 
-use std::{collections::BTreeMap, pin::Pin, time::Duration};
+use std::{collections::{BTreeMap, HashSet}, pin::Pin, time::Duration};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, future, stream};
@@ -10,11 +10,11 @@ use tonic::{
     Code, Request, Status,
     client::Grpc,
     codegen::http::uri::PathAndQuery,
+    metadata::MetadataValue,
     transport::{Channel, Endpoint},
 };
 use tonic_prost::ProstCodec;
 
-use super::position::Position;
 use crate::api::etcd::{mvccpb, pb};
 
 /// Keys in one page.
@@ -22,6 +22,10 @@ const PAGE_KEYS: i64 = 200;
 
 /// The time for etcd to answer a request.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The time to connect, the interval of pings, and the time to answer one. Without pings, a member that is
+/// cut off would look like a cluster without writes.
+const SILENCE_MAX: Duration = Duration::from_secs(6);
 
 /// The largest answer that is accepted.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
@@ -53,7 +57,9 @@ impl Source {
     pub fn connect(endpoints: &[String]) -> Result<Source, Error> {
         let endpoint = |address: &String| {
             let uri = if address.contains("://") { address.clone() } else { format!("http://{address}") };
-            let endpoint = Endpoint::from_shared(uri);
+            let endpoint = Endpoint::from_shared(uri).map(|endpoint| {
+endpoint.connect_timeout(SILENCE_MAX).http2_keep_alive_interval(SILENCE_MAX).keep_alive_timeout(SILENCE_MAX)
+});
             endpoint.map_err(|why| Error::Invalid(format!("endpoint {address:?} of etcd: {why}")))
         };
         let parsed = endpoints.iter().map(endpoint).collect::<Result<Vec<_>, _>>()?;
@@ -76,17 +82,23 @@ impl Source {
         Ok(answer.header.unwrap_or_default())
     }
 
-    /// Reads the keys after those that are copied.
-    pub async fn page(&self, position: &Position) -> Result<Page, Error> {
+    /// Reads the next keys after the key `after`.
+    pub async fn page(&self, revision: u64, after: &[u8]) -> Result<Page, Error> {
         let request = pb::RangeRequest {
-            key: [&position.copied_until[..], b"\0"].concat().into(),
+            key: [after, b"\0"].concat().into(),
             range_end: "\0".into(),
-            revision: position.revision as i64,
+            revision: revision as i64,
             limit: PAGE_KEYS,
             ..Default::default()
         };
         let answer: pb::RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
         Ok(Page { puts: answer.kvs.into_iter().map(put).collect(), more: answer.more })
+    }
+
+    pub async fn leases(&self) -> Result<HashSet<LeaseId>, Error> {
+        let path = "/etcdserverpb.Lease/LeaseLeases";
+        let answer: pb::LeaseLeasesResponse = self.call(path, pb::LeaseLeasesRequest {}).await?;
+        Ok(answer.leases.iter().map(|lease| lease.id as LeaseId).collect())
     }
 
     /// The time to live that a lease was granted. `None` if it has ended.
@@ -112,7 +124,10 @@ impl Source {
         let mut grpc = self.grpc().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         let codec = ProstCodec::<pb::WatchRequest, pb::WatchResponse>::default();
-        let watch = grpc.streaming(Request::new(requests), path, codec).await;
+        let mut request = Request::new(requests);
+        // A member without a leader then ends the watch.
+        request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
+        let watch = grpc.streaming(request, path, codec).await;
         let responses = watch.map_err(|status| self.failed(&status))?.into_inner();
         let endpoints = self.endpoints.clone();
         let revisions =

@@ -4,6 +4,7 @@
 //! recorded, and the answer must be the same.
 
 mod gateway;
+mod import;
 mod metadata;
 mod text;
 

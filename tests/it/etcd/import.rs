@@ -1,0 +1,74 @@
+//! `quorate import`. The source is another Quorate, through its etcd API.
+
+use std::{process::Child, time::Duration};
+
+use quorate::{CallOptions, Client, Grant, KeyRange, LeaseApi};
+
+use crate::{
+    api_server::{self, Member},
+    support::{SOON, cli, eventually},
+};
+
+const TTL: Duration = Duration::from_secs(4);
+
+/// A running import. Dropping it kills the process.
+struct Import(Child);
+
+impl Import {
+    fn start(from: &Member, to: &Member) -> Import {
+        let arguments = ["import", "--from-etcd", &from.address, "--endpoints", &to.address];
+        Import(cli::command().args(arguments).spawn().expect("the program starts"))
+    }
+}
+
+impl Drop for Import {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+/// Waits until both sides have the same keys, values and leases.
+async fn become_equal(source: &Client, target: &Client) {
+    let data = async |client: &Client| {
+        let kvs = client.range(KeyRange::prefix("k/")).await.expect("a read").result.kvs;
+        kvs.into_iter().map(|kv| (kv.key, kv.value, kv.lease)).collect::<Vec<_>>()
+    };
+    eventually("both sides are equal", SOON, async || match (data(source).await, data(target).await) {
+        (from, to) if from == to => Ok(()),
+        (from, to) => Err(format!("{} and {} keys", from.len(), to.len())),
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart() {
+    let (from, to) = (api_server::start().await, api_server::start().await);
+    let [source, target] = [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
+    for number in 0..250 {
+        source.put(format!("k/{number}"), "old").await.expect("a write");
+    }
+    for (id, ttl) in [(7, TTL), (8, 100 * TTL)] {
+        source.grant(Grant { id, ttl, session: false }, CallOptions::default()).await.expect("a lease");
+    }
+    source.put("k/leased", "v").lease(7).await.expect("a write");
+    let busy = source.clone();
+    tokio::spawn(async move {
+        while busy.keep_alive(7, CallOptions::default()).await.is_ok() && busy.put("busy", "").await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    });
+
+    let import = Import::start(&from, &to);
+    become_equal(&source, &target).await;
+    source.delete("k/1").await.expect("a write");
+    tokio::time::sleep(TTL * 3 / 2).await;
+    become_equal(&source, &target).await;
+    target.keep_alive(8, CallOptions::default()).await.expect("a lease without keys is copied");
+
+    drop(import);
+    target.revoke(7, CallOptions::default()).await.expect("the lease ends between two runs");
+    source.put("k/2", "new").await.expect("a write");
+    let _import = Import::start(&from, &to);
+    become_equal(&source, &target).await;
+    assert!(target.get("k/leased").await.expect("a read").value().is_some());
+}
