@@ -4,9 +4,11 @@
 //! - A client that has less than its fair share in progress is always admitted, whatever the others
 //!   do. So are the keep-alives of leases.
 //! - Large reads run a few at a time, and their clients take turns ([`turns`]).
+//! - No client can take all leases or sessions ([`grants`]).
 //!
 //! A request holds its permit until its work has ended, even if the client has stopped waiting.
 
+mod grants;
 mod limit;
 mod turns;
 
@@ -27,6 +29,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::{
+    grants::Grants,
     limit::AdaptiveLimit,
     turns::{Turn, Turns},
 };
@@ -77,6 +80,7 @@ pub struct Admission {
     writes: Arc<Gate>,
     large_reads: Arc<Turns>,
     range_writes: Arc<Turns>,
+    pub grants: Grants,
 }
 
 /// Admits requests of one kind.
@@ -137,6 +141,7 @@ impl Admission {
             writes: Gate::new("limits.inflight_writes_max", limits.inflight_writes_max),
             large_reads: Turns::new(LARGE_READS_MAX),
             range_writes: Turns::new(RANGE_WRITES_MAX),
+            grants: Grants::default(),
         }
     }
 

@@ -117,12 +117,13 @@ impl Node {
             )));
         }
         let limits = &self.inner.config.limits;
+        let share_of = self.inner.admission.grants.count(self.origin);
         let grant = GrantLease {
             lease: grant.id,
             ttl_ms: u64::try_from(grant.ttl.as_millis()).unwrap_or(u64::MAX),
             session: grant.session,
-            leases_max: limits.leases_max as u64,
-            sessions_max: limits.sessions_max as u64,
+            leases_max: share_of(limits.leases_max) as u64,
+            sessions_max: share_of(limits.sessions_max) as u64,
             generated_id_min,
         };
         self.write(Operation::Grant(grant), options, result_of!(Grant)).await

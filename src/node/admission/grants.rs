@@ -1,0 +1,34 @@
+//! Keeps one client from taking all leases or sessions of the cluster.
+//!
+//! The last quarter of each limit is reserved for clients that have asked for only a few. The limit that
+//! applies is part of the command, so all members make the same decision.
+
+use std::collections::HashMap;
+
+use parking_lot::Mutex;
+
+use super::Origin;
+
+/// The number of grants for which a client may use the reserve.
+const FEW: usize = 16;
+
+/// The number of clients to remember. At this bound, those with few grants are forgotten first.
+const CLIENTS_MAX: usize = 16 << 10;
+
+/// The number of leases and sessions that each client has asked for.
+#[derive(Default)]
+pub struct Grants(Mutex<HashMap<u64, usize>>);
+
+impl Grants {
+    /// Counts a request. Returns a function that reduces a limit to what applies to this request.
+    pub fn count(&self, origin: Origin) -> impl Fn(usize) -> usize + use<> {
+        let mut counts = self.0.lock();
+        if counts.len() >= CLIENTS_MAX {
+            *counts = counts.drain().filter(|(_, count)| *count > FEW).take(CLIENTS_MAX / 2).collect();
+        }
+        let count = counts.entry(origin.client()).or_default();
+        *count = count.saturating_add(1);
+        let uses_reserve = origin == Origin::Program || *count <= FEW;
+        move |limit| if uses_reserve { limit } else { limit - limit / 4 }
+    }
+}
