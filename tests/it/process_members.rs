@@ -80,7 +80,7 @@ async fn a_change_that_would_leave_no_majority_is_refused() {
     cluster.kill(3);
     // The leader has no reason yet to believe that member 3 is gone.
     let refused = cluster.cli(&["member", "demote", "2"]).expect(3);
-    assert!(refused.stderr.contains("3 cannot be reached"), "{refused:?}");
+    assert!(refused.stderr.contains("too few log entries: 3."), "{refused:?}");
     cluster.cli(&["member", "remove", "3"]).expect(0);
     cluster.cli(&["put", "k", "v"]).expect(0);
 }

@@ -9,6 +9,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("src/api/lease.rs", "the call waits for the task"),
     ("src/api/request.rs", "the call waits for the task"),
     ("src/node/admission.rs", "the read waits for the task"),
+    ("src/node/backup/mod.rs", "the backup ends with an error"),
     ("src/node/lifecycle.rs", "the member fails"),
     ("src/node/shutdown.rs", "the shutdown waits for the task"),
     ("src/raft/runtime.rs", "the member fails"),
