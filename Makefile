@@ -4,12 +4,14 @@ CARGO   ?= cargo
 ROUNDS  ?=
 NODES   ?= 3
 DIR     ?= .cluster
+# The version that `make upgrade-test` starts from: the last commit with the previous log format.
+FROM    ?= 012127f
 # `make deps` installs tools here.
 export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million bench bench-etcd bench-check failover growth soak
+	million bench bench-etcd bench-check failover growth soak upgrade-test
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -65,6 +67,12 @@ chaos: compiler ## Kill members under load, in a release build: make chaos ROUND
 	$(CARGO) build --release --locked --bin quorate
 	QUORATE_TEST_BIN=$(CURDIR)/target/release/quorate QUORATE_CHAOS_ROUNDS=$(or $(ROUNDS),200) \
 		$(CARGO) test --locked --test it -- --nocapture --test-threads=1 process_chaos
+
+upgrade-test: compiler ## Upgrade a cluster under load from an older version, and roll it back: make upgrade-test [FROM=COMMIT]
+	rm -rf target/upgrade/source && mkdir -p target/upgrade/source
+	git archive $(FROM) | tar -x --touch -C target/upgrade/source
+	cd target/upgrade/source && $(CARGO) build --locked --profile quick --no-default-features --features cli --target-dir ..
+	QUORATE_OLD_BIN=$(CURDIR)/target/upgrade/quick/quorate $(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
 
 torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]
 	target/release/quorate torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \

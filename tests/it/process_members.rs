@@ -1,15 +1,17 @@
 //! Members that join, are replaced, move and leave, as real processes.
 
-use std::{fs, time::Duration};
+use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
 
-use quorate_types::{Level, NodeId};
+use quorate_client::Client;
+use quorate_lab::torture::cluster::proxy::{CLIENTS, LinkFault, Network};
+use quorate_types::{Level, NodeId, Route};
 use serde_json::Value;
 
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
     eventually,
-    load::{Acknowledged, Load, Workload},
+    load::SteadyLoad,
 };
 
 /// The exit code of a member that was removed.
@@ -34,10 +36,9 @@ async fn becomes(cluster: &Cluster, at: NodeId, expected: &[(NodeId, bool)]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn all_machines_are_replaced_under_load_with_one_command_each() {
     let mut cluster = Cluster::three().await;
-    let acknowledged = Acknowledged::default();
-    let load = Load::start(&cluster, Workload::small("k/"), acknowledged.clone());
+    let load = SteadyLoad::start(&cluster);
     for (old, new) in [(1, 4), (2, 5), (3, 6)] {
-        acknowledged.grows_by(100, SOON).await;
+        load.continues().await;
         cluster.join(new, old, &["--replace", &old.to_string()]).await;
         assert_eq!(cluster.wait_exit(old), REMOVED, "member {old}");
         let again = cli::finish(cluster.serve_command(old, &[]));
@@ -46,9 +47,8 @@ async fn all_machines_are_replaced_under_load_with_one_command_each() {
     }
     becomes(&cluster, 6, &[(4, true), (5, true), (6, true)]).await;
     // The client was configured with the addresses of members 1 to 3.
-    acknowledged.grows_by(100, SOON).await;
-    load.finish().await;
-    acknowledged.verify(&cluster, "k/").await;
+    load.continues().await;
+    load.verify(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -91,7 +91,8 @@ async fn a_read_replica_serves_reads_and_never_votes() {
     cluster.join(4, 1, &["--learner"]).await;
     cluster.cli(&["put", "k", "v"]).expect(0);
     let replica = cluster.node(4);
-    for level in [Level::Linearizable, Level::Bounded { max_age: Duration::from_secs(5) }, Level::Eventual] {
+    let (bounded, session) = (Level::Bounded { max_age: Duration::from_secs(5) }, Level::Session { min_revision: 2 });
+    for level in [Level::Linearizable, Level::Log, Level::LeaseOrIndex, bounded, session, Level::Eventual] {
         let read = replica.get("k", level).await.expect("an answer");
         assert_eq!(read.result.kvs.len(), 1, "{level}");
     }
@@ -164,6 +165,55 @@ async fn an_upgrade_is_completed_only_when_all_members_answer() {
     cluster.kill(3);
     let refused = cluster.cli(&["upgrade"]).expect(3);
     assert!(refused.stderr.contains("older version: 3"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the build of an older version: make upgrade-test"]
+async fn a_rolling_upgrade_and_its_rollback_fail_no_write() {
+    let old = PathBuf::from(env::var_os("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN is set"));
+    let new = crate::support::binary();
+    let mut cluster = Cluster::prepare(Spec::default()).await;
+    cluster.ids().into_iter().for_each(|id| cluster.launch_program(id, &old));
+    cluster.wait_all_ready().await;
+    let load = SteadyLoad::start(&cluster);
+    for program in [&new, &old, &new] {
+        for id in cluster.ids() {
+            load.continues().await;
+            assert_eq!(cluster.stop(id), Some(0), "member {id}");
+            cluster.launch_program(id, program);
+            cluster.wait_ready(id).await;
+        }
+        // Each version leads for long enough to propose its periodic entries.
+        tokio::time::sleep(Duration::from_secs(6)).await;
+    }
+    cluster.cli(&["upgrade"]).expect(0);
+    load.continues().await;
+    load.verify(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_go_to_the_nearest_member_and_then_to_the_next_nearest() {
+    let mut cluster = Cluster::three().await;
+    cluster.join(4, 1, &["--learner"]).await;
+    let voters = (1..=3).map(|id| (id, cluster.client_addr(id).to_owned())).collect();
+    let network = Network::start(&BTreeMap::new(), &voters).await.expect("ports for proxies");
+    for (id, ms) in [(1, 300), (2, 100), (3, 300)] {
+        network.inject([(CLIENTS, id)], LinkFault::Delay(Duration::from_millis(ms)));
+    }
+    let client = Client::connect((1..=3).filter_map(|id| network.client_addr(id))).expect("endpoints");
+    // The client is not configured with the read replica.
+    for nearest in [4, 2] {
+        eventually("all reads go to the nearest member", SOON, async || {
+            let mut served_by = Vec::new();
+            for _ in 0..4 {
+                let read = client.get("k").at(Level::Eventual).route(Route::Nearest).await;
+                served_by.push(read.expect("an answer").evidence.served_by);
+            }
+            if served_by == [nearest; 4] { Ok(()) } else { Err(format!("{served_by:?}")) }
+        })
+        .await;
+        cluster.kill(nearest);
+    }
 }
 
 fn copy_dir(from: &std::path::Path, to: &std::path::Path) {

@@ -118,7 +118,8 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
     }
     cluster.stop(3);
     cluster.launch(3, &others.serve().each_ref().map(String::as_str));
-    for id in [1, 3] {
+    cluster.launch_joining(4, 1, &others.serve().each_ref().map(String::as_str));
+    for id in [1, 3, 4] {
         eventually(&format!("member {id} logs the reason"), SOON, async || {
             let log = cluster.log(id);
             let has_reason = log.lines().any(|line| line.contains("TLS") && line.contains("another CA"));
@@ -127,6 +128,8 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
         .await;
     }
     certs.client(&cluster).put("k", "v").await.expect("the other two are a quorum");
+    let members = certs.client(&cluster).members(CallOptions::default()).await.expect("a list").members;
+    assert_eq!(members.len(), 3, "the stranger has not joined");
 }
 
 #[tokio::test]

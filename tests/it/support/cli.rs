@@ -51,7 +51,8 @@ pub fn command_with_open_files(files: u32) -> Command {
     command
 }
 
-fn isolated(mut command: Command) -> Command {
+/// Removes the `QUORATE_*` variables and the standard input from a command.
+pub fn isolated(mut command: Command) -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("QUORATE_")) {
         command.env_remove(name);
     }

@@ -217,6 +217,14 @@ impl Cluster {
     /// Starts a new member that joins the cluster through the member `via`, and waits until it is ready.
     /// `id` must be the one that the cluster will assign.
     pub async fn join(&mut self, id: NodeId, via: NodeId, flags: &[&str]) {
+        self.launch_joining(id, via, flags);
+        self.wait_ready(id).await;
+        let status = self.node(id).status().await.expect("a status");
+        assert_eq!(status.id, id, "the cluster has assigned another id");
+    }
+
+    /// Like [`join`](Self::join), but does not wait.
+    pub fn launch_joining(&mut self, id: NodeId, via: NodeId, flags: &[&str]) {
         let (peer_addr, client_addr) = (ports::free_addr(), ports::free_addr());
         let own = ["--join", self.peer_addr(via), "--advertise-peer", &peer_addr];
         let join = own.into_iter().chain(["--advertise-client", &client_addr]).chain(flags.iter().copied());
@@ -224,9 +232,6 @@ impl Cluster {
         let dir = self.dir.path().join(format!("node-{id}"));
         self.members.insert(id, Member { peer_addr, client_addr, dir, join, child: None });
         self.launch(id, &[]);
-        self.wait_ready(id).await;
-        let status = self.node(id).status().await.expect("a status");
-        assert_eq!(status.id, id, "the cluster has assigned another id");
     }
 
     /// Waits until a member has ended on its own, and returns its exit code.
@@ -256,7 +261,17 @@ impl Cluster {
 
     /// Starts a stopped member with additional flags. Does not wait until it is ready.
     pub fn launch(&mut self, id: NodeId, flags: &[&str]) {
-        let mut command = self.serve_command(id, flags);
+        self.spawn(id, self.serve_command(id, flags));
+    }
+
+    /// Starts a stopped member with another build of the program.
+    pub fn launch_program(&mut self, id: NodeId, program: &Path) {
+        let mut command = cli::isolated(Command::new(program));
+        command.args(self.serve_command(id, &[]).get_args());
+        self.spawn(id, command);
+    }
+
+    fn spawn(&mut self, id: NodeId, mut command: Command) {
         let member = self.member(id);
         assert!(member.child.is_none(), "member {id} is already running");
         fs::create_dir_all(&member.dir).expect("the member's directory");

@@ -10,8 +10,8 @@ use std::{
 };
 
 use quorate_client::Client;
-use quorate_types::Level;
-use tokio::task::JoinSet;
+use quorate_types::{Error, Level};
+use tokio::{task::JoinSet, time::{Instant, interval_at}};
 use tokio_util::sync::CancellationToken;
 
 use super::{SOON, cluster::Cluster, eventually};
@@ -129,6 +129,56 @@ impl Load {
         while let Some(ended) = self.writers.join_next().await {
             ended.expect("a writer does not panic");
         }
+    }
+}
+
+/// A client with the default settings that writes at a fixed rate, `QUORATE_WRITES_PER_SECOND`. None of its
+/// writes may fail.
+pub struct SteadyLoad {
+    acknowledged: Acknowledged,
+    rate: u32,
+    began: Instant,
+    stop: CancellationToken,
+    /// Each writer returns its errors.
+    writers: JoinSet<Vec<Error>>,
+}
+
+impl SteadyLoad {
+    pub fn start(cluster: &Cluster) -> SteadyLoad {
+        let rate = super::setting("QUORATE_WRITES_PER_SECOND", 100) as u32;
+        let (client, acknowledged) = (connect(cluster), Acknowledged::default());
+        let (began, stop, mut writers) = (Instant::now(), CancellationToken::new(), JoinSet::new());
+        let (count, gap) = (rate.div_ceil(30), Duration::from_secs(1) / rate);
+        for writer in 0..count {
+            let (client, acknowledged, stop) = (client.clone(), acknowledged.clone(), stop.clone());
+            writers.spawn(async move {
+                let (mut due, mut errors) = (interval_at(began + gap * writer, gap * count), Vec::new());
+                for number in (0u64..).take_while(|_| !stop.is_cancelled()) {
+                    due.tick().await;
+                    let key = format!("steady/{writer}/{number}");
+                    match client.put(key.clone(), "v").timeout(SOON).await {
+                        Ok(_) => acknowledged.add(key),
+                        Err(error) => errors.push(error),
+                    }
+                }
+                errors
+            });
+        }
+        SteadyLoad { acknowledged, rate, began, stop, writers }
+    }
+
+    /// Waits for the writes of two more seconds.
+    pub async fn continues(&self) {
+        self.acknowledged.grows_by(2 * self.rate as usize, SOON).await;
+    }
+
+    /// Stops writing. Checks that no write has failed, and that every member has all of them.
+    pub async fn verify(self, cluster: &Cluster) {
+        self.stop.cancel();
+        let errors = self.writers.join_all().await.concat();
+        println!("{} writes in {:.1?}, {} failed", self.acknowledged.count(), self.began.elapsed(), errors.len());
+        assert_eq!(errors.first(), None);
+        self.acknowledged.verify(cluster, "steady/").await;
     }
 }
 
