@@ -46,6 +46,8 @@ fn response(
         stages: status.stages,
         client_connections: connections.count() as u64,
         client_bytes: connections.memory().held() as u64,
+        watch_bytes: status.watch_bytes,
+        session_bytes: status.session_bytes,
         low_space: status.low_space.map_or(String::new(), |why| why.to_string()),
         backups: Some(backups(status.backups)),
     }

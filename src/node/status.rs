@@ -43,6 +43,10 @@ pub struct Status {
     pub state_bytes: u64,
     /// The free space on the disk of the data directory, in bytes.
     pub free_disk_bytes: u64,
+    /// The memory of events that watches have not sent yet, in bytes.
+    pub watch_bytes: u64,
+    /// The memory of the answers that sessions store for retries, in bytes.
+    pub session_bytes: u64,
     /// Why disk space keeps the member from accepting writes that add data. On a follower, whether
     /// its own disk is low.
     pub low_space: Option<Error>,
@@ -100,6 +104,8 @@ impl Node {
             log_bytes: node.log.size(),
             state_bytes: node.state.size(),
             free_disk_bytes: node.space.free_bytes(),
+            watch_bytes: node.watches.buffered_bytes() as u64,
+            session_bytes: node.state.session_bytes(),
             low_space: node.low_space(),
             ready: node.lifecycle.is_ready() && !node.is_cut_off_for(node.config.election_timeout_max),
             uptime: node.env.now().since(node.started),

@@ -162,8 +162,8 @@ impl Hub {
         self.shared.subscription(watch.clone(), 1)
     }
 
-    #[cfg(test)]
-    pub(super) fn buffered_bytes(&self) -> usize {
+    /// The bytes of events that watches have not sent yet.
+    pub fn buffered_bytes(&self) -> usize {
         self.shared.budget.held()
     }
 }

@@ -306,6 +306,8 @@ impl Serialize for StatusObject<'_> {
         object.serialize_entry("backups", &status.backups.as_ref().map(BackupsObject::new))?;
         object.serialize_entry("client_connections", &status.client_connections)?;
         object.serialize_entry("client_bytes", &status.client_bytes)?;
+        object.serialize_entry("watch_bytes", &status.watch_bytes)?;
+        object.serialize_entry("session_bytes", &status.session_bytes)?;
         object.serialize_entry("version", &status.version)?;
         object.serialize_entry("ready", &status.ready)?;
         object.serialize_entry("uptime_ms", &status.uptime_ms)?;

@@ -111,7 +111,7 @@ pub(super) struct Leases {
     alarms: RedBlackTreeMapSync<(Alarm, NodeId), ()>,
     by_id: RedBlackTreeMapSync<LeaseId, Lease>,
     sessions: u64,
-    response_bytes: u64,
+    pub response_bytes: u64,
 }
 
 #[derive(Clone)]

@@ -199,6 +199,11 @@ impl StateReader {
         (published.leases.after(after).take(limit).collect(), published.view())
     }
 
+    /// Returns the memory that the stored responses of all sessions take, in bytes.
+    pub fn session_bytes(&self) -> u64 {
+        self.shared.core().published.read().leases.response_bytes
+    }
+
     /// Returns the raised alarms and their members.
     pub fn alarms(&self) -> Vec<(Alarm, NodeId)> {
         self.shared.core().published.read().leases.alarms().collect()
