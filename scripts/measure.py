@@ -13,6 +13,11 @@
   backup [--keys 5000000] [--turns 3]
       The latency of puts under full load with and without a backup, in turns, and how long a restore
       takes. Fails if the restored state has another hash.
+  tls [--turns 3]
+      The cost of puts and gets with and without mutual TLS, in turns.
+  overload
+      Goodput of puts with a deadline of 300 ms: at its peak, with ten times the clients, and a second
+      after they have left.
   soak [--minutes 30]
       Full load with periodic compaction: terms, memory, disk space.
   check [--record]
@@ -57,15 +62,19 @@ def free_base():
 class Cluster:
     """A cluster of three members. It is deleted at the end of the `with` block."""
 
-    def __init__(self, **settings):
+    def __init__(self, tls=False, **settings):
         (ROOT / "target/measure").mkdir(parents=True, exist_ok=True)
         self.dir = Path(tempfile.mkdtemp(dir=ROOT / "target/measure"))
         self.base = free_base()
         self.env = os.environ | {"QUORATE_BIN": str(BIN)} | {f"QUORATE_{k.upper()}": v for k, v in settings.items()}
         self.endpoints = ",".join(f"127.0.0.1:{self.base + id}" for id in (1, 2, 3))
+        self.start_options = ["--tls"] if tls else []
+        files = {"ca": "ca", "cert": "admin", "key": "admin-key"} if tls else {}
+        self.client_options = ["--endpoints", self.endpoints, "-o", "json"]
+        self.client_options += [f"--tls-{option}={self.dir}/c/certs/{file}.pem" for option, file in files.items()]
 
     def __enter__(self):
-        self.script("start", "--base-port", str(self.base))
+        self.script("start", "--base-port", str(self.base), *self.start_options)
         return self
 
     def __exit__(self, *_):
@@ -83,14 +92,14 @@ class Cluster:
         return [self.pid(id) for id in (1, 2, 3) if (self.dir / f"c/node-{id}/pid").exists()]
 
     def run(self, *words, check=True):
-        command = [BIN, "--endpoints", self.endpoints, "-o", "json", *map(str, words)]
+        command = [BIN, *self.client_options, *map(str, words)]
         done = subprocess.run(command, capture_output=True, text=True)
         if check and done.returncode:
             sys.exit(f"error: {' '.join(map(str, words))}: {done.stderr.strip()}")
         return json.loads(done.stdout or "null")
 
     def bench(self, *words):
-        command = [BIN, "bench", *map(str, words), "--endpoints", self.endpoints, "-o", "json"]
+        command = [BIN, "bench", *map(str, words), *self.client_options]
         command += ["--server-pids", ",".join(map(str, self.pids()))]
         return subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
 
@@ -376,6 +385,35 @@ def restored_hash(cluster, file):
         member.wait()
 
 
+def tls(options):
+    runs = {False: [], True: []}
+    for turn in range(options.turns):
+        for encrypted in (turn % 2 == 1, turn % 2 == 0):
+            log(f"turn {turn + 1}: {'with' if encrypted else 'without'} TLS")
+            with Cluster(tls=encrypted) as cluster:
+                runs[encrypted].append(pair(cluster))
+    row("operation", "ops/s, plain", "ops/s, TLS", "CPU µs, plain", "CPU µs, TLS", "CPU ratio")
+    row(*["---"] * 6)
+    for at, name in enumerate(["put", "get"]):
+        rates, cpu = ([statistics.median(run[at][field] for run in side) for side in runs.values()]
+                      for field in ("ops_per_s", "server_cpu_us_per_op"))
+        row(name, *map(round, rates), *(f"{us:.1f}" for us in cpu), f"{cpu[1] / cpu[0]:.2f}")
+
+
+def overload(_):
+    with Cluster() as cluster:
+        def goodput(clients, warmup="2s", duration="4s"):
+            return cluster.measured("put", "--timeout", "300ms", "--clients", clients, "--connections", 64,
+                                    "--warmup", warmup, "--duration", duration)["ops_per_s"]
+
+        peak, clients = max((goodput(clients), clients) for clients in (500, 1000, 2000))
+        burst, after = goodput(10 * clients), goodput(clients, warmup="1s", duration="1s")
+    row("load", "clients", "puts/s in time", "relative")
+    row(*["---"] * 4)
+    for name, count, rate in [("peak", clients, peak), ("ten times", 10 * clients, burst), ("a second later", clients, after)]:
+        row(name, count, round(rate), f"{rate / peak:.2f}")
+
+
 def soak(options):
     row("minute", "puts/s", "p99 ms", "µs/put", "MiB per member", "disk MB per member", "term", "errors")
     row(*["---"] * 8)
@@ -437,6 +475,8 @@ def main():
     saving = commands.add_parser("backup")
     saving.add_argument("--keys", type=int, default=5_000_000)
     saving.add_argument("--turns", type=int, default=3)
+    commands.add_parser("tls").add_argument("--turns", type=int, default=3)
+    commands.add_parser("overload")
     commands.add_parser("soak").add_argument("--minutes", type=int, default=30)
     commands.add_parser("check").add_argument("--record", action="store_true")
     options = parser.parse_args()
