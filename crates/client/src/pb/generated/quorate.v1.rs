@@ -680,6 +680,12 @@ pub struct StatusResponse {
     /// The memory that the calls of clients hold, without up to 16 KiB of each connection.
     #[prost(uint64, tag = "23")]
     pub client_bytes: u64,
+    /// The memory of events that watches have not sent yet.
+    #[prost(uint64, tag = "24")]
+    pub watch_bytes: u64,
+    /// The memory of the answers that sessions store for retries.
+    #[prost(uint64, tag = "25")]
+    pub session_bytes: u64,
     /// Why disk space keeps this member from accepting writes that add data. On a follower, whether its
     /// own disk is low. Empty if there is enough space.
     #[prost(string, tag = "30")]
