@@ -133,7 +133,8 @@ pub struct Config {
     pub log_entries_kept: u64,
     /// Size of the cache of decoded recent log entries, in bytes. Default: 16 MiB.
     pub entry_cache_bytes: usize,
-    /// Size of the storage engine's page cache, in bytes. Default: 64 MiB.
+    /// Size of the storage engine's page cache, in bytes. The newest values of recently used keys have a
+    /// separate cache of 32 MiB. Raise this if clients often read more than that. Default: 8 MiB.
     pub engine_cache_bytes: u64,
     /// Disk space to keep free, in bytes. While a member has less, it accepts no writes that add
     /// data as leader: they fail with [`Error::NoSpace`]. Deletes and compaction may use a part of
@@ -188,7 +189,7 @@ impl Default for Config {
             history_kept: Duration::from_secs(3600),
             log_entries_kept: 10_000,
             entry_cache_bytes: 16 << 20,
-            engine_cache_bytes: 64 << 20,
+            engine_cache_bytes: 8 << 20,
             free_bytes_min: 128 << 20,
             backup_to: String::new(),
             backup_every: Duration::from_secs(3600),

@@ -85,7 +85,11 @@ mod tests {
                 let mut answer = Message::from_vec(&query[..length]).expect("a query").into_response();
                 for (priority, host, port) in records {
                     let srv = SRV::new(*priority, 0, *port, host.parse().expect("a name"));
-                    answer.add_answer(Record::from_rdata(answer.queries[0].name().clone(), 1, RData::SRV(srv)));
+                    answer.add_answer(Record::from_rdata(
+                        answer.queries[0].name().clone(),
+                        1,
+                        RData::SRV(srv),
+                    ));
                 }
                 socket.send_to(&answer.to_vec().expect("an answer"), from).await.expect("sent");
             }

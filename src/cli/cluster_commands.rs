@@ -165,7 +165,11 @@ fn status_row(endpoint: &str, status: &v1::StatusResponse, lag: Option<&u64>) ->
         output::size(status.log_bytes),
         output::size(status.state_bytes),
         output::size(status.free_disk_bytes),
-        format!("{}, {}", status.client_connections, output::size(status.client_bytes + status.watch_bytes + status.session_bytes)),
+        format!(
+            "{}, {}",
+            status.client_connections,
+            output::size(status.client_bytes + status.watch_bytes + status.session_bytes)
+        ),
         humantime::format_duration(Duration::from_secs(status.uptime_ms / 1000)).to_string(),
         if status.ready { "yes" } else { "no" }.to_owned(),
         status.version.clone(),

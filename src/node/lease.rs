@@ -29,7 +29,8 @@ impl LeaderLease {
     /// How long the lease lasts, counted from the sending of a message that a quorum has
     /// acknowledged: the shortest promise of any member, minus the clock drift and the margin.
     pub fn duration(&self, config: &Config) -> Duration {
-        let promise = if Mutant::PromisesIgnored.is_on() { config.promise() } else { self.promises.shortest() };
+        let promise =
+            if Mutant::PromisesIgnored.is_on() { config.promise() } else { self.promises.shortest() };
         if Mutant::LeaseWithoutMargin.is_on() { promise } else { config.lease(promise) }
     }
 

@@ -8,12 +8,20 @@ use http_body_util::BodyExt;
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
-use tokio::{io::{AsyncRead, AsyncWrite}, time::sleep};
+use tokio::{
+    io::{AsyncRead, AsyncWrite},
+    time::sleep,
+};
 use tokio_util::sync::CancellationToken;
 use tonic::body::Body;
 use tower::Service;
 
-use super::{answer::counted, connections::{Admitted, Connection}, memory::CallMemory, patience};
+use super::{
+    answer::counted,
+    connections::{Admitted, Connection},
+    memory::CallMemory,
+    patience,
+};
 
 /// Time for the client to send the headers of a request. An idle connection is closed after it.
 const HEADER_TIME_MAX: Duration = Duration::from_secs(60);

@@ -51,9 +51,9 @@ pub use self::{
 /// Bytes of recent events in the ring. Older events are read from the history.
 const RING_BYTES_MAX: usize = 8 << 20;
 
-/// Revisions in the ring: a few seconds of high load, so that a watch that moves to another member
+/// Revisions in the ring: a few seconds of usual load, so that a watch that moves to another member
 /// rarely has to read the history.
-const RING_REVISIONS_MAX: u64 = 16_384;
+const RING_REVISIONS_MAX: u64 = 4096;
 
 /// Revisions in the inbox of a subscription. One more makes it unsynced.
 const INBOX_REVISIONS_MAX: usize = 256;

@@ -91,7 +91,8 @@ async fn a_read_replica_serves_reads_and_never_votes() {
     cluster.join(4, 1, &["--learner"]).await;
     cluster.cli(&["put", "k", "v"]).expect(0);
     let replica = cluster.node(4);
-    let (bounded, session) = (Level::Bounded { max_age: Duration::from_secs(5) }, Level::Session { min_revision: 2 });
+    let (bounded, session) =
+        (Level::Bounded { max_age: Duration::from_secs(5) }, Level::Session { min_revision: 2 });
     for level in [Level::Linearizable, Level::Log, Level::LeaseOrIndex, bounded, session, Level::Eventual] {
         let read = replica.get("k", level).await.expect("an answer");
         assert_eq!(read.result.kvs.len(), 1, "{level}");
@@ -171,7 +172,7 @@ async fn an_upgrade_is_completed_only_when_all_members_answer() {
 #[ignore = "needs the build of an older version: make upgrade-test"]
 async fn a_rolling_upgrade_and_its_rollback_fail_no_write() {
     let old = PathBuf::from(env::var_os("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN is set"));
-    let new = crate::support::binary();
+    let new = cli::binary();
     let mut cluster = Cluster::prepare(Spec::default()).await;
     cluster.ids().into_iter().for_each(|id| cluster.launch_program(id, &old));
     cluster.wait_all_ready().await;

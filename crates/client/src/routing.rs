@@ -24,7 +24,9 @@ const ADVERTISED_MAX: usize = 64;
 /// serves.
 pub(super) fn route_of_read(consistency: Consistency) -> Route {
     match (consistency.route, consistency.level) {
-        (Route::Any | Route::Nearest, Level::LeaderLocal | Level::Lease | Level::LeaseOrIndex) => Route::Leader,
+        (Route::Any | Route::Nearest, Level::LeaderLocal | Level::Lease | Level::LeaseOrIndex) => {
+            Route::Leader
+        }
         (route, _) => route,
     }
 }
@@ -83,10 +85,7 @@ impl ClusterView {
     /// Starts with the configured addresses. Round-robin begins at index `start`, which is random,
     /// so that clients spread over the members.
     pub fn new(addresses: Vec<String>, start: usize) -> ClusterView {
-        let endpoints = addresses
-            .into_iter()
-            .map(Endpoint::new)
-            .collect();
+        let endpoints = addresses.into_iter().map(Endpoint::new).collect();
         ClusterView { endpoints, next: start, ..ClusterView::default() }
     }
 

@@ -15,8 +15,8 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use prost_reflect::{DynamicMessage, MethodDescriptor};
 use prost::Message;
+use prost_reflect::{DynamicMessage, MethodDescriptor};
 use quorate_client::env::blocking;
 use quorate_types::Error;
 use tokio::time::timeout;
@@ -63,7 +63,9 @@ where
     let answered = match timeout(REQUEST_TIME_MAX, read(&head, body)).await {
         Ok(Ok(body)) => call(services, head, body, method).await,
         Ok(Err(status)) => Err(status),
-        Err(_) => Err(Status::deadline_exceeded(format!("the request is incomplete after {REQUEST_TIME_MAX:?}"))),
+        Err(_) => {
+            Err(Status::deadline_exceeded(format!("the request is incomplete after {REQUEST_TIME_MAX:?}")))
+        }
     };
     answered.unwrap_or_else(|status| failure(&status))
 }
@@ -102,7 +104,10 @@ where
 }
 
 /// Runs the translation of a message of this size.
-async fn translate<T: Send + 'static>(bytes: usize, work: impl FnOnce() -> T + Send + 'static) -> Result<T, Status> {
+async fn translate<T: Send + 'static>(
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
     if bytes <= INLINE_BYTES_MAX {
         return Ok(work());
     }

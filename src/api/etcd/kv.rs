@@ -87,7 +87,9 @@ impl Etcd {
         let RangeAnswer { result, .. } = read?;
         if range.limit == 0 && is_cut(&result, &range) {
             let (what, limit, actual) = match result.kvs.len() {
-                RANGE_PAIRS_MAX => ("of pairs in a range without a limit", RANGE_PAIRS_MAX, result.count as usize),
+                RANGE_PAIRS_MAX => {
+                    ("of pairs in a range without a limit", RANGE_PAIRS_MAX, result.count as usize)
+                }
                 _ => ("of an answer to a range without a limit", RANGE_BYTES_MAX, RANGE_BYTES_MAX + 1),
             };
             return Err(Error::too_large(what, limit, actual).into());

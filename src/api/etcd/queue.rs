@@ -218,8 +218,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let config = Config { advertise_peer: ports::free_addr().unwrap(), ..Config::standalone(dir.path()) };
         let node = Node::start(config).await.unwrap();
-        let enter =
-            async |lease| Entry::enter(node.clone(), b"m", lease, "".into(), CallOptions::default()).await.unwrap();
+        let enter = async |lease| {
+            Entry::enter(node.clone(), b"m", lease, "".into(), CallOptions::default()).await.unwrap()
+        };
         let (abandoned, other) = (enter(0).await, enter(0).await);
         enter(abandoned.lease).await.wait().await.expect("the retry gets the lock");
         abandoned.deletion().await;

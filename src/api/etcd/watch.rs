@@ -229,7 +229,12 @@ impl Multiplexer {
     }
 
     fn rejection(&self, reason: &str) -> pb::WatchResponse {
-        pb::WatchResponse { created: true, canceled: true, cancel_reason: reason.to_owned(), ..self.response(NO_ID) }
+        pb::WatchResponse {
+            created: true,
+            canceled: true,
+            cancel_reason: reason.to_owned(),
+            ..self.response(NO_ID)
+        }
     }
 
     /// Opens a watch. Unless the client has chosen a start, it begins after `present`, the revision in the

@@ -51,9 +51,11 @@ impl<'a> Leases<'a> {
         let ttl = self.source.lease_ttl(lease).await?.unwrap_or(ENDED_TTL);
         // The lease may be left from an earlier run, and about to expire.
         let copied = match self.target.keep_alive(lease, CallOptions::default()).await {
-            Err(Error::LeaseNotFound(_)) => {
-                self.target.grant(Grant { id: lease, ttl, session: false }, CallOptions::default()).await.map(drop)
-            }
+            Err(Error::LeaseNotFound(_)) => self
+                .target
+                .grant(Grant { id: lease, ttl, session: false }, CallOptions::default())
+                .await
+                .map(drop),
             renewed => renewed.map(drop),
         };
         match copied {
@@ -79,7 +81,9 @@ impl<'a> Leases<'a> {
                         self.renewals.borrow_mut().remove(lease);
                     }
                 };
-                stream::iter(known.symmetric_difference(&listed)).for_each_concurrent(CONCURRENCY, update).await;
+                stream::iter(known.symmetric_difference(&listed))
+                    .for_each_concurrent(CONCURRENCY, update)
+                    .await;
             }
             sleep(LIST_INTERVAL).await;
         }
@@ -90,7 +94,9 @@ impl<'a> Leases<'a> {
         loop {
             sleep(RENEW_INTERVAL).await;
             let due = stream::iter(self.take_due()).map(Ok);
-            if let Err(failure) = due.try_for_each_concurrent(CONCURRENCY, |lease| self.renew_one(lease)).await {
+            if let Err(failure) =
+                due.try_for_each_concurrent(CONCURRENCY, |lease| self.renew_one(lease)).await
+            {
                 return failure;
             }
         }
@@ -98,7 +104,9 @@ impl<'a> Leases<'a> {
 
     fn take_due(&self) -> Vec<LeaseId> {
         let (now, mut due) = (Instant::now(), Vec::new());
-        for (lease, renewal) in self.renewals.borrow_mut().iter_mut().filter(|(_, renewal)| renewal.due <= now) {
+        for (lease, renewal) in
+            self.renewals.borrow_mut().iter_mut().filter(|(_, renewal)| renewal.due <= now)
+        {
             renewal.due = now + renewal.interval;
             due.push(*lease);
         }
@@ -107,9 +115,10 @@ impl<'a> Leases<'a> {
 
     async fn renew_one(&self, lease: LeaseId) -> Result<(), Failure> {
         match self.target.keep_alive(lease, CallOptions::default()).await {
-            Err(Error::LeaseNotFound(_)) => {
-                Err(Failure::new(3, format!("lease {lease} has ended in Quorate: run the import again to restore its keys")))
-            }
+            Err(Error::LeaseNotFound(_)) => Err(Failure::new(
+                3,
+                format!("lease {lease} has ended in Quorate: run the import again to restore its keys"),
+            )),
             // After any other error, the next renewal is still in time.
             _ => Ok(()),
         }

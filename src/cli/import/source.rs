@@ -1,6 +1,10 @@
 //! The etcd that is imported.
 
-use std::{collections::{BTreeMap, HashSet}, pin::Pin, time::Duration};
+use std::{
+    collections::{BTreeMap, HashSet},
+    pin::Pin,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, future, stream};
@@ -58,8 +62,11 @@ impl Source {
         let endpoint = |address: &String| {
             let uri = if address.contains("://") { address.clone() } else { format!("http://{address}") };
             let endpoint = Endpoint::from_shared(uri).map(|endpoint| {
-endpoint.connect_timeout(SILENCE_MAX).http2_keep_alive_interval(SILENCE_MAX).keep_alive_timeout(SILENCE_MAX)
-});
+                endpoint
+                    .connect_timeout(SILENCE_MAX)
+                    .http2_keep_alive_interval(SILENCE_MAX)
+                    .keep_alive_timeout(SILENCE_MAX)
+            });
             endpoint.map_err(|why| Error::Invalid(format!("endpoint {address:?} of etcd: {why}")))
         };
         let parsed = endpoints.iter().map(endpoint).collect::<Result<Vec<_>, _>>()?;

@@ -8,7 +8,10 @@ use super::super::types::{Entry, EntryPayload};
 /// Approximate bytes of an entry without its command.
 const ENTRY_OVERHEAD: usize = 128;
 
-/// The last entries of the log, without gaps. Limited in bytes.
+/// The maximum number of entries. Only a follower that lags needs older ones, and they are read from the log.
+const ENTRIES_MAX: usize = 4096;
+
+/// The last entries of the log, without gaps. Limited in number and in bytes.
 #[derive(Debug)]
 pub(super) struct EntryCache {
     entries: VecDeque<Entry>,
@@ -31,7 +34,7 @@ impl EntryCache {
             self.bytes += weight(&entry);
             self.entries.push_back(entry);
         }
-        while self.bytes > self.bytes_max && self.entries.len() > 1 {
+        while self.entries.len() > ENTRIES_MAX || (self.bytes > self.bytes_max && self.entries.len() > 1) {
             self.pop_front();
         }
     }

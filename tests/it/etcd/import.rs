@@ -43,7 +43,8 @@ async fn become_equal(source: &Client, target: &Client) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart() {
     let (from, to) = (api_server::start().await, api_server::start().await);
-    let [source, target] = [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
+    let [source, target] =
+        [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
     for number in 0..250 {
         source.put(format!("k/{number}"), "old").await.expect("a write");
     }

@@ -11,7 +11,10 @@ use std::{
 
 use quorate_client::Client;
 use quorate_types::{Error, Level};
-use tokio::{task::JoinSet, time::{Instant, interval_at}};
+use tokio::{
+    task::JoinSet,
+    time::{Instant, interval_at},
+};
 use tokio_util::sync::CancellationToken;
 
 use super::{SOON, cluster::Cluster, eventually};
@@ -176,7 +179,12 @@ impl SteadyLoad {
     pub async fn verify(self, cluster: &Cluster) {
         self.stop.cancel();
         let errors = self.writers.join_all().await.concat();
-        println!("{} writes in {:.1?}, {} failed", self.acknowledged.count(), self.began.elapsed(), errors.len());
+        println!(
+            "{} writes in {:.1?}, {} failed",
+            self.acknowledged.count(),
+            self.began.elapsed(),
+            errors.len()
+        );
         assert_eq!(errors.first(), None);
         self.acknowledged.verify(cluster, "steady/").await;
     }

@@ -24,7 +24,12 @@ pub struct Operator {
 
 impl Operator {
     pub fn new(world: Arc<World>, seed: u64) -> Operator {
-        Operator { world, rng: SmallRng::seed_from_u64(seed ^ 0x0e7a), next: Duration::from_secs(2), has_mover: false }
+        Operator {
+            world,
+            rng: SmallRng::seed_from_u64(seed ^ 0x0e7a),
+            next: Duration::from_secs(2),
+            has_mover: false,
+        }
     }
 
     /// Makes a change if one is due. Called between two steps of the simulation.

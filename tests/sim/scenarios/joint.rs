@@ -19,7 +19,8 @@ pub fn scenarios() -> Vec<Scenario> {
             .falls(Mutant::OldVotersIgnored, "linearizable: read linearizable"),
         joint("joint_lease_promises", |s| Box::pin(lease_promises(s)))
             .falls(Mutant::PromisesIgnored, "lease: read lease"),
-        joint("joint_vote_guard", |s| Box::pin(vote_guard(s))).falls(Mutant::VoteUnguarded, "lease: read lease"),
+        joint("joint_vote_guard", |s| Box::pin(vote_guard(s)))
+            .falls(Mutant::VoteUnguarded, "lease: read lease"),
         joint("joint_shared_round", |s| Box::pin(shared_round(s)))
             .falls(Mutant::RoundShared, "linearizable: read linearizable"),
     ]

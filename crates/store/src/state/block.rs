@@ -26,11 +26,10 @@ use crate::storage::{Batch, Engine, Key, Pair};
 
 /// Target size of a block. A larger record gets its own block.
 ///
-/// 8 KiB holds about 30 records of 256 bytes. In measurements from 2 to 16 KiB, larger blocks made
-/// writes only slightly cheaper and reads of a single value more expensive: up to 17 blocks share a
-/// page of sled, which is read as a whole. A block must also stay below a quarter of sled's segment
-/// size.
-pub(super) const BLOCK_BYTES: usize = 8 << 10;
+/// 4 KiB holds about 15 records of 256 bytes. Up to 17 blocks share a page of sled, which is read as a
+/// whole, and sled keeps several hundred pages in memory however small its cache is. Larger blocks make
+/// writes only slightly cheaper. A block must also stay below a quarter of sled's segment size.
+pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
 const BLOCK_VERSION: u8 = 1;
 const FLAG_TOMBSTONE: u8 = 1;

@@ -15,7 +15,7 @@ use super::{
 };
 
 /// Maximum size of all cached records, in bytes as [`cost`] counts them.
-const BYTES_MAX: usize = 8 << 20;
+const BYTES_MAX: usize = 32 << 20;
 /// Memory that a record takes in addition to its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 176;
 /// Larger records are not cached, because they would evict many others.
@@ -24,7 +24,7 @@ const RECORD_BYTES_MAX: usize = BYTES_MAX / 64;
 /// Records per set, chosen so that a set fits in one CPU cache line.
 const WAYS: usize = 4;
 /// A power of two. Unless records are tiny, [`BYTES_MAX`] is reached before all sets are full.
-const SETS: usize = 1 << 13;
+const SETS: usize = 1 << 15;
 
 pub(super) struct RecordCache {
     sets: Box<[Set]>,
@@ -200,7 +200,7 @@ mod tests {
     fn records_and_bytes_are_bounded() {
         for value in [0, 1000, 100 << 10] {
             let mut cache = RecordCache::default();
-            for main in 1..=40_000 {
+            for main in 1..=(SETS * WAYS * 5 / 4).min(4 * BYTES_MAX / (value + 1)) as u64 {
                 let newest = record(&format!("key-{main}"), main, value);
                 add(&mut cache, &newest);
                 assert_eq!(cache.get(&newest.key), Some(&newest));

@@ -139,7 +139,8 @@ impl Core {
         }
         let (cache, holds) = (RecordCache::default(), Holds::default());
         let times = RevisionTimes::load(&*engine)?;
-        let published = RwLock::new(Published { index, cache, head, membership, leases, times, added, holds });
+        let published =
+            RwLock::new(Published { index, cache, head, membership, leases, times, added, holds });
         Ok((Core { engine, published, progress: Mutex::new(progress) }, journal))
     }
 

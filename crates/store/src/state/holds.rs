@@ -79,7 +79,10 @@ mod tests {
         let (machine, hold) = compacted_while_held();
         assert_eq!(scan(&machine).unwrap(), [2, 3]);
         let range = Range { revision: 3, ..Range::new(KeyRange::all()) };
-        assert!(matches!(machine.reader().range(&range, &Limits::default()), Err(ReadError::Compacted { .. })));
+        assert!(matches!(
+            machine.reader().range(&range, &Limits::default()),
+            Err(ReadError::Compacted { .. })
+        ));
         assert!(matches!(machine.reader().hold(3), Err(ReadError::Compacted { .. })));
         drop(hold);
         assert_eq!(finish(&machine.compactor()), Step::Idle);

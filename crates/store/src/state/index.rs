@@ -321,10 +321,7 @@ mod tests {
         index.insert(b"a", tombstone(3), None);
         assert_eq!((index.live(), index.newest(b"a")), (0, None));
         index.compact(b"a", 3);
-        assert_eq!(
-            changes(&index, b"a"), [tombstone(3)],
-            "the deletion can still be watched"
-        );
+        assert_eq!(changes(&index, b"a"), [tombstone(3)], "the deletion can still be watched");
         index.compact(b"a", 4);
         assert!(index.keys.is_empty() && index.deleted.is_empty());
     }

@@ -116,7 +116,8 @@ mod tests {
     use super::*;
     use crate::state::block::RecordId;
 
-    const FIRST: RecordMeta = RecordMeta { main: 2, create: 2, version: 1, lease: 0, sub: 0, tombstone: false };
+    const FIRST: RecordMeta =
+        RecordMeta { main: 2, create: 2, version: 1, lease: 0, sub: 0, tombstone: false };
 
     /// Returns a change that can follow `last`. Most kinds only replace the value.
     fn next(last: RecordMeta, kind: u8) -> RecordMeta {

@@ -29,7 +29,7 @@ use crate::sled_lock;
 
 /// The size of the segments of sled's log. sled moves a page that is larger than a quarter of a
 /// segment to a separate file, which it rewrites at every change. A page holds up to 17 of the
-/// state's blocks of 8 KiB.
+/// state's blocks of 4 KiB.
 const SEGMENT_BYTES: usize = 2 << 20;
 
 /// A sled database in its own directory.

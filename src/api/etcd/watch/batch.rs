@@ -73,7 +73,9 @@ impl Batcher {
     /// Adds the following events that are ready, as long as they fit.
     fn join(&mut self, mut events: Vec<WatchEvent>, mut revision: Revision, mut more: bool) -> Item {
         let mut bytes = size(&events);
-        while self.turn_bytes < TURN_BYTES_MAX && let Some(Some(next)) = self.outputs.next().now_or_never() {
+        while self.turn_bytes < TURN_BYTES_MAX
+            && let Some(Some(next)) = self.outputs.next().now_or_never()
+        {
             match next {
                 Ok(Output::Events { revision: next, events: mut new, more: has_more })
                     if bytes + size(&new) < BATCH_BYTES_MAX =>

@@ -42,7 +42,10 @@ impl Progress {
     /// The watches that delay a request while they catch up with a floor at or below `present`. They must be
     /// asked again.
     pub fn catching_up(&self, present: Revision) -> impl Iterator<Item = i64> {
-        self.waiting.iter().copied().filter(move |id| self.floors.get(id).is_some_and(|floor| *floor <= present))
+        self.waiting
+            .iter()
+            .copied()
+            .filter(move |id| self.floors.get(id).is_some_and(|floor| *floor <= present))
     }
 
     /// Whether a request waits for this watch.

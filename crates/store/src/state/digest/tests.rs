@@ -6,8 +6,8 @@ use super::*;
 use crate::{
     state::{
         StateMachine,
-        testing::{compact, finish, put},
         codec::{self, put_log_id},
+        testing::{compact, finish, put},
     },
     storage::{Batch, Engine, Key, MemoryEngine},
 };
