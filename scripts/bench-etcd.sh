@@ -17,6 +17,7 @@ VALUE=256
 KEYS=10000
 WORKLOADS="put get serializable mixed txn"
 PROTOCOL=etcd
+BASE_PORT=
 FORM=table
 QUICK=
 READY_SECONDS=60
@@ -35,6 +36,7 @@ usage: scripts/bench-etcd.sh [options]
   --keys N           number of keys (default 10000)
   --native           send Quorate bare calls of its own API; without it, both sides get the same calls
   --rust-client      use Quorate's Rust client for Quorate
+  --base-port N      member i uses the ports N+i and N+100+i (default: free ports)
   -o table|json      output format
 
 Each round starts a new cluster of each kind, one after the other, with fsync on and default settings. The order
@@ -67,6 +69,7 @@ while [ $# -gt 0 ]; do
     --workloads) WORKLOADS=$2 ;;
     --value-size) VALUE=$2 ;;
     --keys) KEYS=$2 ;;
+    --base-port) BASE_PORT=$2 ;;
     -o) FORM=$2 ;;
     *) usage >&2; exit 2 ;;
     esac
@@ -156,7 +159,7 @@ trap 'exit 130' INT TERM
 # start_etcd and start_quorate start a cluster and set ENDPOINTS and PIDS.
 start_etcd() {
     local base id members="" dir="$RUN/etcd"
-    base=$(free_base)
+    base=${BASE_PORT:-$(free_base)}
     mkdir -p "$dir"
     for id in 1 2 3; do members+=",m$id=http://127.0.0.1:$((base + 100 + id))"; done
     for id in 1 2 3; do
@@ -186,7 +189,7 @@ wait_for_etcd() {
 
 start_quorate() {
     local base
-    base=$(free_base)
+    base=${BASE_PORT:-$(free_base)}
     QUORATE_BIN=$BIN scripts/cluster.sh start --dir "$RUN/quorate" --base-port "$base" >/dev/null
     ENDPOINTS=127.0.0.1:$((base + 1)),127.0.0.1:$((base + 2)),127.0.0.1:$((base + 3))
     PIDS=$(cat "$RUN"/quorate/node-*/pid | paste -sd, -)
