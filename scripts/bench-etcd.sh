@@ -16,7 +16,8 @@ CONNECTIONS=16
 VALUE=256
 KEYS=10000
 WORKLOADS="put get serializable mixed txn"
-PROTOCOL=etcd
+SIDES=(etcd quorate)
+NATIVE_OPTIONS=()
 BASE_PORT=
 FORM=table
 QUICK=
@@ -34,13 +35,14 @@ usage: scripts/bench-etcd.sh [options]
   --workloads "W …"  put, get (linearizable), serializable (etcd's word for Quorate's eventual), mixed, txn
   --value-size N     bytes per value (default 256)
   --keys N           number of keys (default 10000)
-  --native           send Quorate bare calls of its own API; without it, both sides get the same calls
-  --rust-client      use Quorate's Rust client for Quorate
+  --native           add the side `native`: Quorate with bare calls of its own API. The line `quorate/native` shows
+                     the cost of the etcd API
+  --rust-client      like --native, but with Quorate's Rust client
   --base-port N      member i uses the ports N+i and N+100+i (default: free ports)
   -o table|json      output format
 
-Each round starts a new cluster of each kind, one after the other, with fsync on and default settings. The order
-alternates. All operations go to the leader. The same program generates the load for both.
+Each round starts a new cluster for each side, one after the other, with fsync on and default settings. The order
+rotates. All operations go to the leader. The sides `etcd` and `quorate` get the same calls from the same program.
 
 environment:
   QUORATE_BIN  default target/release/quorate
@@ -56,8 +58,8 @@ fail() {
 while [ $# -gt 0 ]; do
     case $1 in
     --quick) QUICK=yes; shift; continue ;;
-    --native) PROTOCOL=native; shift; continue ;;
-    --rust-client) PROTOCOL=client; shift; continue ;;
+    --native) SIDES=(etcd quorate native) NATIVE_OPTIONS=(--plain); shift; continue ;;
+    --rust-client) SIDES=(etcd quorate native) NATIVE_OPTIONS=(); shift; continue ;;
     -h | --help) usage; exit 0 ;;
     esac
     [ $# -ge 2 ] || { usage >&2; exit 2; }
@@ -204,9 +206,8 @@ measure() {
     serializable) loop=(get --route leader --consistency eventual) ;;
     *) fail "--workloads: unknown workload $name" ;;
     esac
-    case $side-$PROTOCOL in
-    quorate-native) target=(--endpoints "$ENDPOINTS" --plain) ;;
-    quorate-client) target=(--endpoints "$ENDPOINTS") ;;
+    case $side in
+    native) target=(--endpoints "$ENDPOINTS" "${NATIVE_OPTIONS[@]}") ;;
     *) target=(--etcd "$ENDPOINTS") ;;
     esac
     echo "$side: $name, $clients clients" >&2
@@ -217,92 +218,18 @@ measure() {
 }
 
 side() {
-    local name clients
-    "start_$1"
+    local name clients server=${1/native/quorate}
+    "start_$server"
     for name in $WORKLOADS; do
         for clients in $CLIENTS; do measure "$1" "$name" "$clients"; done
     done
-    "stop_$1"
-}
-
-# Prints medians over all rounds, and ratios (Quorate / etcd). Each line of $RUN/results has a side,
-# a workload, and the JSON of a run.
-report() {
-    python3 - "$RUN/results" "$FORM" <<'PYTHON'
-import json, statistics, sys
-
-runs, order = {}, []
-for line in open(sys.argv[1]):
-    side, name, text = line.rstrip("\n").split("\t", 2)
-    run = json.loads(text)
-    key = (name, run["clients"])
-    if key not in order:
-        order.append(key)
-    runs.setdefault(key, {}).setdefault(side, []).append(run)
-
-
-def median(values):
-    if any(value is None for value in values):
-        return None
-    if all(value == values[0] for value in values):
-        return values[0]
-    if isinstance(values[0], list):
-        return [round(statistics.median(column)) for column in zip(*values)]
-    if isinstance(values[0], (int, float)):
-        return round(statistics.median(values), 3)
-    return values[-1]
-
-
-def figures(side):
-    figures = {field: median([run[field] for run in side]) for field in side[0] if field != "errors"}
-    errors = {}
-    for run in side:
-        for kind, count in run["errors"].items():
-            errors[kind] = errors.get(kind, 0) + count
-    return figures | {"errors": errors, "runs": len(side), "ops_per_s_of_runs": [run["ops_per_s"] for run in side]}
-
-
-def ratio(ours, theirs, field):
-    a, b = ours[field], theirs[field]
-    return round(a / b, 3) if a is not None and b else None
-
-
-rows = []
-for name, clients in order:
-    ours, theirs = figures(runs[name, clients]["quorate"]), figures(runs[name, clients]["etcd"])
-    fields = {"throughput": "ops_per_s", "server_cpu": "server_cpu_us_per_op", "p50": "p50_ms", "p99": "p99_ms"}
-    ratios = {of: ratio(ours, theirs, field) for of, field in fields.items()}
-    rows.append({"workload": name, "clients": clients, "etcd": theirs, "quorate": ours, "ratios": ratios})
-
-if sys.argv[2] == "json":
-    print(json.dumps(rows, indent=1))
-    sys.exit()
-
-
-def cell(value, digits):
-    return "-" if value is None else f"{value:.{digits}f}"
-
-
-head = ["workload", "clients", "side", "ops/s", "p50 ms", "p99 ms", "server µs/op", "client µs/op", "MiB/member", "errors"]
-lines = [head]
-for row in rows:
-    for side in ("etcd", "quorate"):
-        f = row[side]
-        memory = "/".join(str(round(size / 2**20)) for size in f["server_rss_bytes"])
-        times = [cell(f["p50_ms"], 2), cell(f["p99_ms"], 2), cell(f["server_cpu_us_per_op"], 0), cell(f["client_cpu_us_per_op"], 0)]
-        lines.append([row["workload"], str(row["clients"]), side, cell(f["ops_per_s"], 0), *times, memory, str(sum(f["errors"].values()))])
-    r = row["ratios"]
-    lines.append(["", "", "ratio", cell(r["throughput"], 2), cell(r["p50"], 2), cell(r["p99"], 2), cell(r["server_cpu"], 2), "", "", ""])
-widths = [max(len(line[column]) for line in lines) for column in range(len(head))]
-for line in lines:
-    print("  ".join(text.ljust(width) for text, width in zip(line, widths)).rstrip())
-PYTHON
+    "stop_$server"
 }
 
 find_etcd
 for round in $(seq 1 "$ROUNDS"); do
     echo "round $round of $ROUNDS" >&2
-    if [ $((round % 2)) -eq 1 ]; then order="etcd quorate"; else order="quorate etcd"; fi
-    for name in $order; do side "$name"; done
+    for name in "${SIDES[@]}"; do side "$name"; done
+    SIDES=("${SIDES[@]:1}" "${SIDES[0]}")
 done
-report
+scripts/bench-etcd-report.py "$RUN/results" "$FORM" "$ETCD_VERSION"
