@@ -15,7 +15,9 @@ CLIENTS="1 64 256"
 CONNECTIONS=16
 VALUE=256
 KEYS=10000
-WORKLOADS="put get serializable mixed txn"
+WORKLOADS=
+BENCHMARK=
+TOTAL=50000
 SIDES=(etcd quorate)
 NATIVE_OPTIONS=()
 BASE_PORT=
@@ -38,6 +40,9 @@ usage: scripts/bench-etcd.sh [options]
   --native           add the side `native`: Quorate with bare calls of its own API. The line `quorate/native` shows
                      the cost of the etcd API
   --rust-client      like --native, but with Quorate's Rust client
+  --benchmark PATH   generate the load with etcd's own tool (tools/benchmark in its repository). The workloads are
+                     put, get and serializable; the reads ask for a single key. Ignores --duration and --warmup
+  --total N          requests in each run of that tool, after N/10 to warm up (default 50000)
   --base-port N      member i uses the ports N+i and N+100+i (default: free ports)
   -o table|json      output format
 
@@ -71,6 +76,8 @@ while [ $# -gt 0 ]; do
     --workloads) WORKLOADS=$2 ;;
     --value-size) VALUE=$2 ;;
     --keys) KEYS=$2 ;;
+    --benchmark) BENCHMARK=$2 ;;
+    --total) TOTAL=$2 ;;
     --base-port) BASE_PORT=$2 ;;
     -o) FORM=$2 ;;
     *) usage >&2; exit 2 ;;
@@ -78,7 +85,13 @@ while [ $# -gt 0 ]; do
     shift 2
 done
 case $FORM in table | json) ;; *) fail "-o is $FORM: it must be table or json" ;; esac
-if [ -n "$QUICK" ]; then ROUNDS=1 DURATION=3s WARMUP=1s CLIENTS="64 256" WORKLOADS="put get serializable"; fi
+if [ -n "$QUICK" ]; then ROUNDS=1 DURATION=3s WARMUP=1s TOTAL=10000 CLIENTS="64 256" WORKLOADS="put get serializable"; fi
+if [ -n "$BENCHMARK" ]; then
+    command -v "$BENCHMARK" >/dev/null || fail "--benchmark: $BENCHMARK is not a program"
+    [ "${#SIDES[@]}" -eq 2 ] || fail "etcd's tool cannot call Quorate's own API: omit --native and --rust-client"
+    WORKLOADS=${WORKLOADS:-put get serializable}
+fi
+WORKLOADS=${WORKLOADS:-put get serializable mixed txn}
 
 [ -x "$BIN" ] || fail "$BIN does not exist: run \`make build\`, or set QUORATE_BIN"
 command -v python3 >/dev/null || fail "python3 is missing: it computes the medians"
@@ -197,9 +210,10 @@ start_quorate() {
     PIDS=$(cat "$RUN"/quorate/node-*/pid | paste -sd, -)
 }
 
-# measure SIDE WORKLOAD CLIENTS: appends the result of one run to $RUN/results.
-measure() {
-    local side=$1 name=$2 clients=$3 loop=() target=()
+# quorate_bench SIDE WORKLOAD OPTION…: runs `quorate bench`, which prints one line of JSON.
+quorate_bench() {
+    local side=$1 name=$2 loop=() target=()
+    shift 2
     case $name in
     put | txn) loop=("$name") ;;
     get | mixed) loop=("$name" --route leader) ;;
@@ -210,11 +224,20 @@ measure() {
     native) target=(--endpoints "$ENDPOINTS" "${NATIVE_OPTIONS[@]}") ;;
     *) target=(--etcd "$ENDPOINTS") ;;
     esac
+    "$BIN" bench "${loop[@]}" "${target[@]}" --duration "$DURATION" --warmup "$WARMUP" -o json "$@"
+}
+
+# measure SIDE WORKLOAD CLIENTS: appends the result of one run to $RUN/results.
+measure() {
+    local side=$1 name=$2 clients=$3 result
+    local load=(--clients "$clients" --connections "$CONNECTIONS" --value-size "$VALUE" --keys "$KEYS" --server-pids "$PIDS")
     echo "$side: $name, $clients clients" >&2
-    printf '%s\t%s\t' "$side" "$name" >>"$RUN/results"
-    "$BIN" bench "${loop[@]}" "${target[@]}" --clients "$clients" --connections "$CONNECTIONS" --duration "$DURATION" \
-        --warmup "$WARMUP" --value-size "$VALUE" --keys "$KEYS" --server-pids "$PIDS" -o json \
-        2>"$RUN/errors" >>"$RUN/results" || { cat "$RUN/errors" >&2; fail "$side: $name failed"; }
+    if [ -n "$BENCHMARK" ]; then
+        result=$(scripts/bench-etcd-tool.py "$BENCHMARK" "$name" --endpoints "$ENDPOINTS" --total "$TOTAL" "${load[@]}")
+    else
+        result=$(quorate_bench "$side" "$name" "${load[@]}")
+    fi 2>"$RUN/errors" || { cat "$RUN/errors" >&2; fail "$side: $name failed"; }
+    printf '%s\t%s\t%s\n' "$side" "$name" "$result" >>"$RUN/results"
 }
 
 side() {
