@@ -9,7 +9,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million bench bench-etcd bench-check failover growth soak
+	million bench bench-etcd bench-check failover growth soak patroni
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -82,6 +82,9 @@ examples: compiler ## Run the examples of locks and elections
 	$(CARGO) run --release --locked --example paused_holder
 	$(CARGO) run --release --locked --example cron
 	$(CARGO) run --release --locked --example leader
+
+patroni: build ## Run PostgreSQL under Patroni on three members, and kill the primary: make patroni [ARGS=--keep]
+	@scripts/patroni.sh $(ARGS)
 
 cluster: build ## Start a local cluster: make cluster NODES=3 DIR=.cluster
 	@scripts/cluster.sh start --nodes $(NODES) --dir $(DIR)
