@@ -9,7 +9,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million bench bench-etcd bench-check failover growth soak patroni
+	million bench bench-etcd bench-check failover growth soak patroni etcd-failover
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -69,6 +69,9 @@ chaos: compiler ## Kill members under load, in a release build: make chaos ROUND
 torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]
 	target/release/quorate torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \
 		--out $(or $(OUT),target/torture/$(shell date +%Y%m%d-%H%M%S)) $(ARGS)
+
+etcd-failover: build ## Check the watches and locks of etcd's Go client while leaders are killed: make etcd-failover MINUTES=5
+	@scripts/etcd-failover.sh $(or $(MINUTES),1)m
 
 contrast: build ## Compare the consistency levels while the leader is isolated, paused and killed, in an HTML report
 	rm -rf target/contrast
