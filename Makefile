@@ -11,7 +11,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million bench bench-etcd bench-check failover growth soak upgrade-test
+	million bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -78,6 +78,9 @@ torture: build ## Inject faults into real processes, and check the history: make
 	target/release/quorate torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \
 		--out $(or $(OUT),target/torture/$(shell date +%Y%m%d-%H%M%S)) $(ARGS)
 
+etcd-failover: build ## Check the watches and locks of etcd's Go client while leaders are killed: make etcd-failover MINUTES=5
+	@scripts/etcd-failover.sh $(or $(MINUTES),1)m
+
 contrast: build ## Compare the consistency levels while the leader is isolated, paused and killed, in an HTML report
 	rm -rf target/contrast
 	target/release/quorate torture --script contrast --workload register --duration 60s --seed 1 --out target/contrast
@@ -90,6 +93,9 @@ examples: compiler ## Run the examples of locks and elections
 	$(CARGO) run --release --locked --example paused_holder
 	$(CARGO) run --release --locked --example cron
 	$(CARGO) run --release --locked --example leader
+
+patroni: build ## Run PostgreSQL under Patroni on three members, and kill the primary: make patroni [ARGS=--keep]
+	@scripts/patroni.sh $(ARGS)
 
 cluster: build ## Start a local cluster: make cluster NODES=3 DIR=.cluster
 	@scripts/cluster.sh start --nodes $(NODES) --dir $(DIR)
