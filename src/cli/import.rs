@@ -14,7 +14,6 @@ mod source;
 
 use std::{process::ExitCode, time::Duration};
 
-use bytes::Bytes;
 use futures::TryStreamExt;
 use quorate_client::{Client, api::KvApi};
 use quorate_types::{CallOptions, Error, Op, Put, Txn};
@@ -80,23 +79,29 @@ struct Import<'a> {
 }
 
 impl Import<'_> {
-    /// Copies the keys that exist at one revision. Skips those that an earlier run has copied, unless they have
-    /// a lease.
+    /// Copies the keys that exist at one revision, or continues the copy of an earlier run.
     async fn copy(&mut self) -> Result<(), Failure> {
-        if self.position.revision == 0 {
-            self.position.revision = self.source.revision().await?;
+        match self.position.revision {
+            0 => self.position.revision = self.source.revision().await?,
+            _ => self.restore_leased_keys().await?,
         }
-        let mut after = Bytes::new();
-        loop {
-            let Page { mut puts, more } = self.source.page(self.position.revision, &after).await?;
-            after = puts.last().map_or(after, |last| last.key.clone());
-            puts.retain(|put| put.lease != 0 || !self.position.has_copied(&put.key));
+        while !self.position.is_copied {
+            let Page { puts, more } =
+                self.source.page(self.position.revision, &self.position.copied_until).await?;
             self.copy_page(puts).await?;
-            if !more {
-                self.position.is_copied = true;
-                return self.write(Vec::new(), "copied").await;
-            }
+            self.position.is_copied = !more;
         }
+        self.write(Vec::new(), "copied").await
+    }
+
+    /// Copies the keys with leases again. Those that have changed since follow with the watch.
+    async fn restore_leased_keys(&mut self) -> Result<(), Failure> {
+        for lease in self.source.leases().await? {
+            let mut puts = self.source.pairs_of(lease, self.position.revision).await?;
+            puts.retain(|put| self.position.has_copied(&put.key));
+            self.copy_page(puts).await?;
+        }
+        Ok(())
     }
 
     async fn copy_page(&mut self, puts: Vec<Put>) -> Result<(), Failure> {

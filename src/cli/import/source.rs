@@ -1,6 +1,7 @@
 //! The etcd that is imported.
 
 use std::{
+    cell::Cell,
     collections::{BTreeMap, HashSet},
     pin::Pin,
     time::Duration,
@@ -10,6 +11,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, future, stream};
 use prost::Message;
 use quorate_types::{ClusterId, Error, LeaseId, Put};
+use tokio::time::sleep;
 use tonic::{
     Code, Request, Status,
     client::Grpc,
@@ -31,6 +33,10 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// cut off would look like a cluster without writes.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
+/// How often a request is tried at each endpoint, and the pause after each failure. This outlasts an election.
+const ROUNDS: usize = 5;
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+
 /// The largest answer that is accepted.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
 
@@ -51,7 +57,9 @@ pub type Revisions = Pin<Box<dyn Stream<Item = Result<(u64, Vec<Change>), Error>
 
 /// A connection to etcd. It uses any of the endpoints that answers.
 pub struct Source {
-    channel: Channel,
+    channels: Vec<Channel>,
+    /// The index of the channel in use.
+    current: Cell<usize>,
     endpoints: String,
 }
 
@@ -70,8 +78,8 @@ impl Source {
             endpoint.map_err(|why| Error::Invalid(format!("endpoint {address:?} of etcd: {why}")))
         };
         let parsed = endpoints.iter().map(endpoint).collect::<Result<Vec<_>, _>>()?;
-        let channel = Channel::balance_list(parsed.into_iter());
-        Ok(Source { channel, endpoints: endpoints.join(",") })
+        let channels = parsed.iter().map(Endpoint::connect_lazy).collect();
+        Ok(Source { channels, current: Cell::new(0), endpoints: endpoints.join(",") })
     }
 
     pub async fn cluster_id(&self) -> Result<ClusterId, Error> {
@@ -110,14 +118,30 @@ impl Source {
 
     /// The time to live that a lease was granted. `None` if it has ended.
     pub async fn lease_ttl(&self, lease: LeaseId) -> Result<Option<Duration>, Error> {
-        let request = pb::LeaseTimeToLiveRequest { id: lease as i64, keys: false };
-        let path = "/etcdserverpb.Lease/LeaseTimeToLive";
-        let answer: pb::LeaseTimeToLiveResponse = self.call(path, request).await?;
+        let answer = self.lease(lease, false).await?;
         Ok((answer.ttl >= 0).then(|| Duration::from_secs(answer.granted_ttl.max(1) as u64)))
+    }
+
+    /// Reads the pairs that a lease has now, as they were at `revision`. Omits those that did not have it then.
+    pub async fn pairs_of(&self, lease: LeaseId, revision: u64) -> Result<Vec<Put>, Error> {
+        let mut puts = Vec::new();
+        for key in self.lease(lease, true).await?.keys {
+            let request = pb::RangeRequest { key, revision: revision as i64, ..Default::default() };
+            let answer: pb::RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
+            puts.extend(answer.kvs.into_iter().map(put).filter(|put| put.lease == lease));
+        }
+        Ok(puts)
+    }
+
+    async fn lease(&self, lease: LeaseId, keys: bool) -> Result<pb::LeaseTimeToLiveResponse, Error> {
+        let request = pb::LeaseTimeToLiveRequest { id: lease as i64, keys };
+        self.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await
     }
 
     /// Watches all keys from a revision on.
     pub async fn changes(&self, revision: u64) -> Result<Revisions, Error> {
+        // This finds a member that has a quorum.
+        self.revision().await?;
         let create = pb::WatchCreateRequest {
             key: "\0".into(),
             range_end: "\0".into(),
@@ -147,7 +171,27 @@ impl Source {
         Ok(revisions.try_flatten().boxed())
     }
 
+    /// Makes a request that changes nothing. After a failure it tries the next endpoint.
     async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Error>
+    where
+        Q: Message + Clone + Send + Sync + 'static,
+        A: Message + Default + Send + Sync + 'static,
+    {
+        let mut attempts_left = ROUNDS * self.channels.len();
+        loop {
+            let used = self.current.get();
+            attempts_left -= 1;
+            match self.attempt(path, request.clone()).await {
+                Err(Error::Connection { .. }) if attempts_left > 0 => {
+                    self.current.set((used + 1) % self.channels.len());
+                    sleep(RETRY_PAUSE).await;
+                }
+                answer => return answer,
+            }
+        }
+    }
+
+    async fn attempt<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Error>
     where
         Q: Message + Send + Sync + 'static,
         A: Message + Default + Send + Sync + 'static,
@@ -160,7 +204,8 @@ impl Source {
     }
 
     async fn grpc(&self) -> Result<Grpc<Channel>, Error> {
-        let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
+        let mut grpc =
+            Grpc::new(self.channels[self.current.get()].clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
         let ready = grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()));
         ready.map_err(|status| self.failed(&status))?;
         Ok(grpc)

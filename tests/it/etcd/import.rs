@@ -16,7 +16,9 @@ struct Import(Child);
 
 impl Import {
     fn start(from: &Member, to: &Member) -> Import {
-        let arguments = ["import", "--from-etcd", &from.address, "--endpoints", &to.address];
+        // Nothing listens at the first endpoint.
+        let sources = format!("127.0.0.1:1,{}", from.address);
+        let arguments = ["import", "--from-etcd", &sources, "--endpoints", &to.address];
         Import(cli::command().args(arguments).spawn().expect("the program starts"))
     }
 }
