@@ -161,6 +161,9 @@ impl Asked {
     fn parse(metadata: &MetadataMap) -> Result<Asked, String> {
         let text = |name: &str| {
             let Some(value) = metadata.get(name) else { return Ok(None) };
+            if metadata.get_all(name).iter().count() > 1 {
+                return Err(format!("{name} is given more than once"));
+            }
             value.to_str().map(Some).map_err(|_| format!("{name} is not ASCII"))
         };
         let guard = |value: &BinaryMetadataValue| {
@@ -237,7 +240,7 @@ mod tests {
     fn parse(metadata: &[(&'static str, &str)]) -> Result<Asked, String> {
         let mut map = MetadataMap::new();
         for (name, value) in metadata {
-            map.insert(*name, value.parse().expect("ASCII"));
+            map.append(*name, value.parse().expect("ASCII"));
         }
         Asked::parse(&map)
     }
@@ -261,6 +264,10 @@ mod tests {
             assert!(parse(&[(CONSISTENCY, value)]).is_err(), "{value}");
         }
         assert!(parse(&[(SESSION, "x")]).is_err() && parse(&[(SESSION, "7; sequence=1")]).is_err());
+        assert!(
+            parse(&[(SESSION, "open"), (SESSION, "7; seq=1")]).is_err(),
+            "the write would have no session"
+        );
         assert_eq!((guard(&"a".into()), guard(&"a:b".into())), (None, None));
     }
 }
