@@ -22,3 +22,9 @@ if command -v kubernetes-validate >/dev/null 2>&1; then
 else
     echo "note: kubernetes-validate is not installed: the Kubernetes manifests are not checked"
 fi
+
+if command -v promtool >/dev/null 2>&1; then
+    promtool check rules deploy/prometheus/alerts.yml
+else
+    echo "note: promtool is not installed: the alerts are not checked"
+fi

@@ -48,6 +48,7 @@ fn response(
         client_bytes: connections.memory().held() as u64,
         watch_bytes: status.watch_bytes,
         session_bytes: status.session_bytes,
+        log_format: status.log_format,
         low_space: status.low_space.map_or(String::new(), |why| why.to_string()),
         backups: Some(backups(status.backups)),
     }

@@ -1,14 +1,16 @@
 //! The figures of a member for Prometheus. Names end in their unit; those without one are counts.
 
-use std::{fmt, fs};
+use std::{collections::BTreeMap, fmt, fs};
 
+use parking_lot::Mutex;
 use prometheus_client::{
     collector::Collector,
     encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, prometheus_text},
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
     registry::{Registry, Unit},
 };
-use quorate_types::MemberRole;
+use quorate_types::{Error, MemberRole};
+use rustix::process::{Resource, getrlimit};
 
 use crate::{
     node::{Load, Node, Status},
@@ -18,6 +20,25 @@ use crate::{
 
 /// The type of the page, as Prometheus expects it.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Gauges that are also exported under the names of etcd, so that its dashboards and alerts work.
+const ETCD_NAMES: [(&str, &str); 7] = [
+    ("quorate_has_leader", "etcd_server_has_leader"),
+    ("quorate_is_leader", "etcd_server_is_leader"),
+    ("quorate_is_learner", "etcd_server_is_learner"),
+    ("quorate_entries_pending", "etcd_server_proposals_pending"),
+    ("quorate_state_size", "etcd_mvcc_db_total_size_in"),
+    ("quorate_revision", "etcd_debugging_mvcc_current_revision"),
+    ("quorate_compact_revision", "etcd_debugging_mvcc_compact_revision"),
+];
+
+/// The errors that this process has returned to clients, by reason.
+static ERRORS: Mutex<BTreeMap<&str, u64>> = Mutex::new(BTreeMap::new());
+
+/// Counts an error that a client receives.
+pub fn count_error(error: &Error) {
+    *ERRORS.lock().entry(error.reason()).or_default() += 1;
+}
 
 /// A figure with its name, its help text and its unit.
 type Figure = (&'static str, &'static str, Option<Unit>, f64);
@@ -57,6 +78,8 @@ fn gauges(status: &Status, connections: &Connections) -> Vec<Figure> {
     let flag = |is: bool| f64::from(u8::from(is));
     let memory = connections.memory();
     let (resident, descriptors) = process();
+    let descriptors_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    let pending = status.last_log_index.saturating_sub(status.commit_index);
     let mut gauges: Vec<Figure> = vec![
         ("quorate_ready", "1 if the member can serve linearizable reads", None, flag(status.ready)),
         ("quorate_is_leader", "1 if the member leads", None, flag(status.role == MemberRole::Leader)),
@@ -77,9 +100,22 @@ fn gauges(status: &Status, connections: &Connections) -> Vec<Figure> {
             flag(status.low_space.is_some()),
         ),
         ("quorate_client_connections", "The connections of clients", None, connections.count() as f64),
-        ("quorate_client_connections_max", "The limit on them", None, connections.max() as f64),
+        ("quorate_client_connections_max", "The limit on connections", None, connections.max() as f64),
         ("quorate_client_memory", "The memory that calls hold", bytes.clone(), memory.held() as f64),
-        ("quorate_client_memory_max", "The limit on it", bytes.clone(), memory.bytes_max() as f64),
+        (
+            "quorate_client_memory_max",
+            "The limit on the memory of calls",
+            bytes.clone(),
+            memory.bytes_max() as f64,
+        ),
+        ("quorate_is_learner", "1 if the member has no vote", None, flag(status.role == MemberRole::Learner)),
+        ("quorate_log_format", "The log format that the cluster writes", None, status.log_format.into()),
+        ("quorate_entries_pending", "The log entries that are not committed", None, pending as f64),
+        ("quorate_leases", "The number of leases and sessions", None, status.leases as f64),
+        ("quorate_watches", "The number of open watches", None, status.watches as f64),
+        ("quorate_watch_memory", "The memory of unsent events", bytes.clone(), status.watch_bytes as f64),
+        ("quorate_session_memory", "The memory of sessions", bytes.clone(), status.session_bytes as f64),
+        ("process_max_fds", "The limit on open file descriptors", None, descriptors_max as f64),
         ("quorate_uptime", "The time since the member started", seconds.clone(), status.uptime.as_secs_f64()),
         ("process_resident_memory", "The memory of the process", bytes, resident),
         ("process_open_fds", "The open file descriptors of the process", None, descriptors),
@@ -117,8 +153,16 @@ fn process() -> (f64, f64) {
 impl Collector for Figures {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         for (name, help, unit, value) in &self.gauges {
-            let gauge = encoder.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
-            ConstGauge::new(*value).encode(gauge)?;
+            let alias = ETCD_NAMES.iter().find(|(own, _)| own == name).map(|(_, alias)| alias);
+            for name in [name].into_iter().chain(alias) {
+                let gauge = encoder.encode_descriptor(name, help, unit.as_ref(), MetricType::Gauge)?;
+                ConstGauge::new(*value).encode(gauge)?;
+            }
+        }
+        let help = "The errors that clients have received";
+        let mut errors = encoder.encode_descriptor("quorate_errors", help, None, MetricType::Counter)?;
+        for (reason, count) in ERRORS.lock().iter() {
+            ConstCounter::new(*count).encode(errors.encode_family(&[("reason", *reason)])?)?;
         }
         for (name, help, unit, value) in &self.counters {
             let counter = encoder.encode_descriptor(name, help, unit.as_ref(), MetricType::Counter)?;

@@ -234,9 +234,10 @@ impl RpcContext {
     }
 }
 
-/// Logs failures of the cluster at level `info`, and refusals that the caller can resolve at
+/// Counts an error. Logs failures of the cluster at level `info`, and refusals that the caller can resolve at
 /// `debug`.
 fn log_error(request_id: &str, error: &Error) {
+    super::metrics::count_error(error);
     let reason = error.reason();
     match is_refusal(error) {
         true => tracing::debug!(request_id, reason, %error, "refused"),

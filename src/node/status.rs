@@ -43,6 +43,12 @@ pub struct Status {
     pub state_bytes: u64,
     /// The free space on the disk of the data directory, in bytes.
     pub free_disk_bytes: u64,
+    /// The log format that the cluster writes. Members can return to any version that reads it.
+    pub log_format: u32,
+    /// The number of leases, sessions included.
+    pub leases: usize,
+    /// The number of open watches on this member.
+    pub watches: usize,
     /// The memory of events that watches have not sent yet, in bytes.
     pub watch_bytes: u64,
     /// The memory of the answers that sessions store for retries, in bytes.
@@ -104,6 +110,9 @@ impl Node {
             log_bytes: node.log.size(),
             state_bytes: node.state.size(),
             free_disk_bytes: node.space.free_bytes(),
+            log_format: node.members.log_format(),
+            leases: node.state.lease_count(),
+            watches: node.watches.count(),
             watch_bytes: node.watches.buffered_bytes() as u64,
             session_bytes: node.state.session_bytes(),
             low_space: node.low_space(),

@@ -91,6 +91,12 @@ impl Members {
         }
     }
 
+    /// Returns the newest log format that all members are known to read.
+    pub fn log_format(&self) -> u32 {
+        // Members of the first version recorded no format.
+        self.0.read().peers.values().map(|peer| peer.format).min().unwrap_or(0).max(1)
+    }
+
     /// Returns the highest id that the cluster has ever assigned.
     pub fn highest_id(&self) -> NodeId {
         self.0.read().highest_id

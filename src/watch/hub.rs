@@ -162,6 +162,11 @@ impl Hub {
         self.shared.subscription(watch.clone(), 1)
     }
 
+    /// The number of open watches.
+    pub fn count(&self) -> usize {
+        self.shared.watches_max.min(Semaphore::MAX_PERMITS) - self.shared.watch_permits.available_permits()
+    }
+
     /// The bytes of events that watches have not sent yet.
     pub fn buffered_bytes(&self) -> usize {
         self.shared.budget.held()

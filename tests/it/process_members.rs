@@ -187,8 +187,11 @@ async fn a_rolling_upgrade_and_its_rollback_fail_no_write() {
         // Each version leads for long enough to propose its periodic entries.
         tokio::time::sleep(Duration::from_secs(6)).await;
     }
+    let log_format = || cluster.cli(&["status", "-o", "json"]).expect(0).json()[0]["log_format"].as_u64();
+    let before = log_format();
     cluster.cli(&["upgrade"]).expect(0);
     load.continues().await;
+    assert!(log_format() > before, "the old version has the same log format, {before:?}");
     load.verify(&cluster).await;
 }
 

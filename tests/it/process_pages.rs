@@ -62,6 +62,7 @@ async fn prometheus_can_read_the_metrics() {
     let cluster = Cluster::three().await;
     cluster.cli(&["put", "a", "b"]).expect(0);
     let leader = cluster.leader().await;
+    cluster.cli_at(leader, &["put", "a", "b", "--lease", "7"]).expect(1);
     let (code, page) = request(&cluster, leader, "GET", "/metrics").await;
     assert_eq!(code, 200);
     let value = |name: &str| {
@@ -71,6 +72,13 @@ async fn prometheus_can_read_the_metrics() {
     assert_eq!((value("quorate_is_leader"), value("quorate_ready"), value("quorate_keys")), (1.0, 1.0, 1.0));
     assert!(value("quorate_request_duration_seconds_count{kind=\"write\"}") >= 1.0);
     assert!(value("process_resident_memory_bytes") > 1e6);
+    assert_eq!(value("quorate_errors_total{reason=\"lease_not_found\"}"), 1.0);
+    assert_eq!(value("etcd_mvcc_db_total_size_in_bytes"), value("quorate_state_size_bytes"));
+    let alerts = include_str!("../../deploy/prometheus/alerts.yml");
+    let words = alerts.split(|c: char| !c.is_alphanumeric() && c != '_');
+    for name in words.filter(|word| word.starts_with("quorate_")) {
+        assert!(page.contains(&format!("\n{name}")), "an alert uses {name}, which does not exist");
+    }
     let samples = page.lines().filter(|line| !line.starts_with('#'));
     for sample in samples {
         let name = sample.split(['{', ' ']).next().expect("a name");

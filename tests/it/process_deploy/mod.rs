@@ -129,3 +129,20 @@ async fn the_container_starts_a_member() {
     client(&host, &["put", "greeting", "hello"]).expect(0);
     assert!(dir.path().join("data/log").is_dir(), "the data is in the volume");
 }
+
+#[test]
+fn the_debian_package_installs_what_the_service_starts() {
+    let manifest: toml::Table = files::read("Cargo.toml").parse().expect("TOML");
+    let assets = manifest["package"]["metadata"]["deb"]["assets"].clone();
+    let mut installed = Vec::new();
+    for [source, to, _mode] in assets.try_into::<Vec<[String; 3]>>().expect("a list of files") {
+        assert!(source.starts_with("target/") || !files::read(&source).is_empty(), "{source}");
+        let name = source.rsplit('/').next().filter(|_| to.ends_with('/'));
+        installed.push(format!("/{to}{}", name.unwrap_or_default()));
+    }
+    let unit = files::systemd(&files::read("deploy/systemd/quorate.service"));
+    let used =
+        unit["ExecStart"].split(' ').filter(|word| word.starts_with("/usr/") || word.starts_with("/etc/"));
+    let found: Vec<_> = used.map(|path| installed.contains(&path.to_owned())).collect();
+    assert_eq!(found, [true, true], "the program and its configuration, among {installed:?}");
+}

@@ -166,6 +166,10 @@ fn response_cost(response: &Bytes) -> u64 {
 }
 
 impl Leases {
+    pub fn count(&self) -> usize {
+        self.by_id.size()
+    }
+
     /// Returns a lease that can be used.
     pub fn get(&self, lease: LeaseId) -> Option<LeaseRecord> {
         self.record(lease).filter(|record| !record.is_ending())

@@ -204,6 +204,11 @@ impl StateReader {
         self.shared.core().published.read().leases.response_bytes
     }
 
+    /// Returns the number of leases, sessions included.
+    pub fn lease_count(&self) -> usize {
+        self.shared.core().published.read().leases.count()
+    }
+
     /// Returns the raised alarms and their members.
     pub fn alarms(&self) -> Vec<(Alarm, NodeId)> {
         self.shared.core().published.read().leases.alarms().collect()

@@ -686,6 +686,9 @@ pub struct StatusResponse {
     /// The memory of the answers that sessions store for retries.
     #[prost(uint64, tag = "25")]
     pub session_bytes: u64,
+    /// The log format that the cluster writes. Members can return to any version that reads it.
+    #[prost(uint32, tag = "26")]
+    pub log_format: u32,
     /// Why disk space keeps this member from accepting writes that add data. On a follower, whether its
     /// own disk is low. Empty if there is enough space.
     #[prost(string, tag = "30")]

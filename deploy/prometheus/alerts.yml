@@ -1,0 +1,39 @@
+# Alerts for a Prometheus that scrapes the members in a job named "quorate".
+groups:
+  - name: quorate
+    rules:
+      - alert: QuorateMemberDown
+        expr: up{job="quorate"} == 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} does not answer"
+          runbook: docs/runbook.md#replace-a-member
+      - alert: QuorateNoQuorum
+        expr: quorate_has_leader == 0 or quorate_leader_contact_age_seconds > 5
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} has no contact with a quorum"
+          runbook: docs/runbook.md#lost-quorum
+      - alert: QuorateDiskFull
+        expr: quorate_disk_low == 1
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} lacks disk space for writes"
+          runbook: docs/runbook.md#full-disk
+      - alert: QuorateDiskSlow
+        expr: histogram_quantile(0.99, rate(quorate_stage_seconds_bucket{stage="log_sync"}[5m])) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} needs more than 100 ms to sync its log"
+          runbook: docs/runbook.md#slow-disk
+      - alert: QuorateBackupFailed
+        expr: increase(quorate_backups_failed_total[1h]) > 0
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} could not make a periodic backup"
+          runbook: docs/runbook.md#back-up
