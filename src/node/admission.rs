@@ -4,7 +4,7 @@
 //! - A client that has less than its fair share in progress is always admitted, whatever the others
 //!   do. So are the keep-alives of leases.
 //! - Large reads run a few at a time, and their clients take turns ([`turns`]).
-//! - No client can take all leases or sessions ([`grants`]).
+//! - No connection can take all leases or sessions ([`grants`]).
 //!
 //! A request holds its permit until its work has ended, even if the client has stopped waiting.
 

@@ -126,9 +126,12 @@ async fn compact(node: Arc<Inner>, compactor: Compactor) -> String {
             Err(panic) => return panic.to_string(),
         };
         match step {
-            Step::Held if held_since.get_or_insert(started).elapsed() >= HOLD_MAX => compactor.break_holds(),
-            Step::Held | Step::Paused => {}
-            Step::More | Step::Lagging | Step::Idle => held_since = None,
+            Step::Held if held_since.get_or_insert(started).elapsed() >= HOLD_MAX => {
+                compactor.break_holds();
+                held_since = None;
+            }
+            Step::Idle => held_since = None,
+            _ => {}
         }
         let proportional = started.elapsed() * COMPACTION_PAUSE_FACTOR;
         let pause;

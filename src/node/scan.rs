@@ -23,7 +23,7 @@ impl Node {
     /// The timeout applies to each page, not to the whole scan.
     ///
     /// # Errors
-    /// A running scan can continue for a minute after its revision was compacted. After that, or if a
+    /// A running scan can continue for up to a minute after its revision was compacted. After that, or if a
     /// snapshot has replaced this member's state, the stream ends with [`Error::Compacted`].
     pub async fn scan(
         &self,

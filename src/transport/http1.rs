@@ -1,6 +1,14 @@
 //! Serves a connection whose client speaks HTTP/1.1: a probe, Prometheus, or a client of the JSON gateway.
 
-use std::{convert::Infallible, pin::pin, time::Duration};
+use std::{
+    convert::Infallible,
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+    time::Duration,
+};
 
 use http::{Request, Response, header::CONTENT_LENGTH};
 use http_body::Body as _;
@@ -36,14 +44,22 @@ where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
     let (connection, service) = (&admitted.connection, Mutex::new(service));
+    // Whether the request has arrived and its answer is not ready: the client then waits for this member.
+    let is_working = &Arc::new(AtomicBool::new(false));
     let answer = service_fn(|request: Request<Incoming>| {
         admitted.record_use();
         let memory = CallMemory::new(connection.clone());
-        let mut request = request.map(Body::new);
+        let working = is_working.clone();
+        let at_end = async move {
+            working.store(true, Relaxed);
+            None
+        };
+        let mut request = request.map(|body| Body::new(body.with_trailers(at_end)));
         request.extensions_mut().insert(memory.clone());
         let answer = service.lock().call(request);
         async move {
             let (mut head, body) = answer.await?.into_parts();
+            is_working.store(false, Relaxed);
             // `map_frame` hides the length from hyper.
             if let Some(length) = body.size_hint().exact() {
                 head.headers.insert(CONTENT_LENGTH, length.into());
@@ -60,7 +76,7 @@ where
     tokio::select! {
         _ = &mut serving => return,
         () = connection.must_close() => return,
-        () = hoards_memory(connection) => return,
+        () = hoards_memory(connection, is_working) => return,
         () = stop.cancelled() => serving.as_mut().graceful_shutdown(),
     }
     // Fails if the client closes the connection first.
@@ -68,11 +84,12 @@ where
 }
 
 /// Resolves when the client has stalled while others need the memory that it holds.
-async fn hoards_memory(connection: &Connection) {
+async fn hoards_memory(connection: &Connection, is_working: &AtomicBool) {
     loop {
         let before = connection.moved();
         sleep(patience::INTERVAL).await;
-        if connection.moved() - before < patience::BYTES_MIN as u64 && connection.share.is_greedy() {
+        let is_stalled = connection.moved() - before < patience::BYTES_MIN as u64;
+        if is_stalled && !is_working.load(Relaxed) && connection.share.is_greedy() {
             return;
         }
     }

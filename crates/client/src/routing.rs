@@ -14,6 +14,8 @@ use std::{collections::BTreeSet, time::Duration};
 use quorate_types::{Consistency, Error, Level, NodeId, Route, error::LeaderHint};
 use tokio::time::Instant;
 
+use super::retry::{self, Kind, Retry};
+
 /// How long an endpoint is ranked last after a failure.
 const DOWN_FOR: Duration = Duration::from_secs(1);
 
@@ -281,10 +283,13 @@ impl ClusterView {
             | Error::Removed(_) => {
                 if let Some(endpoint) = self.endpoint(address) {
                     endpoint.down_until = Some(now + DOWN_FOR);
-                    endpoint.round_trip = None;
                 }
             }
             _ => {}
+        }
+        // A member that is cut off or overloaded still answers probes quickly.
+        if retry::decide(Kind::Read, error) != Retry::Never {
+            self.learn_round_trip(address, None);
         }
     }
 

@@ -66,6 +66,8 @@ pub struct Entry {
     /// The value, if the lease already had an entry.
     pub old_value: Option<Bytes>,
     is_waiting: bool,
+    /// Whether the client knows the lease, so that a retry would find this entry.
+    is_shared: bool,
     runtime: Handle,
 }
 
@@ -78,7 +80,8 @@ impl Entry {
         value: Bytes,
         options: CallOptions,
     ) -> Result<Entry, Error> {
-        let lease = if lease == 0 { new_lease(&node, options.clone()).await? } else { lease };
+        let is_shared = lease != 0;
+        let lease = if is_shared { lease } else { new_lease(&node, options.clone()).await? };
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
         let put = Put { key: key.clone(), value, lease, prev_kv: false };
         let txn = Txn {
@@ -99,6 +102,7 @@ impl Entry {
             created: old.as_ref().map_or(answer.header.revision, |old| old.create_revision),
             header: answer.header,
             is_waiting: old.is_none(),
+            is_shared,
             old_value: old.map(|old| old.value),
             runtime: Handle::current(),
         })
@@ -176,7 +180,10 @@ impl Entry {
         let delete = Txn { compares, then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
         let target = CompareTarget::CreateRevision(self.created - 1);
         let is_oldest = Compare { keys: self.keys.clone(), operator: Operator::Greater, target };
-        let txn = Txn { compares: vec![is_oldest], then_ops: Vec::new(), else_ops: vec![Op::Txn(delete)] };
+        let txn = match self.is_shared {
+            true => Txn { compares: vec![is_oldest], then_ops: Vec::new(), else_ops: vec![Op::Txn(delete)] },
+            false => delete,
+        };
         async move {
             for _ in 0..DELETE_ATTEMPTS {
                 if node.txn_with(txn.clone(), CallOptions::default()).await.is_ok() {
@@ -221,7 +228,8 @@ mod tests {
         let enter = async |lease| {
             Entry::enter(node.clone(), b"m", lease, "".into(), CallOptions::default()).await.unwrap()
         };
-        let (abandoned, other) = (enter(0).await, enter(0).await);
+        let lease = async || new_lease(&node, CallOptions::default()).await.unwrap();
+        let (abandoned, other) = (enter(lease().await).await, enter(lease().await).await);
         enter(abandoned.lease).await.wait().await.expect("the retry gets the lock");
         abandoned.deletion().await;
         assert_eq!(other.blocker().await.unwrap().1.as_ref(), Some(&abandoned.key));

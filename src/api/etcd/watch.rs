@@ -48,6 +48,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 /// The delay before a watch that is still catching up is asked for its progress again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
+/// How often to check whether this member has reached the start of a watch whose progress was requested.
+const BEHIND_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Limits a revision of a watch without `fragment`, which must fit into one response.
 const REVISION_LIMIT: RevisionLimit = RevisionLimit { name: "of a watch without fragment", bytes: 16 << 20 };
 
@@ -181,8 +184,13 @@ impl Multiplexer {
 
     fn ask_again(&mut self) {
         self.ask_again_at = None;
-        let ids = self.progress.catching_up(self.etcd.header().revision as Revision);
-        ids.filter_map(|id| self.watches.get(&id)).for_each(|watch| watch.progress.send());
+        let present = self.etcd.header().revision as Revision;
+        for (id, floor) in self.progress.catching_up() {
+            match self.watches.get(&id) {
+                Some(watch) if floor <= present => watch.progress.send(),
+                _ => self.ask_again_at = Some(Instant::now() + BEHIND_CHECK_INTERVAL),
+            }
+        }
     }
 
     fn handle(&mut self, request: pb::WatchRequest) -> Result<(), Status> {

@@ -1,4 +1,4 @@
-//! Keeps one client from taking all leases or sessions of the cluster.
+//! Keeps one connection from taking all leases or sessions of the cluster.
 //!
 //! The last quarter of each limit is reserved for clients that have asked for only a few. The limit that
 //! applies is part of the command, so all members make the same decision.

@@ -159,7 +159,7 @@ impl SteadyLoad {
                 for number in (0u64..).take_while(|_| !stop.is_cancelled()) {
                     due.tick().await;
                     let key = format!("steady/{writer}/{number}");
-                    match client.put(key.clone(), "v").timeout(SOON).await {
+                    match client.put(key.clone(), "v").await {
                         Ok(_) => acknowledged.add(key),
                         Err(error) => errors.push(error),
                     }

@@ -231,3 +231,14 @@ fn advertised_addresses_are_limited() {
     }
     assert_eq!(view.endpoints.len(), 3 + ADVERTISED_MAX);
 }
+
+#[test]
+fn a_member_that_is_too_stale_is_no_longer_the_nearest() {
+    let mut view = cluster();
+    for (address, ms) in [("a:1", 30), ("b:1", 20), ("c:1", 10)] {
+        view.learn_round_trip(address, Some(Duration::from_millis(ms)));
+    }
+    assert_eq!(order(&mut view, Route::Nearest), ["c:1", "b:1", "a:1"]);
+    view.learn_error("c:1", &Error::TooStale { have: None, want: Duration::ZERO }, now());
+    assert_eq!(order(&mut view, Route::Nearest), ["b:1", "a:1", "c:1"]);
+}

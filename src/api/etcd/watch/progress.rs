@@ -22,7 +22,7 @@ pub struct Progress {
     reached: BTreeMap<i64, Revision>,
     /// The watches that have not reported their floor yet.
     floors: BTreeMap<i64, Revision>,
-    /// The highest revision in a response so far.
+    /// The highest revision in a response so far, or the highest floor that was reached.
     sent_revision: Revision,
     /// The watches that have not answered the request yet. Empty if there is no request.
     waiting: BTreeSet<i64>,
@@ -33,19 +33,14 @@ impl Progress {
     pub fn created(&mut self, id: i64, floor: Revision) {
         self.reached.insert(id, floor);
         self.floors.insert(id, floor);
-        self.sent_revision = self.sent_revision.max(floor);
         if !self.waiting.is_empty() {
             self.waiting.insert(id);
         }
     }
 
-    /// The watches that delay a request while they catch up with a floor at or below `present`. They must be
-    /// asked again.
-    pub fn catching_up(&self, present: Revision) -> impl Iterator<Item = i64> {
-        self.waiting
-            .iter()
-            .copied()
-            .filter(move |id| self.floors.get(id).is_some_and(|floor| *floor <= present))
+    /// The watches that delay a request until they reach their floors, with these floors.
+    pub fn catching_up(&self) -> impl Iterator<Item = (i64, Revision)> {
+        self.waiting.iter().filter_map(|id| Some((*id, *self.floors.get(id)?)))
     }
 
     /// Whether a request waits for this watch.
@@ -70,7 +65,7 @@ impl Progress {
         if self.floors.get(&id).is_some_and(|floor| revision < *floor) {
             return Vec::new();
         }
-        self.floors.remove(&id);
+        self.sent_revision = self.sent_revision.max(self.floors.remove(&id).unwrap_or(0));
         let revision = self.raise(id, revision);
         if !self.waiting.remove(&id) {
             return vec![(id, revision)];
@@ -139,8 +134,7 @@ mod tests {
         progress.created(0, 500);
         progress.request([0].into_iter());
         assert_eq!(progress.reached(0, 90), []);
-        assert_eq!(progress.catching_up(500).collect::<Vec<_>>(), [0]);
-        assert_eq!(progress.catching_up(499).count(), 0, "the member itself is behind");
+        assert_eq!(progress.catching_up().collect::<Vec<_>>(), [(0, 500)]);
         assert_eq!(progress.reached(0, 500), [(NO_ID, 500)]);
     }
 
