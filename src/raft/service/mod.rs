@@ -16,6 +16,7 @@ use std::{
 };
 
 use futures::{StreamExt, TryStreamExt, stream::BoxStream};
+use openraft::async_runtime::WatchReceiver;
 use quorate_client::{
     env::{Env, Incoming, Moment},
     pb::{convert::to_status, v1},
@@ -137,6 +138,16 @@ impl<L> PeerContext<L> {
         }
     }
 
+    /// Fails if a candidate is certainly no member, so that it cannot raise the term. A new member has the entry
+    /// that added it. If this member does not know the candidate, that entry must follow all applied ones.
+    fn check_candidate(&self, id: NodeId, request: &VoteRequest) -> Result<(), Error> {
+        let applied = self.raft.metrics().borrow_watched().last_applied;
+        match self.members.status(id) == MemberStatus::Unknown && request.last_log_id < applied {
+            true => Err(Error::WrongCluster(format!("{id} is not a member of this cluster"))),
+            false => Ok(()),
+        }
+    }
+
     /// Validates the messages of the member `from`.
     fn validator(&self, from: NodeId) -> Validator {
         Validator { from, own_term: self.log.term() }
@@ -221,6 +232,9 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         let (context, caller) = self.admit(&request)?;
         let request = context.validator(caller.from).vote_request(request.into_inner());
         let request = request.map_err(|why| self.refusals.refuse(Some(caller), Error::Invalid(why)))?;
+        context
+            .check_candidate(caller.from, &request)
+            .map_err(|why| self.refusals.refuse(Some(caller), why))?;
         if !request.leadership_transfer && self.env.now() < context.vote_guard_until {
             return Err(Status::unavailable(format!(
                 "member {} restarted less than a lease ago and does not vote yet",
