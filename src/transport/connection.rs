@@ -15,6 +15,7 @@ use http::{Request, Response};
 use quorate_client::env::BoxIo;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
+    task::yield_now,
     time::{sleep, timeout},
 };
 use tokio_util::{either::Either, sync::CancellationToken};
@@ -57,6 +58,10 @@ const CANCELLED_CALLS_MAX: usize = 16 << 10;
 /// remembered for the given time, and its data is ignored.
 const REFUSED_CALLS_MAX: usize = 1 << 10;
 const REFUSED_CALLS_TIME: Duration = Duration::from_secs(30);
+
+/// Calls that a connection begins before other tasks run. Otherwise thousands of calls would be queued ahead
+/// of the next heartbeat, and a burst would cause an election.
+const CALLS_PER_TURN: usize = 16;
 
 /// Bytes of a request's headers.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
@@ -120,12 +125,17 @@ pub async fn serve<IO, S>(
         connection.must_close().await;
         sleep(LEAVING_TIME_MAX).await;
     });
-    let (mut is_ending, mut joined_at) = (false, 0);
+    let (mut is_ending, mut joined_at, mut calls) = (false, 0, 0);
     loop {
+        if calls > CALLS_PER_TURN {
+            calls = 0;
+            yield_now().await;
+        }
         let accepted = tokio::select! {
             biased;
             accepted = poll_fn(|cx| {
                 let accepted = http.poll_accept(cx);
+                calls = if accepted.is_ready() { calls + 1 } else { 0 };
                 if accepted.is_pending() && connection.received() - joined_at >= JOIN_INTERVAL_BYTES {
                     joined_at = connection.received();
                     connection.inboxes.join(cx);

@@ -14,17 +14,17 @@ const INTERVAL: Duration = Duration::from_millis(100);
 /// The limit changes only after this many answers.
 const ANSWERS_MIN: u32 = 16;
 
-/// The target is that requests take a third of the time for which their callers wait, but at least
-/// this long. The rest allows for the network, and for requests that are slower than the average.
+/// The target is that requests take a fifth of the time for which their callers wait, but at least
+/// this long. The rest allows for the network, for the wait before admission, and for
+/// requests that are slower than the average.
 const TIME_MIN: Duration = Duration::from_millis(50);
 
 /// Bounds of the delay that is suggested to refused clients.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(2);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(4);
 
-/// The delay grows while more than one request is refused for this many answers, because refusals
-/// cost time too.
-const ANSWERS_PER_REFUSAL: u32 = 4;
+/// Refused clients are asked to return this far apart, because refusals cost time too.
+const RETRY_GAP: Duration = Duration::from_micros(500);
 
 /// Limits the requests that run at once, so that they are answered while their callers are still
 /// waiting.
@@ -37,7 +37,8 @@ const ANSWERS_PER_REFUSAL: u32 = 4;
 pub struct AdaptiveLimit {
     max: usize,
     current: usize,
-    retry_after: Duration,
+    /// When the client that was refused last is to return.
+    last_retry: Instant,
     /// Requests since the last change. Those that began earlier show the effect of an older limit.
     since: Instant,
     peak: usize,
@@ -53,7 +54,7 @@ impl AdaptiveLimit {
         AdaptiveLimit {
             max,
             current: max,
-            retry_after: RETRY_AFTER_MIN,
+            last_retry: Instant::now(),
             since: Instant::now(),
             peak: 0,
             answers: 0,
@@ -73,11 +74,13 @@ impl AdaptiveLimit {
         self.peak = self.peak.max(in_progress);
     }
 
-    /// Records a refusal, and returns when the client should try again. Consecutive refusals get
-    /// different delays, so that the clients do not return all at once.
+    /// Records a refusal, and returns when the client should try again. Each returns a little
+    /// after the one before it, so the delay grows with the number of clients that wait.
     pub fn record_refused(&mut self) -> Duration {
         self.refusals = self.refusals.saturating_add(1);
-        self.retry_after + self.retry_after * (self.refusals % 16) / 16
+        let now = Instant::now();
+        self.last_retry = (self.last_retry + RETRY_GAP).clamp(now + RETRY_AFTER_MIN, now + RETRY_AFTER_MAX);
+        self.last_retry - now
     }
 
     /// Records the end of a request whose caller waited for at most `patience`.
@@ -87,11 +90,11 @@ impl AdaptiveLimit {
         }
         self.answers += 1;
         self.took += now - began;
-        self.wanted += (patience / 3).max(TIME_MIN);
+        self.wanted += (patience / 5).max(TIME_MIN);
         if now - self.since >= INTERVAL && self.answers >= ANSWERS_MIN {
             self.adapt();
-            let AdaptiveLimit { max, current, retry_after, .. } = *self;
-            *self = AdaptiveLimit { max, current, retry_after, ..AdaptiveLimit::new(max) };
+            let AdaptiveLimit { max, current, last_retry, .. } = *self;
+            *self = AdaptiveLimit { max, current, last_retry, ..AdaptiveLimit::new(max) };
         }
     }
 
@@ -105,9 +108,6 @@ impl AdaptiveLimit {
         } else if gradient > 1.0 && self.refusals > 0 {
             self.current = scale(self.current).min(self.max);
         }
-        let excess = f64::from(self.refusals * ANSWERS_PER_REFUSAL) / f64::from(self.answers);
-        let retry_after = self.retry_after.mul_f64(excess.clamp(0.5, 100.0));
-        self.retry_after = retry_after.clamp(RETRY_AFTER_MIN, RETRY_AFTER_MAX);
     }
 }
 
@@ -137,9 +137,9 @@ mod tests {
         let limit = &mut AdaptiveLimit::new(4096);
         assert_eq!(offer(limit, 500, 10_000, 20).await, 4096, "50 ms for each");
         let overloaded = offer(limit, 6000, 10_000, 20).await;
-        assert!((900..=1100).contains(&overloaded), "{overloaded} should take 100 ms");
+        assert!((540..=660).contains(&overloaded), "{overloaded} should take 60 ms");
         let slower = offer(limit, 6000, 5000, 20).await;
-        assert!((450..=550).contains(&slower), "{slower} should take 100 ms");
+        assert!((270..=330).contains(&slower), "{slower} should take 60 ms");
         assert_eq!(offer(limit, 6000, 100_000, 200).await, 4096);
     }
 
@@ -158,8 +158,8 @@ mod tests {
         assert!(delays.iter().all(|delay| (RETRY_AFTER_MIN..RETRY_AFTER_MIN * 2).contains(delay)));
         assert_ne!(delays[0], delays[1]);
         offer(limit, 100_000, 10_000, 50).await;
-        assert_eq!(limit.retry_after, RETRY_AFTER_MAX);
-        offer(limit, 500, 10_000, 50).await;
-        assert_eq!(limit.retry_after, RETRY_AFTER_MIN);
+        assert!((RETRY_AFTER_MAX - PATIENCE..=RETRY_AFTER_MAX).contains(&limit.record_refused()));
+        advance(RETRY_AFTER_MAX).await;
+        assert_eq!(limit.record_refused(), RETRY_AFTER_MIN);
     }
 }
