@@ -188,6 +188,13 @@ async fn reflection_lists_the_client_services_and_not_the_peer_service() {
     names.sort();
     let mut expected = ["grpc.health.v1.Health"].to_vec();
     expected.extend(super::SERVICES);
+    expected.extend(["etcdserverpb.Auth", "etcdserverpb.Cluster", "etcdserverpb.KV", "etcdserverpb.Lease"]);
+    expected.extend([
+        "etcdserverpb.Maintenance",
+        "etcdserverpb.Watch",
+        "v3electionpb.Election",
+        "v3lockpb.Lock",
+    ]);
     expected.sort();
     assert_eq!(names, expected);
 }

@@ -41,7 +41,7 @@ pub struct Cli {
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Client options")]
 pub struct GlobalArgs {
-    /// Members, or srv:NAME [env: QUORATE_ENDPOINTS] [default: 127.0.0.1:7401,…2,…3]
+    /// Members [env: QUORATE_ENDPOINTS] [default: 127.0.0.1:7401,…2,…3]
     #[arg(long, global = true, env = "QUORATE_ENDPOINTS", value_delimiter = ',', value_name = "HOST:PORT")]
     #[arg(default_value = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")]
     #[arg(hide_default_value = true, hide_env = true)]

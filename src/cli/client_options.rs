@@ -19,8 +19,8 @@ fn accepts(command: &str, option: &str) -> bool {
         // These have options of their own with these names.
         "serve" => matches!(option, "tls_cert" | "tls_key"),
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
-        "cert" | "completion" | "run-locked" | "guard-locked" => false,
-        "check" | "recover" => option == "output",
+        "cert" | "completion" | "guard-locked" => false,
+        "check" | "recover" | "run-locked" => option == "output",
         "torture" => matches!(option, "endpoints" | "output") || for_tls,
         "bench" => !for_single_calls,
         "get" | "scan" | "backup" => true,

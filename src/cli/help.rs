@@ -18,7 +18,8 @@ Examples:
   quorate put greeting hello
   quorate get greeting --evidence
   quorate get greeting --consistency bounded --max-age 500ms --route follower -o json
-  quorate status";
+  quorate status
+  quorate status --endpoints srv:_quorate._tcp.example.com";
 
 pub(super) const SERVE: &str = "\
 Without --id, --member and --join it starts a cluster of one member on 127.0.0.1, with its data in \

@@ -237,6 +237,7 @@ async fn a_request_to_a_silent_leader_ends_when_another_member_leads() {
     let (leader, others) = cluster.roles().await;
     let (reader, successor) = (&others[0], &others[1]);
     // The reader still receives the leader's heartbeats, but no answer to its own request.
+    reader.inner.members.use_announced(leader.id(), silent.peer_addr.clone());
     let mut stream = ReadIndexStream::default();
     let mut asking = Box::pin(reader.inner.ask_leader(leader.id(), silent, Proof::Quorum, "", &mut stream));
     let early = tokio::time::timeout(Duration::from_millis(300), &mut asking).await;
@@ -257,6 +258,7 @@ async fn a_request_to_a_silent_leader_times_out() {
     let cluster = Cluster::start(3, short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     let mut stream = ReadIndexStream::default();
+    others[0].inner.members.use_announced(leader.id(), silent.peer_addr.clone());
     let asked = others[0].inner.ask_leader(leader.id(), silent, Proof::Quorum, "", &mut stream).await;
     assert_eq!(asked, Err(Error::NoLeader), "so that the caller looks for another leader");
     drop(cluster.dir);

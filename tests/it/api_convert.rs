@@ -113,6 +113,9 @@ fn error_table() -> Vec<(Error, Code)> {
         (Error::NoSpace { member: one, unit: text(), free: 3, needed: 2 }, Code::ResourceExhausted),
         (Error::Stopped(text()), Code::Unavailable),
         (Error::Connection { endpoint: text(), why: text(), maybe_committed: true }, Code::Unavailable),
+        (Error::MemberNotFound(one), Code::NotFound),
+        (Error::ChangeRefused(text()), Code::FailedPrecondition),
+        (Error::Removed(one), Code::FailedPrecondition),
         (Error::Protocol(text()), Code::Internal),
         (Error::WrongCluster(text()), Code::FailedPrecondition),
     ]

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use h2::Reason;
-use quorate::{CallOptions, ClientBuilder, Grant, LeaseApi};
 use quorate_client::pb::v1::{self, keys::Of, pipeline_call};
+use quorate_client::pb::v1::{SessionOpenRequest, session_client::SessionClient};
 use quorate_lab::torture::hostile::{RawClient, framed};
 use quorate_types::Level;
 use tokio::{net::TcpStream, time::timeout};
@@ -156,14 +156,12 @@ async fn small_messages_and_cancelled_calls_do_not_close_a_connection() {
 async fn one_client_cannot_take_all_sessions() {
     let flags = ["--sessions-max", "100"].map(str::to_owned).into();
     let cluster = Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await;
-    let greedy = ClientBuilder::new(cluster.endpoints()).sessions(false).retry_budget(0);
-    let greedy = greedy.build().expect("an endpoint");
-    let session = || Grant { id: 0, ttl: Duration::from_secs(600), session: true };
-    let mut opened = 0;
-    while greedy.grant(session(), CallOptions::default()).await.is_ok() {
+    let connect = async || SessionClient::connect(format!("http://{}", cluster.client_addr(1))).await;
+    let (mut greedy, mut opened) = (connect().await.expect("a connection"), 0);
+    let request = SessionOpenRequest { ttl_ms: 600_000 };
+    while greedy.open(request).await.is_ok() {
         opened += 1;
     }
     assert_eq!(opened, 75);
-    let polite = ClientBuilder::new(cluster.endpoints()).build().expect("an endpoint");
-    polite.grant(session(), CallOptions::default()).await.expect("another client gets one");
+    connect().await.expect("a connection").open(request).await.expect("another client gets one");
 }

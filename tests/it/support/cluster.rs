@@ -244,6 +244,7 @@ impl Cluster {
 
     /// Forgets a member that was removed from the cluster.
     pub fn forget(&mut self, id: NodeId) {
+        fs::remove_dir_all(self.data_dir(id)).expect("its data");
         self.members.remove(&id).expect("a member of this cluster");
     }
 

@@ -213,8 +213,7 @@ fn a_client_survives_the_replacement_of_all_configured_members() {
 #[test]
 fn a_client_follows_members_that_move_one_after_the_other() {
     let mut view = cluster();
-    for (id, old) in [(1, "b:1"), (2, "a:1"), (3, "c:1")] {
-        view.learn_member(old, id);
+    for (id, old) in [(1, "a:1"), (2, "b:1"), (3, "c:1")] {
         view.learn_advertised(id, &format!("moved:{id}"));
         assert_eq!(order(&mut view, Route::Member(id)), [old], "the configured address works");
         view.learn_error(old, &unreachable(), now());
