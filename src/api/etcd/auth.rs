@@ -2,7 +2,13 @@
 
 use tonic::{Request, Response};
 
-use super::{super::Reply, Etcd, call::Call, error::AUTH_DISABLED, pb};
+use super::{
+    super::Reply,
+    Etcd,
+    call::Call,
+    error::{AUTH_DISABLED, NO_ROOT_USER},
+    pb,
+};
 
 /// Implements the service. It refuses the listed calls, like an etcd without authentication.
 macro_rules! auth {
@@ -14,6 +20,15 @@ macro_rules! auth {
                 Ok(Response::new(pb::AuthStatusResponse { header, enabled: false, auth_revision: 1 }))
             }
 
+            async fn auth_enable(&self, request: Request<pb::AuthEnableRequest>) -> Reply<pb::AuthEnableResponse> {
+                let (call, _) = Call::begin(request)?;
+                call.reply(Err(NO_ROOT_USER))
+            }
+
+            async fn auth_disable(&self, _: Request<pb::AuthDisableRequest>) -> Reply<pb::AuthDisableResponse> {
+                Ok(Response::new(pb::AuthDisableResponse { header: Some(self.header()) }))
+            }
+
             $(async fn $method(&self, request: Request<pb::$request>) -> Reply<pb::$response> {
                 let (call, _) = Call::begin(request)?;
                 call.reply(Err(AUTH_DISABLED))
@@ -23,8 +38,6 @@ macro_rules! auth {
 }
 
 auth! {
-    auth_enable: AuthEnableRequest => AuthEnableResponse,
-    auth_disable: AuthDisableRequest => AuthDisableResponse,
     authenticate: AuthenticateRequest => AuthenticateResponse,
     user_add: AuthUserAddRequest => AuthUserAddResponse,
     user_get: AuthUserGetRequest => AuthUserGetResponse,

@@ -58,6 +58,7 @@ pub const URLS_TAKEN: EtcdError = refusal(FailedPrecondition, "etcdserver: Peer 
 pub const LEARNER_NOT_READY: EtcdError =
     refusal(FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader");
 pub const TRANSFEREE: EtcdError = refusal(FailedPrecondition, "etcdserver: bad leader transferee");
+pub const NO_ROOT_USER: EtcdError = refusal(FailedPrecondition, "etcdserver: root user does not exist");
 pub const AUTH_DISABLED: EtcdError = refusal(FailedPrecondition, "etcdserver: authentication is not enabled");
 pub const DOWNGRADE_FORMAT: EtcdError =
     refusal(InvalidArgument, "etcdserver: wrong downgrade target version format");
