@@ -126,7 +126,7 @@ impl Nemesis {
         }
         if let Kind::Flipped { id, .. } | Kind::Lying { id } = kind
             && !self.damaged.contains(id)
-            && self.damaged.len() + 1 >= self.world.quorum()
+            && self.damaged.len() >= self.world.losses_max()
         {
             return false;
         }

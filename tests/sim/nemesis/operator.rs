@@ -3,7 +3,7 @@
 //!
 //! At least three voters remain, as many as the faults assume.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_types::MemberChange;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
@@ -20,6 +20,8 @@ pub struct Operator {
     next: Duration,
     /// Whether a member moves already. If several moved at once, they might not find each other.
     has_mover: bool,
+    /// Members that may have lost their vote, or may still lose it. A member list can be too old to show that.
+    dismissed: BTreeSet<u64>,
 }
 
 impl Operator {
@@ -29,6 +31,7 @@ impl Operator {
             rng: SmallRng::seed_from_u64(seed ^ 0x0e7a),
             next: Duration::from_secs(2),
             has_mover: false,
+            dismissed: BTreeSet::new(),
         }
     }
 
@@ -50,14 +53,18 @@ impl Operator {
         }
         let listed = node.members();
         let Some(target) = listed.choose(&mut self.rng) else { return };
-        let may_lose_voter =
-            !target.voter || listed.iter().filter(|member| member.voter).count() > VOTERS_MIN;
+        let others = listed.iter().filter(|member| member.voter && member.id != target.id);
+        let staying = others.filter(|member| !self.dismissed.contains(&member.id)).count();
+        let may_lose_voter = staying >= VOTERS_MIN && !node.is_in_joint_consensus();
         let change = match self.rng.random_range(0..4) {
             0 if may_lose_voter => MemberChange::Remove(target.id),
             1 if may_lose_voter => MemberChange::Demote(target.id),
             2 => MemberChange::Lead(target.id),
             _ => MemberChange::Promote(target.id),
         };
+        if let MemberChange::Remove(id) | MemberChange::Demote(id) = change {
+            self.dismissed.insert(id);
+        }
         member.change(change, false);
     }
 
@@ -71,7 +78,8 @@ impl Operator {
             return;
         }
         let replaced = earlier.choose(&mut self.rng).filter(|_| self.rng.random_bool(0.5));
-        new.admit(self.rng.random_bool(0.2), replaced.map_or(0, |member| member.id));
+        self.dismissed.extend(replaced.map(|member| member.id));
+        new.admit(replaced.is_none() && self.rng.random_bool(0.3), replaced.map_or(0, |member| member.id));
         self.world.trace.event_at(sim.elapsed(), "operator", format!("lets {} join", new.name()));
         sim.bounce(new.name());
     }

@@ -281,13 +281,13 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
         watched
     };
     let stores = Arc::new(SimStores { disk: member.disk.clone(), watch });
-    let node = match Node::start_on(stores.clone(), env.clone(), member.config()).await {
+    let mut started = Node::start_on(stores.clone(), env.clone(), member.config()).await;
+    if started.as_ref().is_err_and(cannot_replace) {
+        member.admit(false, 0);
+        started = Node::start_on(stores, env.clone(), member.config()).await;
+    }
+    let node = match started {
         Ok(node) => node,
-        // The member that it should replace was removed in the meantime.
-        Err(Error::MemberNotFound(_)) => {
-            member.admit(false, 0);
-            Node::start_on(stores, env.clone(), member.config()).await?
-        }
         Err(error) => {
             does_not_start(&world, &member, &error);
             return Ok(());
@@ -325,6 +325,14 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
     observing.abort();
     member.state().node = None;
     Ok(())
+}
+
+/// Whether a join was refused because the member to replace is gone, has no vote, or has a replacement already.
+fn cannot_replace(error: &Error) -> bool {
+    match error {
+        Error::Invalid(why) => why.contains("only a voter can replace") || why.contains("replaces member"),
+        other => matches!(other, Error::MemberNotFound(_)),
+    }
 }
 
 /// Records a refused start. It is a violation unless the disk is damaged, broken or full.

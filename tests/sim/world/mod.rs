@@ -105,9 +105,9 @@ impl World {
         coverage
     }
 
-    /// A majority of the founding members.
-    pub fn quorum(&self) -> usize {
-        self.founders as usize / 2 + 1
+    /// How many members may be lost for good. If the membership changes, only three voters may be left.
+    pub fn losses_max(&self) -> usize {
+        if self.grows() { 1 } else { self.founders as usize / 2 }
     }
 
     /// Whether members may join.
