@@ -158,7 +158,7 @@ fn resolve_parents(path: PathBuf) -> io::Result<PathBuf> {
 #[cfg(feature = "cloud")]
 fn cloud(text: &str) -> Result<Stored, String> {
     // The TLS library needs a default cryptography provider. An error means that one is already set.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = Arc::unwrap_or_clone(quorate_client::tls::provider()).install_default();
     let url = text.parse().map_err(|error| format!("not a URL: {error}"))?;
     let variables = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value.into_string().ok()?)));
