@@ -356,7 +356,7 @@ impl Inner {
         lifecycle.spawn_finite("leader changes", log_leaders(self.clone()));
         lifecycle.spawn_finite("readiness", become_ready(self.clone()));
         lifecycle.spawn("members", members::complete_changes(self.clone()));
-        lifecycle.spawn_finite("announcement", members::announce(self.clone()));
+        lifecycle.spawn("announcement", members::announce(self.clone()));
         lifecycle.spawn_finite("removal", members::stop_when_removed(self.clone()));
         lifecycle.spawn("watches", dispatch_events(self.clone()));
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));

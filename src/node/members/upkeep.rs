@@ -10,6 +10,7 @@ use tracing::{debug, info, warn};
 
 use super::{Plan, in_progress};
 use crate::{
+    discovery::discover,
     node::{Inner, join::ask},
     raft::{members::MemberStatus, types::StoredMembership, wire::JoinRequest},
 };
@@ -23,7 +24,10 @@ const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 /// The delay between two attempts to announce the addresses of this member.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The reason why they fail is logged once in this many attempts.
+/// A member announces itself again after this long without a confirmation by a quorum.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The reason why an announcement fails is logged once in this many attempts.
 const ATTEMPTS_PER_REPORT: u32 = 20;
 
 /// Completes the changes that an earlier leader has begun, and gives new members their votes. Does nothing
@@ -82,8 +86,19 @@ fn completion(stored: &StoredMembership) -> Plan {
 /// cluster may have a wrong one.
 ///
 /// The leader may be unable to reach this member at its old address. This member then does not know who
-/// leads, so it sends the announcement to all others. They also say if this member was removed.
-pub async fn announce(node: Arc<Inner>) {
+/// leads, so it sends the announcement to all others. They also say if this member was removed. Raft does
+/// not, so a member repeats the announcement whenever it has lost contact.
+pub async fn announce(node: Arc<Inner>) -> Infallible {
+    loop {
+        announce_until_accepted(&node).await;
+        sleep(SILENCE_MAX).await;
+        while node.staleness(&node.state.view()).is_some_and(|age| age < SILENCE_MAX) {
+            sleep(SILENCE_MAX).await;
+        }
+    }
+}
+
+async fn announce_until_accepted(node: &Inner) {
     let (member_id, own) = (node.config.id, node.config.advertised());
     let request =
         JoinRequest { peer_addr: own.peer, client_addr: own.client, member_id, ..JoinRequest::default() };
@@ -107,7 +122,12 @@ impl Inner {
         }
         let membership = self.membership();
         let others = membership.nodes().filter(|(id, _)| **id != self.config.id);
-        let answers = others.map(|(id, peer)| ask(&self.peer_clients, *id, &peer.peer_addr, request));
+        let mut others: Vec<_> = others.map(|(id, peer)| (*id, peer.peer_addr.clone())).collect();
+        if others.is_empty() {
+            // A new member has not received the membership yet.
+            others.extend(discover(&self.config.join).await?.into_iter().map(|address| (0, address)));
+        }
+        let answers = others.iter().map(|(id, address)| ask(&self.peer_clients, *id, address, request));
         let mut refused = Err(Error::NoLeader);
         for answer in join_all(answers).await {
             match answer {

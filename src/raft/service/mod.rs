@@ -189,10 +189,13 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         transport::serve(Connections::new(&LIMITS), settings, service, incoming, stop).await;
     }
 
+    fn envelope<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
+        Envelope::open(request.metadata()).map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))
+    }
+
     /// Checks that a call is for this member, and from another one.
     fn addressed<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
-        let envelope = Envelope::open(request.metadata());
-        let envelope = envelope.map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))?;
+        let envelope = self.envelope(request)?;
         if envelope.to == self.me && envelope.from != self.me {
             return Ok(envelope);
         }
@@ -204,7 +207,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     /// Checks that a call comes from a member of this cluster. Returns the context and the
     /// envelope.
     fn admit<T>(&self, request: &Request<T>) -> Result<(&PeerContext<L>, Envelope), Status> {
-        let envelope = self.addressed(request)?;
+        self.admit_caller(self.addressed(request)?)
+    }
+
+    fn admit_caller(&self, envelope: Envelope) -> Result<(&PeerContext<L>, Envelope), Status> {
         let own = self.cluster_id.get();
         let own = own.ok_or_else(|| refuse(Error::NotReady("it has not joined a cluster yet".to_owned())))?;
         if *own != envelope.cluster_id {
@@ -379,7 +385,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinReply> {
         if request.get_ref().member_id != 0 {
-            self.admit(&request)?;
+            // The caller may know only the address of this member, not its id.
+            self.admit_caller(self.envelope(&request)?)?;
         }
         let joined = running(&self.context)?.leader.join(request.into_inner()).await;
         joined.map(Response::new).map_err(|error| self.refusals.refuse(None, error))
