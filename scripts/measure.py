@@ -10,8 +10,8 @@
       leases and log entries. --of selects some of them.
   beside
       The latency of puts during a snapshot, a compaction, a follower's catch-up, and other work.
-  backup [--keys 5000000] [--turns 3]
-      The latency of puts under full load with and without a backup, in turns, and how long a restore
+  backup [--keys 5000000]
+      The latency of puts under full load before, during and after a backup, and how long a restore
       takes. Fails if the restored state has another hash.
   tls [--turns 3]
       The cost of puts and gets with and without mutual TLS, in turns.
@@ -30,6 +30,7 @@ QUORATE_BIN selects the program (default target/release/quorate). Needs only Pyt
 library.
 """
 import argparse, json, os, re, shutil, signal, socket, statistics, subprocess, sys, tempfile, time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -330,34 +331,33 @@ def beside(_):
 
 
 def backup(options):
-    load = ["put", "--plain", "--clients", 256, "--keys", options.keys, "--duration", "15s", "--warmup", "2s"]
-    ratios, seconds = [], []
-    with Cluster() as cluster:
+    with Cluster() as cluster, ThreadPoolExecutor() as background:
         file = cluster.dir / "backup"
 
-        def save():
-            began = time.time()
-            saved = cluster.run("--timeout", "60s", "--route", "follower", "backup", "save", file)
-            seconds.append(time.time() - began)
-            return saved
+        def p99():
+            load = ["put", "--plain", "--clients", 256, "--keys", options.keys, "--duration", "8s", "--warmup", "200ms"]
+            return cluster.measured(*load)["p99_ms"]
 
         log(f"loading {options.keys:,} keys")
         cluster.measured("get", "--keys", options.keys, "--duration", "1s")
-        row("turn", "p99 ms alone", "p99 ms beside a backup", "ratio", "backup s")
-        row(*["---"] * 5)
-        for turn in range(options.turns):
-            alone = cluster.measured(*load)["p99_ms"]
-            run = cluster.bench(*load)
-            time.sleep(2)
-            while run.poll() is None:
-                save()
-            beside = result(run)["p99_ms"]
-            ratios.append(beside / alone)
-            row(turn + 1, f"{alone:.1f}", f"{beside:.1f}", f"{ratios[-1]:.2f}", f"{seconds[-1]:.1f}")
-        saved = save()
+        cluster.wait_until_idle()
+        os.sync()
+        before, beside, began = [p99() for _ in range(3)], [], time.time()
+        saving = background.submit(cluster.run, "--timeout", "60s", "--route", "follower", "backup", "save", file)
+        while not beside or not saving.done():
+            beside.append(p99())
+        saved, seconds = saving.result(), time.time() - began
+        after = [p99() for _ in range(3)]
+        row("puts", "median p99 ms", "p99 ms of each 8 s")
+        row(*["---"] * 3)
+        for name, p99s in [("before", before), (f"during the backup, {seconds:.0f} s", beside), ("after", after)]:
+            row(name, f"{statistics.median(p99s):.1f}", " ".join(f"{ms:.0f}" for ms in p99s))
+        ratio = statistics.median(beside) / statistics.median(before + after)
         expected = cluster.run("--timeout", "60s", "hash", "--revision", saved["revision"])[0]["hash"]
+        cluster.script("stop")
+        os.sync()
         restored, took = restored_hash(cluster, file)
-    print(f"\nMedian ratio {statistics.median(ratios):.2f}. The backup has {saved['keys']:,} keys and {saved['bytes'] / 1e6:,.0f} MB. "
+    print(f"\nRatio of the medians: {ratio:.2f}. The backup has {saved['keys']:,} keys and {saved['bytes'] / 1e6:,.0f} MB. "
           f"The new cluster was ready after {took:.1f} s, of which `restore` took {restored['seconds']:.1f} s.")
     if restored["hash"] != expected:
         sys.exit(f"error: the restored state has the hash {restored['hash']}, not {expected}")
@@ -474,7 +474,6 @@ def main():
     commands.add_parser("beside")
     saving = commands.add_parser("backup")
     saving.add_argument("--keys", type=int, default=5_000_000)
-    saving.add_argument("--turns", type=int, default=3)
     commands.add_parser("tls").add_argument("--turns", type=int, default=3)
     commands.add_parser("overload")
     commands.add_parser("soak").add_argument("--minutes", type=int, default=30)

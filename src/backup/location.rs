@@ -27,7 +27,7 @@ pub struct Location {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) path: Path,
     /// The same path if it is local.
-    local: Option<PathBuf>,
+    pub(super) local: Option<PathBuf>,
     /// The path or URL as the user wrote it, for messages.
     shown: String,
 }
@@ -134,6 +134,18 @@ impl Location {
 
     pub(super) fn error(&self, action: &'static str, why: object_store::Error) -> StorageError {
         StorageError { action, location: self.shown.clone(), why }
+    }
+
+    /// Syncs what has been uploaded to a local file so far. `LocalFileSystem` writes to NAME#NUMBER, with the
+    /// lowest unused number. Errors are ignored, because the upload ends with a sync of its own.
+    pub(super) async fn sync_unfinished(&self) {
+        let Some(path) = self.local.clone() else { return };
+        let _ = blocking(move || {
+            let mut files =
+                (1..).map_while(|number| fs::File::open(format!("{}#{number}", path.display())).ok());
+            files.try_for_each(|file| file.sync_data())
+        })
+        .await;
     }
 }
 

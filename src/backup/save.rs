@@ -14,6 +14,10 @@ use super::{Location, StorageError, reader::PartReader};
 /// 156 GiB. About one part is held in memory.
 const PART_BYTES: usize = 16 << 20;
 
+/// The size of a part of a local file. Each is synced, because one large sync would stall the log of a member
+/// on the same disk.
+const LOCAL_PART_BYTES: usize = 512 << 10;
+
 /// The maximum number of received parts that wait for verification. Each has up to 1 MiB.
 const UNVERIFIED_PARTS_MAX: usize = 4;
 
@@ -73,6 +77,7 @@ async fn write<T: Send + 'static>(
 ) -> Result<T, SaveError> {
     let (unverified, mut received) = mpsc::channel::<Bytes>(UNVERIFIED_PARTS_MAX);
     let verified = blocking(move || verify(PartReader::new(move || Ok(received.blocking_recv()))));
+    let part_bytes = if location.local.is_some() { LOCAL_PART_BYTES } else { PART_BYTES };
     let mut waiting = BytesMut::new();
     while let Some(part) = parts.try_next().await? {
         waiting.extend_from_slice(&part);
@@ -80,9 +85,10 @@ async fn write<T: Send + 'static>(
             // The verification has failed. Its result is returned below.
             break;
         }
-        while waiting.len() >= PART_BYTES {
-            let full = waiting.split_to(PART_BYTES).freeze();
+        while waiting.len() >= part_bytes {
+            let full = waiting.split_to(part_bytes).freeze();
             upload.put_part(full.into()).await.map_err(|why| location.error("write", why))?;
+            location.sync_unfinished().await;
         }
     }
     drop(unverified);

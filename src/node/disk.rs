@@ -177,6 +177,7 @@ impl Inner {
                 measured.map_err(|error| Error::NotReady(format!("it cannot measure its disk: {error}")))?;
                 self.space.check_snapshot(size).map_err(|shortage| shortage.on(self.config.id))?;
                 checked = Some(newest);
+                self.snapshots.write_next_gently();
             }
             // Raft ignores this while it takes another snapshot, which may be too old.
             let triggered = self.raft.trigger().snapshot().await;

@@ -7,6 +7,7 @@ pub mod format;
 pub mod log_store;
 pub mod members;
 pub mod network;
+mod paced_file;
 pub mod peer_clients;
 pub mod promises;
 pub mod runtime;

@@ -10,7 +10,7 @@
 
 use std::{
     fs::{self, File},
-    io::{self, BufReader, BufWriter, Read, Write},
+    io::{self, BufReader, Read},
     path::{Path, PathBuf},
     sync::atomic::{AtomicBool, AtomicU64, Ordering},
     thread,
@@ -29,6 +29,7 @@ use tracing::error;
 
 use super::{
     codec::{self, raft_log_id},
+    paced_file::{Pace, PacedFile},
     types::{SnapshotMeta, StoredMembership},
 };
 
@@ -149,13 +150,19 @@ pub struct SnapshotStore {
     dir: PathBuf,
     next: AtomicU64,
     needs_replacement: AtomicBool,
+    is_next_gentle: AtomicBool,
 }
 
 impl SnapshotStore {
     /// Opens the directory, and removes the files that a crash has left unfinished.
     pub fn open(dir: PathBuf) -> io::Result<SnapshotStore> {
         fs::create_dir_all(&dir)?;
-        let store = SnapshotStore { dir, next: AtomicU64::new(0), needs_replacement: AtomicBool::new(false) };
+        let store = SnapshotStore {
+            dir,
+            next: AtomicU64::new(0),
+            needs_replacement: AtomicBool::new(false),
+            is_next_gentle: AtomicBool::new(false),
+        };
         for path in store.files(UNFINISHED)? {
             fs::remove_file(path)?;
         }
@@ -184,6 +191,11 @@ impl SnapshotStore {
         self.dir.join(format!("{number}{UNFINISHED}"))
     }
 
+    /// Lets the next snapshot take its time, so that clients hardly notice it.
+    pub fn write_next_gently(&self) {
+        self.is_next_gentle.store(true, Ordering::Relaxed);
+    }
+
     /// Writes and publishes a snapshot of `pinned`, whose last applied entry is `last`.
     ///
     /// The state on disk is flushed up to the same entry first. The log is purged up to it soon
@@ -191,11 +203,11 @@ impl SnapshotStore {
     /// snapshot.
     pub fn write(&self, pinned: &PinnedSnapshot, last: LogId) -> io::Result<SnapshotFile> {
         let path = self.temporary_path();
+        let pace = if self.is_next_gentle.swap(false, Ordering::Relaxed) { Pace::GENTLE } else { Pace::FULL };
         let write = || -> io::Result<()> {
             pinned.flush().map_err(io::Error::other)?;
-            let mut out = BufWriter::new(File::create(&path)?);
-            pinned.write(&mut out).map_err(io::Error::other)?;
-            out.flush()
+            let mut out = PacedFile::new(File::create(&path)?, pace);
+            pinned.write(&mut out).map(drop).map_err(io::Error::other)
         };
         let published = write().and_then(|()| self.publish(&path, last));
         if published.is_err() {

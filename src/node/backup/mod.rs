@@ -22,10 +22,10 @@ use futures::{
 };
 use parking_lot::Mutex;
 use quorate_store::state::snapshot::backup;
-use quorate_types::{CallOptions, Consistency, Error, Evidence, Header};
+use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, Revision};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -33,7 +33,13 @@ pub use self::schedule::{ScheduledBackups, run as run_schedule};
 use super::{Node, call::Call};
 
 /// The maximum size of a part.
-const PART_BYTES: u64 = 1 << 20;
+const PART_BYTES: u64 = 512 << 10;
+
+/// The pause before each part while clients write. It limits a backup to 32 MiB per second.
+const PART_PAUSE: Duration = Duration::from_millis(16);
+
+/// The time without a write after which a backup runs at full speed.
+const IDLE_AFTER: Duration = Duration::from_millis(200);
 
 /// How often the client gets an empty part while the snapshot is being taken. Without these parts, it would
 /// time out if the state is large.
@@ -101,7 +107,8 @@ impl Node {
         let inner = node.clone();
         let snapshot = async move { inner.open_snapshot(applied.index).await }.boxed();
         let source = Source::Pending(snapshot);
-        let backup = Backup { node: self.clone(), call, part_timeout, source, _turn: turn };
+        let last_write = (view.revision, Instant::now());
+        let backup = Backup { node: self.clone(), call, part_timeout, source, last_write, _turn: turn };
         Ok((header, evidence, read_ahead(stream::try_unfold(backup, Backup::next))))
     }
 }
@@ -133,6 +140,8 @@ struct Backup {
     call: Call,
     part_timeout: Duration,
     source: Source,
+    /// The newest revision that this backup has seen, and when it saw it first.
+    last_write: (Revision, Instant),
     _turn: OwnedSemaphorePermit,
 }
 
@@ -143,7 +152,19 @@ enum Source {
 }
 
 impl Backup {
-    async fn next(self) -> Result<Option<(Bytes, Backup)>, Error> {
+    /// Pauses unless the state has not changed for a while.
+    async fn yield_to_writes(&mut self) {
+        let revision = self.node.inner.state.view().revision;
+        if revision != self.last_write.0 {
+            self.last_write = (revision, Instant::now());
+        }
+        if self.last_write.1.elapsed() < IDLE_AFTER {
+            sleep(PART_PAUSE).await;
+        }
+    }
+
+    async fn next(mut self) -> Result<Option<(Bytes, Backup)>, Error> {
+        self.yield_to_writes().await;
         match self.source {
             Source::Pending(mut snapshot) => {
                 let (part, source) = match timeout(KEEPALIVE, &mut snapshot).await {
