@@ -1,7 +1,5 @@
 //! `etcdserverpb.KV`.
 
-use std::future;
-
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use quorate_client::api::{KvApi, LeaseApi};
@@ -122,17 +120,16 @@ impl Etcd {
         }
         let (last, revision) = self.last_part(&range, consistency, &call).await?;
         let wanted = match range.limit {
-            _ if range.count_only || range.keys.is_empty() => 0,
-            0 => u64::MAX,
-            limit => limit,
+            _ if range.count_only => 0,
+            0 => last.count as usize,
+            limit => limit.min(last.count as u64) as usize,
         };
-        let pages = match wanted {
-            0 => stream::empty().boxed(),
-            _ => {
-                let scan = Scan { keys: range.keys, revision, keys_only: range.keys_only };
-                self.node(&call).scan(scan, Level::Eventual.into(), call.options()?).await?.2
-            }
-        };
+        let message = |part| pb::RangeStreamResponse { range_response: Some(part) };
+        if wanted == 0 {
+            return Ok(stream::iter([Ok(message(last))]).boxed());
+        }
+        let scan = Scan { keys: range.keys, revision, keys_only: range.keys_only };
+        let (_, _, pages) = self.node(&call).scan(scan, Level::Eventual.into(), call.options()?).await?;
         let parts = stream::try_unfold((pages, call, wanted), |(mut pages, call, wanted)| async move {
             if wanted == 0 {
                 return Ok(None);
@@ -140,17 +137,20 @@ impl Etcd {
             let next = call.context.next_chunk(pages.try_next()).await.flatten();
             let page = next.map_err(|error| call.status(error))?;
             Ok(page.map(|mut page| {
-                page.truncate(usize::try_from(wanted).unwrap_or(usize::MAX));
-                let left = wanted - page.len() as u64;
-                let part = pb::RangeResponse { kvs: convert::pairs(page), ..Default::default() };
-                (part, (pages, call, left))
+                page.truncate(wanted);
+                let left = wanted - page.len();
+                ((page, left == 0), (pages, call, left))
             }))
         });
-        let parts = parts.chain(stream::once(future::ready(Ok(last))));
-        Ok(parts.map_ok(|part| pb::RangeStreamResponse { range_response: Some(part) }).boxed())
+        // The header must come with the last pairs. Kubernetes stops reading once it has all pairs.
+        let parts = parts.map_ok(move |(page, is_last)| {
+            let rest = if is_last { last.clone() } else { pb::RangeResponse::default() };
+            message(pb::RangeResponse { kvs: convert::pairs(page), ..rest })
+        });
+        Ok(parts.boxed())
     }
 
-    /// Returns the last part of a stream, which has the header and the count, and the revision to read.
+    /// Returns the header and the count for the last part of a stream, and the revision to read.
     async fn last_part(
         &self,
         range: &Range,

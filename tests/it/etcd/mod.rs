@@ -113,3 +113,19 @@ async fn requests_get_the_answers_of_etcd() {
     assert!(found.is_empty(), "{} differences:\n{}", found.len(), found.join("\n"));
     assert!(pool().services().len() >= 8);
 }
+
+/// Kubernetes reads no further part once it has as many pairs as it asked for.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_pairs_of_a_stream_come_with_its_header() {
+    let (member, names) = (api_server::start().await, Names::default());
+    for key in ["a", "b"] {
+        prepare(&member, &names, &format!("KV.Put key='{key}'")).await;
+    }
+    for limit in 0..=3 {
+        let first =
+            prepare(&member, &names, &format!("KV.RangeStream key='a' range_end='z' limit={limit}")).await;
+        let part = first.get_field_by_name("range_response").expect("a field");
+        let part = part.as_message().expect("a message");
+        assert!(part.has_field_by_name("kvs") && part.has_field_by_name("header"), "limit {limit}: {part:?}");
+    }
+}
