@@ -391,7 +391,8 @@ def tls(options):
         for encrypted in (turn % 2 == 1, turn % 2 == 0):
             log(f"turn {turn + 1}: {'with' if encrypted else 'without'} TLS")
             with Cluster(tls=encrypted) as cluster:
-                runs[encrypted].append(pair(cluster))
+                seconds = ["--duration", "3s", "--warmup", "1s"]
+                runs[encrypted].append([cluster.measured("put", *seconds), cluster.measured("get", "--route", "leader", *seconds)])
     row("operation", "ops/s, plain", "ops/s, TLS", "CPU µs, plain", "CPU µs, TLS", "CPU ratio")
     row(*["---"] * 6)
     for at, name in enumerate(["put", "get"]):
