@@ -1,8 +1,8 @@
 //! The v3 API of etcd, so that its clients can use Quorate.
 //!
 //! The services translate between this API and [`Node`], which those of `quorate.v1` also call. Both APIs see
-//! the same keys, revisions and leases. [`error`] has the table that maps our errors to those of etcd.
-//! [`call`] reads the metadata with which an etcd client can choose a read level, a session and guards.
+//! the same keys, revisions and leases. `error` has the table that maps our errors to those of etcd.
+//! `call` reads the metadata with which an etcd client can choose a read level, a session and guards.
 //! docs/etcd.md lists what differs.
 
 mod auth;
