@@ -56,8 +56,11 @@ impl Operator {
         let others = listed.iter().filter(|member| member.voter && member.id != target.id);
         let staying = others.filter(|member| !self.dismissed.contains(&member.id)).count();
         let may_lose_voter = staying >= VOTERS_MIN && !node.is_in_joint_consensus();
+        // A member that is removed before it knows its id joins again with another one. The invariants
+        // assume that the id of a member is the number of its host.
+        let knows_id = self.world.member(target.id).has_started();
         let change = match self.rng.random_range(0..4) {
-            0 if may_lose_voter => MemberChange::Remove(target.id),
+            0 if may_lose_voter && knows_id => MemberChange::Remove(target.id),
             1 if may_lose_voter => MemberChange::Demote(target.id),
             2 => MemberChange::Lead(target.id),
             _ => MemberChange::Promote(target.id),
