@@ -1,16 +1,16 @@
-//! The `quorate` program: parses the arguments and runs the command line of the library.
+//! The `quorate` binary: parses the arguments and runs the library's CLI.
 
 use std::{io::Write, process::ExitCode, time::Duration};
 
 use mimalloc::MiMalloc;
 use quorate::{cli, telemetry};
 
-/// A put takes a fifth less CPU time than with glibc's allocator, which is slow if one thread frees
-/// memory that another has allocated.
+/// With mimalloc, a put takes a fifth less CPU time than with glibc's allocator, which is slow when
+/// one thread frees memory that another has allocated.
 #[global_allocator]
 static ALLOCATOR: MiMalloc = MiMalloc;
 
-/// How long remaining tasks may delay the end of the process.
+/// How long remaining tasks may delay process exit.
 const LINGER: Duration = Duration::from_secs(1);
 
 fn main() -> ExitCode {
@@ -18,8 +18,8 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    // mimalloc requests huge pages, which take 60 MB per member, and 100 µs each to clear. If the
-    // kernel does not support this call, they remain enabled.
+    // mimalloc requests huge pages, which cost 60 MB per member and take 100 µs each to clear. If
+    // the kernel does not support this call, they remain enabled.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let runtime = match cli::runtime(&cli) {
         Ok(runtime) => runtime,

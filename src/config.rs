@@ -1,7 +1,7 @@
 //! The configuration of a member.
 //!
-//! `quorate serve` reads each field from its option, then from its `QUORATE_*` variable, then from
-//! the TOML file, and falls back to the defaults defined here.
+//! `quorate serve` reads each field from its command-line flag, then from its `QUORATE_*` variable, then
+//! from the TOML file, and falls back to the defaults defined here.
 
 use std::{
     collections::BTreeMap,
@@ -32,11 +32,11 @@ pub struct MemberAddr {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Id of this member: positive, and a key of `members`. Never reuse the id of another member,
-    /// or of a member that has lost its data. A member that joins a cluster gets its id from there:
-    /// leave it 0.
+    /// Id of this member: positive, and a key of `members`. Never reuse the id of another member, or of
+    /// a member that has lost its data. A member that joins a cluster is assigned an id by that cluster,
+    /// so leave this at 0.
     pub id: NodeId,
-    /// Directory for log, state, snapshots and identity. Created if missing.
+    /// Directory for the log, state, snapshots and identity. Created if missing.
     pub data_dir: PathBuf,
     /// The founding members and their addresses. Must be the same on all of them. Empty for a member
     /// that joins a cluster.
@@ -46,45 +46,45 @@ pub struct Config {
     pub join: Vec<String>,
     /// Whether to join as a read replica, which never votes.
     pub learner: bool,
-    /// The member that this one replaces: it leaves the cluster as soon as this one has caught up. 0:
-    /// none.
+    /// The member that this one replaces, or 0 for none. The old member is removed as soon as this one
+    /// has caught up.
     pub replace: NodeId,
-    /// The address at which peers reach this member, `host:port`. If empty, the one in `members`. After
-    /// a change, the member tells the cluster at its next start.
+    /// The address at which peers reach this member, `host:port`. Defaults to the address in `members`.
+    /// If it changes, the member announces the new address at its next startup.
     pub advertise_peer: String,
-    /// The address at which clients reach this member, `host:port`. If empty, the one in `members`.
+    /// The address at which clients reach this member, `host:port`. Defaults to the address in `members`.
     pub advertise_client: String,
-    /// Address to listen on for peers. If empty, the advertised one.
+    /// Address to listen on for peers. Defaults to the advertised address.
     pub listen_peer: String,
-    /// Address to listen on for clients. If empty, the advertised one; if that is empty too, the member
-    /// does not listen for clients.
+    /// Address to listen on for clients. Defaults to the advertised address. If that is empty too, the
+    /// member does not listen for clients.
     pub listen_client: String,
     /// Addresses to dial instead of those in `members`, for proxies and address translation.
     pub peer_dial: BTreeMap<NodeId, String>,
 
-    /// Certificate for clients, followed by those of intermediate CAs (PEM). If empty, clients connect
-    /// without TLS. All files for TLS are read again when they change.
+    /// Certificate presented to clients, followed by any intermediate certificates (PEM). If empty,
+    /// clients connect without TLS. All TLS files are reloaded when they change.
     pub tls_cert: PathBuf,
     /// Private key of `tls_cert`.
     pub tls_key: PathBuf,
-    /// CA that must have signed the certificates of clients. If empty, clients need none.
+    /// CA used to verify client certificates. If empty, client certificates are not required.
     pub tls_client_ca: PathBuf,
     /// Certificate that this member presents to its peers, as a server and as a client. It must be
     /// valid for the address that they dial. If empty, members connect without TLS.
     pub peer_tls_cert: PathBuf,
     /// Private key of `peer_tls_cert`.
     pub peer_tls_key: PathBuf,
-    /// CA that must have signed the certificates of all members.
+    /// CA used to verify the certificates of all members.
     pub peer_tls_ca: PathBuf,
 
-    /// Implementation of the Raft log: a write-ahead log, the sled database, which is slower
-    /// (docs/adr/0011-write-ahead-log.md), or memory, for tests. Fixed when the data directory is
+    /// Implementation of the Raft log: a write-ahead log, sled (slower; see
+    /// docs/adr/0011-write-ahead-log.md), or memory (for tests). Fixed when the data directory is
     /// created. Default: `Wal`.
     pub log_store: log::Kind,
 
-    /// Interval between a leader's heartbeats. Must exceed the round-trip time between members,
-    /// because a heartbeat not answered within this interval counts as lost. Should also be at
-    /// least twice the slowest sync of the log, because heartbeats wait for syncs. Default: 50 ms.
+    /// Interval between a leader's heartbeats. Must exceed the round-trip time between members, because
+    /// a heartbeat not answered within this interval counts as lost. Should also be at least twice the
+    /// slowest log sync, because heartbeats wait for syncs. Default: 50 ms.
     #[serde(with = "humantime_serde")]
     pub heartbeat: Duration,
     /// Lower bound of the random election timeout. A follower first waits for
@@ -93,9 +93,9 @@ pub struct Config {
     /// Default: 150 ms.
     #[serde(with = "humantime_serde")]
     pub election_timeout_min: Duration,
-    /// Upper bound of the random election timeout. Also the time for which this member refuses to
-    /// vote for another candidate after a message from its leader. The leader's lease is bounded by
-    /// the shortest such promise (docs/runbook.md, "Change the timeouts"). Default: 350 ms.
+    /// Upper bound of the random election timeout. This is also how long this member refuses to vote for
+    /// another candidate after a message from its leader. The leader's lease is bounded by the shortest
+    /// such promise (docs/runbook.md, "Change the timeouts"). Default: 350 ms.
     #[serde(with = "humantime_serde")]
     pub election_timeout_max: Duration,
     /// Maximum difference between the clock rates of two members, as a fraction. Lease reads are
@@ -110,13 +110,13 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub staleness_interval: Duration,
 
-    /// Timeout of requests that set none. Default: 5 s.
+    /// Timeout for requests that do not specify one. Default: 5 s.
     #[serde(with = "humantime_serde")]
     pub default_timeout: Duration,
-    /// Maximum timeout of a request. Longer ones are reduced to it. Default: 60 s.
+    /// Maximum request timeout. Longer timeouts are capped at this value. Default: 60 s.
     #[serde(with = "humantime_serde")]
     pub timeout_max: Duration,
-    /// Time limit of a shutdown, which hands over leadership and drains requests. Default: 5 s.
+    /// Timeout for a graceful shutdown, which hands over leadership and drains requests. Default: 5 s.
     #[serde(with = "humantime_serde")]
     pub shutdown_timeout: Duration,
 
@@ -136,19 +136,19 @@ pub struct Config {
     /// Size of the storage engine's page cache, in bytes. The newest values of recently used keys have a
     /// separate cache of 32 MiB. Raise this if clients often read more than that. Default: 8 MiB.
     pub engine_cache_bytes: u64,
-    /// Disk space to keep free, in bytes. While a member has less, it accepts no writes that add
-    /// data as leader: they fail with [`Error::NoSpace`]. Deletes and compaction may use a part of
-    /// the reserve (docs/runbook.md, "Full disk"). Default: 128 MiB.
+    /// Disk space to keep free, in bytes. A leader with less free space rejects writes that add data
+    /// with [`Error::NoSpace`]. Deletes and compaction may use part of the reserve (docs/runbook.md,
+    /// "Full disk"). Default: 128 MiB.
     pub free_bytes_min: u64,
 
-    /// Directory or URL for periodic backups, which one member at a time makes. The members should
-    /// share it. If empty, there are none. With the feature `cloud`, it can be in S3, Google Cloud
-    /// Storage or Azure.
+    /// Directory or URL for periodic backups. If empty, they are disabled. Members take turns making the
+    /// backups, so they should share this location. With the `cloud` feature, it can be in S3, Google
+    /// Cloud Storage or Azure.
     pub backup_to: String,
-    /// Interval of these backups. Default: 1 h.
+    /// Interval between periodic backups. Default: 1 h.
     #[serde(with = "humantime_serde")]
     pub backup_every: Duration,
-    /// Number of these backups to keep. Older ones are deleted. Default: 24.
+    /// Number of periodic backups to keep. Older ones are deleted. Default: 24.
     pub backup_keep: usize,
 
     /// Limits on requests.
@@ -214,7 +214,7 @@ impl Config {
         Config { id: 1, data_dir: data_dir.into(), members: [(1, addr)].into(), ..Config::default() }
     }
 
-    /// Checks the configuration, without access to disk or network.
+    /// Checks the configuration without touching the disk or the network.
     ///
     /// # Errors
     /// Returns [`Error::Invalid`], which names the field, its value and the bound.
@@ -287,7 +287,7 @@ impl Config {
         }
     }
 
-    /// A missing file must not make a member accept connections without TLS.
+    /// Rejects incomplete TLS settings, so that an omitted file cannot silently disable TLS.
     fn check_tls(&self) -> Result<(), String> {
         let clients =
             [&self.tls_cert, &self.tls_key, &self.tls_client_ca].map(|path| path.as_os_str().is_empty());
@@ -302,12 +302,12 @@ impl Config {
         Ok(())
     }
 
-    /// Returns the files for TLS with clients, or `None` if they connect without it.
+    /// Returns the TLS files for the client port, or `None` if TLS is disabled.
     pub fn client_tls(&self) -> Option<TlsFiles> {
         tls_files(&self.tls_client_ca, &self.tls_cert, &self.tls_key)
     }
 
-    /// Returns the files for TLS between members, or `None` if they connect without it.
+    /// Returns the TLS files for the peer port, or `None` if TLS is disabled.
     pub fn peer_tls(&self) -> Option<TlsFiles> {
         tls_files(&self.peer_tls_ca, &self.peer_tls_cert, &self.peer_tls_key)
     }
@@ -322,7 +322,7 @@ impl Config {
         location.map(drop).map_err(|why| format!("backup_to is {:?}: {why}", self.backup_to))
     }
 
-    /// Returns where periodic backups are stored, or `None` if there are none.
+    /// Returns where periodic backups are stored, or `None` if they are disabled.
     pub fn backup_location(&self) -> Option<Location> {
         // `validate` reports an invalid location.
         Some(&self.backup_to).filter(|to| !to.is_empty()).and_then(|to| Location::parse(to).ok())

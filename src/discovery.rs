@@ -6,8 +6,8 @@ use quorate_types::Error;
 /// Marks a name whose SRV records list the members.
 const PREFIX: &str = "srv:";
 
-/// Replaces each address of the form `srv:NAME` by the `host:port` of each SRV record of that name,
-/// ordered by priority. Returns other addresses unchanged. Uses the name servers of the system.
+/// Replaces each address of the form `srv:NAME` with the `host:port` of every SRV record for that
+/// name, ordered by priority. Returns other addresses unchanged. Uses the system's name servers.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate::Error> {
@@ -33,7 +33,7 @@ pub async fn discover(addresses: &[impl AsRef<str>]) -> Result<Vec<String>, Erro
     Ok(found)
 }
 
-/// Returns the name in `srv:NAME`. `srv:7401` is a port of the host `srv`.
+/// Returns the name in `srv:NAME`. `srv:7401` does not match, because it means a port on the host `srv`.
 fn srv_name(address: &str) -> Option<&str> {
     address.strip_prefix(PREFIX).filter(|name| name.parse::<u16>().is_err())
 }
@@ -50,7 +50,7 @@ async fn targets(resolver: &TokioResolver, name: &str) -> Result<Vec<String>, St
         if let RData::SRV(srv) = &record.data
             && !srv.target.is_root()
         {
-            // Certificates name their hosts without the final dot.
+            // Host names in certificates have no trailing dot.
             let host = srv.target.to_ascii();
             targets.push((srv.priority, format!("{}:{}", host.trim_end_matches('.'), srv.port)));
         }
@@ -75,7 +75,7 @@ mod tests {
 
     use super::*;
 
-    /// Looks a name up at a name server that has these records: priority, host and port.
+    /// Runs a lookup against a name server that serves `records` (priority, host, port).
     async fn look_up(records: &'static [(u16, &str, u16)]) -> Result<Vec<String>, String> {
         let socket = UdpSocket::bind("127.0.0.1:0").await.expect("a port");
         let addr = socket.local_addr().expect("an address");

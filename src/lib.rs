@@ -1,6 +1,6 @@
 //! Quorate is a Raft-replicated key-value store that runs inside your program or as a separate
-//! cluster. Every read names the consistency it wants, and every answer says which level it got and
-//! what proves it.
+//! cluster. Every read specifies a consistency level, and every response reports the level that was
+//! served, along with the evidence for it.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), quorate::Error> {
@@ -35,11 +35,11 @@
 //! | coordinate processes | [`Node::lock`], [`Node::elect`] |
 //!
 //! Requests are async and need a tokio runtime. They fail with an [`Error`], which says whether the
-//! request can be repeated, and whether a failed write may have been applied.
+//! request can be retried and whether a failed write may have been applied.
 //!
-//! The program `quorate` is built from this crate too. To leave out the program and its
-//! dependencies, set `default-features = false`. In the repository, `docs/consistency.md` defines
-//! each level, and `ARCHITECTURE.md` describes the code.
+//! This crate also builds the `quorate` binary. To omit the binary and its dependencies, set
+//! `default-features = false`. In the repository, `docs/consistency.md` defines each level, and
+//! `ARCHITECTURE.md` describes the code.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 // The modules are visible to the integration tests. Only the names that are re-exported below are

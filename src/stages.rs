@@ -1,4 +1,4 @@
-//! Latency histograms for the stages of an operation, always enabled.
+//! Latency histograms for the stages of an operation. They are always enabled.
 //!
 //! Recording takes a few atomic additions. The caller measures the time, so this module needs no
 //! clock. Times are in microseconds. A quantile is the upper bound of its bucket, at most 12.5 %
@@ -71,15 +71,15 @@ const BUCKETS: usize = 29 * BUCKETS_PER_POWER;
 /// A histogram in the form that Prometheus expects.
 #[derive(Debug)]
 pub struct Buckets {
-    /// The sum of all recorded times, in seconds.
+    /// The sum of all samples, in seconds.
     pub sum: f64,
-    /// The number of recorded times.
+    /// The number of samples.
     pub count: u64,
-    /// The upper bound of each bucket in seconds, and the number of times in it.
+    /// The upper bound of each bucket in seconds, and the number of samples in it.
     pub counts: Vec<(f64, u64)>,
 }
 
-/// The distribution of recorded times.
+/// A latency distribution.
 #[derive(Debug)]
 pub struct Histogram {
     buckets: [AtomicU64; BUCKETS],
@@ -93,8 +93,8 @@ impl Default for Histogram {
     }
 }
 
-/// Returns the bucket of a value. Values below 8 have their own buckets; above, each power of two
-/// is split into eight.
+/// Returns the bucket for a value. Values below 8 have their own buckets; above that, each power of
+/// two is split into eight.
 fn bucket(value: u64) -> usize {
     let power = value.max(1).ilog2();
     if power < BUCKET_BITS {
@@ -104,7 +104,7 @@ fn bucket(value: u64) -> usize {
     ((power - BUCKET_BITS + 1) as usize * BUCKETS_PER_POWER + part).min(BUCKETS - 1)
 }
 
-/// Returns the highest value of a bucket.
+/// Returns the highest value in a bucket.
 fn upper_bound(bucket: usize) -> u64 {
     let (power, part) = (bucket / BUCKETS_PER_POWER, bucket % BUCKETS_PER_POWER);
     match power {

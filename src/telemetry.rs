@@ -1,7 +1,7 @@
-//! Logging of the `quorate` program: to standard error, as text or as JSON lines.
+//! Logging for the `quorate` binary. Logs go to standard error, as text or as JSON lines.
 //!
-//! Logging never fails and never blocks. If standard error is closed, full or not read, log lines
-//! are lost, and their number is logged once writing succeeds again.
+//! Logging never fails and never blocks. If standard error is closed, full or not being read, log
+//! lines are dropped. The number of dropped lines is logged once writing succeeds again.
 //!
 //! A program that embeds a node installs its own `tracing` subscriber instead.
 
@@ -23,14 +23,14 @@ use tracing_subscriber::{Registry, filter::Targets, fmt, prelude::*};
 
 use self::lossy::LossyWriter;
 
-/// Environment variable with the log filter, such as `info` or `quorate::raft=debug,warn`.
+/// Environment variable that sets the log filter, such as `info` or `quorate::raft=debug,warn`.
 pub const FILTER_VARIABLE: &str = "QUORATE_LOG";
 
 const FILTER_DEFAULT: &str = "info";
 
-/// Expansion of the filter `info`. It limits libraries to messages that matter to an operator.
-/// openraft warns about each message to an unreachable member, several times a second; `quorate
-/// status` shows the same.
+/// What the `info` filter expands to. It limits libraries to messages that matter to an operator.
+/// openraft warns about each message to an unreachable member, several times a second;
+/// `quorate status` shows the same information.
 const FILTER_INFO: &str = "info,openraft=error,h2=warn,hyper=warn,tonic=warn,tower=warn,sled=warn";
 
 /// Maximum wait for the last log lines to be written.
@@ -52,10 +52,11 @@ pub enum LogFormat {
     Json,
 }
 
-/// Sends log lines to standard error. Uses `filter`, else the variable `QUORATE_LOG`, else `info`.
+/// Sends log lines to standard error. Uses `filter`, falling back to the `QUORATE_LOG` variable and
+/// then to `info`.
 ///
 /// # Errors
-/// Returns one line if the filter is invalid, or if logging was set up before.
+/// Returns a one-line message if the filter is invalid or logging is already initialized.
 pub fn init(format: LogFormat, filter: Option<&str>) -> Result<(), String> {
     let variable = env::var(FILTER_VARIABLE).ok().filter(|text| !text.is_empty());
     let filter = parse_filter(filter.or(variable.as_deref()).unwrap_or(FILTER_DEFAULT))?;
@@ -75,7 +76,7 @@ pub fn init(format: LogFormat, filter: Option<&str>) -> Result<(), String> {
     Ok(())
 }
 
-/// Logs panics from now on. Rust's own hook writes to standard error directly, which can block.
+/// Installs a hook that logs panics. The default hook writes to standard error directly, which can block.
 pub fn log_panics() {
     panic::set_hook(Box::new(|panic| {
         let reason = panic.payload_as_str().unwrap_or("no message");
@@ -89,7 +90,7 @@ pub fn log_panics() {
     }));
 }
 
-/// Waits for at most a second until all log lines are written. Call it before the process ends.
+/// Waits up to a second for all log lines to be written. Call this before the process exits.
 pub fn flush() {
     if let Some(log) = LOG.get() {
         log.flush_within(FLUSH_TIME_MAX);

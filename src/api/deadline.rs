@@ -1,4 +1,4 @@
-//! Parses the `grpc-timeout` of a call, and reduces it to the configured maximum.
+//! Parses the `grpc-timeout` of a call, and caps it at the configured maximum.
 //!
 //! gRPC libraries enforce `grpc-timeout` in the client. When it expires, they drop the call and
 //! report a bare error, which does not say whether a write may have been applied. The node
@@ -13,7 +13,7 @@ use quorate_types::Error;
 /// The metadata key of the timeout.
 pub const METADATA: &str = "grpc-timeout";
 
-/// Maximum number of digits in the protocol.
+/// The maximum number of digits that gRPC allows in a timeout.
 const DIGITS_MAX: usize = 8;
 
 /// Parses a `grpc-timeout`: 1 to 8 digits and one of the units `H M S m u n`.

@@ -30,8 +30,8 @@ impl Health {
         (health, HealthServer::new(Checks(service)))
     }
 
-    /// Keeps the status equal to `ready`. When the sender of `ready` is dropped, sets the status to
-    /// `NOT_SERVING` and returns.
+    /// Keeps the status in sync with `ready`. When the sender of `ready` is dropped, sets the
+    /// status to `NOT_SERVING` and returns.
     pub async fn follow(self, mut ready: watch::Receiver<bool>) {
         loop {
             let serving = *ready.borrow_and_update();
@@ -59,7 +59,7 @@ impl Health {
     }
 }
 
-/// The service, with the error of etcd for an unknown name.
+/// Wraps the health service to return etcd's error for an unknown service name.
 pub struct Checks(HealthService);
 
 #[tonic::async_trait]

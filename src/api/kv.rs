@@ -95,13 +95,13 @@ impl Handlers {
     }
 }
 
-/// The size of keys and values.
+/// Returns the total size of the keys and values.
 fn bytes(kvs: &[KeyValue]) -> usize {
     kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
 }
 
-/// Checks that there is memory for the answer to a write. If there is none, the client does not
-/// learn the result.
+/// Checks that the response to a write fits in the memory budget. If it does not, the client gets
+/// an unknown-outcome error.
 fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
     let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped, {error}"));
     call.memory().check(bytes).map_err(lost)

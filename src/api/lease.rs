@@ -18,7 +18,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{Handlers, Messages, Reply, request::RpcContext};
 
-/// Keep-alives of one stream that are in progress or whose responses the client has not taken. At
+/// The maximum number of keep-alives per stream that are in flight or have unread responses. At
 /// this limit the member stops reading the stream.
 const IN_FLIGHT_MAX: usize = 256;
 
@@ -108,9 +108,9 @@ impl Session for Handlers {
 
 /// Handles up to [`IN_FLIGHT_MAX`] requests concurrently and returns the responses in any order.
 ///
-/// Each request runs in its own task. The response stream is polled only while the client reads,
-/// and a request that stalled with it would keep its admission permit. Dropping the stream aborts
-/// the tasks.
+/// Each request runs in its own task. The response stream is polled only while the client reads, so
+/// a request driven by that stream could stall while holding its admission permit. Dropping the
+/// stream aborts the tasks.
 pub(super) fn respond_concurrently<Req, Resp, F>(
     requests: impl Stream<Item = Result<Req, Status>> + Send + 'static,
     handle: impl Fn(Req) -> F + Send + 'static,

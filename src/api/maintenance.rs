@@ -8,7 +8,7 @@ use tonic::Request;
 use super::{Handlers, Messages, Reply, request::RpcContext};
 
 impl Handlers {
-    /// Streams a backup file, until its end or the deadline.
+    /// Streams a backup file until it is complete or the deadline passes.
     async fn backup(
         &self,
         request: v1::BackupRequest,

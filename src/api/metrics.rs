@@ -1,4 +1,4 @@
-//! The figures of a member for Prometheus. Names end in their unit; those without one are counts.
+//! A member's Prometheus metrics. Names end in their unit; those without one are counts.
 
 use std::{collections::BTreeMap, fmt, fs};
 
@@ -18,10 +18,10 @@ use crate::{
     transport::Connections,
 };
 
-/// The type of the page, as Prometheus expects it.
+/// The content type of the Prometheus text format.
 pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
-/// Gauges that are also exported under the names of etcd, so that its dashboards and alerts work.
+/// Gauges that are also exported under etcd's names, so that existing dashboards and alerts work.
 const ETCD_NAMES: [(&str, &str); 7] = [
     ("quorate_has_leader", "etcd_server_has_leader"),
     ("quorate_is_leader", "etcd_server_is_leader"),
@@ -40,22 +40,22 @@ pub fn count_error(error: &Error) {
     *ERRORS.lock().entry(error.reason()).or_default() += 1;
 }
 
-/// A figure with its name, its help text and its unit.
+/// A metric's name, help text, unit and value.
 type Figure = (&'static str, &'static str, Option<Unit>, f64);
 
-/// All figures at one moment.
+/// A snapshot of all metrics.
 #[derive(Debug)]
 struct Figures {
     gauges: Vec<Figure>,
     counters: Vec<Figure>,
-    /// The log entries that each follower lacks.
+    /// Each follower's id and its lag in log entries.
     lag: Vec<(u64, u64)>,
     load: [Load; 2],
     stages: Vec<(&'static str, Buckets)>,
     info: [(&'static str, String); 2],
 }
 
-/// Returns the page with the current figures.
+/// Renders the current metrics.
 pub async fn page(node: &Node, connections: &Connections) -> Result<String, fmt::Error> {
     let status = node.status().await;
     let figures = Figures {
@@ -140,8 +140,8 @@ fn counters(status: &Status) -> Vec<Figure> {
     ]
 }
 
-/// Returns the resident memory of this process in bytes, and the number of its open descriptors. 0 if
-/// the system does not tell.
+/// Returns this process's resident memory in bytes and its number of open file descriptors. Either
+/// is 0 if unavailable.
 fn process() -> (f64, f64) {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));

@@ -1,9 +1,8 @@
 //! The gRPC services for clients.
 //!
-//! [`RequestService`] gives each request an id and a deadline (see [`request`]). A handler then
-//! converts the message, calls the node, and converts the result back.
-//! [`quorate_client::pb::convert::error`] turns all errors into gRPC statuses, including the
-//! refusals of tonic itself (`refusal`).
+//! [`RequestService`] gives each request an id and a deadline (see [`request`]). A handler then converts the
+//! message, calls the node, and converts the result back. [`quorate_client::pb::convert::error`] turns all
+//! errors into gRPC statuses, including tonic's own refusals (`refusal`).
 //!
 //! The services keep no state between requests. Queues and admission control belong to the node,
 //! retries to the client.
@@ -67,12 +66,12 @@ pub const SERVICES: [&str; 8] = [
 #[derive(Clone)]
 pub struct Handlers {
     node: Node,
-    /// Shown in the status.
+    /// The client connections, for status reports.
     connections: Arc<Connections>,
 }
 
 impl Handlers {
-    /// Returns a handle of the node for the client that has sent `call`.
+    /// Returns a node handle that acts on behalf of the client that sent `call`.
     fn node(&self, call: &RpcContext) -> Node {
         self.node.on_behalf_of(call.origin())
     }
@@ -84,14 +83,14 @@ type Reply<T> = Result<tonic::Response<T>, Status>;
 /// The messages of a gRPC stream.
 type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
-/// Returns the size of the largest message that a service accepts. One message of a pipeline holds
-/// many requests.
+/// Returns the size of the largest message that a service accepts. A single pipeline message
+/// carries many requests.
 pub fn message_bytes_max(limits: &Limits) -> usize {
     limits.request_bytes_max.max(pipeline::REQUEST_BYTES_MIN)
 }
 
-/// Creates the services of `node`, which are called through `connections`: all [`SERVICES`], those of etcd,
-/// health, reflection, and the pages for operators. The health service reports `NOT_SERVING` at first.
+/// Creates the services that `node` exposes over `connections`: all [`SERVICES`], the etcd API,
+/// health, reflection, and the operator pages. The health service initially reports `NOT_SERVING`.
 pub async fn services(
     node: &Node,
     connections: Arc<Connections>,

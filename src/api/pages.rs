@@ -1,5 +1,5 @@
-//! Pages for operators and their tools, over HTTP/1.1 and HTTP/2: `/livez`, `/readyz` and `/metrics`, and
-//! `/health` and `/version` for those of etcd. Passes `/v3/…` to the JSON gateway.
+//! Operator pages, served over HTTP/1.1 and HTTP/2: `/livez`, `/readyz` and `/metrics`, plus
+//! `/health` and `/version` for etcd tooling. Requests to `/v3/…` go to the JSON gateway.
 
 use std::{
     convert::Infallible,
@@ -32,7 +32,7 @@ const SYNC_TIME_MAX: Duration = Duration::from_secs(5);
 /// A member is not ready if it has not heard from its leader for this many election timeouts.
 const SILENT_TIMEOUTS: u32 = 3;
 
-/// Answers requests for pages, and passes calls to the gRPC services. All calls use POST.
+/// Serves the pages, and forwards API calls, which always use POST, to the gRPC services.
 #[derive(Clone)]
 pub struct Pages<S> {
     pub grpc: S,
@@ -66,7 +66,7 @@ where
         let (node, connections, etcd) = (self.node.clone(), self.connections.clone(), self.etcd.clone());
         let (head, _) = request.into_parts();
         let answering = async move {
-            // The transport counts calls, and leaves it to their service to refuse them.
+            // The transport only tracks memory; refusing calls over the limit is up to the service.
             let memory = head.extensions.get::<Arc<CallMemory>>();
             if let Some(Err(error)) = memory.map(|memory| memory.check(0)) {
                 return Ok(text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")));
@@ -114,12 +114,12 @@ async fn answer(request: &Parts, node: &Node, connections: &Connections, etcd: &
 /// A check with its name. The error says why it failed.
 type Check = (&'static str, Result<(), String>);
 
-/// Whether the process should keep running.
+/// Checks whether the process should keep running.
 fn is_alive(node: &Node) -> Check {
     ("member", node.failed().now_or_never().map_or(Ok(()), Err))
 }
 
-/// Whether the member can serve linearizable reads and writes.
+/// Checks whether the member can serve linearizable reads and writes.
 async fn are_ready(node: &Node) -> Vec<Check> {
     let status = node.status().await;
     let expect = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
@@ -138,7 +138,7 @@ async fn catches_up(node: &Node) -> Check {
     ("sync", read.map(drop).map_err(|error| error.to_string()))
 }
 
-/// Returns 200 if all checks passed, otherwise 503. Lists them if one failed, or if `verbose`.
+/// Returns 200 if all checks passed, otherwise 503. Lists the checks if any failed or `verbose` is set.
 fn report(checks: &[Check], verbose: bool) -> Response<Body> {
     let failed = checks.iter().any(|(_, result)| result.is_err());
     if !failed && !verbose {

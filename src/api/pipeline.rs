@@ -35,47 +35,46 @@ use super::{
     request::{RpcContext, stream_from_task},
 };
 
-/// Calls of one stream that are in flight, or whose answers the transport has not taken. At this
-/// limit the member stops reading the stream, so that HTTP/2 flow control slows the client down.
-/// The limit on unary calls of a connection is the same.
+/// The maximum number of calls per stream that are in flight or have unsent answers. At this limit
+/// the member stops reading the stream, so HTTP/2 flow control applies backpressure. Unary calls
+/// have the same limit per connection.
 const CALLS_MAX: usize = 1024;
 
-/// Approximate bytes of answers that the transport has not taken. At this limit no call is started.
-/// Those in flight still complete and keep their answers.
+/// The approximate limit on unsent answers, in bytes. At this limit no new call starts. Calls in
+/// flight still complete, and their answers are queued.
 const READY_BYTES_MAX: usize = 4 << 20;
 
-/// Approximate bytes of one message of answers. A single answer may be larger.
+/// The approximate maximum size of a response message. A single answer can exceed it.
 const MESSAGE_BYTES_MAX: usize = 256 << 10;
 
-/// Answers in one message.
+/// The maximum number of answers per message.
 const MESSAGE_ANSWERS_MAX: usize = 256;
 
 /// The member accepts messages of this size even if `limits.request_bytes_max` is smaller.
 pub(super) const REQUEST_BYTES_MIN: usize = 64 << 10;
 
-/// Calls in one message. An empty call has two bytes on the wire and occupies far more memory, so
-/// the size of the message is not a sufficient bound.
+/// The maximum number of calls per message. An empty call takes two bytes on the wire but far more
+/// in memory, so the size of the message is not a sufficient bound.
 const MESSAGE_CALLS_MAX: usize = 16 << 10;
 
-/// Calls in flight on one stream whose answers may have megabytes: reads of many keys, and
-/// transactions. At this limit the next such call waits, and so do all calls after it.
+/// The maximum number of in-flight calls per stream whose answers can run to megabytes, such as
+/// range reads and transactions. At this limit the next such call waits, as do all calls after it.
 const LARGE_CALLS_MAX: usize = 16;
 
-/// Approximate memory of a call in flight, without its request.
+/// The approximate memory overhead of a call in flight, excluding its request.
 const CALL_BYTES: usize = 2 << 10;
 
-/// Smaller changes are not reported to the member's memory budget. A report for each call would be
-/// a noticeable part of its cost.
+/// The smallest change that is reported to the member's memory budget. Reporting every call would
+/// add noticeable overhead.
 const REPORTED_BYTES_MIN: usize = 32 << 10;
 
-/// While the member stops, a stream ends after being idle for this long. Calls that arrive earlier
-/// are refused with `ShuttingDown`.
+/// During shutdown, a stream is closed after being idle for this long. Calls that arrive before
+/// then are refused with `ShuttingDown`.
 const IDLE_MAX: Duration = Duration::from_millis(100);
 
 type Response = Result<v1::PipelineResponse, Status>;
 
-/// Answers the calls of a stream until the client has ended it, or until the member stops and no
-/// more calls arrive.
+/// Answers the calls on a stream until the client closes it, or until it goes idle during shutdown.
 pub(super) fn responses(
     handlers: Handlers,
     stream: RpcContext,
@@ -111,7 +110,7 @@ fn answer(
     }
 }
 
-/// Each kind of call is boxed: inline, every call would have the size of the largest future.
+/// Dispatches a call. The futures are boxed, because otherwise each would be as large as the largest.
 async fn execute(handlers: &Handlers, request: Option<Request>, call: &RpcContext) -> Result<Answer, Error> {
     tracing::debug!(request_id = call.id(), "received through a pipeline");
     Ok(match convert::required("request", request)? {
@@ -161,8 +160,8 @@ async fn serve<M, F>(
         let more_may_follow = matches!(event, Event::Answered(_) | Event::Message(_));
         calls.handle(event);
         if more_may_follow {
-            // The task that has completed these calls may be about to complete more on this thread.
-            // Besides, an endless flow of messages must not starve other tasks.
+            // The task that completed these calls may be about to complete more on this thread.
+            // Yielding also keeps a steady flow of messages from starving other tasks.
             yield_now().await;
         }
     }
@@ -215,8 +214,7 @@ fn is_large(call: &v1::PipelineCall) -> bool {
     }
 }
 
-/// The bytes of a request that stay in memory while the call is in flight: values, and
-/// transactions.
+/// Returns the size of the request data (a put or a transaction) that stays in memory during the call.
 fn request_bytes(call: &v1::PipelineCall) -> usize {
     match &call.request {
         Some(Request::Put(put)) => put.key.len() + put.value.len(),
@@ -229,16 +227,16 @@ fn request_bytes(call: &v1::PipelineCall) -> usize {
 struct Calls<M> {
     messages: M,
     stream: RpcContext,
-    /// No further message is read: the client has ended its side, or sent an invalid message.
+    /// Whether reading has stopped because the client half-closed the stream or sent an invalid message.
     messages_ended: bool,
-    /// Calls of the last message that are not started yet.
+    /// Calls from the last message that have not started yet.
     waiting: vec::IntoIter<v1::PipelineCall>,
     /// When the last message arrived.
     arrived: Instant,
-    /// The calls in flight: their ids, and the memory that each takes.
+    /// The memory used by each call in flight, by call id.
     in_flight: HashMap<u64, usize>,
     in_flight_bytes: usize,
-    /// Ids of those in flight whose answers may be large.
+    /// The ids of in-flight calls whose answers may be large.
     large: HashSet<u64>,
     /// Answers that the transport has not taken, with their sizes.
     ready: VecDeque<(v1::PipelineAnswer, usize)>,
@@ -247,7 +245,7 @@ struct Calls<M> {
     reported_bytes: usize,
     stopping: bool,
     finished: bool,
-    /// Ends the stream after the last answer.
+    /// The error that terminates the stream after the last answer.
     error: Option<Status>,
 }
 
@@ -346,8 +344,8 @@ impl<M> Calls<M> {
         v1::PipelineResponse { answers }
     }
 
-    /// Reports the bytes of the calls and answers to the member's memory budget. The end of the
-    /// stream releases all of them.
+    /// Reports the bytes of the calls and answers to the member's memory budget. They are all
+    /// released when the stream ends.
     fn report_memory(&mut self) {
         let (bytes, memory) = (self.in_flight_bytes + self.ready_bytes, self.stream.memory());
         if bytes.abs_diff(self.reported_bytes) < REPORTED_BYTES_MIN {

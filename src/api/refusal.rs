@@ -1,7 +1,7 @@
-//! Translates the refusals that tonic makes before a handler runs.
+//! Translates the errors that tonic returns before a handler runs.
 //!
 //! tonic answers a message that it cannot decode with a bare `INTERNAL`, and one that is too large
-//! with `OUT_OF_RANGE`. Both are errors of the client, so they become [`Error::Invalid`] and
+//! with `OUT_OF_RANGE`. Both are client errors, so they become [`Error::Invalid`] and
 //! [`Error::TooLarge`], which tell the client what to change.
 
 use http::Response;

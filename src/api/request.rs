@@ -1,4 +1,4 @@
-//! Gives every call an id, a deadline and its log lines.
+//! Assigns every call an id and a deadline, and logs it.
 //!
 //! [`RequestService`] reads the metadata when the headers arrive, and attaches an [`RpcContext`]
 //! for the handler. Every response carries the id in its metadata.
@@ -30,11 +30,11 @@ use tower::Service;
 use super::{Messages, Reply, deadline, etcd, refusal};
 use crate::{config::Config, node::Origin, transport::CallMemory};
 
-/// Extra time that a call gets after its deadline before it is aborted. Every wait of the node ends
-/// at the deadline, so this limits how long a request may take to arrive, and the effect of a bug.
+/// The grace period after the deadline before a call is aborted. The node never waits past the
+/// deadline, so this only guards against slowly arriving requests and bugs.
 const BACKSTOP: Duration = Duration::from_secs(1);
 
-/// The maximum time of a call that waits for other clients, if its own client has set no deadline.
+/// The timeout for a call that waits for other clients, if the caller set no deadline.
 const WAITING_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// The metadata key of the request id, in requests and responses.
@@ -43,8 +43,8 @@ pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Maximum length of a request id in bytes. Every log entry stores one.
 pub const REQUEST_ID_BYTES_MAX: usize = 64;
 
-/// The id of a pipelined call is the stream's id, cut to this length, plus `/` and a number of up
-/// to 20 digits.
+/// The id of a pipelined call is the stream's id, truncated to this length, plus `/` and a number
+/// of up to 20 digits.
 const STREAM_ID_BYTES_MAX: usize = REQUEST_ID_BYTES_MAX - "/".len() - u64::MAX.ilog10() as usize - 1;
 
 /// The context of one call: its request id, deadlines and memory.
@@ -52,7 +52,7 @@ const STREAM_ID_BYTES_MAX: usize = REQUEST_ID_BYTES_MAX - "/".len() - u64::MAX.i
 pub struct RpcContext {
     request_id: String,
     deadline: Instant,
-    /// The deadline that the client set, without the configured maximum.
+    /// The deadline that the client set, not capped at the configured maximum.
     own_deadline: Option<Instant>,
     timeouts: Timeouts,
     memory: Arc<CallMemory>,
@@ -66,8 +66,8 @@ struct Timeouts {
 }
 
 impl RpcContext {
-    /// Creates the context that the metadata describes. Fails if there is no memory for the call.
-    /// An error comes with the request id for its status.
+    /// Creates a context from the metadata. Fails if the metadata is invalid or the memory budget
+    /// is exhausted. The error is paired with the request id to put in the status.
     fn new(
         metadata: &HeaderMap,
         timeouts: Timeouts,
@@ -96,7 +96,7 @@ impl RpcContext {
         &self.request_id
     }
 
-    /// Returns the client that has sent the call. Each connection counts as one.
+    /// Returns the client that sent the call. Each connection counts as one client.
     pub(super) fn origin(&self) -> Origin {
         Origin::Client(self.memory.connection().id)
     }
@@ -127,8 +127,8 @@ impl RpcContext {
         CallOptions { timeout: Some(timeout), request_id, ..CallOptions::default() }
     }
 
-    /// Returns the time for one of several messages on a stream: the remaining time of the client's
-    /// deadline, or the default timeout if it set none.
+    /// Returns the timeout for one message on a stream: the time left until the client's deadline,
+    /// or the default timeout if there is no deadline.
     fn part_timeout(&self) -> Duration {
         match self.own_deadline {
             Some(end) => end.saturating_duration_since(Instant::now()).min(self.timeouts.max),
@@ -173,14 +173,14 @@ impl RpcContext {
         timeout_at(self.deadline, work).await.map_err(|_| Error::deadline(what))
     }
 
-    /// Waits for the next chunk of a stream until the client's deadline. If it set none, each chunk
-    /// has the default timeout.
+    /// Waits for the next chunk of a stream until the client's deadline. Without a deadline, each
+    /// chunk gets the default timeout.
     pub(super) async fn next_chunk<T>(&self, chunk: impl Future<Output = T>) -> Result<T, Error> {
         timeout(self.part_timeout(), chunk).await.map_err(|_| Error::deadline("the next chunk"))
     }
 
     /// Streams items that may be far apart. Only the client's own deadline applies; `what` names
-    /// the item in its error. The items are produced one ahead.
+    /// the item in its error. The producer runs one item ahead of the client.
     pub(super) fn items<T: Send + 'static>(
         self,
         what: &'static str,
@@ -221,8 +221,7 @@ impl RpcContext {
         log_error(&self.request_id, error);
     }
 
-    /// Returns the context for a part of a call that waits for other clients: only the client's own
-    /// deadline limits the whole.
+    /// Returns the deadline that the client set, if any, not capped at the configured maximum.
     pub(super) fn own_deadline(&self) -> Option<Instant> {
         self.own_deadline
     }
@@ -234,8 +233,8 @@ impl RpcContext {
     }
 }
 
-/// Counts an error. Logs failures of the cluster at level `info`, and refusals that the caller can resolve at
-/// `debug`.
+/// Counts an error. Logs cluster failures at level `info`, and refusals that the caller can resolve
+/// at `debug`.
 fn log_error(request_id: &str, error: &Error) {
     super::metrics::count_error(error);
     let reason = error.reason();
@@ -245,9 +244,8 @@ fn log_error(request_id: &str, error: &Error) {
     }
 }
 
-/// Returns whether the request itself caused the error: it was invalid, or sent to the wrong
-/// member. Requests that the member had no time for count as well, because a log line for each would
-/// add to the overload.
+/// Returns whether the request itself caused the error: it was invalid, or sent to the wrong member. Requests
+/// that were shed or timed out count as well, because logging each one would add to the overload.
 fn is_refusal(error: &Error) -> bool {
     matches!(
         error,
@@ -269,10 +267,10 @@ fn is_refusal(error: &Error) -> bool {
     )
 }
 
-/// Streams what the task of `produce` sends. If the task panics, the stream ends with an error.
+/// Spawns `produce` and streams what it sends. If the task panics, the stream ends with an error.
 ///
-/// The response stream is polled only while the client reads. Work that stalled with it would keep
-/// its admission permits, so the work runs in a separate task. Dropping the stream aborts it.
+/// The response stream is polled only while the client reads. Work driven by that stream could stall while
+/// holding admission permits, so it runs in a separate task. Dropping the stream aborts the task.
 pub(super) fn stream_from_task<T, F>(
     produce: impl FnOnce(mpsc::Sender<Result<T, Status>>) -> F,
 ) -> Messages<T>
@@ -393,7 +391,7 @@ where
     }
 }
 
-/// Returns the response to a call whose request did not arrive in time, or that was not answered.
+/// Returns the response for a call that timed out while being received or handled.
 fn too_late(request_id: &str) -> Response<Body> {
     let waiting_for = "the request or its answer".to_owned();
     let error = Error::Deadline { waiting_for, maybe_committed: true };
@@ -427,7 +425,7 @@ pub(super) mod tests {
 
     use super::*;
 
-    /// A call without metadata whose deadline has come.
+    /// Returns a call with no metadata and an expired deadline.
     pub fn call() -> RpcContext {
         let timeouts = Timeouts { default: Duration::from_secs(5), max: Duration::from_secs(60) };
         let memory = CallMemory::unlimited();

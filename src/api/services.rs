@@ -15,8 +15,8 @@ use super::{Handlers, etcd};
 
 /// All services of a member.
 ///
-/// Most calls are for `Kv`, or for that of etcd, so they bypass tonic's router: its boxed futures and bodies would make
-/// a call about 5 % more expensive.
+/// Most calls go to `Kv` or its etcd counterpart, so those two bypass tonic's router, whose boxed
+/// futures and bodies would make a call about 5 % more expensive.
 #[derive(Clone)]
 pub struct Services {
     pub(super) kv: KvServer<Handlers>,

@@ -1,5 +1,4 @@
-//! Tests [`RequestService`] and the translated refusals on a real connection, with a service of one
-//! method.
+//! Tests [`RequestService`] and the translated refusals on a real connection, with a single-method service.
 
 use std::{future, time::Duration};
 

@@ -1,8 +1,8 @@
 //! `quorate.v1.Watch`: many watches on one gRPC stream.
 //!
-//! The client sets the pace: the next response is created when HTTP/2 has room for it. While the
-//! client does not read, the stream accepts no requests and polls none of its watches, so it holds
-//! only one response and the bounded buffers of its watches. A large revision is sent in parts.
+//! The client sets the pace: the next response is created when HTTP/2 flow control allows it. While the
+//! client is not reading, the stream accepts no requests and polls none of its watches, so it holds only one
+//! response and the bounded buffers of its watches. A large revision is sent in parts.
 //!
 //! The stream has no deadline. It ends when the client cancels it, when no watch is left and the
 //! client has finished its requests, or when the member stops.
@@ -27,8 +27,8 @@ use crate::{
     watch::{Output, ProgressRequest},
 };
 
-/// Limits a revision of a watch without `fragment`, which must fit into one response. gRPC clients
-/// accept 4 MiB per message by default.
+/// The size limit per revision for a watch without `fragment`, where a revision must fit in one
+/// response. gRPC clients accept 4 MiB per message by default.
 const REVISION_LIMIT: RevisionLimit = RevisionLimit { name: "of a watch without fragment", bytes: 4 << 20 };
 
 #[tonic::async_trait]
@@ -54,16 +54,16 @@ struct Multiplexer {
     watches: BTreeMap<u64, OpenWatch>,
     /// The last id that the member has chosen.
     last_id: u64,
-    /// Responses that are not sent yet.
+    /// Responses waiting to be sent.
     ready: VecDeque<v1::WatchResponse>,
-    /// Completes when the member ends its watches.
+    /// Completes when the member closes its watches.
     watches_closed: future::Fuse<BoxFuture<'static, ()>>,
 }
 
 struct OpenWatch {
     progress: ProgressRequest,
     abort: AbortHandle,
-    /// Whether the response with `created` has been created.
+    /// Whether the `created` response has been queued.
     created: bool,
 }
 
@@ -202,8 +202,8 @@ impl Multiplexer {
         self.ready.push_back(response);
     }
 
-    /// Reports the error that ended a watch or refused a request. `first`: this is the watch's
-    /// first response.
+    /// Reports the error that ended a watch or refused a request. `first` is true if this is the
+    /// watch's first response.
     fn refuse(&mut self, id: u64, error: &Error, first: bool) {
         self.ready.push_back(v1::WatchResponse {
             created: first,

@@ -26,13 +26,13 @@ const CLOUD_SCHEMES: [&str; 6] = ["s3", "s3a", "gs", "az", "azure", "abfss"];
 pub struct Location {
     pub(super) store: Arc<dyn ObjectStore>,
     pub(super) path: Path,
-    /// The same path if it is local.
+    /// The file system path, if the location is local.
     pub(super) local: Option<PathBuf>,
     /// The path or URL as the user wrote it, for messages.
     shown: String,
 }
 
-/// The error of an access to a [`Location`].
+/// A failure to access a [`Location`].
 #[derive(Debug, thiserror::Error)]
 #[error("cannot {action} {location}: {why}")]
 pub struct StorageError {
@@ -48,12 +48,12 @@ impl fmt::Display for Location {
 }
 
 impl Location {
-    /// Parses a local path, or a URL such as `file:///backups` or `s3://bucket/backups`. Credentials
-    /// and settings of an object store come from the variables of its vendor, such as
-    /// `AWS_ACCESS_KEY_ID`. Does not access the network.
+    /// Parses a local path, or a URL such as `file:///backups` or `s3://bucket/backups`.
+    /// Credentials and settings for an object store come from the vendor's environment variables,
+    /// such as `AWS_ACCESS_KEY_ID`. Does not access the network.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if this program cannot use the location.
+    /// [`Error::Invalid`] if the location is malformed or this build does not support it.
     pub fn parse(text: &str) -> Result<Location, Error> {
         let stored = match text.split_once("://") {
             None => local(text),
@@ -99,8 +99,8 @@ impl Location {
         }
     }
 
-    /// Deletes what interrupted uploads have left in this directory, if its name begins with `prefix` and it has
-    /// not grown for `age`. Object stores have rules of their own for that.
+    /// Deletes leftovers of interrupted uploads from a local directory: files that start with `prefix` and
+    /// have not been modified for `age`. Object stores handle this with lifecycle rules.
     pub async fn delete_unfinished(&self, prefix: String, age: Duration) {
         let Some(directory) = self.local.clone() else { return };
         let deleted = blocking(move || {
@@ -119,7 +119,7 @@ impl Location {
         }
     }
 
-    /// Opens the file. This call and each read block, so run them on a thread for blocking work
+    /// Opens the file. Both opening and reading block, so do them on a blocking thread
     /// ([`quorate_client::env::blocking`]).
     pub fn open(&self) -> Result<Box<dyn Read + Send>, StorageError> {
         let runtime = Handle::current();
@@ -158,7 +158,7 @@ fn local(path: &str) -> Result<Stored, String> {
     Ok((Arc::new(LocalFileSystem::new().with_fsync(true)), path, Some(absolute)))
 }
 
-/// Replaces `..` in a path, which the store does not accept. The last part need not exist.
+/// Resolves `..` components, which the store does not accept. The last component need not exist.
 fn resolve_parents(path: PathBuf) -> io::Result<PathBuf> {
     match (path.parent(), path.file_name()) {
         _ if !path.components().any(|part| part == Component::ParentDir) => Ok(path),

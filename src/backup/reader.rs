@@ -7,7 +7,7 @@ use bytes::{Buf, Bytes};
 /// A function that returns the next part, or `None` at the end.
 type Next = Box<dyn FnMut() -> io::Result<Option<Bytes>> + Send>;
 
-/// A reader of the bytes of all parts.
+/// A reader over the concatenated parts.
 pub struct PartReader {
     next: Next,
     part: Bytes,

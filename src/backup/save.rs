@@ -1,4 +1,4 @@
-//! Saves a backup to a file or an object store while it is received.
+//! Streams a backup to a file or an object store as it arrives.
 
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
@@ -10,15 +10,15 @@ use tokio::sync::mpsc;
 
 use super::{Location, StorageError, reader::PartReader};
 
-/// The size of a part of an upload. Object stores accept up to 10,000 parts, so a backup can have up to
-/// 156 GiB. About one part is held in memory.
+/// The part size for multipart uploads. Object stores accept up to 10,000 parts, so a backup can be
+/// up to 156 GiB. About one part is held in memory.
 const PART_BYTES: usize = 16 << 20;
 
-/// The size of a part of a local file. Each is synced, because one large sync would stall the log of a member
-/// on the same disk.
+/// The part size for local files. Each part is fsynced, because one large fsync would stall the log
+/// of a member on the same disk.
 const LOCAL_PART_BYTES: usize = 512 << 10;
 
-/// The maximum number of received parts that wait for verification. Each has up to 1 MiB.
+/// The maximum number of received parts awaiting verification. Each is at most 1 MiB.
 const UNVERIFIED_PARTS_MAX: usize = 4;
 
 /// Why a backup was not saved.
@@ -27,21 +27,21 @@ pub enum SaveError {
     /// The member did not send the whole backup.
     #[error(transparent)]
     Receive(#[from] Error),
-    /// The backup failed the verification.
+    /// The backup failed verification.
     #[error("the member has sent a damaged backup: {0}")]
     Damaged(#[from] SnapshotError),
     /// The backup could not be written to its location.
     #[error(transparent)]
     Store(#[from] StorageError),
-    /// The caller has stopped the backup.
+    /// The caller cancelled the backup.
     #[error("stopped by {0}, nothing was saved")]
     Stopped(String),
 }
 
 /// Writes the parts of a backup to `location`, and returns the result of `verify`.
 ///
-/// `verify` reads the parts while they are uploaded. The backup appears at `location` only after it has
-/// succeeded. After a failure, `location` still has its previous content, if any. If `stop` resolves first,
+/// `verify` reads the parts as they are uploaded. The backup appears at `location` only after verification
+/// succeeds. After a failure, `location` still has its previous content, if any. If `stop` resolves first,
 /// the backup is abandoned, and the error contains the reason that `stop` returned.
 pub async fn save<T: Send + 'static>(
     parts: BackupStream,
@@ -61,8 +61,8 @@ pub async fn save<T: Send + 'static>(
             Ok(verified)
         }
         Err(error) => {
-            // The first error is the one to report. If the abort fails too, uploaded parts remain in the
-            // store until its own rules delete them.
+            // The first error is the one to report. If the abort fails too, uploaded parts remain
+            // in the store until its lifecycle rules delete them.
             let _ = upload.abort().await;
             Err(error)
         }
@@ -82,7 +82,7 @@ async fn write<T: Send + 'static>(
     while let Some(part) = parts.try_next().await? {
         waiting.extend_from_slice(&part);
         if unverified.send(part).await.is_err() {
-            // The verification has failed. Its result is returned below.
+            // Verification failed. The error is returned below.
             break;
         }
         while waiting.len() >= part_bytes {

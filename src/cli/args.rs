@@ -52,7 +52,7 @@ pub struct GlobalArgs {
     /// True if `--endpoints` was given on the command line.
     #[arg(skip)]
     pub endpoints_typed: bool,
-    /// True if `endpoints` is the default: some of these members may not exist.
+    /// True if `endpoints` is the default, in which case some of the members may not exist.
     #[arg(skip)]
     pub endpoints_defaulted: bool,
     /// Level of reads; see `get --help` [default: linearizable]
@@ -143,7 +143,7 @@ impl GlobalArgs {
         Ok(Consistency { level, route: self.route })
     }
 
-    /// The files for TLS, or `None` to connect without it.
+    /// Returns the TLS files, or `None` for a plaintext connection.
     pub fn tls(&self) -> Option<TlsFiles> {
         let [ca, cert, key] =
             [&self.tls_ca, &self.tls_cert, &self.tls_key].map(|path| path.clone().unwrap_or_default());
@@ -197,10 +197,10 @@ pub enum Command {
     /// Campaign in an election, and run a command while leading.
     #[command(after_help = help::ELECT)]
     Elect(ElectArgs),
-    /// Run the command of `lock` or `elect`. Started by them only.
+    /// Run the command of `lock` or `elect`. For internal use.
     #[command(hide = true)]
     RunLocked(RunLockedArgs),
-    /// End the command of `lock` or `elect` with its lock. Started by them only.
+    /// Terminate the command of `lock` or `elect` before its lock expires. For internal use.
     #[command(hide = true)]
     GuardLocked(GuardLockedArgs),
     /// Print the leader of an election and every change.
@@ -222,10 +222,10 @@ pub enum Command {
     /// Save the state of a cluster to a file, or inspect such a file.
     #[command(subcommand, after_help = help::BACKUP)]
     Backup(BackupCommand),
-    /// Found a new cluster from a backup: prepare the data directory of its first member.
+    /// Create a new cluster from a backup: prepare the data directory of its first member.
     #[command(after_help = help::RESTORE, mut_args(hide_while_offline))]
     Restore(Box<RestoreArgs>),
-    /// Found a new cluster from the data of one surviving member, after a majority was lost for good.
+    /// Create a new cluster from the data of one surviving member, after permanently losing a majority.
     #[command(after_help = help::RECOVER)]
     Recover {
         /// Data directory of the surviving member, which must not be running.
@@ -268,7 +268,7 @@ pub enum Command {
         #[arg(long, default_value_t = 0, value_name = "REVISION")]
         revision: Revision,
     },
-    /// Make certificates for TLS, if you have no CA.
+    /// Generate TLS certificates, if you have no CA of your own.
     #[command(subcommand, after_help = help::CERT)]
     Cert(CertCommand),
     #[cfg(feature = "lab")]
@@ -312,7 +312,7 @@ pub enum MemberCommand {
         /// Id of the member that leaves.
         #[arg(value_name = "OLD")]
         id: u64,
-        /// Addresses of the new member. They may be those of the old one.
+        /// Addresses of the new member. It can reuse the old member's addresses.
         #[arg(value_name = "PEER[,CLIENT]", value_parser = member_addr)]
         addresses: MemberAddrArg,
     },
@@ -415,20 +415,20 @@ pub enum LeaseCommand {
     /// Grant a lease and print its id.
     #[command(after_help = help::LEASE)]
     Grant {
-        /// Time to live: the lease ends this long after its last renewal.
+        /// Time to live: the lease expires this long after its last renewal.
         #[arg(long, value_parser = humantime::parse_duration, default_value = "60s", value_name = "TIME")]
         ttl: Duration,
         /// Id of the lease; 0: let the cluster choose one.
         #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "ID", value_parser = lease_id)]
         id: u64,
     },
-    /// End a lease and delete its keys, all in one revision unless there are more than 10,000.
+    /// Revoke a lease and delete its keys, all in one revision unless there are more than 10,000.
     Revoke {
         /// Id of the lease.
         #[arg(value_name = "ID", value_parser = lease_id)]
         id: u64,
     },
-    /// Renew a lease until interrupted; exit code 1 if the lease has ended.
+    /// Renew a lease until interrupted; exit code 1 if the lease no longer exists.
     KeepAlive {
         /// Id of the lease.
         #[arg(value_name = "ID", value_parser = lease_id)]
@@ -442,10 +442,10 @@ pub enum LeaseCommand {
         /// Id of the lease.
         #[arg(value_name = "ID", value_parser = lease_id)]
         id: u64,
-        /// List the keys attached to the lease. A long list is cut, with a warning.
+        /// List the keys attached to the lease. A long list is truncated, with a warning.
         #[arg(long)]
         keys: bool,
-        /// List only keys above this one, to continue a list that was cut.
+        /// List only keys after this one, to continue a truncated list.
         #[arg(long, requires = "keys", default_value = "", hide_default_value = true, value_name = "KEY")]
         after: OsString,
     },
@@ -496,8 +496,8 @@ pub struct HoldArgs {
     /// How long to wait for the lock; 0s: fail immediately if it is taken [default: no limit]
     #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
     pub wait: Option<Duration>,
-    /// Command to run while holding the lock. Without one, print key and token, and hold the lock
-    /// until a signal.
+    /// Command to run while holding the lock. Without one, print the key and token, and hold the
+    /// lock until interrupted.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
 }
@@ -517,7 +517,7 @@ pub struct ElectArgs {
 /// The command of `lock` or `elect`.
 #[derive(Debug, Args)]
 pub struct RunLockedArgs {
-    /// Open file from which a byte is read before the command starts.
+    /// File descriptor from which a byte is read before the command starts.
     #[arg(long, value_name = "FD")]
     pub start: i32,
     /// Command to run.
@@ -525,10 +525,10 @@ pub struct RunLockedArgs {
     pub command: Vec<OsString>,
 }
 
-/// What `lock` and `elect` tell the supervisor of their command.
+/// Arguments that `lock` and `elect` pass to their command's supervisor.
 #[derive(Debug, Args)]
 pub struct GuardLockedArgs {
-    /// Open file from which the deadlines of the lock are read.
+    /// File descriptor from which the lock's deadlines are read.
     #[arg(long, value_name = "FD")]
     pub lifeline: i32,
     /// Time to live of the lock.
@@ -543,7 +543,7 @@ pub struct GuardLockedArgs {
 #[derive(Debug, Default, Args)]
 pub struct GuardArgs {
     /// Reject the write (exit code 1) unless KEY was created at revision TOKEN. Pass the owner key
-    /// and fencing token of a lock to reject writes of a former holder. Repeatable.
+    /// and fencing token of a lock to reject writes from a former holder. Repeatable.
     #[arg(long = "guard", value_parser = OsStringValueParser::new().try_map(parse_guard), value_name = "KEY:TOKEN")]
     pub guards: Vec<Guard>,
 }
@@ -626,7 +626,7 @@ pub struct PutArgs {
     pub key: OsString,
     /// The value; `-`: read it from standard input.
     pub value: OsString,
-    /// Attach the key to this lease: it is deleted when the lease ends.
+    /// Attach the key to this lease: it is deleted when the lease expires or is revoked.
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "ID", value_parser = lease_id)]
     pub lease: u64,
     /// Print the previous key-value pair.

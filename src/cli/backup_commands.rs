@@ -28,7 +28,7 @@ use crate::{
     node::{RestorePoint, RestoredCluster, Survivor, inspect_backup, restore},
 };
 
-/// The time between two lines of progress if standard error is not a terminal.
+/// The interval between progress lines when standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 impl From<SaveError> for Failure {
@@ -54,7 +54,7 @@ pub(super) async fn run(context: &mut Context<'_>, command: BackupCommand) -> Re
 
 async fn save_to(context: &mut Context<'_>, location: &Location) -> Result<(), Failure> {
     let consistency = context.global.consistency().map_err(Failure::usage)?;
-    // From here on, a signal does not end the process, so that no unfinished file remains.
+    // Catch signals from here on, so that an interruption leaves no partial file behind.
     let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
     let answer = tokio::select! {
         answer = context.client.backup(consistency, context.options()) => answer?,
@@ -111,7 +111,7 @@ pub(super) async fn run_restore(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Founds a new cluster from the data of a surviving member, once the user has confirmed it.
+/// Creates a new cluster from the data of a surviving member, once the user has confirmed it.
 pub(super) async fn run_recover(
     data_dir: PathBuf,
     is_confirmed: bool,

@@ -1,7 +1,7 @@
-//! `cert`: makes a CA and certificates, for clusters without a CA of their own.
+//! `cert`: generates a CA and certificates, for clusters without a CA of their own.
 //!
 //! Each certificate `NAME.pem` has its private key in `NAME-key.pem`. The key is kept when the
-//! certificate is made again, so a member that reads the files always finds a pair that matches.
+//! certificate is renewed, so a member that reads the files always finds a matching pair.
 
 use std::{
     error::Error,
@@ -33,12 +33,12 @@ const CA: &str = "ca";
 /// Subcommands of `cert`.
 #[derive(Debug, Subcommand)]
 pub enum CertCommand {
-    /// Make a CA, or renew its certificate.
+    /// Create a CA, or renew its certificate.
     Ca {
         #[command(flatten)]
         files: FileArgs,
     },
-    /// Make or renew the certificate of a member.
+    /// Create or renew a member certificate.
     Member {
         /// Host names and IP addresses of the member, as in `serve --member`. The first one names the
         /// file.
@@ -47,7 +47,7 @@ pub enum CertCommand {
         #[command(flatten)]
         files: FileArgs,
     },
-    /// Make or renew the certificate of a client.
+    /// Create or renew a client certificate.
     Client {
         /// Name of the client.
         #[arg(value_name = "NAME")]
@@ -57,7 +57,7 @@ pub enum CertCommand {
     },
 }
 
-/// Where certificates are, and how long new ones are valid.
+/// The certificate directory and the validity period of new certificates.
 #[derive(Debug, Args)]
 pub struct FileArgs {
     /// Directory of the CA and its certificates.
@@ -68,7 +68,7 @@ pub struct FileArgs {
     days: u32,
 }
 
-/// Makes a certificate, and prints the paths of its files.
+/// Generates a certificate, and prints the paths of its files.
 pub(super) fn run(command: CertCommand, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     let made = match command {
         CertCommand::Ca { files } => files.make_ca(),
@@ -95,7 +95,7 @@ impl FileArgs {
     fn make_member(&self, names: Vec<String>) -> Made {
         let name = names.first().cloned().unwrap_or_default();
         let mut params = CertificateParams::new(names)?;
-        // It is a server for clients and peers, and a client of its peers.
+        // A member is a server for clients and peers, and a client of its peers.
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         self.sign(&name, params)
@@ -131,8 +131,8 @@ impl FileArgs {
         self.save(name, &signed.pem())
     }
 
-    /// Sets the dates and a new serial number. The certificate is valid since yesterday, because clocks
-    /// differ.
+    /// Sets the validity period and a new serial number. The certificate is backdated by a day to
+    /// allow for clock skew.
     fn valid(&self, mut params: CertificateParams) -> CertificateParams {
         let now = OffsetDateTime::now_utc();
         params.not_before = now - Duration::days(1);
@@ -153,7 +153,7 @@ impl FileArgs {
     }
 }
 
-/// Whether there is a certificate at `path` that is valid for the host `name`, as that of a member is.
+/// Returns whether `path` holds a certificate that is valid for the host `name`, as a member's would be.
 fn is_valid_for_host(path: &Path, name: &str) -> bool {
     let (Ok(certificate), Ok(host)) = (CertificateDer::from_pem_file(path), ServerName::try_from(name))
     else {
@@ -181,7 +181,7 @@ fn common_name(name: &str) -> DistinguishedName {
     names
 }
 
-/// Reads a private key. If there is none, makes one that only this user can read.
+/// Reads a private key. If there is none, generates one that only this user can read.
 fn private_key(path: &Path) -> Result<KeyPair, Box<dyn Error>> {
     let unusable = |error: &dyn Error| format!("cannot use {}: {error}", path.display());
     if path.exists() {

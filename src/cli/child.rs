@@ -1,9 +1,8 @@
 //! Child processes of `lock`, `elect` and `watch`.
 //!
-//! A command that runs under a lock has its own process group, with its descendants. If the lock
-//! cannot be renewed, the group gets SIGTERM, and then SIGKILL before the server ends the lease. If
-//! this process is stopped or killed, the [supervisor](super::supervisor) of the group does the
-//! same.
+//! A command under a lock runs in its own process group, along with its descendants. If the lock
+//! cannot be renewed, the group gets SIGTERM, and then SIGKILL before the lease expires. If this
+//! process is stopped or killed, the [supervisor](super::supervisor) of the group does the same.
 
 use std::{
     convert::Infallible, ffi::OsString, future::Future, io, os::unix::process::ExitStatusExt,
@@ -25,16 +24,15 @@ use super::{
 const TERM_FRACTION: u32 = 4;
 /// The command gets SIGKILL when this fraction of the lock's time to live remains: a sixteenth.
 pub(super) const KILL_FRACTION: u32 = 16;
-/// Interval of the checks of the remaining time. A single long timer would stop during a
-/// suspension.
+/// How often to check the lock's remaining time. A single long timer would not count time spent suspended.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(20);
-/// Interval of reports to the supervisor.
+/// How often to report to the supervisor.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between SIGTERM and SIGKILL after a signal to this process.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
 
 /// Sends SIGTERM to a child, and SIGKILL if it is still running when `give_up` resolves. Returns
-/// its exit.
+/// its exit status.
 pub(super) async fn terminate<T>(
     exit: &mut JoinHandle<T>,
     send: impl Fn(Signal),
@@ -48,19 +46,18 @@ pub(super) async fn terminate<T>(
     exit.await
 }
 
-/// The end of a command that ran under a lock.
+/// The outcome of a command that ran under a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Exit {
-    /// It ended with this exit code: on its own, or after a signal to this process.
+    /// The command exited with this code, either on its own or after this process received a signal.
     Code(u8),
-    /// It was terminated because the lock was about to expire.
+    /// The command was terminated because the lock was about to expire.
     LockLost,
 }
 
-/// Runs a command while a lock is held, in its own process group, with the lock's key and fencing
-/// token in its environment. Terminates it if the lock is about to expire, or on a signal. When
-/// this function returns, all processes that the command has started have ended, except those that
-/// began a session of their own.
+/// Runs a command while a lock is held, in its own process group, with the lock's key and fencing token in
+/// its environment. Terminates the command if the lock is about to expire, or on a signal. When this function
+/// returns, all processes started by the command have exited, except those that created their own session.
 pub(super) async fn run_locked(
     command: &[OsString],
     form: OutputForm,
@@ -88,8 +85,8 @@ pub(super) async fn run_locked(
 }
 
 /// Reports the lock's remaining time to the supervisor. Gives the terminal to the command whenever
-/// this process has it: at the start, and when the shell moves it to the foreground. The command may
-/// have stopped because it could not use the terminal.
+/// this process has it: at the start, and when the shell moves the job to the foreground. Then
+/// sends SIGCONT, in case the command was stopped for accessing the terminal.
 async fn serve(
     supervised: &Supervised,
     guard: &LockGuard<Client>,
@@ -105,8 +102,7 @@ async fn serve(
     }
 }
 
-/// Waits for the end of the command. Terminates its group if the lock is about to expire, or on a
-/// signal.
+/// Waits for the command to exit. Terminates its group if the lock is about to expire, or on a signal.
 async fn wait_or_terminate(
     exit: &mut JoinHandle<io::Result<ExitStatus>>,
     guard: &LockGuard<Client>,
@@ -139,7 +135,7 @@ async fn wait_or_terminate(
     if lock_lost { Ok(Exit::LockLost) } else { exit_code(exit) }
 }
 
-/// Returns the exit code that a shell reports: 128 + N for a command that signal N ended.
+/// Returns the exit code that a shell reports: 128 + N for a command killed by signal N.
 fn shell_exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)

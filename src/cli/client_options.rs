@@ -16,7 +16,7 @@ fn accepts(command: &str, option: &str) -> bool {
     let for_single_calls = matches!(option, "evidence" | "request_id");
     let for_tls = matches!(option, "tls_ca" | "tls_cert" | "tls_key");
     match command {
-        // These have options of their own with these names.
+        // These commands define their own options with the same names.
         "serve" => matches!(option, "tls_cert" | "tls_key"),
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
         "cert" | "completion" | "guard-locked" => false,
@@ -34,7 +34,7 @@ fn options(command: &Command) -> Vec<Arg> {
     command.get_arguments().filter(|arg| arg.is_global_set()).cloned().collect()
 }
 
-/// Returns clap's definition of the command line, with the options hidden that a command rejects.
+/// Returns the clap definition, hiding from each command the options that it rejects.
 pub(super) fn definition() -> Command {
     let command = Cli::command();
     let options = options(&command);
@@ -46,10 +46,10 @@ pub(super) fn definition() -> Command {
     })
 }
 
-/// Parses the arguments, the program's name first.
+/// Parses the arguments. The first one is the binary name.
 ///
 /// # Errors
-/// Returns clap's error, which is also how `--help` and `--version` end.
+/// Returns clap's error. clap also reports `--help` and `--version` as errors.
 pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut command = definition();
     let mut matches = command.try_get_matches_from_mut(args)?;

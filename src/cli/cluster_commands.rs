@@ -1,4 +1,4 @@
-//! `status`, `members` and `hash`: query the members, and print the answer of each.
+//! `status`, `members` and `hash`: query the members, and print each member's answer.
 
 use std::{
     collections::BTreeMap,
@@ -25,7 +25,7 @@ const CLUSTER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Each endpoint with its answer.
 type Answers<T> = Vec<(String, Result<T, Error>)>;
 
-/// An element of the JSON array, which has one per endpoint.
+/// One endpoint's element in the JSON array.
 #[derive(Serialize)]
 #[serde(untagged)]
 enum Element<'a, T> {
@@ -87,7 +87,7 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints which members lack disk space, and whether writes are refused because of it.
+/// Prints which members are low on disk space, and whether writes are refused because of it.
 fn print_low_space(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
     let low = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
     let mut low = low.filter(|status| !status.low_space.is_empty());
@@ -97,7 +97,7 @@ fn print_low_space(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -
     })
 }
 
-/// Prints which members cannot make periodic backups.
+/// Prints the members whose last periodic backup failed.
 fn print_failed_backups(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
     for status in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
         let error = status.backups.as_ref().map_or("", |backups| &backups.error);
@@ -138,8 +138,7 @@ fn milliseconds(micros: u64) -> String {
     format!("{}.{:03} ms", micros / 1000, micros % 1000)
 }
 
-/// Returns the number of log entries that each member lacks, as reported by the leader of the
-/// newest term.
+/// Returns each member's lag in log entries, as reported by the leader of the newest term.
 fn lag_by_member(answers: &Answers<v1::StatusResponse>) -> BTreeMap<u64, u64> {
     let term = |status: &&v1::StatusResponse| status.header.as_ref().map_or(0, |header| header.term);
     let leaders = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());

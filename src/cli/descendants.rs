@@ -1,5 +1,5 @@
-//! The processes that a command has started under a lock. If their parent ends, they become
-//! children of this process, because it is their subreaper.
+//! Tracks the processes started by a command under a lock. This process is their subreaper, so it
+//! adopts them when their parent exits.
 
 use std::{fs, io, os::unix::process::ExitStatusExt, process::ExitStatus, time::Duration};
 
@@ -9,8 +9,8 @@ use rustix::process::{
 };
 use tokio::time::sleep;
 
-/// Interval and maximum number of attempts to kill the processes that a command has left. A process
-/// that waits for a broken disk cannot be killed.
+/// The interval between attempts to kill a command's leftover processes. The attempts are bounded,
+/// because a process blocked on a broken disk cannot be killed.
 const KILL_INTERVAL: Duration = Duration::from_millis(20);
 const KILLS_MAX: u32 = 50;
 
@@ -19,9 +19,8 @@ pub(super) fn adopt() -> io::Result<()> {
     Ok(set_child_subreaper(Some(getpid()))?)
 }
 
-/// Waits until the command that leads the group `command` has ended. Blocks the thread. Meanwhile,
-/// removes orphans that have ended. If Ctrl-Z stops the command, resumes it, because the lock would
-/// be held in the meantime.
+/// Blocks until the leader of the process group `command` exits, reaping orphans in the meantime. A command
+/// suspended with Ctrl-Z is resumed, because it would otherwise sit idle while the lock is held.
 pub(super) fn wait_for(command: Pid) -> io::Result<ExitStatus> {
     loop {
         let (pid, status) = match wait(WaitOptions::UNTRACED) {
@@ -41,8 +40,8 @@ pub(super) fn wait_for(command: Pid) -> io::Result<ExitStatus> {
     }
 }
 
-/// Ends the descendants that a command has left, and waits until they are gone. They are in its
-/// group, or in others of the same session: `timeout`, and shells with job control, create some.
+/// Kills a command's remaining descendants and waits for them to exit. They are in its process group, or in
+/// other groups of the same session, such as those created by `timeout` or a shell with job control.
 pub(super) async fn end(group: Pid) {
     for _ in 0..KILLS_MAX {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
@@ -58,7 +57,7 @@ pub(super) async fn end(group: Pid) {
     }
 }
 
-/// Lists the children of this process, except those that have begun their own session.
+/// Lists the children of this process, except those that created their own session.
 fn children_in_session() -> Vec<Pid> {
     // 0 if the session was created outside of this PID namespace.
     let Ok(session) = getsid(None).map(|session| session.to_string()) else { return Vec::new() };
@@ -67,7 +66,7 @@ fn children_in_session() -> Vec<Pid> {
     let child = |process: fs::DirEntry| {
         let pid = process.file_name().to_str()?.parse().ok()?;
         let stat = fs::read_to_string(process.path().join("stat")).ok()?;
-        // The name, in brackets, is followed by state, parent, group and session.
+        // The name, in parentheses, is followed by state, parent, group and session.
         let fields: Vec<&str> = stat.rsplit_once(") ")?.1.splitn(5, ' ').collect();
         let is_child = fields.get(1) == Some(&&*this) && fields.get(3) == Some(&&*session);
         Pid::from_raw(pid).filter(|_| is_child)

@@ -1,12 +1,12 @@
-//! `import --from-etcd`: copies a running etcd, and then follows its changes until it is stopped.
+//! `import --from-etcd`: copies a running etcd cluster, then follows its changes until interrupted.
 //!
 //! 1. *Copy.* All keys are read at one revision, page by page. Each page is written together with the position
-//!    that it reaches ([`position`]), so another run continues exactly there.
-//! 2. *Follow.* A watch from the next revision on delivers every change. Each revision is written as one
+//!    that it reaches ([`position`]), so a later run resumes exactly there.
+//! 2. *Follow.* A watch starting at the next revision delivers every change. Each revision is written as one
 //!    transaction, again with its position.
 //!
-//! Leases keep their ids. While the import runs, it renews those that etcd still has ([`leases`]). They may
-//! expire between two runs, so each further run first copies the keys with leases again.
+//! Leases keep their ids. While the import runs, it renews those that etcd still has ([`leases`]).
+//! They may expire between runs, so a resumed import starts by copying the leased keys again.
 
 mod leases;
 mod position;
@@ -26,16 +26,16 @@ use self::{
 };
 use super::{Context, Failure, args::ImportArgs, note, progress::Progress, signals::Signals};
 
-/// The time between two lines of progress if standard error is not a terminal.
+/// The interval between progress lines when standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Pause before the import continues after etcd has failed.
+/// The delay before retrying after an etcd error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// Operations of one transaction, without that for the position. Members allow 128.
+/// The maximum number of operations per transaction, excluding the position update. Members allow 128.
 const OPS_MAX: usize = 100;
 
-/// Bytes of one transaction, unless a single pair has more.
+/// The maximum size of a transaction during the copy. A single pair can exceed it.
 const TXN_BYTES_MAX: usize = 512 << 10;
 
 pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<ExitCode, Failure> {
@@ -74,12 +74,12 @@ struct Import<'a> {
     position: Position,
     leases: &'a Leases<'a>,
     progress: Progress,
-    /// The changes written in this run.
+    /// The number of changes written in this run.
     written: u64,
 }
 
 impl Import<'_> {
-    /// Copies the keys that exist at one revision, or continues the copy of an earlier run.
+    /// Copies the keys that exist at one revision, or resumes an interrupted copy.
     async fn copy(&mut self) -> Result<(), Failure> {
         match self.position.revision {
             0 => self.position.revision = self.source.revision().await?,
@@ -94,7 +94,7 @@ impl Import<'_> {
         self.write(Vec::new(), "copied").await
     }
 
-    /// Copies the keys with leases again. Those that have changed since follow with the watch.
+    /// Copies the leased keys again. The watch delivers any later changes to them.
     async fn restore_leased_keys(&mut self) -> Result<(), Failure> {
         for lease in self.source.leases().await? {
             let mut puts = self.source.pairs_of(lease, self.position.revision).await?;
@@ -122,7 +122,7 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Follows the changes after the copied revision. Continues after failures of etcd.
+    /// Follows the changes after the copied revision. Retries after etcd errors.
     async fn follow(&mut self) -> Result<(), Failure> {
         loop {
             let failure = match self.source.changes(self.position.revision + 1).await {
@@ -141,7 +141,7 @@ impl Import<'_> {
         }
     }
 
-    /// Writes the changes of one revision. Only the last transaction moves the position.
+    /// Writes the changes of one revision. Only the last transaction advances the position.
     async fn apply(&mut self, revision: u64, mut changes: Vec<Change>) -> Result<(), Failure> {
         let line = format!("following etcd at revision {revision}");
         while changes.len() > OPS_MAX {

@@ -25,8 +25,8 @@ use super::{
     txn::{json, text},
 };
 
-/// Maximum size of standard input, in bytes: more than members accept by default. It bounds the
-/// memory.
+/// The maximum number of bytes read from standard input. It bounds memory use, and is more than
+/// members accept by default.
 const STDIN_BYTES_MAX: u64 = 64 << 20;
 
 impl KeyArgs {
@@ -93,7 +93,7 @@ fn print_range(context: &mut Context<'_>, args: &GetArgs, result: &RangeResult) 
     }
 }
 
-/// Prints a note if `--limit` or the member's own limit has left out pairs.
+/// Prints a note if `--limit` or the member's own limit truncated the result.
 fn note_if_cut(result: &RangeResult, limit: u64) {
     let RangeResult { kvs, count, more } = result;
     let printed = kvs.len() as u64;
@@ -150,8 +150,8 @@ pub(super) async fn compact(context: &mut Context<'_>, revision: Revision) -> Re
     Ok(ExitCode::SUCCESS)
 }
 
-/// Deletes a range of any size, in several revisions. Returns the last answer, with the number of
-/// all deleted keys.
+/// Deletes a range of any size, in several revisions. Returns the last answer, with the total
+/// number of deleted keys.
 async fn delete_in_steps(
     context: &Context<'_>,
     KeyRange { mut start, end }: KeyRange,
@@ -160,7 +160,7 @@ async fn delete_in_steps(
 ) -> Result<WriteAnswer<DeleteResult>, Error> {
     let mut deleted = 0;
     loop {
-        // Half of the limit, because others may add keys in the meantime.
+        // Use half the limit, because other clients may add keys in the meantime.
         let rest = KeyRange::interval(start.clone(), end.clone());
         let page = Range { keys_only: true, limit: limit / 2, ..Range::new(rest) };
         let found = context.client.range_with(page, Consistency::default(), context.options()).await?.result;
@@ -206,7 +206,7 @@ fn read_txn(argument: Option<String>, is_json: bool) -> Result<Txn, Failure> {
     parsed.map_err(Failure::usage)
 }
 
-/// Prints one line per operation, and its pairs. The server has bounded the nesting.
+/// Prints one line per operation, and its pairs. The server limits the nesting depth.
 fn print_results(context: &mut Context<'_>, result: &TxnResult) -> io::Result<()> {
     for op in &result.results {
         match op {

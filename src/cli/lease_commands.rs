@@ -61,9 +61,9 @@ async fn revoke(context: &mut Context<'_>, id: LeaseId) -> Result<ExitCode, Fail
     Ok(ExitCode::SUCCESS)
 }
 
-/// Renews a lease until a signal, or until the lease has ended (exit code 1). After the first
-/// success, keeps trying while the cluster does not answer: a lease cannot expire without a leader,
-/// and a new leader restarts its time to live.
+/// Renews a lease until a signal arrives or the lease is gone (exit code 1). After the first
+/// success, keeps retrying while the cluster does not answer: a lease cannot expire without a
+/// leader, and a new leader restarts its time to live.
 async fn keep_alive(context: &mut Context<'_>, id: LeaseId, once: bool) -> Result<ExitCode, Failure> {
     let mut signals = Signals::new()?;
     let (mut options, mut renewed, mut last_failure) = (context.options(), false, None);

@@ -45,8 +45,7 @@ fn options(name: OsString, mode: LockMode, value: OsString, hold: &HoldArgs) -> 
     LockOptions { name, mode, ttl: hold.ttl, wait: hold.wait, value }
 }
 
-/// Acquires the lock, and holds it until the command has ended or, without a command, until a
-/// signal.
+/// Acquires the lock and holds it until the command exits or, without a command, until a signal arrives.
 async fn hold(context: &mut Context<'_>, options: LockOptions, args: HoldArgs) -> Result<ExitCode, Failure> {
     let mut signals = Signals::all()?;
     let outcome = match acquire(&context.client, options, &mut signals).await {
@@ -66,7 +65,7 @@ async fn hold(context: &mut Context<'_>, options: LockOptions, args: HoldArgs) -
     outcome
 }
 
-/// Waits for the lock until a signal. With a wait of zero, makes a single attempt.
+/// Waits for the lock until a signal arrives. With a wait of zero, makes a single attempt.
 async fn acquire(
     client: &Client,
     options: LockOptions,
@@ -174,7 +173,7 @@ fn row(entry: &LockEntry) -> Vec<String> {
     ]
 }
 
-/// Runs `observe` until a signal.
+/// Runs `observe` until a signal arrives.
 pub(super) async fn observe(
     context: &mut Context<'_>,
     name: OsString,

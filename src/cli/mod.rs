@@ -6,7 +6,7 @@
 //!
 //! Exit codes: 0 success, 1 negative answer (not found, compare failed), 2 usage error, 3 server or
 //! network error, 4 the member was removed from its cluster. A failure prints one line on standard
-//! error; with `-o json` also an object on standard output.
+//! error; with `-o json`, it also prints an object on standard output.
 
 mod args;
 mod backup_commands;
@@ -81,7 +81,7 @@ impl Failure {
         Failure { code, message: error.to_string(), object: None }
     }
 
-    /// Rejects the arguments.
+    /// Creates a usage error.
     fn usage(why: impl ToString) -> Failure {
         Error::Invalid(why.to_string()).into()
     }
@@ -111,7 +111,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// The answer could not be printed. A closed pipe is not an error: the reader has seen enough.
+/// Converts a failure to print the answer. A closed pipe is not an error: the reader has seen enough.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         let code = if error.kind() == io::ErrorKind::BrokenPipe { 0 } else { 3 };
@@ -183,7 +183,7 @@ impl Context<'_> {
     }
 }
 
-/// Parses the arguments, the program's name first.
+/// Parses the arguments. The first one is the binary name.
 ///
 /// # Errors
 /// If the arguments are invalid or ask for help, prints a message and returns the exit code.
@@ -195,7 +195,7 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> 
 /// Creates the runtime for a command.
 ///
 /// # Errors
-/// Fails if the operating system provides no threads or no event queue.
+/// Fails if the operating system cannot create threads or an event queue.
 pub fn runtime(cli: &Cli) -> io::Result<Runtime> {
     let threads = match &cli.command {
         Command::Serve(args) => args.threads.map_or_else(server_threads, usize::from),
@@ -304,8 +304,8 @@ async fn client_command(
     }
 }
 
-/// Prints a failure and returns the exit code. Errors of printing are ignored: there is nowhere
-/// left to report them.
+/// Prints a failure and returns the exit code. Write errors are ignored: there is nowhere left to
+/// report them.
 fn fail(failure: Failure, form: OutputForm, out: &mut dyn Write) -> ExitCode {
     let Failure { code, message, object } = failure;
     if code == 0 {

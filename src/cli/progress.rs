@@ -1,4 +1,4 @@
-//! Progress of a long command, on standard error.
+//! Reports the progress of a long-running command on standard error.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -15,7 +15,7 @@ pub(in crate::cli) struct Progress {
 }
 
 impl Progress {
-    /// `interval` is the minimum time between two lines if standard error is not a terminal.
+    /// Creates a printer. `interval` is the minimum time between lines when standard error is not a terminal.
     pub fn new(interval: Duration) -> Progress {
         Progress { in_place: io::stderr().is_terminal(), interval, printed: Mutex::new(Instant::now()) }
     }

@@ -22,7 +22,7 @@ use crate::{
 /// The first endpoint that clients try without `--endpoints`.
 const DEFAULT_ENDPOINT: &str = "127.0.0.1:7401";
 
-/// Runs `serve` until a signal.
+/// Runs `serve` until a signal arrives.
 pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     let config = args.config.load().map_err(Failure::usage)?;
     if args.print_config {
@@ -42,7 +42,7 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
         print_first_steps(&config);
     }
     let running = server::run_observed(config, shutdown.cancelled_owned(), |node| {
-        // The watchdog ends only with the process.
+        // The send cannot fail, because the watchdog runs until the process exits.
         let _ = failure.send(node.failed().boxed());
     });
     running.await.map_err(|error| {
@@ -56,10 +56,10 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints example commands. A cluster of one member is usually a first try.
+/// Prints example commands, since a single-member cluster usually means a first-time user.
 ///
 /// A separate thread prints them, so that the member starts even if standard output is closed or
-/// not read. It uses its own descriptor, because the handle of this process is locked.
+/// not read. It uses its own descriptor, because the process's stdout handle is locked.
 fn print_first_steps(config: &Config) {
     let client = config.members.values().map(|member| &member.client).next().filter(|addr| !addr.is_empty());
     let Some(client) = client else { return };

@@ -37,7 +37,7 @@ pub struct ServeArgs {
     #[arg(long, env = telemetry::FILTER_VARIABLE, default_value = "info", value_name = "LEVEL")]
     pub log_level: String,
     /// Threads that serve clients and peers and run Raft; disk writes have their own threads. A
-    /// single thread has the lowest cost per call, more threads the higher throughput [default:
+    /// single thread has the lowest cost per call; more threads give higher throughput [default:
     /// half of the processors, at most 8]
     #[arg(long, env = "QUORATE_THREADS", value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=512))]
@@ -67,7 +67,7 @@ pub struct ConfigFlags {
     data_dir: Option<PathBuf>,
     /// A founding member, as ID=PEER[,CLIENT] with host:port addresses. Repeat for each member,
     /// with the same list on all of them; in the variable, separate members by semicolons. Replaces
-    /// all members of the file.
+    /// all members in the file.
     #[arg(long = "member", env = "QUORATE_MEMBERS", value_delimiter = ';', value_name = "ID=PEER[,CLIENT]")]
     #[arg(value_parser = member)]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]
@@ -97,9 +97,8 @@ pub struct ConfigFlags {
     /// Address to listen on for clients [default: the advertised one]
     #[arg(long, env = "QUORATE_LISTEN_CLIENT", value_name = "HOST:PORT")]
     listen_client: Option<String>,
-    /// Address to dial for a member instead of the one in its --member entry, as ID=HOST:PORT.
-    /// Repeat for each member; in the variable, separate them by semicolons. Replaces all entries
-    /// of the file.
+    /// Address to dial for a member instead of the one in its --member entry, as ID=HOST:PORT. Repeat for
+    /// each member; in the variable, separate them by semicolons. Replaces all entries in the file.
     #[arg(long, env = "QUORATE_PEER_DIAL", value_delimiter = ';', value_name = "ID=HOST:PORT")]
     #[arg(value_parser = dial_address)]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]
@@ -128,8 +127,8 @@ pub struct ConfigFlags {
 #[derive(Debug, Default, Args, Serialize)]
 #[command(next_help_heading = "TLS")]
 struct TlsFlags {
-    /// Certificate for clients (PEM). All files for TLS are read again when they change [default:
-    /// clients connect without TLS]
+    /// Certificate presented to clients (PEM). All TLS files are reloaded when they change
+    /// [default: clients connect without TLS]
     #[arg(long, env = "QUORATE_TLS_CERT", value_name = "FILE")]
     tls_cert: Option<PathBuf>,
     /// Private key of --tls-cert
@@ -162,8 +161,8 @@ struct TimingFlags {
     /// before it campaigns [default: 150ms]
     #[arg(long, env = "QUORATE_ELECTION_TIMEOUT_MIN", value_parser = duration, value_name = "TIME")]
     election_timeout_min: Option<String>,
-    /// Upper bound of that random time. Also the time for which a member, after a message from its
-    /// leader, votes for no other candidate; this bounds the leader's lease [default: 350ms]
+    /// Upper bound of that random time. Also how long a member refuses to vote for another
+    /// candidate after hearing from its leader; this bounds the leader's lease [default: 350ms]
     #[arg(long, env = "QUORATE_ELECTION_TIMEOUT_MAX", value_parser = duration, value_name = "TIME")]
     election_timeout_max: Option<String>,
     /// Maximum difference between the clock rates of two members, as a fraction [default: 0.05]
@@ -175,13 +174,13 @@ struct TimingFlags {
     /// Interval at which a follower updates its staleness bound [default: 100ms]
     #[arg(long, env = "QUORATE_STALENESS_INTERVAL", value_parser = duration, value_name = "TIME")]
     staleness_interval: Option<String>,
-    /// Timeout of requests that set none [default: 5s]
+    /// Timeout for requests that do not set one [default: 5s]
     #[arg(long, env = "QUORATE_DEFAULT_TIMEOUT", value_parser = duration, value_name = "TIME")]
     default_timeout: Option<String>,
     /// Maximum timeout of a request [default: 1m]
     #[arg(long, env = "QUORATE_TIMEOUT_MAX", value_parser = duration, value_name = "TIME")]
     timeout_max: Option<String>,
-    /// Time limit of a shutdown, which hands over leadership and drains requests [default: 5s]
+    /// Time limit for a shutdown, which hands over leadership and drains requests [default: 5s]
     #[arg(long, env = "QUORATE_SHUTDOWN_TIMEOUT", value_parser = duration, value_name = "TIME")]
     shutdown_timeout: Option<String>,
 }
@@ -219,10 +218,10 @@ struct BackupFlags {
     /// [default: no backups]
     #[arg(long, env = "QUORATE_BACKUP_TO", value_name = "URL")]
     backup_to: Option<String>,
-    /// Interval of these backups [default: 1h]
+    /// Interval between backups [default: 1h]
     #[arg(long, env = "QUORATE_BACKUP_EVERY", value_parser = duration, value_name = "TIME")]
     backup_every: Option<String>,
-    /// Number of these backups to keep; older ones are deleted [default: 24]
+    /// Number of backups to keep; older ones are deleted [default: 24]
     #[arg(long, env = "QUORATE_BACKUP_KEEP", value_name = "COUNT")]
     backup_keep: Option<usize>,
 }
@@ -264,7 +263,7 @@ struct LimitFlags {
     /// process's memory, at most 128MiB]
     #[arg(long, env = "QUORATE_CLIENT_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     client_bytes_max: Option<usize>,
-    /// Maximum number of guards of a write [default: 32]
+    /// Maximum number of guards per write [default: 32]
     #[arg(long, env = "QUORATE_GUARDS_MAX", value_name = "COUNT")]
     guards_max: Option<usize>,
     /// Minimum time to live of a lease [default: 500ms]
@@ -320,7 +319,7 @@ fn table<T: Serialize, S: Serializer>(entries: &[(NodeId, T)], serializer: S) ->
     serializer.collect_map(entries.iter().map(|(id, value)| (id.to_string(), value)))
 }
 
-/// Checks a duration. It remains text, as in the file.
+/// Validates a duration but keeps it as a string, as in the configuration file.
 fn duration(text: &str) -> Result<String, humantime::DurationError> {
     humantime::parse_duration(text).map(|_| text.to_owned())
 }
@@ -352,7 +351,7 @@ impl ConfigArgs {
             None => toml::Table::new(),
         };
         let mut seen = BTreeSet::new();
-        // Either address could be the right one.
+        // Reject duplicates, because there is no way to tell which address was meant.
         if let Some((id, _)) = self.fields.members.iter().find(|(id, _)| !seen.insert(id)) {
             return Err(format!("configuration: member {id} is given twice"));
         }

@@ -1,4 +1,4 @@
-//! Signals that ask this process to end.
+//! Handles termination signals.
 
 use std::{
     fs,
@@ -15,8 +15,8 @@ use tokio::signal::unix::{self, SignalKind};
 /// the same request.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The signals that end this process if it does not handle them, except for realtime signals and
-/// those of a crash. SIGPIPE is not one of them, because Rust programs ignore it.
+/// The signals that terminate this process by default, excluding real-time and crash signals.
+/// SIGPIPE is not listed, because Rust programs ignore it.
 const DEADLY: [(Signal, &str); 14] = [
     (Signal::TERM, "SIGTERM"),
     (Signal::INT, "SIGINT"),
@@ -34,7 +34,7 @@ const DEADLY: [(Signal, &str); 14] = [
     (Signal::POWER, "SIGPWR"),
 ];
 
-/// Receives signals. From its creation on, they no longer end the process.
+/// A signal listener. Once it is created, the signals that it handles no longer terminate the process.
 pub(super) struct Signals {
     received: Vec<(&'static str, unix::Signal)>,
     /// The time at which [`Signals::next`] last returned.
@@ -47,8 +47,8 @@ impl Signals {
         Signals::receive(|signal| matches!(signal, Signal::TERM | Signal::INT))
     }
 
-    /// Receives every signal that would end the process and that it can handle, except for SIGHUP
-    /// if the process was started with SIGHUP ignored, as under `nohup`.
+    /// Receives every catchable signal that would terminate the process, except for SIGHUP if the
+    /// process was started with SIGHUP ignored, as under `nohup`.
     pub fn all() -> io::Result<Signals> {
         let hangup_ignored = is_ignored(Signal::HUP);
         Signals::receive(|signal| signal != Signal::HUP || !hangup_ignored)

@@ -1,13 +1,13 @@
-//! The supervisor of a command that runs under a lock. It ends the command if the holder of the
-//! lock cannot, because the holder was stopped, or killed with SIGKILL.
+//! The supervisor of a command that runs under a lock. It terminates the command if the lock holder
+//! cannot, because the holder was stopped, or killed with SIGKILL.
 //!
-//! `lock` and `elect`, the holders, start this program twice:
+//! The holder (`lock` or `elect`) spawns this binary twice:
 //!
 //! 1. `quorate run-locked … -- COMMAND` leads a new process group. It waits until the supervisor
-//!    runs, and then replaces itself with the command.
+//!    is running, and then execs the command.
 //! 2. `quorate guard-locked` is the supervisor. The holder reports the deadline of the lock to it
 //!    through a pipe. If the pipe is closed, the holder has died. If the deadline is near and was
-//!    not extended, the holder has been stopped. In both cases the supervisor ends the command's
+//!    not extended, the holder has been stopped. In both cases the supervisor kills the command's
 //!    group.
 
 use std::{
@@ -50,9 +50,9 @@ use super::{
 /// holder that is running has already done so, at a quarter.
 const TERM_FRACTION: u32 = 8;
 
-/// A command with its supervisor, as the holder of the lock sees them.
+/// The lock holder's handle to a command and its supervisor.
 pub(super) struct Supervised {
-    /// The process of the command, which leads the group with this id.
+    /// The command's process id, which is also its process group id.
     pub group: Pid,
     supervisor: Child,
     lifeline: pipe::Sender,
@@ -91,35 +91,35 @@ impl Supervised {
         Ok(supervised)
     }
 
-    /// Reports for how long the lock is still held.
+    /// Reports the lock's deadline to the supervisor.
     pub fn report(&self, remaining: Duration) {
         let deadline = (SystemClock.now() + remaining).since(Moment::from_origin(Duration::ZERO));
         // Fails only if the supervisor does not read, because it is dead or stopped.
         let _ = self.lifeline.try_write(&(deadline.as_nanos() as u64).to_ne_bytes());
     }
 
-    /// Ends the supervisor, once the command has ended.
+    /// Kills the supervisor once the command has exited.
     pub fn dismiss(mut self) {
-        // Fails only if it has ended.
+        // Fails only if the supervisor has already exited.
         let _ = self.supervisor.kill();
     }
 }
 
-/// Returns a command that starts this program again, as the leader of a new process group.
+/// Returns a command that spawns this binary as the leader of a new process group.
 fn this_program(subcommand: &str) -> Command {
     let mut command = Command::new("/proc/self/exe");
     command.arg0("quorate").arg(subcommand).process_group(0);
     command
 }
 
-/// Creates a pipe whose reader is inherited by processes that start while it exists.
+/// Creates a pipe whose read end is inherited by any process spawned while it is open.
 fn inherited_pipe() -> io::Result<(PipeReader, PipeWriter)> {
     let (reader, writer) = io::pipe()?;
     fcntl_setfd(&reader, FdFlags::empty())?;
     Ok((reader, writer))
 }
 
-/// Replaces this process with the command, once the supervisor runs.
+/// Replaces this process with the command once the supervisor is running.
 pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
     let mut starts = File::open(format!("/proc/self/fd/{}", args.start))?;
     if starts.read(&mut [0])? == 0 {
@@ -131,9 +131,9 @@ pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
     Err(Failure::usage(format!("cannot run {}: {why}", program.display())))
 }
 
-/// Ends the command's group if the holder of the lock fails.
+/// Terminates the command's process group if the lock holder fails.
 pub(super) async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
-    // Only the holder may end this process.
+    // Only the holder may terminate this process.
     let _ignored = Signals::all()?;
     let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is no process group"))?;
     let reports = pipe::OpenOptions::new().open_receiver(format!("/proc/self/fd/{}", args.lifeline))?;
@@ -176,7 +176,7 @@ impl Holder {
 
     /// Waits for the next report. Returns false if the holder has died. Cancel-safe.
     async fn has_reported(&mut self) -> bool {
-        // A report is written in one piece, so it is also read in one piece.
+        // Reports are written atomically, so a read never returns part of one.
         let mut nanos = [0; 8];
         let reported = self.reports.read(&mut nanos).await.is_ok_and(|bytes| bytes == nanos.len());
         if reported {

@@ -39,7 +39,7 @@ impl Terminal {
         tcsetpgrp(terminal, to).is_ok()
     }
 
-    /// Moves `group` to the foreground if this process is there. Returns whether it did.
+    /// Moves `group` to the foreground if this process is in the foreground. Returns whether it did.
     pub fn give_to(&self, group: Pid) -> bool {
         own_group().is_some_and(|own| self.hand_over(own, group))
     }

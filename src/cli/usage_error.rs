@@ -1,5 +1,5 @@
-//! Reports errors in the command line. People get clap's message. With `-o json`, the output is one
-//! line and one object, as for any other failure.
+//! Reports usage errors, by default with clap's message. With `-o json`, the output is one line and
+//! one object, as for any other failure.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -21,8 +21,8 @@ pub(super) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
     ExitCode::from(u8::try_from(error.exit_code()).unwrap_or(2))
 }
 
-/// Returns true if the arguments contain `-o json`. They cannot be parsed, so this searches for its
-/// spellings.
+/// Returns true if the arguments contain `-o json`. Parsing has already failed, so this looks for
+/// each spelling of the option.
 fn wants_json(args: &[OsString]) -> bool {
     let options: Vec<_> = args.iter().take_while(|arg| *arg != "--").map(OsString::as_os_str).collect();
     let joined = |arg: &OsStr| arg == "--output=json" || arg == "-ojson" || arg == "-o=json";

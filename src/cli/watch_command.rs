@@ -1,4 +1,4 @@
-//! `watch`: prints each change of the watched keys, or runs a command for it.
+//! `watch`: prints each change to the watched keys, or runs a command for it.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -26,7 +26,7 @@ use super::{
 /// limit the environment. Standard input carries the whole value.
 const ENV_BYTES_MAX: usize = 64 << 10;
 
-/// Runs `watch` until a signal, or until the reader closes the output.
+/// Runs `watch` until a signal arrives or the reader closes the output.
 pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<ExitCode, Failure> {
     let mut signals = Signals::new()?;
     let watch = Watch {
@@ -110,7 +110,7 @@ fn kind(event: &WatchEvent) -> &'static str {
     if event.deleted { "delete" } else { "put" }
 }
 
-/// Runs the command for one event and waits for it to end. Returns false if a signal interrupted it.
+/// Runs the command for one event and waits for it to exit. Returns false if a signal interrupted it.
 async fn run_command(
     command: &[OsString],
     event: WatchEvent,

@@ -1,8 +1,8 @@
-//! Ends the process of a member that should have ended on its own.
+//! Forces a member's process to exit if it fails to do so on its own.
 //!
-//! A member that has failed or was asked to shut down may be blocked by a disk that is full or
-//! hangs, or by a destructor of a library. A thread with its own runtime then ends the process,
-//! even if all other threads are blocked, so that a supervisor can start the member again.
+//! A member that has failed or was asked to shut down may be blocked by a full or hung disk, or by
+//! a library's destructor. A thread with its own runtime then terminates the process, even if all
+//! other threads are blocked, so that a supervisor can restart the member.
 
 use std::{future::pending, io, process, thread, time::Duration};
 
@@ -15,20 +15,19 @@ use tracing::{error, info, warn};
 use super::signals::Signals;
 use crate::telemetry;
 
-/// Time for a failed member to close its connections and its log.
+/// The time allowed for a failed member to close its connections and its log.
 const FAILED_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Time for everything that follows the shutdown of the member: destructors, and the last log
-/// lines.
+/// The time allowed after the member has shut down, for destructors and the last log lines.
 const EXIT_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Time for the exit handlers of libraries.
+/// The time allowed for libraries' exit handlers.
 const EXIT_HANDLERS_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// Exit code of a process that did not end on its own.
+/// The exit code when the process did not exit on its own.
 const HUNG: i32 = 3;
 
-/// Exit code of a process that a second signal ended.
+/// The exit code after a second signal.
 const INTERRUPTED: i32 = 130;
 
 /// The handles through which `serve` and the watchdog communicate.
@@ -37,7 +36,7 @@ pub(super) struct Watchdog {
     pub shutdown: CancellationToken,
     /// Takes the future that resolves when the member fails.
     pub failure: oneshot::Sender<BoxFuture<'static, String>>,
-    /// Dropped when only [`EXIT_TIME_MAX`] is left for the process.
+    /// Dropping this guard gives the process [`EXIT_TIME_MAX`] to exit.
     pub exit: DropGuard,
 }
 
@@ -51,7 +50,7 @@ struct Watched {
 }
 
 impl Watchdog {
-    /// Starts the thread, which also receives the signals from now on.
+    /// Starts the watchdog thread, which also takes over signal handling.
     pub fn start(shutdown_timeout: Duration) -> io::Result<Watchdog> {
         let (shutdown, exit) = (CancellationToken::new(), CancellationToken::new());
         let (failure, failing) = oneshot::channel();
@@ -80,7 +79,7 @@ impl Watchdog {
 }
 
 impl Watched {
-    /// Waits until the process should have ended, and returns its exit code.
+    /// Waits until the process should have exited, and returns its exit code.
     async fn run(mut self) -> i32 {
         let failure = async {
             match self.failure.await {

@@ -1,12 +1,12 @@
-//! Admission control: decides which requests run, and refuses the others before they cost anything.
+//! Admission control: decides which requests run and rejects the rest before they cost anything.
 //!
-//! - How many requests may run depends on how long they take ([`limit`]).
-//! - A client that has less than its fair share in progress is always admitted, whatever the others
-//!   do. So are the keep-alives of leases.
+//! - The concurrency limit adapts to request latency ([`limit`]).
+//! - A client with less than its fair share of in-flight requests is always admitted, regardless of other
+//!   clients. So are lease keep-alives.
 //! - Large reads run a few at a time, and their clients take turns ([`turns`]).
 //! - No connection can take all leases or sessions ([`grants`]).
 //!
-//! A request holds its permit until its work has ended, even if the client has stopped waiting.
+//! A request holds its permit until its work is done, even if the client has stopped waiting.
 
 mod grants;
 mod limit;
@@ -41,13 +41,12 @@ use crate::{
 
 /// Maximum number of large reads (ranges, pages of scans, hashes) that run at once.
 ///
-/// Each occupies a thread, and they compete for the processors with the threads that serve small
-/// requests. Further reads wait until their deadline. Their number is bounded because each already
-/// holds a read permit.
+/// Each occupies a thread and competes for CPU with the threads that serve small requests. Additional reads
+/// queue until their deadline. The queue is bounded because each read already holds a permit.
 const LARGE_READS_MAX: usize = 2;
 
-/// Maximum number of writes with ranges that a leader proposes at once. Each may take about 25 ms to
-/// apply, and all other writes and the renewals of leases wait for it.
+/// Maximum number of range writes that a leader proposes at once. Each can take about 25 ms to apply, which
+/// delays all other writes and lease renewals.
 const RANGE_WRITES_MAX: usize = 32;
 
 /// The sender of a request.
@@ -58,22 +57,21 @@ pub enum Origin {
     Program,
     /// The client on the connection with this number.
     Client(u64),
-    /// The etcd client on the connection with this number. Its writes return only once this member has applied
-    /// them: etcd's clients expect that all later requests to the same member see them.
+    /// The etcd client on the connection with this number. Its writes return only once this member has
+    /// applied them: etcd clients expect to read their own writes from the same member.
     EtcdClient(u64),
-    /// A client of another member, which forwards its requests. `client` is 0 for those of the
-    /// member itself.
+    /// A client whose requests are forwarded by another member. `client` is 0 for that member's own requests.
     Peer { member: NodeId, client: u64 },
 }
 
 impl Origin {
-    /// The number of the client's connection to this member. 0 if there is none.
+    /// The number of the client's connection to this member, or 0 if there is none.
     pub fn client(self) -> u64 {
         if let Origin::Client(number) | Origin::EtcdClient(number) = self { number } else { 0 }
     }
 }
 
-/// Admits the requests of one member. If too many are in progress, the error is
+/// Admission control for one member. If too many requests are in flight, new ones fail with
 /// [`Error::Overloaded`].
 pub struct Admission {
     reads: Arc<Gate>,
@@ -91,7 +89,7 @@ struct Gate {
     times: Histogram,
 }
 
-/// The load of a member with requests of one kind, since it started.
+/// Load statistics for one kind of request since the member started.
 #[derive(Debug)]
 pub struct Load {
     /// Requests in progress.
@@ -100,7 +98,7 @@ pub struct Load {
     pub limit: usize,
     /// Requests that were refused because of the limit.
     pub refused: u64,
-    /// How long the others took.
+    /// The latencies of admitted requests.
     pub times: Buckets,
 }
 
@@ -112,12 +110,12 @@ struct Requests {
     is_closed: bool,
 }
 
-/// Permission to run a request. Dropping the last clone returns it.
+/// Permission to run a request. Dropping the last clone releases it.
 #[derive(Clone)]
 pub struct Permit(Arc<Admitted>);
 
 impl Permit {
-    /// Keeps the permit until the result is dropped.
+    /// Returns a guard that holds the permit until it is dropped.
     pub fn held(&self) -> Held {
         self.0.clone()
     }
@@ -127,9 +125,10 @@ struct Admitted {
     gate: Arc<Gate>,
     origin: Origin,
     began: Instant,
-    /// How long the caller waits.
+    /// How long the caller is willing to wait.
     patience: Duration,
-    /// The duration of a large request depends on its size, and says nothing about the load.
+    /// Large requests do not affect the limit, because their latency reflects their size rather than the
+    /// load.
     is_large: AtomicBool,
 }
 
@@ -166,14 +165,13 @@ impl Admission {
         self.writes.admit(call, false)
     }
 
-    /// Admits the renewal of a lease, however many requests are in progress. If it failed, the
-    /// client would lose its locks because of the load of others.
+    /// Admits a lease renewal regardless of the limit. Otherwise, load from other clients could cost this
+    /// client its locks.
     pub fn keep_alive(&self, call: &Call) -> Result<Permit, Error> {
         self.reads.admit(call, true)
     }
 
-    /// Waits until it is the client's turn to write with a range of keys. Keep the result until the
-    /// write is applied.
+    /// Waits for the client's turn to run a range write. Hold the returned turn until the write is applied.
     ///
     /// # Errors
     /// `Deadline`. Nothing was written.
@@ -181,11 +179,11 @@ impl Admission {
         call.within("its turn among the writes with ranges", self.range_writes.next(call.origin)).await
     }
 
-    /// Starts `work`, the blocking part of an admitted read, when it is the client's turn. `permit`
-    /// is held until the work ends.
+    /// Starts `work`, the blocking part of an admitted read, when it is the client's turn. `permit` is held
+    /// until the work finishes.
     ///
-    /// The wait runs in its own task. The caller may be a stream that is not polled while its
-    /// client does not read. If it were next in the queue, it would block all reads after it.
+    /// The wait runs in its own task. The caller may be a stream that is not polled while its client is not
+    /// reading. At the head of the queue, such a stream would block every read behind it.
     pub async fn large_read<T: Send + 'static>(
         &self,
         permit: Permit,
@@ -202,8 +200,8 @@ impl Admission {
                 let _held = held;
                 work()
             });
-            // The turn ends only when this task runs again, after the tasks that were waiting for
-            // the thread. This keeps reads from producing more than the thread can encode and send.
+            // The turn is released only when this task runs again, after the tasks that were waiting for the
+            // thread. This keeps reads from producing more than the thread can encode and send.
             Ok(AbortOnDropHandle::new(tokio::spawn(async move {
                 let done = reading.await;
                 drop(turn);
@@ -220,7 +218,7 @@ impl Admission {
         self.writes.requests.lock().is_closed = true;
     }
 
-    /// The load with reads, and that with writes.
+    /// Returns the read load and the write load, in that order.
     pub fn load(&self) -> [Load; 2] {
         [&self.reads, &self.writes].map(|gate| gate.load())
     }
@@ -264,8 +262,8 @@ impl Gate {
 }
 
 impl Requests {
-    /// Whether a request of `origin` may begin: fewer than the limit are in progress, or `origin`
-    /// has less than its fair share of them. At most twice the limit can therefore be in progress.
+    /// Whether a request from `origin` can be admitted: either the limit has not been reached, or `origin` is
+    /// using less than its fair share. The number of requests in flight can therefore exceed the limit.
     fn have_room_for(&self, origin: Origin) -> bool {
         let own = self.by_origin.get(&origin).copied().unwrap_or(0);
         let clients = self.by_origin.len() + usize::from(own == 0);
@@ -356,7 +354,7 @@ mod tests {
         assert!(matches!(admission.write(&call(1)), Err(Error::ShuttingDown)));
     }
 
-    /// A client that began thousands of writes used to starve all others.
+    /// A client that issued thousands of writes used to starve all others.
     #[tokio::test]
     async fn a_greedy_client_leaves_the_others_their_share() {
         let admission = admission(100);

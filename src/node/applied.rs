@@ -1,4 +1,4 @@
-//! What this member has applied, and the publication of its changes.
+//! Tracks this member's applied position and publishes the applied changes.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use tokio::{sync::watch, time::timeout_at};
 use super::{call::Call, deadlines::Deadlines};
 use crate::{raft::state_machine::CommitSink, watch::Hub};
 
-/// Publishes what each applied entry changed. Applying waits for it, so it must be quick.
+/// Publishes the changes made by applied entries. It runs on the apply path, so it must be fast.
 pub struct Publisher {
     pub env: Env,
     pub deadlines: Arc<Deadlines>,
@@ -30,7 +30,7 @@ impl CommitSink for Publisher {
     }
 }
 
-/// What this member has applied.
+/// This member's progress in applying the log.
 pub struct Applied {
     /// The state's position after the last applied entry.
     pub progress: watch::Receiver<View>,
@@ -40,7 +40,7 @@ pub struct Applied {
 }
 
 impl Applied {
-    /// Whether everything that was in the log at the start has been applied again.
+    /// Whether everything that was in the log at startup has been replayed.
     pub fn is_recovered(&self) -> bool {
         self.progress.borrow().applied.map(|at| at.index) >= self.recovered_to
     }

@@ -5,9 +5,9 @@
 //! cluster id, sends it to every member (`Found`), and starts Raft. Each member writes the id to
 //! disk before it answers.
 //!
-//! A member without an identity does not take part in Raft. It may be a voter whose disk was wiped, and
-//! which has forgotten votes and entries that the other members rely on. It therefore refuses to start if a
-//! peer has already started Raft.
+//! A member without an identity does not take part in Raft. It may be a voter whose disk was wiped and that
+//! has forgotten votes and entries that the other members rely on. It therefore refuses to start if a peer
+//! has already started Raft.
 
 use std::{
     collections::BTreeMap,
@@ -33,11 +33,11 @@ use crate::{
     },
 };
 
-/// The delay between two attempts to reach the other members.
+/// The delay between attempts to reach the other members.
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);
-/// The timeout of one request to one member.
+/// The timeout for a single request to a peer.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
-/// The number of attempts after which the missing members are logged again.
+/// The number of attempts between log messages about missing members.
 const ATTEMPTS_PER_REPORT: u32 = 25;
 
 /// The identity of a member, and its part in founding the cluster. The identity is empty until the member
@@ -51,7 +51,7 @@ pub struct Bootstrap {
     joined: Notify,
     /// A random number that distinguishes this process from others with the same member id.
     process: u64,
-    /// The newest log format that all founding members read. 0 until they have answered.
+    /// The newest log format that all founding members can read, or 0 until they have answered.
     format: AtomicU32,
 }
 
@@ -86,14 +86,14 @@ impl Bootstrap {
         founding_members(&self.config)
     }
 
-    /// Returns the founding members as the cluster's first membership has them, with their log format.
+    /// Returns the founding members for the cluster's initial membership, including their log format.
     pub fn initial_members(&self) -> BTreeMap<NodeId, Peer> {
         let format = self.format.load(Ordering::Relaxed);
         self.founding_members().into_iter().map(|(id, peer)| (id, Peer { format, ..peer })).collect()
     }
 
-    /// Returns whether this member bootstraps the cluster, because it has the lowest id of the founding
-    /// members.
+    /// Returns whether this member bootstraps the cluster. The founder is the founding member with the
+    /// lowest id.
     pub fn is_founder(&self) -> bool {
         self.config.join.is_empty() && self.config.members.keys().next() == Some(&self.config.id)
     }
@@ -104,9 +104,8 @@ impl Bootstrap {
         self.update(|own| own.initialized = true).map(drop)
     }
 
-    /// Records on disk that the log lacks `entry`, which this member had acknowledged. The member
-    /// then does not start without the entry, even if nothing else shows the loss. `None` clears
-    /// the record.
+    /// Records on disk that the log lacks `entry`, which this member had acknowledged. The member then
+    /// refuses to start without the entry, even if nothing else shows the loss. `None` clears the record.
     pub fn record_lost_entry(&self, entry: Option<LogId>) -> Result<(), Error> {
         self.update(|own| own.lost_entry = entry).map(drop)
     }
@@ -116,15 +115,15 @@ impl Bootstrap {
         self.update(|own| own.removed = true).map(drop)
     }
 
-    /// Records on disk the promise that this member is about to make to its leaders. Returns the
-    /// longest promise that may bind it, which an earlier run may have made.
+    /// Records on disk the promise that this member is about to make to its leaders. Returns the longest
+    /// promise that may still bind it, including promises from earlier runs.
     pub fn record_promise(&self) -> Result<Duration, Error> {
         let promise_ms = self.config.promise().as_millis() as u64;
         let identity = self.update(|own| own.promise_ms = own.promise_ms.max(promise_ms))?;
         Ok(Duration::from_millis(identity.promise_ms))
     }
 
-    /// Records on disk that the promises of earlier runs have run out.
+    /// Records on disk that the promises of earlier runs have expired.
     pub fn clear_former_promises(&self) -> Result<(), Error> {
         let promise_ms = self.config.promise().as_millis() as u64;
         self.update(|own| own.promise_ms = promise_ms).map(drop)
@@ -143,8 +142,8 @@ impl Bootstrap {
         Ok(own.clone())
     }
 
-    /// Returns the id of this member's cluster. Waits until the cluster exists, and bootstraps it
-    /// if this member is the founder. `format_min` is the log format that all founding members must read.
+    /// Returns the id of this member's cluster. Waits until the cluster exists, and bootstraps it if this
+    /// member is the founder. `format_min` is the log format that all founding members must support.
     ///
     /// # Errors
     /// Fails if this member has no identity, but its cluster already exists: the member has lost
@@ -178,8 +177,8 @@ impl Bootstrap {
         cluster_id.ok_or_else(|| Error::NotReady("it has not joined a cluster yet".to_owned()))
     }
 
-    /// Asks the other members for their identity. Returns the ids of those that did not answer, and
-    /// the answers of the others.
+    /// Asks the other members for their identity. Returns the ids of the members that did not respond,
+    /// along with the replies received.
     async fn identify_all(&self, peer_clients: &PeerClients) -> (Vec<NodeId>, Vec<IdentifyReply>) {
         let others = self.config.members.iter().filter(|(id, _)| **id != self.config.id);
         let answers =
@@ -189,15 +188,15 @@ impl Bootstrap {
         (missing, answers.into_iter().flatten().collect())
     }
 
-    /// Returns whether this founder started Raft in an earlier run, but stopped before it recorded that.
-    /// Its peers start Raft only when it asks for their votes, so a peer that has started is the proof.
-    /// The founder's log must then exist, because it was on disk before the first request for a vote.
+    /// Returns whether this founder started Raft in an earlier run but stopped before recording it. Its
+    /// peers start Raft only when it asks for their votes, so a peer that has started is the proof. The
+    /// founder's log must then exist, because it was on disk before the first vote request.
     fn has_started_raft(&self, present: &[IdentifyReply]) -> bool {
         let own = self.identity().map(|own| own.cluster_id);
         present.iter().any(|peer| peer.initialized && Some(peer.cluster_id) == own)
     }
 
-    /// Fails if a peer has started Raft, although this member has no identity.
+    /// Fails if a peer has started Raft while this member has no identity.
     fn refuse_existing_cluster(&self, present: &[IdentifyReply]) -> Result<(), Error> {
         match present.iter().find(|peer| peer.initialized) {
             None => Ok(()),
@@ -213,8 +212,8 @@ impl Bootstrap {
         }
     }
 
-    /// Fails if this member already runs at the address that it had before. The data directory is then a
-    /// copy, and two members with one id would vote twice.
+    /// Fails if this member is still running at its previous address. The data directory is then a copy,
+    /// and two members with one id would vote twice.
     pub async fn refuse_copy(&self, env: &Env, members: &Members) -> Result<(), Error> {
         let (id, own) = (self.config.id, self.config.advertised().peer);
         let Some(former) = members.peer_addr(id).filter(|former| *former != own) else { return Ok(()) };
@@ -289,7 +288,7 @@ impl Bootstrap {
         Ok(Vec::new())
     }
 
-    /// Makes this member a member of `cluster_id`, first on disk and then in memory.
+    /// Records that this member belongs to `cluster_id`, first on disk and then in memory.
     fn adopt(&self, cluster_id: ClusterId) -> Result<(), Error> {
         let mut identity = self.identity.lock();
         match identity.as_ref() {
@@ -312,7 +311,7 @@ impl Bootstrap {
     }
 }
 
-/// Returns the founding members of a configuration, and their addresses.
+/// Returns the configured founding members and their addresses.
 pub fn founding_members(config: &Config) -> BTreeMap<NodeId, Peer> {
     let peer = |addr: &MemberAddr| Peer {
         peer_addr: addr.peer.clone(),

@@ -1,4 +1,4 @@
-//! A call that this member handles.
+//! The context of a call: its request id, deadline and origin.
 
 use std::{future::Future, time::Duration};
 
@@ -18,8 +18,7 @@ pub struct Call {
     pub began: Moment,
     pub deadline: Instant,
     pub origin: Origin,
-    /// The permission to write. Raft keeps it until the write is done, even if the caller stops
-    /// waiting.
+    /// The write permit. Raft holds it until the write is done, even if the caller stops waiting.
     pub permit: Option<Permit>,
 }
 
@@ -40,8 +39,7 @@ impl Call {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Fails if the caller no longer waits. Check this before work that would otherwise be done in
-    /// vain.
+    /// Fails if the deadline has passed. Call this before expensive work whose result would be discarded.
     ///
     /// # Errors
     /// `Deadline`, which says that nothing was written.
@@ -49,7 +47,7 @@ impl Call {
         if self.left().is_zero() { Err(Error::deadline(what)) } else { Ok(()) }
     }
 
-    /// Creates a command of the member itself, which has no session and no guards.
+    /// Creates an internal command, which has no session and no guards.
     pub fn command(&self, op: Operation) -> Command {
         Command { request_id: self.request_id.clone(), ..op.into() }
     }
@@ -74,7 +72,8 @@ impl Call {
         self.limited(what, future, true)
     }
 
-    /// Not an `async fn`, which would hold `future` twice and double the size of every request.
+    /// This is not an `async fn`, because that would hold `future` twice and double the size of
+    /// every request's future.
     fn limited<T>(
         &self,
         what: &str,

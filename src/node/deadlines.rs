@@ -1,10 +1,10 @@
 //! The deadlines of client leases. Only the leader tracks them, on its own clock.
 //!
-//! A new leader starts once it has applied the first entry of its term, and gives every lease its
-//! full time to live. It does not know the deadlines of the previous leader, but all of them are
-//! earlier than the new ones. From then on, each commit updates the table. A former leader may
-//! still track deadlines, but cannot end a lease: its proposals carry its old term, so the state
-//! machine ignores them.
+//! A new leader starts tracking once it has applied the first entry of its term, and gives every
+//! lease its full time to live. It does not know the deadlines of the previous leader, but all of
+//! them are earlier than the new ones. From then on, each commit updates the table. A former leader
+//! may still track deadlines, but cannot expire a lease: its proposals carry its old term, so the
+//! state machine ignores them.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -16,8 +16,8 @@ use quorate_client::env::Moment;
 use quorate_store::state::{ExpiredLease, LeaseChange, LeaseRecord};
 use quorate_types::{Error, LeaseId};
 
-/// The deadlines of all leases while this member leads, and nothing otherwise. Bounded by the
-/// number of leases in the cluster.
+/// The deadlines of all leases. Empty unless this member is the leader. Bounded by the number of
+/// leases in the cluster.
 #[derive(Default)]
 pub struct Deadlines {
     table: Mutex<Option<Table>>,
@@ -37,7 +37,7 @@ struct Deadline {
     ttl: Duration,
     /// The log index of the grant. It distinguishes a lease from an earlier one with the same id.
     granted_at: u64,
-    /// The end of the lease is being proposed.
+    /// Whether the lease's expiry is being proposed.
     expiring: bool,
 }
 
@@ -47,7 +47,7 @@ impl Deadlines {
         self.table.lock().as_ref().map(|table| table.term)
     }
 
-    /// Starts to track `leases`, each with its full time to live. `leases` is called under the lock
+    /// Starts tracking `leases`, each with its full time to live. `leases` is called under the lock
     /// that [`Deadlines::update`] needs, so no commit is missed between the two.
     pub fn start(&self, term: u64, now: Moment, leases: impl FnOnce() -> Vec<LeaseRecord>) {
         let mut table = self.table.lock();
@@ -79,11 +79,12 @@ impl Deadlines {
         }
     }
 
-    /// Renews a lease for its time to live after `from`, and returns that time. Returns `None`
-    /// while the end of the lease is being proposed: try again once the outcome is known.
+    /// Extends a lease to `from` plus its TTL and returns the TTL. Returns `None` while the lease's
+    /// expiry is being proposed: retry once the outcome is known.
     ///
     /// # Errors
-    /// `NoLeader` if this member does not track leases in `term`, and `LeaseNotFound`.
+    /// `NoLeader` if this member does not track leases in `term`. `LeaseNotFound` if the lease does
+    /// not exist or is being deleted.
     pub fn renew(&self, lease: LeaseId, term: u64, from: Moment) -> Result<Option<Duration>, Error> {
         let mut table = self.table.lock();
         let table = tracked_in(term, &mut table)?;
@@ -100,8 +101,8 @@ impl Deadlines {
         Ok(tracked_in(term, &mut self.table.lock())?.deadline(lease)?.at.since(now))
     }
 
-    /// Returns leases whose time has run out, earliest first, up to the first that `accept`
-    /// rejects. They cannot be renewed until [`Deadlines::put_back`].
+    /// Returns expired leases, earliest first, stopping at the first one that `accept` rejects.
+    /// They cannot be renewed until they are passed to [`Deadlines::put_back`].
     pub fn take_expired(&self, now: Moment, mut accept: impl FnMut(LeaseId) -> bool) -> Vec<ExpiredLease> {
         let mut table = self.table.lock();
         let Some(table) = table.as_mut() else { return Vec::new() };
@@ -119,8 +120,8 @@ impl Deadlines {
         expired
     }
 
-    /// Returns leases whose end was not proposed after all. They are due again, and can be renewed
-    /// until they are taken.
+    /// Requeues leases whose expiry could not be proposed. They remain due, but can be renewed
+    /// until they are taken again.
     pub fn put_back(&self, leases: &[ExpiredLease]) {
         let mut table = self.table.lock();
         let Some(table) = table.as_mut() else { return };
@@ -168,8 +169,7 @@ mod tests {
         Moment::from_origin(Duration::from_secs(seconds))
     }
 
-    /// Deadlines that are tracked in term 7 from second 100 on, for leases with these times to live
-    /// in milliseconds.
+    /// Starts tracking leases with the given TTLs (in milliseconds) in term 7, at second 100.
     fn tracking(ttls: &[(LeaseId, u64)]) -> Deadlines {
         let deadlines = Deadlines::default();
         let record = |&(lease, ttl_ms)| LeaseRecord { lease, ttl_ms, session: false, granted_at: lease };

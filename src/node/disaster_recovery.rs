@@ -1,4 +1,4 @@
-//! Disaster recovery: founds a new cluster from the data of one member, offline.
+//! Disaster recovery: founds a new cluster from a single member's data, offline.
 //!
 //! The survivor may not know whether a quorum has stored the last entries of its log. All of them are
 //! applied: some may have been acknowledged, and the others are writes whose outcome is unknown to their
@@ -31,13 +31,13 @@ use crate::{
     },
 };
 
-/// The file with the survivor's state, in [`RECOVERY`].
+/// The file that holds the survivor's state, in [`RECOVERY`].
 const BACKUP: &str = "backup";
 
-/// The number of bytes of the log to read at once.
+/// The number of log bytes to read at once.
 const CHUNK_BYTES: usize = 4 << 20;
 
-/// The data of a member that does not run.
+/// The data of a stopped member.
 pub struct Survivor {
     config: Config,
     identity: Identity,
@@ -46,7 +46,7 @@ pub struct Survivor {
 }
 
 impl Survivor {
-    /// Opens a data directory, and checks it like a start of the member. Blocks.
+    /// Opens a data directory and runs the same checks as a normal startup. This call blocks.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the directory is in use, damaged, or belongs to no member.
@@ -74,16 +74,17 @@ impl Survivor {
         self.identity.cluster_id
     }
 
-    /// Returns the last entry of the member's log. Entries that it lacks are lost.
+    /// Returns the last entry of the member's log. Any later entries are lost.
     pub fn last_entry(&self) -> Option<LogId> {
         self.recovered.log.state().last
     }
 
-    /// Founds a new cluster with this member only, which keeps its id and addresses. Its former data stays in
-    /// the directory `before-recovery`. Returns the new cluster and the member's addresses. Blocks.
+    /// Founds a new cluster that consists of this member alone, with the same id and addresses. The old data
+    /// is kept in the `before-recovery` directory. Returns the new cluster and the member's addresses. This
+    /// call blocks.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if the data cannot be read or written. The member is then as it was.
+    /// [`Error::Invalid`] if the data cannot be read or written. The member is left unchanged.
     pub fn found_cluster(self) -> Result<(RestoredCluster, MemberAddr), Error> {
         let Survivor { config, identity, recovered, dir } = self;
         let work = dir.join(RECOVERY);
@@ -104,11 +105,11 @@ impl Survivor {
     }
 }
 
-/// Applies the whole log to a copy of the state, and writes that as a backup. Returns the member's
+/// Applies the whole log to a copy of the state and writes the result as a backup. Returns the member's
 /// addresses.
 ///
-/// The member's own state never has entries that may not be committed: if the recovery fails, the member
-/// may return to its old cluster.
+/// Entries that might be uncommitted are never applied to the member's own state: if the recovery fails, the
+/// member may return to its old cluster.
 fn save(
     recovered: RecoveredState,
     config: &Config,

@@ -1,5 +1,5 @@
-//! Background tasks that keep disk space free: snapshots, after which the log can be purged, and
-//! what this member does while its disk is low.
+//! Background tasks that keep disk space free. They take snapshots so that the log can be purged, and reclaim
+//! space when it runs low.
 
 use std::{
     convert::Infallible,
@@ -30,31 +30,29 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often to check whether a requested snapshot is complete.
 const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// While the disk is low, a snapshot is due after this many bytes of log, the size of the largest
-/// segment.
+/// When disk space is low, a snapshot is due after this many log bytes (the maximum segment size).
 const LOW_LOG_BYTES: u64 = 16 << 20;
 
-/// An upper bound for the changes that are not in the engine's files yet.
+/// An upper bound on the size of changes not yet written to the engine's files.
 const BUFFERED_BYTES_MAX: u64 = 8 << 20;
 
 /// How often to check whether the state should be rewritten.
 const REWRITE_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause after such a check, as a multiple of the time that it took. A check reads the whole
-/// state.
+/// The pause after a rewrite check, as a multiple of its duration. A check reads the whole state.
 const REWRITE_PAUSE_FACTOR: u32 = 10;
-/// The size of the state's files below which rewriting them is not worth it.
+/// A state smaller than this on disk is not worth rewriting.
 const REWRITE_BYTES_MIN: u64 = 16 << 20;
 
 /// The maximum size of a rewritten state, as a multiple of the size of its snapshot.
 const REWRITTEN_SIZE_MAX: u64 = 2;
 
-/// The pause between two attempts to hand leadership over because of a low disk. Requests wait
-/// during an attempt.
+/// The pause between attempts to transfer leadership because of low disk space. Requests wait during an
+/// attempt.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(10);
 
 impl Inner {
-    /// Why disk space keeps this member from accepting writes that add data: its own disk is low
-    /// or, if it leads, those of too many followers.
+    /// Returns the error for writes that add data if disk space is low, either on this member or, if it is
+    /// the leader, on too many followers.
     pub fn low_space(&self) -> Option<Error> {
         let own = self.space.check(Purpose::Add).map_err(|shortage| shortage.on(self.config.id));
         own.and_then(
@@ -64,8 +62,8 @@ impl Inner {
     }
 }
 
-/// Measures the free space, and logs when it becomes low or sufficient. While it is low, frees what
-/// can be freed, and lets a member with more space lead.
+/// Monitors free disk space and logs when it runs low or recovers. While space is low, this task purges the
+/// log and tries to transfer leadership to a member with more space.
 pub async fn watch(node: Arc<Inner>) -> Infallible {
     let mut was_low = false;
     let mut handed_over = None::<Instant>;
@@ -96,10 +94,10 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
     }
 }
 
-/// While the disk is low, rewrites the state whenever its files are at least twice as large as
-/// necessary. Deleted and compacted data leaves holes that only the engine itself can use.
+/// While disk space is low, rewrites the state whenever its files are at least twice as large as necessary.
+/// Deleted and compacted data leaves holes that only the engine itself can reuse.
 ///
-/// A member applies nothing in the meantime, so the leader does not rewrite its state. Once the
+/// A member cannot apply entries during a rewrite, so the leader does not rewrite its state. Once the
 /// followers have space, one of them takes over.
 pub async fn rewrite_state(node: Arc<Inner>) -> Infallible {
     loop {
@@ -134,13 +132,13 @@ impl Inner {
         self.leads() && self.voters().iter().any(|set| set.len() > 1)
     }
 
-    /// Whether this member leads although its disk is low, and the others suffice for a quorum.
+    /// Whether this member is the leader and the followers with enough disk space form a quorum without it.
     fn should_not_lead(&self) -> bool {
         self.leads() && self.followers.suffice(Purpose::Add, &self.voters())
     }
 
-    /// Removes all log entries that the newest snapshot covers, including those that are usually
-    /// kept for followers that lag behind.
+    /// Removes all log entries that the newest snapshot covers, including those normally retained for lagging
+    /// followers.
     async fn purge_log(&self) {
         let (snapshot, purged) = {
             let metrics = self.raft.metrics();
@@ -158,7 +156,7 @@ impl Inner {
     /// Opens a snapshot that covers the log up to `index`. Takes one if necessary.
     ///
     /// # Errors
-    /// [`Error::NoSpace`] if it may not fit on the disk.
+    /// [`Error::NoSpace`] if the snapshot might not fit on the disk.
     pub async fn open_snapshot(&self, index: u64) -> Result<File, Error> {
         let existing = || {
             let opened = self.snapshots.open_newest(index);
@@ -169,7 +167,8 @@ impl Inner {
         }
         let mut checked = None;
         loop {
-            // Each new snapshot changes the free space. While one is written, it needs no more than was checked.
+            // Each new snapshot changes the free space. A snapshot in progress is covered by the previous
+            // check.
             let newest = self.snapshots.newest().ok().flatten().and_then(|file| file.position());
             if checked != Some(newest) {
                 let size = snapshot_size(u64::MAX, 0, self.state.size());
@@ -179,7 +178,7 @@ impl Inner {
                 checked = Some(newest);
                 self.snapshots.write_next_gently();
             }
-            // Raft ignores this while it takes another snapshot, which may be too old.
+            // Raft ignores this while it is taking another snapshot, which may be too old.
             let triggered = self.raft.trigger().snapshot().await;
             triggered.map_err(|fatal| Error::Stopped(fatal.to_string()))?;
             sleep(SNAPSHOT_POLL_INTERVAL).await;
@@ -190,11 +189,11 @@ impl Inner {
     }
 }
 
-/// Takes a snapshot when the newest one is damaged, or when the log has grown by the size of the
-/// last snapshot and by at least `snapshot_log_bytes`. So the bytes written for snapshots stay
-/// proportional to those written for the log. While the disk is low, snapshots are taken earlier.
+/// Takes a snapshot when the newest one is damaged, or when the log has grown by the size of the last
+/// snapshot and by at least `snapshot_log_bytes`. This keeps snapshot I/O proportional to log I/O. When disk
+/// space is low, snapshots are taken earlier.
 ///
-/// A snapshot that may not fit on the disk has to wait, because a full disk would stop this member.
+/// A snapshot that might not fit on the disk is postponed, because a full disk would stop this member.
 pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> String {
     check_newest_snapshot(node.snapshots.clone()).await;
     let (mut taken_at, mut is_waiting) = (0, false);
@@ -226,8 +225,8 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
     }
 }
 
-/// Reads the newest snapshot once after the start. Damage is then found while the state still
-/// exists and can replace the snapshot, not when the snapshot is needed.
+/// Verifies the newest snapshot once at startup. This detects damage while a replacement can still be taken
+/// from the state, rather than when the snapshot is needed.
 async fn check_newest_snapshot(snapshots: Arc<SnapshotStore>) {
     let checked = blocking(move || match snapshots.newest()? {
         Some(file) => snapshots.set_aside_if_damaged(&file, SnapshotFile::verify),
@@ -241,9 +240,9 @@ async fn check_newest_snapshot(snapshots: Arc<SnapshotStore>) {
     }
 }
 
-/// Estimates the maximum size of a new snapshot: that of the last one and the log since then, or
-/// that of the state if it is smaller, for example after a compaction. A fifth is added for the
-/// encoding.
+/// Estimates the maximum size of a new snapshot. The estimate is the size of the last snapshot plus the log
+/// written since, or the size of the state if that is smaller (after a compaction, for example). A fifth is
+/// added for encoding overhead.
 fn snapshot_size(last_size: u64, log_bytes: u64, state_bytes: u64) -> u64 {
     let expected = last_size.saturating_add(log_bytes).min(state_bytes.saturating_add(BUFFERED_BYTES_MAX));
     expected.saturating_add(expected / 5)

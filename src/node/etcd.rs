@@ -6,7 +6,7 @@ use quorate_types::{Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision,
 use super::{Node, write::result_of};
 
 impl Node {
-    /// Runs a transaction by the rules of etcd.
+    /// Runs a transaction with etcd semantics.
     pub(crate) async fn etcd_txn(
         &self,
         txn: EtcdTxn,
@@ -15,7 +15,7 @@ impl Node {
         self.write(Operation::EtcdTxn(txn), options, result_of!(Txn)).await
     }
 
-    /// Grants a lease. Unlike other clients, those of etcd expect ids with 16 hexadecimal digits.
+    /// Grants a lease. Unlike native clients, etcd clients expect ids with 16 hexadecimal digits.
     pub(crate) async fn etcd_grant(
         &self,
         grant: Grant,
@@ -24,7 +24,7 @@ impl Node {
         self.grant_from(GENERATED_IDS_V1.start, grant, options).await
     }
 
-    /// Raises or clears an alarm of a member.
+    /// Raises or clears an alarm for a member.
     pub(crate) async fn set_alarm(
         &self,
         set: SetAlarm,
@@ -37,7 +37,7 @@ impl Node {
         .await
     }
 
-    /// The raised alarms, as this member knows them.
+    /// The active alarms, according to this member's state.
     pub(crate) fn alarms(&self) -> Vec<(Alarm, NodeId)> {
         self.inner.state.alarms()
     }

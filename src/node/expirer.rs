@@ -1,8 +1,8 @@
-//! Ends client leases whose time has run out. Only the leader does this.
+//! Expires client leases whose TTL has elapsed. Only the leader does this.
 //!
-//! A proposal to end leases carries the leader's term and is never forwarded. The state machine
-//! ignores it if another leader was elected in the meantime, because that leader has given all
-//! leases their full time again.
+//! An expiry proposal carries the leader's term and is never forwarded. The state machine ignores
+//! it if another leader was elected in the meantime, because that leader has reset every lease to
+//! its full TTL.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -15,21 +15,20 @@ use super::{Inner, write::Attempt};
 /// How often to check for expired leases and for a leader change.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The delay between two proposals while many leases are due. It lets other writes through.
+/// The delay between proposals while many leases are due. It lets other writes through.
 const PROPOSAL_DELAY: Duration = Duration::from_millis(5);
 
-/// Maximum number of leases that one proposal ends. A larger log entry would delay the writes after
-/// it.
+/// Maximum number of leases per expiry proposal. A larger log entry would delay the writes after it.
 const LEASES_MAX: usize = 64;
 
-/// Maximum number of keys of the leases that one proposal ends together. A single lease may have
-/// more. If it has too many for one log entry, it remains due until its last keys are deleted.
+/// Maximum total number of keys attached to the leases in one proposal. A single lease can exceed
+/// this. If it has too many for one log entry, it remains due until its last keys are deleted.
 const KEYS_MAX: usize = 128;
 
-/// The time limit for committing a proposal, and for applying the log after an election.
+/// The timeout for committing a proposal, and for applying the log after an election.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Tracks the deadlines of leases while this member leads, and ends the expired ones. Runs until
+/// Tracks lease deadlines and expires overdue leases while this member is the leader. Runs until
 /// the member stops.
 pub async fn run(node: Arc<Inner>) -> Infallible {
     loop {
@@ -54,7 +53,7 @@ impl Inner {
         self.leads().then(|| self.term())
     }
 
-    /// Starts to track deadlines once this member has applied everything that was committed before
+    /// Starts tracking deadlines once this member has applied everything that was committed before
     /// its term. Every renewal by an earlier leader happened before that.
     async fn start_deadlines(&self, term: u64) {
         self.deadlines.stop();
@@ -76,10 +75,11 @@ impl Inner {
         })
     }
 
-    /// Proposes the end of leases until it is committed, or this member no longer leads in `term`.
+    /// Proposes the expiry of `leases`, retrying until it commits or this member is no longer the
+    /// leader in `term`.
     ///
-    /// A proposal with an unknown outcome may still be committed at any time. Until it is known,
-    /// the leases cannot be renewed, and their end is proposed again.
+    /// A proposal with an unknown outcome may still be committed at any time. Until the outcome is
+    /// known, the leases cannot be renewed and the proposal is retried.
     async fn end_leases(&self, leases: Vec<ExpiredLease>, term: u64) {
         while self.leading_term() == Some(term) {
             match self.propose_end(leases.clone(), term).await {
@@ -99,8 +99,8 @@ impl Inner {
         self.deadlines.stop();
     }
 
-    /// Proposes the end of leases once. Returns early, with an unknown outcome, if another member
-    /// becomes the leader.
+    /// Proposes the expiry of `leases` once. Returns early, with an unknown outcome, if another
+    /// member becomes the leader.
     async fn propose_end(&self, leases: Vec<ExpiredLease>, term: u64) -> Result<Applied, Attempt> {
         let mut changes = self.leadership_changes();
         let call = self.begin_own(TIMEOUT);

@@ -1,9 +1,9 @@
-//! Automatic compaction: keeps the history of the last `history_kept`, one hour by default.
+//! Automatic compaction: keeps history for `history_kept`, one hour by default.
 //!
-//! Every member records which revision it had reached at which time, on its own clock. Only the
-//! leader compacts, up to the newest revision that it had reached at least that long ago. A new
-//! leader uses its own records, and if it has started recently, it waits until they are old enough.
-//! So no leader change, delay or restart can remove history that is younger.
+//! Every member periodically records its revision and the time on its own clock. Only the leader
+//! compacts, up to the newest revision that it recorded at least `history_kept` ago. A new leader
+//! uses its own records; if it started recently, it waits until they are old enough. Leader
+//! changes, delays and restarts therefore never discard history early.
 
 use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
 
@@ -16,13 +16,13 @@ use tracing::{debug, info};
 use super::Inner;
 
 /// The number of compactions per `history_kept`. Each reads all stored records, so they should be
-/// rare. Because of the time between them, history is kept for up to a quarter longer.
+/// rare. As a result, history is kept up to a quarter longer than configured.
 const COMPACTIONS: u32 = 4;
 
 /// Maximum number of records. It is reached only if the clock stops.
 const RECORDS_MAX: usize = 2 * COMPACTIONS as usize;
 
-/// The time limit for committing a compaction.
+/// The timeout for committing a compaction.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Compacts periodically while this member leads. Runs until the member stops.
@@ -54,7 +54,7 @@ impl Inner {
     }
 }
 
-/// The revisions that this member had reached, by time.
+/// Timestamped samples of this member's revision.
 struct Records {
     kept: Duration,
     reached: VecDeque<(Moment, Revision)>,
@@ -87,7 +87,7 @@ mod tests {
         }
         assert_eq!(records.add(at(60), 60), Some(10));
         assert_eq!(records.add(at(74), 70), Some(10));
-        // For example after a suspension.
+        // Time jumps ahead, as it does when the machine is suspended.
         assert_eq!(records.add(at(119), 80), Some(50));
         assert_eq!(records.add(at(500), 80), Some(80));
     }

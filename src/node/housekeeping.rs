@@ -1,5 +1,5 @@
-//! Periodic background tasks: staleness bounds, flushes and compaction. Those for the disk are in
-//! `disk`.
+//! Periodic background tasks: staleness bounds, flushes and compaction. The tasks that manage disk
+//! space are in `disk`.
 
 use std::{
     convert::Infallible,
@@ -15,36 +15,35 @@ use tokio::time::{Instant, sleep};
 use super::{Inner, backup, disk, times};
 use crate::raft::space::Purpose;
 
-/// The interval of syncs that make the committed position durable, and of checks for space to compact.
+/// How often to sync the committed position, and to check whether there is enough space to compact.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state is flushed after this time, or after [`FLUSH_ENTRIES`]. It need not be durable, but
-/// unflushed data occupies memory and takes long to flush at once: 100,000 single puts once took
-/// 7 s and 300 MB.
+/// unflushed data occupies memory and is slow to flush in one go: 100,000 single puts once took 7 s
+/// and 300 MB.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of applied entries after which the state is flushed.
 const FLUSH_ENTRIES: u64 = 10_000;
 /// How often to check whether a flush is due.
 const FLUSH_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How often to check whether there is something to compact. Also the longest pause between two steps.
+/// How often to check for compaction work. This is also the longest pause between compaction steps.
 const COMPACTION_INTERVAL: Duration = Duration::from_millis(200);
-/// The shortest pause between two steps, used while compaction lags behind.
+/// The shortest pause between compaction steps, used while compaction is falling behind.
 const COMPACTION_PAUSE_MIN: Duration = Duration::from_millis(2);
-/// The pause after a step, as a multiple of the time that the step took. It leaves the processor to
-/// reads and writes.
+/// The pause after a step, as a multiple of the step's duration. It leaves CPU time for reads and writes.
 const COMPACTION_PAUSE_FACTOR: u32 = 4;
-/// The bytes of blocks to read in one step. This takes about a millisecond.
+/// How many bytes of blocks to read per step. This takes about a millisecond.
 const COMPACTION_BYTES: usize = 32 << 10;
-/// The bytes to read in one step while compaction lags behind. It must then reclaim space as fast
-/// as clients write.
+/// How many bytes to read per step while compaction is falling behind. It must then reclaim space as
+/// fast as clients write.
 const COMPACTION_BYTES_LAGGING: usize = 256 << 10;
-/// How long a scan may delay a compaction. A client that does not read must not fill the disk.
+/// How long a scan may delay a compaction. A stalled client must not be able to fill the disk.
 const HOLD_MAX: Duration = Duration::from_secs(60);
 
 impl Inner {
-    /// Starts the background tasks. `applied_bytes` counts the bytes of the commands that were
-    /// applied since the newest snapshot at the start of this member.
+    /// Starts the background tasks. `applied_bytes` counts the command bytes applied since the last
+    /// snapshot taken before startup.
     pub fn spawn_housekeeping(self: &Arc<Self>, compactor: Compactor, applied_bytes: Arc<AtomicU64>) {
         let lifecycle = &self.lifecycle;
         lifecycle.spawn("staleness bounds", renew_staleness_bound(self.clone()));
@@ -77,8 +76,7 @@ async fn renew_staleness_bound(node: Arc<Inner>) -> Infallible {
 /// position, it knows even without a quorum when it has applied enough, unless it stopped in the
 /// middle of writes.
 ///
-/// While nothing is written, this shows that the log still works. Such a sync does not touch the
-/// disk.
+/// On an idle member, the sync verifies that the log still works. Such a sync does not touch the disk.
 async fn sync_log(node: Arc<Inner>) -> io::Error {
     loop {
         sleep(CHECK_INTERVAL).await;
@@ -88,7 +86,7 @@ async fn sync_log(node: Arc<Inner>) -> io::Error {
     }
 }
 
-/// Hands the engine's buffers to the operating system, outside the apply path. This bounds the
+/// Flushes the engine's buffers to the operating system, outside the apply path. This bounds the
 /// memory that they use, and the part of the log that is replayed after a crash.
 async fn flush_state(node: Arc<Inner>) -> String {
     let applied = || node.state.view().applied.map_or(0, |at| at.index);
@@ -111,7 +109,7 @@ async fn flush_state(node: Arc<Inner>) -> String {
 }
 
 /// Removes the data that compactions have made unreadable, in small steps. Pauses while the disk is
-/// full, because the engine writes the remaining data again before it frees any space.
+/// full, because the engine rewrites the remaining data before it frees any space.
 async fn compact(node: Arc<Inner>, compactor: Compactor) -> String {
     let (mut bytes, mut held_since) = (COMPACTION_BYTES, None);
     loop {

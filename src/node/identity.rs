@@ -1,6 +1,6 @@
-//! The data directory, and the file with its identity: its cluster, its member, and its formats.
+//! The data directory and its identity file, which records the cluster, the member and the storage formats.
 //!
-//! A process locks the directory while it uses it. Another member cannot open it. A voter that has lost its
+//! A process locks the directory while using it, so another member cannot open it. A voter that has lost its
 //! directory must not come back under its old id, because it has forgotten votes and entries that the other
 //! members rely on.
 
@@ -27,19 +27,19 @@ use crate::config::Config;
 const FORMAT: u32 = 1;
 const IDENTITY: &str = "identity.toml";
 const LOCK: &str = "LOCK";
-/// The subdirectories with a member's data.
+/// The subdirectories that hold a member's data.
 const DATA: [&str; 3] = ["log", "state", "snapshots"];
-/// The file with the key that identifies a joining member until it has an id.
+/// The file that holds the key that identifies a joining member until it has an id.
 const JOIN_KEY: &str = "join.key";
-/// The files that an unused directory may contain: those of an interrupted start or recovery, and one that
-/// file systems create in their root.
+/// The files that an unused directory may contain: leftovers from an interrupted startup or recovery, and the
+/// file system's `lost+found`.
 const HARMLESS: [&str; 7] = [LOCK, JOIN_KEY, "join.tmp", "identity.tmp", "lost+found", SET_ASIDE, RECOVERY];
 /// The subdirectory for the data that a member had before a disaster recovery.
 const SET_ASIDE: &str = "before-recovery";
 /// The subdirectory for the temporary files of a disaster recovery.
 pub const RECOVERY: &str = "recovery";
-/// The operating system's messages for a full disk and an exhausted quota. The errors that arrive here have
-/// been converted to text.
+/// The operating system's messages for a full disk and an exhausted quota. Errors are matched by text because
+/// they have already been converted to strings.
 const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
 
 /// The contents of `identity.toml`.
@@ -157,8 +157,9 @@ impl DataDir {
         toml::from_str(&text).map(Some).map_err(damaged)
     }
 
-    /// Replaces the data of a member by that in the directory `new`. The former data moves to the subdirectory
-    /// [`SET_ASIDE`]. In between there is no identity, so no member starts with incomplete data.
+    /// Replaces the member's data with the data in the directory `new`. The former data moves to the
+    /// subdirectory [`SET_ASIDE`]. The identity file is absent during the swap, so a member cannot start with
+    /// incomplete data.
     pub fn replace(&self, new: &Path) -> Result<(), Error> {
         let former = self.join(SET_ASIDE);
         let moved = fs::create_dir_all(&former)
@@ -171,7 +172,7 @@ impl DataDir {
         })
     }
 
-    /// Undoes [`DataDir::replace`] if that was not completed.
+    /// Undoes [`DataDir::replace`] if it was interrupted.
     pub fn bring_back(&self) -> Result<(), Error> {
         let former = self.join(SET_ASIDE);
         if !self.is_recovering() {
@@ -183,7 +184,7 @@ impl DataDir {
         })
     }
 
-    /// Whether a disaster recovery has begun to replace the data, but did not complete it.
+    /// Whether a disaster recovery started replacing the data but did not finish.
     fn is_recovering(&self) -> bool {
         self.join(RECOVERY).exists() && !self.join(IDENTITY).exists()
     }
@@ -199,7 +200,7 @@ impl DataDir {
         }
     }
 
-    /// Removes the data of a member that has never run, the identity first.
+    /// Removes the data of a member that has never run, starting with the identity file.
     pub fn remove_incomplete(&self) -> io::Result<()> {
         match fs::remove_file(self.join(IDENTITY)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
@@ -208,7 +209,7 @@ impl DataDir {
         DATA.iter().try_for_each(|name| remove_dir(&self.join(name)))
     }
 
-    /// Fails if there is data although the identity file is missing: the file must have been lost.
+    /// Fails if the directory has data but no identity file, which means that the file was lost.
     fn refuse_data(&self) -> Result<(), Error> {
         if self.is_recovering() {
             return Err(Error::Invalid(format!(
@@ -249,13 +250,13 @@ impl DataDir {
             Error::Invalid(self.explain(format!("cannot write {}: {error}", path.display())))
         })?;
         if identity.initialized {
-            // With the key, a member that loses its data would get its old id again.
+            // If the key were kept, a member that loses its data would get its old id again.
             let _ = fs::remove_file(self.join(JOIN_KEY));
         }
         Ok(())
     }
 
-    /// Adds the remedy to an error that was caused by a full disk.
+    /// Adds recovery advice to an error caused by a full disk.
     pub fn explain(&self, why: String) -> String {
         match NO_SPACE.iter().any(|text| why.contains(text)) {
             true => format!("disk full under {}: make space, then start again ({why})", self.path.display()),
@@ -269,7 +270,7 @@ impl DataDir {
     }
 }
 
-/// Moves those of the files and directories that exist, and replaces those at the target.
+/// Moves the named files and directories, skipping missing ones and overwriting existing targets.
 fn move_all(mut names: impl Iterator<Item = &'static str>, from: &Path, to: &Path) -> io::Result<()> {
     names.try_for_each(|name| {
         if !from.join(name).exists() {
@@ -280,7 +281,7 @@ fn move_all(mut names: impl Iterator<Item = &'static str>, from: &Path, to: &Pat
     })
 }
 
-/// Removes a directory with its contents, if it exists.
+/// Removes a directory and its contents, if it exists.
 pub fn remove_dir(path: &Path) -> io::Result<()> {
     match fs::remove_dir_all(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
@@ -288,7 +289,7 @@ pub fn remove_dir(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Fails if the directory contains files, but no member's data: another program may use it.
+/// Fails if the directory contains files but no member data, because it may belong to another program.
 fn refuse_foreign(path: &Path) -> Result<(), Error> {
     if DATA.iter().chain(&[IDENTITY]).any(|name| path.join(name).exists()) {
         return Ok(());

@@ -21,18 +21,18 @@ use crate::{
     },
 };
 
-/// The timeout of one request, during which the leader commits a log entry.
+/// The timeout for one request, during which the leader commits a log entry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
-/// The delay between two rounds.
+/// The delay between rounds of join attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
-/// The reason for waiting is logged once in this many rounds.
+/// The number of rounds between log messages that explain the wait.
 const ROUNDS_PER_REPORT: u32 = 10;
 
 /// Joins a cluster if [`Config::join`] is set and Raft has never run here. Returns the configuration with the
 /// member's id and addresses.
 ///
-/// Until Raft has run, the leader may be unable to reach this member at the address that it gave first, so
-/// each start sends the current one.
+/// Until Raft has run, the leader may be unable to reach this member at the address it originally gave, so
+/// the current address is sent at every startup.
 ///
 /// # Errors
 /// [`Error::Invalid`] if the cluster refuses the addresses, or the data directory cannot be used.
@@ -49,7 +49,8 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
     let JoinReply { cluster_id, member_id, .. } = ask_for_id(&config, dir.join_key(env)?, env).await?;
     let config = with_id(member_id);
     if former.is_none_or(|former| former.node_id != member_id) {
-        // The log of a member that was removed before it had any entry belongs to its old id.
+        // The member may have been removed before it received any entries. Its log then belongs to the old
+        // id.
         dir.remove_incomplete()
             .map_err(|error| Error::Invalid(format!("cannot remove old data: {error}")))?;
         dir.save_identity(&Identity::new(&config, cluster_id))?;
@@ -58,7 +59,7 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
     Ok(config)
 }
 
-/// Asks the configured members in turn, and repeats this until the leader assigns an id.
+/// Asks the configured members in turn until the leader assigns an id.
 async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, Error> {
     let own = config.advertised();
     let request = JoinRequest {
@@ -73,7 +74,7 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
     let peers = PeerClients::new(0, 0, env.net(), BTreeMap::new());
     let mut rounds = 0;
     loop {
-        // The records may not exist yet, so each round looks them up again.
+        // The DNS records may not exist yet, so each round looks them up again.
         let (addresses, mut last_error) = match discover(&config.join).await {
             Ok(addresses) => (addresses, Error::NoLeader),
             Err(error) => (Vec::new(), error),
@@ -95,8 +96,8 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
     }
 }
 
-/// Asks the member `id` at `address`, or any member there if `id` is 0. If another member leads, asks that one
-/// too. Returns the answer of the leader.
+/// Sends a join request to member `id` at `address`, or to whichever member is there if `id` is 0. Follows
+/// one redirect to the leader and returns the leader's reply.
 pub async fn ask(
     peers: &PeerClients,
     id: NodeId,

@@ -51,7 +51,7 @@ impl KvApi for Node {
 }
 
 impl Node {
-    /// Reads a range like [`KvApi::range_with`], but with other limits on the answer.
+    /// Reads a range like [`KvApi::range_with`], but with custom limits on the response.
     pub(crate) async fn range_within(
         &self,
         range: Range,
@@ -83,15 +83,16 @@ impl Node {
 
 impl Inner {
     /// Obtains permission to answer a read with this consistency, and waits until this member has
-    /// applied what it demands. Returns the evidence so far, for [`Inner::evidence`].
+    /// applied the entries that the level requires. Returns the evidence so far, for
+    /// [`Inner::evidence`].
     ///
-    /// The futures of the rarer levels are boxed: otherwise every read would be as large as the
-    /// largest of them.
+    /// The futures for the less common levels are boxed, so that they do not inflate the future of
+    /// every read.
     pub async fn permit(&self, consistency: Consistency, call: &Call) -> Result<Evidence, Error> {
         self.check_route(consistency.route)?;
         let level = consistency.level;
         let (level_served, mechanism, read_index) = match level {
-            // A known bug, which only the simulator can switch on.
+            // A deliberately injected bug, which only the simulator can switch on.
             Level::Linearizable if Mutant::StaleFollower.is_on() && self.role() != MemberRole::Leader => {
                 (level, Mechanism::ReadIndex, None)
             }
@@ -151,7 +152,7 @@ impl Inner {
     }
 
     /// Waits until the entry at `read_index` is applied, if there is one. Returns how long the call
-    /// has waited for the proof, and for this.
+    /// waited for the proof and for the entry.
     async fn catch_up(
         &self,
         mechanism: Mechanism,
@@ -185,8 +186,8 @@ impl Inner {
         Evidence { leader_id, staleness_bound, leader_contact_age, ..permission }
     }
 
-    /// Proves that this member's state is at most `max_age` old. If the staleness bound that it has
-    /// is too old, asks for a new one first.
+    /// Proves that this member's state is at most `max_age` old. Refreshes the staleness bound
+    /// first if it is too old.
     async fn prove_staleness(&self, max_age: Duration, call: &Call) -> Result<(), Error> {
         if self.staleness(&self.state.view()).is_some_and(|age| age <= max_age) {
             return Ok(());
@@ -228,9 +229,8 @@ impl Inner {
         })
     }
 
-    /// Refuses reads that do not ask the leader until this member has recovered. After a restart
-    /// its state may be older than what it has shown before (hazard H9 in
-    /// docs/adr/0002-openraft-alpha.md).
+    /// Rejects local reads until this member has recovered. After a restart, its state may be older
+    /// than the state it served before (hazard H9 in docs/adr/0002-openraft-alpha.md).
     fn check_recovered(&self) -> Result<(), Error> {
         match self.is_recovered() {
             true => Ok(()),

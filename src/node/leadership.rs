@@ -1,4 +1,4 @@
-//! The leader, as far as this member knows, and the wait for a new one.
+//! Tracks the current leader and waits for leader changes.
 
 use std::{future::pending, time::Duration};
 
@@ -17,8 +17,8 @@ use crate::raft::{
     types::{Peer, TypeConfig},
 };
 
-/// The shortest time that a call waits for a leader. Elections wait for disks, which a short
-/// election timeout does not speed up.
+/// The shortest time that a call waits for a leader. Elections involve disk syncs, so they can be slow
+/// even with a short election timeout.
 const LEADER_WAIT_MIN: Duration = Duration::from_secs(3);
 
 /// The leader, as this member sees it.
@@ -28,8 +28,8 @@ pub enum Leader {
     Unknown,
 }
 
-/// Decides when to repeat an attempt that needs a leader. Create it before the first attempt, so
-/// that it notices a leader change during that attempt.
+/// Decides when to retry an operation that needs a leader. Create it before the first attempt, so that
+/// it notices a leader change during that attempt.
 pub struct LeaderSearch<'a> {
     changes: LeadershipChanges,
     give_up: Instant,
@@ -37,8 +37,8 @@ pub struct LeaderSearch<'a> {
 }
 
 impl LeaderSearch<'_> {
-    /// Waits until another attempt may succeed. Returns `error`, which is that of the last attempt,
-    /// if it has taken too long.
+    /// Waits until a retry might succeed. Returns `error`, the last attempt's error, if the search has
+    /// timed out.
     pub async fn retry(&mut self, error: Error) -> Result<(), Error> {
         debug!(request_id = self.request_id, %error, "waiting for a leader");
         self.changes.next(self.give_up).await;
@@ -46,7 +46,7 @@ impl LeaderSearch<'_> {
     }
 }
 
-/// Changes of leadership after a certain moment.
+/// A subscription to leadership changes.
 pub struct LeadershipChanges {
     metrics: WatchReceiverOf<TypeConfig, RaftServerMetrics<TypeConfig>>,
     /// The longest wait for a change. A retry may succeed even if the leader stays the same.
@@ -68,7 +68,7 @@ impl LeadershipChanges {
         }
     }
 
-    /// Never resolves once Raft has ended.
+    /// Waits for the next change. Never resolves once Raft has stopped.
     async fn changed(&mut self) {
         if self.metrics.changed().await.is_err() {
             pending::<()>().await;
@@ -91,7 +91,7 @@ impl Inner {
         }
     }
 
-    /// The voters, as of the last membership in the log. There are two sets of them while they change.
+    /// The voters, as of the last membership in the log. There are two sets during joint consensus.
     pub fn voters(&self) -> VoterSets {
         let metrics = self.raft.server_metrics();
         metrics.borrow_watched().membership_config.membership().get_joint_config().clone()
@@ -101,7 +101,7 @@ impl Inner {
         self.raft.server_metrics().borrow_watched().current_leader
     }
 
-    /// Where clients reach the leader, if it is known.
+    /// The leader's id and client address, if known.
     pub fn leader_hint(&self) -> Option<LeaderHint> {
         match self.leader() {
             Leader::Other(id, peer) => Some(LeaderHint { id, client_addr: peer.client_addr }),
@@ -144,7 +144,7 @@ impl Inner {
         self.raft.server_metrics().borrow_watched().vote.leader_id.term
     }
 
-    /// Changes of leadership from now on.
+    /// Subscribes to future leadership changes.
     pub fn leadership_changes(&self) -> LeadershipChanges {
         let mut metrics = self.raft.server_metrics();
         // openraft hands out receivers for which the current value counts as a change.
@@ -152,7 +152,7 @@ impl Inner {
         LeadershipChanges { metrics, interval: self.config.heartbeat }
     }
 
-    /// Waits for an answer of `leader`. Gives up as soon as another member leads, because the old
+    /// Waits for a response from `leader`. Gives up as soon as the leader changes, because the old
     /// leader may never answer.
     pub async fn answer_of<T>(
         &self,
@@ -167,7 +167,7 @@ impl Inner {
     }
 
     /// Calls the leader: `here` if this member leads, otherwise `there` with a client for the leader.
-    /// Waits for a new leader, and calls it, if the error says that nothing was done.
+    /// If the error shows that the call had no effect, waits for a new leader and retries.
     pub async fn call_leader<T, Here, There>(
         &self,
         call: &Call,

@@ -10,24 +10,24 @@ use tokio::time::Instant;
 
 use crate::{config::Config, raft::promises::Promises};
 
-/// Suspended time is read from two clocks, one after the other. Growth below this is measurement
-/// error.
+/// Time spent suspended is derived from two clocks that are read in sequence, so smaller increases are noise.
 const TOLERANCE: Duration = Duration::from_millis(5);
 
-/// The lease of this member while it leads.
+/// This member's leader lease.
 pub struct LeaderLease {
     promises: Arc<Promises>,
     suspensions: SuspensionGuard,
 }
 
 impl LeaderLease {
-    /// Creates the lease of a member that starts now.
+    /// Creates the lease at startup.
     pub fn new(promises: Arc<Promises>, config: &Config, clock: &dyn Clock) -> LeaderLease {
         LeaderLease { promises, suspensions: SuspensionGuard::new(config.promise(), clock.suspended()) }
     }
 
-    /// How long the lease lasts, counted from the sending of a message that a quorum has
-    /// acknowledged: the shortest promise of any member, minus the clock drift and the margin.
+    /// How long the lease lasts, counted from when the leader sent a message that a quorum
+    /// acknowledged. This is the shortest promise of any member, minus the clock drift and the
+    /// margin.
     pub fn duration(&self, config: &Config) -> Duration {
         let promise =
             if Mutant::PromisesIgnored.is_on() { config.promise() } else { self.promises.shortest() };
@@ -40,11 +40,11 @@ impl LeaderLease {
     }
 }
 
-/// Voids the lease after the machine was suspended.
+/// Voids the lease after the machine has been suspended.
 ///
 /// openraft measures the lease on a clock that stops while the machine is suspended, so an
-/// acknowledgement from before the suspension looks younger than it is. After a suspension the
-/// lease is void until no such acknowledgement can count, which takes one full lease.
+/// acknowledgement from before the suspension looks more recent than it is. After a suspension the
+/// lease is void for one full lease period, by which time all such acknowledgements have expired.
 struct SuspensionGuard {
     lease: Duration,
     seen: Mutex<Seen>,

@@ -1,5 +1,5 @@
-//! Leases of clients. They are granted and revoked through the log. Only the leader tracks their
-//! time, so only the leader renews them.
+//! Client leases. They are granted and revoked through the log. Only the leader tracks their
+//! deadlines, so only the leader renews them.
 
 use std::time::Duration;
 
@@ -19,10 +19,10 @@ use crate::raft::{
     wire::LeaseRequest,
 };
 
-/// Leases in one answer of [`LeaseApi::leases`].
+/// The maximum number of leases returned by one call to [`LeaseApi::leases`].
 const LIST_MAX: u64 = 10_000;
 
-/// How often a keep-alive checks a lease whose end is being proposed.
+/// How often a keep-alive checks a lease whose expiry is being proposed.
 const EXPIRING_POLL: Duration = Duration::from_millis(10);
 
 impl LeaseApi for Node {
@@ -131,7 +131,7 @@ impl Node {
 }
 
 impl Inner {
-    /// Asks the leader for the time of a lease, and renews the lease if the request says so.
+    /// Asks the leader for a lease's remaining time, renewing the lease if requested.
     async fn lease_time(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let there = |leader, mut client: PeerClient| async move {
             debug!(request_id = %call.request_id, leader, ?request, "asking the leader about a lease");
@@ -141,8 +141,8 @@ impl Inner {
         self.call_leader(call, || self.lease_time_here(request, call), there).await
     }
 
-    /// Answers as the leader. A quorum confirms this leader after the call began, so a leader that
-    /// is elected later gives the lease its full time from then on.
+    /// Handles a lease request on the leader. A quorum confirms leadership after the call begins,
+    /// so any future leader resets the lease to its full TTL at a later time.
     pub async fn lease_time_here(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let LeaseRequest { lease, renew } = request;
         let confirming = self.read_index.by_quorum.join(&call.request_id);

@@ -1,7 +1,7 @@
 //! The lifecycle of a member: whether it is ready, has failed or is stopping, and its background
 //! tasks.
 //!
-//! A background task never ends unnoticed. If one panics, or ends while the member still needs it,
+//! A background task never exits unnoticed. If one panics, or exits while the member still needs it,
 //! the member fails with the task's name and the reason.
 
 use std::{
@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tracing::error;
 
-/// The state of a member, from the start of its listener for peers on. All clones share it.
+/// A member's lifecycle state, tracked from the moment its peer listener starts. All clones share it.
 #[derive(Clone, Default)]
 pub struct Lifecycle {
     ready: watch::Sender<bool>,
@@ -57,7 +57,7 @@ impl Lifecycle {
         }
     }
 
-    /// Records the first failure. Later ones, and those while the member is stopping, are ignored.
+    /// Records the first failure. Later failures and failures during shutdown are ignored.
     pub fn fail(&self, reason: &str) {
         if self.stop.is_cancelled() {
             return;
@@ -88,13 +88,13 @@ impl Lifecycle {
         }
     }
 
-    /// Runs a task until the member stops. If it ends earlier, the member fails, and the task's output
-    /// is the reason.
+    /// Runs a task until the member stops. If the task exits earlier, the member fails, and the task's
+    /// output is the reason.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output: Display> + Send + 'static) {
         self.spawn_until_stop(name, task.map(|reason| Some(reason.to_string())));
     }
 
-    /// Runs a task that may end before the member stops.
+    /// Runs a task that may finish before the member stops.
     pub fn spawn_finite(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
         self.spawn_until_stop(name, task.map(|()| None));
     }
@@ -114,8 +114,8 @@ impl Lifecycle {
         });
     }
 
-    /// Runs a task that [`Lifecycle::stop`] does not end. If it returns a reason while the member is
-    /// running, the member fails.
+    /// Runs a task that [`Lifecycle::stop`] does not cancel. If it returns a reason while the member
+    /// is running, the member fails.
     pub fn spawn_last(
         &self,
         name: &'static str,
@@ -131,18 +131,18 @@ impl Lifecycle {
         });
     }
 
-    /// Resolves when the member stops.
+    /// Returns a token that is cancelled when the member stops.
     pub fn stopping(&self) -> CancellationToken {
         self.stop.clone()
     }
 
-    /// Ends the background tasks and the listener for peers.
+    /// Cancels the background tasks and the peer listener.
     pub fn stop(&self) {
         self.stop.cancel();
         self.tasks.close();
     }
 
-    /// Waits until all tasks have ended, after [`Lifecycle::stop`].
+    /// Waits for all tasks to exit after [`Lifecycle::stop`].
     pub async fn stopped(&self) {
         self.tasks.wait().await;
     }

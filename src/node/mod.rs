@@ -4,12 +4,12 @@
 //! |---|---|
 //! | a read | `kv` (what each level waits for), `read_index` (how the leader confirms it) |
 //! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
-//! | the start | `start`, `bootstrap` (a new cluster), `join` (a new member), `recover` (an existing data directory) |
+//! | startup | `start`, `bootstrap` (a new cluster), `join` (a new member), `recover` (an existing data directory) |
 //! | membership changes | `members` |
-//! | leases of clients | `leases`, `deadlines`, `expirer` |
+//! | client leases | `leases`, `deadlines`, `expirer` |
 //! | backups | `backup`, `restore` (a new cluster from a backup), `disaster_recovery` (from the data of one member), `times` (for a point in time) |
 //! | compaction | `history` (which revisions to discard), `housekeeping` |
-//! | the shutdown | `shutdown` |
+//! | shutdown | `shutdown` |
 
 mod admission;
 mod applied;
@@ -90,8 +90,8 @@ use crate::{
     watch::Hub,
 };
 
-/// One member of a cluster, running in this process. Cheap to clone; all clones are the same
-/// member. It runs until [`Node::shutdown`].
+/// One member of a cluster, running in this process. Cheap to clone; all clones refer to the same member.
+/// It runs until [`Node::shutdown`].
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate::Error> {
@@ -121,25 +121,25 @@ struct Inner {
     snapshots: Arc<SnapshotStore>,
     peer_clients: Arc<PeerClients>,
     members: Arc<Members>,
-    /// Held while the members change.
+    /// Held while a membership change is in progress.
     changing: AsyncMutex<()>,
     state: StateReader,
     applied: Applied,
     read_index: ReadIndex,
     admission: Admission,
-    /// When the leases of clients end, while this member leads.
+    /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,
     watches: Hub,
     backups: Backups,
-    /// This member's disk.
+    /// This member's free disk space.
     space: Arc<DiskSpace>,
-    /// The disks of the followers, while this member leads.
+    /// The followers' free disk space, tracked while this member is the leader.
     followers: Arc<FollowerSpace>,
     lifecycle: Lifecycle,
     /// When Raft was started.
     started: Moment,
-    /// Milliseconds from the start to the last message of a leader, plus one. 0 if there was none
-    /// yet.
+    /// Milliseconds from startup to the last message from a leader, plus one. Zero means that none has
+    /// arrived yet.
     contact: AtomicU64,
     /// The highest commit index that this member has seen. A new leader may know a lower one at
     /// first.
@@ -183,21 +183,21 @@ impl Node {
         self.inner.lifecycle.readiness()
     }
 
-    /// Whether this member was removed from its cluster. It has then failed, and cannot be started again.
+    /// Whether this member was removed from its cluster. A removed member counts as failed and cannot be
+    /// restarted.
     pub fn is_removed(&self) -> bool {
         self.inner.bootstrap.identity().is_some_and(|own| own.removed)
     }
 
-    /// Resolves with the reason if this member fails. From then on it serves nothing and takes no
-    /// part in the cluster. The program should shut it down, and start it again once the cause is
-    /// removed.
+    /// Resolves with the reason if this member fails. From then on it serves nothing and takes no part in
+    /// the cluster. The application should shut it down and restart it once the cause is fixed.
     pub fn failed(&self) -> impl Future<Output = String> + Send + 'static {
         let (dir, failure) = (self.inner.dir.clone(), self.inner.lifecycle.failure());
         async move { dir.explain(failure.await) }
     }
 }
 
-// The methods for requests: `get`, `put`, `txn`, `lock`, `watch` and the others.
+// The request methods: `get`, `put`, `txn`, `lock`, `watch` and the others.
 quorate_client::request_methods!(Node);
 
 impl Api for Node {
@@ -219,7 +219,7 @@ impl Inner {
         Call::begin(options, origin, &self.config, &self.env)
     }
 
-    /// Begins a call of the member itself.
+    /// Begins an internal call.
     fn begin_own(&self, timeout: Duration) -> Call {
         self.begin(CallOptions { timeout: Some(timeout), ..CallOptions::default() }, Origin::Program)
     }
@@ -235,7 +235,7 @@ impl Inner {
         }
     }
 
-    /// Converts the error of a read. If the state is damaged, the member fails.
+    /// Converts a read error. If the state is damaged, the member fails.
     fn unreadable(&self, error: ReadError) -> Error {
         if let ReadError::Broken(corruption) = &error {
             self.lifecycle.fail(&corruption.to_string());
@@ -243,9 +243,9 @@ impl Inner {
         error.into()
     }
 
-    /// Whether the state is at least as new as anything that this member may have shown before it
-    /// started. This is the case once the log is applied again, or a quorum has confirmed a
-    /// position: a part of the old log may never be committed.
+    /// Whether the state is at least as new as anything that this member may have served before it
+    /// restarted. This holds once the log has been replayed or a quorum has confirmed a position. The
+    /// second condition is needed because part of the old log may never commit.
     fn is_recovered(&self) -> bool {
         self.applied.is_recovered() || self.lifecycle.is_ready() || Mutant::CommittedPositionForgotten.is_on()
     }
@@ -259,16 +259,16 @@ impl Inner {
     /// Whether the log is known to have all entries that this member acknowledged before it
     /// started.
     ///
-    /// Its leader names the last of them in each append (ADR 0013), so the first append that this
-    /// member accepts is the proof. It does not count if the leader may have written it before this
-    /// member stopped. An elected leader has all entries that matter.
+    /// The leader includes the last acknowledged entry in each append (ADR 0013), so accepting an append
+    /// proves that the log is complete. An append does not count if the leader could have sent it before
+    /// this member stopped. An elected leader has all entries that matter.
     fn has_complete_log(&self) -> bool {
         let contacted = Duration::from_millis(self.contact.load(Ordering::Relaxed));
         contacted > self.config.election_timeout_max || self.leads()
     }
 
-    /// Time since this member heard from its leader. On a leader: since a quorum acknowledged a
-    /// message.
+    /// Time since this member heard from its leader. On the leader, this is the time since a quorum
+    /// acknowledged a message.
     fn leader_contact_age(&self) -> Option<Duration> {
         if self.leads() {
             return self.quorum_contact_age();
@@ -279,8 +279,8 @@ impl Inner {
         }
     }
 
-    /// On the leader: time since a quorum acknowledged a message. Zero if it is the only voter, because
-    /// openraft records only the answers of others.
+    /// Time since a quorum acknowledged a message from this leader. Zero if it is the only voter, because
+    /// openraft records only acknowledgements from other members.
     fn quorum_contact_age(&self) -> Option<Duration> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -295,8 +295,8 @@ impl Inner {
         self.leads() && self.quorum_contact_age().is_some_and(|age| age > patience)
     }
 
-    /// Permanently stops serving after a failure, and shuts down Raft on this member, so that the
-    /// other members elect a new leader if it led.
+    /// Permanently stops serving after a failure, and shuts down Raft on this member, so that the other
+    /// members elect a new leader if necessary.
     fn stop_serving(&self, reason: &str) {
         self.watches.close(Error::Stopped(reason.to_owned()));
         self.admission.close();

@@ -1,4 +1,4 @@
-//! Answers the calls that followers send to their leader. `read_index` answers those for reads.
+//! Handles calls from followers to the leader. Read index requests are handled in `read_index`.
 
 use std::sync::{Arc, Weak};
 
@@ -24,8 +24,8 @@ use crate::raft::{
     wire::{JoinReply, JoinRequest, LeaseRequest, ProposeRequest},
 };
 
-/// The node, for calls of its peers. The reference is weak because the listener may outlive the
-/// node.
+/// A handle to the node for serving peer calls. The reference is weak because the listener may
+/// outlive the node.
 pub struct NodeHandler(pub Weak<Inner>);
 
 impl NodeHandler {
@@ -33,8 +33,8 @@ impl NodeHandler {
         self.0.upgrade().ok_or(Error::ShuttingDown)
     }
 
-    /// Begins a call that another member forwards. If the call has no timeout, the other member
-    /// cancels it when the client's time is over.
+    /// Begins a call forwarded by another member. If the call has no timeout, the other member
+    /// cancels it when the client's deadline passes.
     fn begin(&self, origin: Origin, options: CallOptions) -> Result<(Arc<Inner>, Call), Error> {
         let node = self.node()?;
         let timeout = options.timeout.or(Some(node.config.timeout_max));

@@ -45,7 +45,7 @@ use crate::raft::{
 pub enum Proof {
     /// A quorum acknowledges it after the read arrived. No clock is trusted.
     Quorum,
-    /// Its lease has not run out.
+    /// Its lease has not expired.
     Lease,
 }
 
@@ -56,14 +56,14 @@ pub struct ReadIndex {
     pub staleness: StalenessBounds,
 }
 
-/// Lets all reads that are waiting share one confirmation by the leader.
+/// Lets all waiting reads share one confirmation by the leader.
 ///
 /// A read joins only a batch whose confirmation starts after the read arrived: an earlier one may
 /// have been confirmed before a write that the read must see. While one batch is being confirmed,
 /// reads gather for the next.
 pub struct Batcher(mpsc::Sender<WaitingRead>);
 
-/// The reads that have joined. When this is dropped, all waiting and later reads fail with
+/// The receiving side of a [`Batcher`]. When this is dropped, all waiting and later reads fail with
 /// [`Error::ShuttingDown`].
 pub struct JoinedReads(mpsc::Receiver<WaitingRead>);
 
@@ -75,15 +75,14 @@ struct WaitingRead {
 }
 
 impl Batcher {
-    /// Creates both sides. Reads beyond `reads_max` wait for a later batch.
+    /// Creates a batcher and its receiver. Reads beyond `reads_max` wait for a later batch.
     pub fn new(reads_max: usize) -> (Batcher, JoinedReads) {
         let (joining, joined) = mpsc::channel(reads_max);
         (Batcher(joining), JoinedReads(joined))
     }
 
-    /// Waits for a read index that the leader confirms after this call. Fails immediately if no
-    /// leader is known. `request_id` names the client's request; it is empty for the member's own
-    /// reads.
+    /// Waits for a read index that the leader confirms after this call. Fails immediately if no leader is
+    /// known. `request_id` identifies the client's request; it is empty for the member's own reads.
     pub async fn join(&self, request_id: &str) -> Result<LogId, Error> {
         let (read_index, confirmed) = oneshot::channel();
         let read = WaitingRead { request_id: request_id.to_owned(), read_index };
@@ -116,8 +115,8 @@ impl JoinedReads {
     }
 }
 
-/// The request id of the first client in the batch, for the leader's log. Empty if the member itself
-/// reads.
+/// The request id of the first client in the batch, for logging on the leader. Empty if all reads are
+/// internal.
 fn request_id_of(batch: &[WaitingRead]) -> &str {
     batch.iter().map(|read| read.request_id.as_str()).find(|id| !id.is_empty()).unwrap_or_default()
 }
@@ -134,8 +133,8 @@ impl Inner {
         loop {
             match call.within(what, batcher.join(&call.request_id)).await? {
                 Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => match search.retry(error).await {
-                    // The next attempt fails with `Deadline`. After that, clients avoid this member
-                    // for a while. After `NoLeader`, they would send it their next reads too.
+                    // Let the next attempt fail with `Deadline`, which makes clients avoid this member for
+                    // a while. After `NoLeader`, they would keep sending it reads.
                     Err(_) if call.left().is_zero() => {}
                     retried => retried?,
                 },
@@ -144,9 +143,9 @@ impl Inner {
         }
     }
 
-    /// Confirms one batch after the other until the member stops.
+    /// Confirms batches one at a time until the member stops.
     pub async fn confirm_batches(self: Arc<Self>, proof: Proof, mut reads: JoinedReads) -> &'static str {
-        // One stream for each member that has led.
+        // One stream for each member that has been the leader.
         let mut streams = BTreeMap::<NodeId, ReadIndexStream>::new();
         while let Some(mut batch) = reads.next_batch().await {
             let requested = self.env.now();
@@ -174,7 +173,7 @@ impl Inner {
         "no read can join"
     }
 
-    /// Asks the leader, which is another member, for a read index.
+    /// Asks a remote leader for a read index.
     pub async fn ask_leader(
         &self,
         leader: NodeId,
@@ -207,9 +206,9 @@ impl Inner {
         }
     }
 
-    /// Confirms this leader with a round of heartbeats to a quorum.
+    /// Confirms leadership with a round of heartbeats to a quorum.
     pub async fn confirm_by_quorum(&self) -> Result<LogId, Error> {
-        // Without this, a leader that is cut off would let every read wait for its whole deadline.
+        // Without this, every read on a partitioned leader would wait until its deadline.
         if self.is_cut_off_for(self.config.election_timeout_max * 2) {
             return Err(Error::NoQuorum);
         }
@@ -220,7 +219,7 @@ impl Inner {
         self.ask_raft(ReadPolicy::ReadIndex.into(), Error::NoQuorum).await
     }
 
-    /// Confirms this leader by its lease, without a message.
+    /// Confirms leadership from the lease, without sending any messages.
     pub async fn confirm_by_lease(&self) -> Result<LogId, Error> {
         let lease = self.read_index.lease.duration(&self.config);
         if lease.is_zero() {
@@ -228,10 +227,10 @@ impl Inner {
         }
         let within_lease = LinearizerOption::new(Some(lease), false).with_wait_timeout(Duration::ZERO);
         let id = self.ask_raft(within_lease, Error::LeaseExpired).await?;
-        // A leader that is about to lose its vote gets no lease: if only one voter remains, that one elects
-        // itself at once, whatever it has promised.
+        // A leader that is about to lose its vote gets no lease: if only one voter remains, that voter
+        // elects itself immediately, regardless of its promise.
         let keeps_vote = self.voters().iter().all(|voters| voters.contains(&self.config.id));
-        // An acknowledgement that openraft has counted since may have come with a shorter promise.
+        // An acknowledgement that openraft has counted in the meantime may have come with a shorter promise.
         let still_valid = keeps_vote
             && self.read_index.lease.duration(&self.config) >= lease
             && self.read_index.lease.is_trusted(self.env.clock());
@@ -250,7 +249,7 @@ impl Inner {
         }
     }
 
-    /// Whether this member and `other` alone are a quorum.
+    /// Whether this member and `other` form a quorum on their own.
     fn are_a_quorum(&self, other: NodeId) -> bool {
         let voters = match Mutant::FoundersCounted.is_on() {
             true => vec![self.config.members.keys().copied().collect()],
@@ -271,13 +270,13 @@ impl ReadIndexHandler for NodeHandler {
         if by_lease {
             return node.confirm_by_lease().await;
         }
-        // When `from` sent the request, it had voted for this member in `voted_term`, and in no later
-        // term. If the two are a quorum, no other leader had been elected by then, because that
-        // takes the vote of one of them. The request then proves as much as a round of heartbeats,
-        // provided that this member still leads in the same term. Only Raft's own task knows
-        // whether it does, and the commit index.
+        // When `from` sent the request, it had voted for this member in `voted_term`, and in no later term.
+        // If the two form a quorum, no other leader had been elected by then, because that takes the vote
+        // of one of them. The request then proves as much as a round of heartbeats, provided that this
+        // member still leads in the same term. Only Raft's own task can verify that and supply the commit
+        // index.
         if voted_term != 0 && node.are_a_quorum(from) {
-            // openraft answers without waiting if it has heard from a quorum within a lease, which
+            // openraft answers without waiting if it has heard from a quorum within the lease period, which
             // is almost always the case.
             let at_once = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
             let confirmed = node.raft.get_read_log_id(at_once).await;
@@ -290,8 +289,7 @@ impl ReadIndexHandler for NodeHandler {
     }
 }
 
-/// Whether two members are a quorum of each set of voters. There are two sets while the membership
-/// changes.
+/// Whether two members form a quorum of each set of voters. There are two sets while the membership changes.
 fn two_are_a_quorum(voters: &[BTreeSet<NodeId>], [one, other]: [NodeId; 2]) -> bool {
     let few = |voters: &BTreeSet<NodeId>| voters.len() <= 3 || Mutant::RequestCountsAsQuorum.is_on();
     let voters = if Mutant::OldVotersIgnored.is_on() { &voters[voters.len() / 2..] } else { voters };
@@ -335,8 +333,7 @@ mod tests {
         assert!(!two_are_a_quorum(&voters([&[1, 2, 3]]), [1, 1]), "one member is not two");
     }
 
-    /// Confirms batches, each with its own number as the index, and each only once it gets a
-    /// permit.
+    /// A fake leader that confirms one batch per permit and returns the batch number as the read index.
     struct Leader {
         asked: AtomicU64,
         permits: Semaphore,

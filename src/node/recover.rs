@@ -1,19 +1,20 @@
 //! Recovery at startup: compares the log, the state and the newest snapshot, and repairs what is
 //! safe to repair.
 //!
-//! **Lost log entries.** A member applies an entry, and publishes a snapshot, only after its own
-//! log has the entries on disk. So if the state or a snapshot is ahead of the log, the log has lost
+//! **Lost log entries.** A member applies an entry, and publishes a snapshot, only after its own log
+//! has the entries on disk. So if the state or a snapshot is ahead of the log, the log has lost
 //! entries (hazard H3 in ADR 0002). The member may have acknowledged them. With a shorter log, it
-//! could help to elect a leader that lacks acknowledged writes. So it refuses to start.
-//! `docs/adr/0013-lost-log-entries.md` lists every position that can go backwards, and the reaction
-//! to it.
+//! could help to elect a leader that lacks acknowledged writes, so it refuses to start.
+//! `docs/adr/0013-lost-log-entries.md` lists every position that can go backwards, and how each case
+//! is handled.
 //!
 //! **Damaged state.** The state can be computed from a snapshot and the log. If it is damaged, or
 //! ends before the log begins, it is moved aside and rebuilt from the newest snapshot, or from the
 //! log alone if that is complete.
 //!
-//! **Damaged snapshot.** If the state and the log, or the log alone, suffice without the snapshot,
-//! it is moved aside, and a new one is taken later. Otherwise the member refuses to start.
+//! **Damaged snapshot.** The snapshot is moved aside and replaced later if the member can recover
+//! without it, either from the state and the log or from the log alone. Otherwise the member refuses
+//! to start.
 //!
 //! **I/O errors**, such as a full disk or a missing permission, say nothing about the data. The
 //! member refuses to start, and changes nothing.
@@ -37,8 +38,7 @@ use crate::{
     raft::snapshots::{SnapshotFile, SnapshotStore, is_damage},
 };
 
-/// The free space that a start requires. It suffices for two segments of sled and the first files of
-/// the log.
+/// The free space required at startup: enough for two sled segments and the first log files.
 const START_MIN: FreeSpace = FreeSpace { bytes: 8 << 20, inodes: 2 };
 
 /// The storage of a member after recovery.
@@ -48,7 +48,7 @@ pub struct RecoveredState {
     pub generations: Arc<dyn Generations>,
     pub machine: StateMachine,
     pub snapshots: Arc<SnapshotStore>,
-    /// Estimated bytes of the entries that were applied since the newest snapshot.
+    /// The estimated size of the entries applied since the newest snapshot.
     pub bytes_since_snapshot: u64,
 }
 
@@ -79,7 +79,7 @@ impl From<String> for RecoverError {
 }
 
 impl RecoverError {
-    /// Converts this into the error of [`Node::start`](super::Node::start).
+    /// Converts this into the error returned by [`Node::start`](super::Node::start).
     pub fn explain(self, dir: &DataDir) -> Error {
         Error::Invalid(match self {
             RecoverError::Other(why) => dir.explain(why),
@@ -88,7 +88,7 @@ impl RecoverError {
     }
 }
 
-/// Opens the storage in a data directory. Waits for the disk.
+/// Opens the storage in a data directory. Blocks on disk I/O.
 pub fn recover(
     stores: &dyn Stores,
     config: &Config,
@@ -122,8 +122,8 @@ pub fn recover(
     Ok(RecoveredState { log, generations, machine, snapshots: Arc::new(snapshots), bytes_since_snapshot })
 }
 
-/// Estimates the bytes of the entries between a snapshot and the last applied entry, from their
-/// share of the log's entries. Entries that are not applied yet are counted when they are.
+/// Estimates the size of the entries between a snapshot and the last applied entry, from their share
+/// of the log's entries. Later entries are counted as they are applied.
 fn bytes_since(snapshot: Option<&SnapshotFile>, applied: Option<LogId>, log: &dyn RaftLog) -> u64 {
     let state = log.state();
     let after = |at: Option<LogId>| at.map_or(0, |at| at.index + 1);
@@ -134,8 +134,8 @@ fn bytes_since(snapshot: Option<&SnapshotFile>, applied: Option<LogId>, log: &dy
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
-/// Checks that there is space to open the files of sled. Without it, sled may panic or write half a
-/// segment.
+/// Checks that there is enough space to open the sled database. Otherwise sled may panic or write
+/// half a segment.
 fn check_space(dir: &DataDir) -> Result<(), String> {
     let dir_name = dir.path().display();
     let free = dir.free_space().map_err(|e| format!("cannot read the free space under {dir_name}: {e}"))?;
@@ -257,8 +257,8 @@ fn gap(applied: Option<LogId>, log: &LogState) -> Option<String> {
     Some(format!("it {end}, but the log is purged up to {purged}"))
 }
 
-/// Moves the state aside, and builds a new one from the newest snapshot. Raft then applies the log
-/// after it.
+/// Moves the state aside, and builds a new one from the newest snapshot. Raft then replays the rest
+/// of the log.
 fn rebuild(
     generations: &dyn Generations,
     snapshots: &SnapshotStore,

@@ -1,9 +1,10 @@
 //! Founds a new cluster from a backup, offline.
 //!
-//! Only the member that founds the cluster, the one with the lowest id, gets the data. It then looks
-//! as if it had chosen a cluster id and stopped before its peers answered, so `bootstrap` continues
-//! as for any new cluster: all other members must be there, and none may have started Raft. They
-//! start empty, and receive the data as a snapshot. `docs/adr/0016-restore.md` says why.
+//! Only the member that founds the cluster, the one with the lowest id, gets the data. Its data
+//! directory then looks as if it had chosen a cluster id and stopped before its peers answered, so
+//! `bootstrap` continues as for any new cluster: all other members must be reachable, and none may have
+//! started Raft. They start empty, and receive the data as a snapshot. `docs/adr/0016-restore.md`
+//! explains why.
 
 use std::{
     collections::BTreeMap,
@@ -47,16 +48,17 @@ use crate::{
 /// even if the clock is wrong.
 const JUMP: u64 = 1_000_000_000;
 
-/// The state in a backup to restore.
+/// The point in a backup's history to restore.
 #[derive(Clone, Copy, Debug)]
 pub enum RestorePoint {
     Newest,
     Revision(Revision),
-    /// The newest revision whose recorded time is not later, in milliseconds since 1970.
+    /// The newest revision whose recorded time is at or before this one, in milliseconds since the Unix
+    /// epoch.
     Time(u64),
 }
 
-/// What a new cluster begins with. The field names are part of the output of the command line.
+/// The initial state of a restored cluster. The field names are part of the CLI output.
 #[derive(Clone, Debug, Serialize)]
 pub struct RestoredCluster {
     #[serde(flatten)]
@@ -65,12 +67,12 @@ pub struct RestoredCluster {
     pub restored_revision: Revision,
     /// The recorded time of that revision, if [`RestorePoint::Time`] selected it.
     pub restored_time_ms: Option<u64>,
-    /// The number of leases that had ended and were granted again, because keys at the restored revision
-    /// belong to them.
+    /// The number of expired or revoked leases that were granted again because keys at the restored
+    /// revision belong to them.
     pub leases_granted_again: u64,
 }
 
-/// Prepares the empty data directory of `config` with a state of the backup at `source`. Blocks.
+/// Restores the backup at `source` into the empty data directory of `config`. This call blocks.
 ///
 /// # Errors
 /// [`Error::Invalid`] if the backup, the configuration or the data directory cannot be used. Nothing
@@ -118,7 +120,7 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
     })
 }
 
-/// Verifies a backup, and returns what it contains. Blocks.
+/// Verifies a backup and returns a summary of its contents. This call blocks.
 ///
 /// # Errors
 /// [`Error::Invalid`] if the backup is damaged or cannot be read.
@@ -166,8 +168,8 @@ struct Written {
     restored: Restored,
 }
 
-/// Writes the state, a snapshot of it, a log that begins after the snapshot, and last the identity.
-/// A member does not start without an identity, so it cannot use an incomplete directory.
+/// Writes the state, a snapshot of it, a log that begins after the snapshot, and finally the identity. A
+/// member does not start without an identity, so it cannot use an incomplete directory.
 fn write(
     config: &Config,
     source: &Location,
@@ -199,16 +201,15 @@ fn write(
     Ok(Written { cluster_id: identity.cluster_id, at, restored })
 }
 
-/// Returns where the log of a new cluster with the state of `old` begins. Its revisions begin at the
-/// same number.
+/// Returns the first log position of a cluster restored from `old`. Its revisions begin at the same number.
 ///
-/// That is the time in microseconds since 1970. No cluster writes so fast, so neither the old cluster
-/// nor an earlier restore of the same backup has got this far. Revisions, fencing tokens and generated
-/// lease ids are therefore never used again, and a client that remembers an old revision gets
-/// `Compacted`.
+/// The index is the current Unix time in microseconds. No cluster writes an entry per microsecond, so
+/// neither the old cluster nor an earlier restore of the same backup can have reached it. Revisions,
+/// fencing tokens and generated lease ids are therefore never reused, and a client that remembers an old
+/// revision gets `Compacted`.
 fn first_position(old: &SnapshotHeader) -> LogId {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_micros() as u64);
     let newest = old.revision.max(old.applied.map_or(0, |at| at.index));
-    // Term 0 is that of the first entry of any new cluster.
+    // Every new cluster starts in term 0.
     LogId { term: 0, index: now.max(newest.saturating_add(JUMP)) }
 }

@@ -10,15 +10,15 @@ use tokio::time::Instant;
 
 use super::{Node, admission::Permit, call::Call};
 
-/// The approximate size of a page: bytes of keys and values.
+/// The approximate size of a page, in bytes of keys and values.
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The pages of a scan, each with about 1 MiB of keys and values.
 pub type ScanStream = Pin<Box<dyn Stream<Item = Result<Vec<KeyValue>, Error>> + Send>>;
 
 impl Node {
-    /// Reads a range of any size at one revision: the requested one, or the newest. The header
-    /// names it.
+    /// Reads a range of any size at one revision: the requested one, or the newest. The header reports
+    /// which revision was read.
     ///
     /// The timeout applies to each page, not to the whole scan.
     ///
@@ -56,8 +56,7 @@ impl Node {
     }
 }
 
-/// The position of a running scan. It holds no permit between two pages, because the client may
-/// read them slowly.
+/// The position of a running scan. It holds no permit between pages, because the client may read them slowly.
 struct Cursor {
     node: Node,
     call: Call,
@@ -78,7 +77,7 @@ impl Cursor {
         self.page(permit).await
     }
 
-    /// Reads the next page. `permit` is held until it is read, even if the client has disconnected.
+    /// Reads the next page. `permit` is held until the read finishes, even if the client has disconnected.
     async fn page(self, permit: Permit) -> Result<PageRead, Error> {
         let Cursor { node, call, page_timeout, scan, hold, after } = self;
         let state = node.inner.state.clone();

@@ -15,10 +15,10 @@ use super::{
     members::{has_answered, lags},
 };
 
-/// One part in this many of `shutdown_timeout` is reserved for stopping Raft and syncing the disk.
+/// `shutdown_timeout` divided by this value is the time reserved for stopping Raft and syncing the disk.
 const RESERVED_FRACTION: u32 = 4;
-/// The minimum time to wait for a new leader during a handover. The election waits for disks,
-/// however short the election timeout is.
+/// The minimum time to wait for a new leader during a handover. The election involves disk syncs, however
+/// short the election timeout is.
 const HANDOVER_MIN: Duration = Duration::from_secs(1);
 /// How often to check whether requests are still running.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -54,14 +54,14 @@ impl Node {
         Ok(())
     }
 
-    /// Hands leadership to the reachable voter with the longest log, and returns the id of the new
-    /// leader. Requests wait until then. This member keeps its vote and may be elected again.
+    /// Hands leadership to the reachable voter with the longest log, and returns the id of the new leader.
+    /// Requests are held up during the transfer. This member keeps its vote and may be elected again.
     ///
     /// # Errors
-    /// This member still leads after [`Error::NoQuorum`] (no other voter is reachable) and
-    /// [`Error::Invalid`] (there is none). [`Error::NotLeader`] if it did not lead.
-    /// [`Error::NoLeader`] if no leader is known after `election_timeout_max`; the members then
-    /// elect one.
+    /// [`Error::NoQuorum`] if no other voter is reachable, or [`Error::Invalid`] if there is no other voter;
+    /// in both cases this member remains the leader. [`Error::NotLeader`] if it was not the leader.
+    /// [`Error::NoLeader`] if no leader is known after `election_timeout_max` or one second, whichever is
+    /// longer; the members then elect one.
     pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
         let call = self.inner.begin_own(self.inner.handover_timeout());
         self.inner.hand_over_to(0, &call).await.map(|handed| handed.id)
@@ -69,8 +69,8 @@ impl Node {
 }
 
 impl Inner {
-    /// Stops Raft, or continues without it at the deadline. The shutdown of openraft runs in its
-    /// own task: if its future were dropped halfway, all running calls to openraft would panic.
+    /// Stops Raft, giving up at the deadline. openraft's shutdown runs in its own task: if its future were
+    /// dropped halfway, all running calls to openraft would panic.
     async fn stop_raft(&self, deadline: Instant) -> Result<(), Error> {
         let raft = self.raft.clone();
         let stopping = tokio::spawn(async move { raft.shutdown().await.map_err(|error| error.to_string()) });
@@ -88,9 +88,9 @@ impl Inner {
         self.config.election_timeout_max.max(HANDOVER_MIN)
     }
 
-    /// Hands leadership to the voter `to`, or to the best successor, and waits until another member leads, at
-    /// most until the deadline. openraft itself has no timeout for this, and refuses requests until there is
-    /// a new leader (hazard H7 in ADR 0002).
+    /// Hands leadership to the voter `to`, or to the best successor, and waits until another member takes
+    /// over or the deadline passes. openraft itself has no timeout for this, and refuses requests until there
+    /// is a new leader (hazard H7 in ADR 0002).
     pub async fn hand_over(&self, to: Option<NodeId>, deadline: Instant) -> Result<(), Error> {
         let successor = self.successor(to)?;
         info!(successor, "handing leadership over");
@@ -107,8 +107,9 @@ impl Inner {
         Ok(())
     }
 
-    /// Returns `to` if it has caught up, or the voter with the longest log. It must have answered within an
-    /// election timeout. Prefers members with enough disk space. Fails if this member does not lead.
+    /// Chooses the next leader: `to` if given, provided that it has caught up, or else the voter with the
+    /// longest log. The successor must have answered within an election timeout. Prefers members with enough
+    /// disk space. Fails if this member does not lead.
     fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
         self.check_leads()?;
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -118,7 +119,7 @@ impl Inner {
             if voters.is_empty() {
                 return Err(Error::Invalid(format!("member {to} is no voter, so it cannot lead")));
             }
-            // Raft refuses all requests until a new leader is elected, and a log that is too short loses the
+            // Raft refuses all requests until a new leader is elected, and a lagging candidate would lose the
             // election.
             if !self.keeps_up(&metrics, to, self.config.election_timeout_max) {
                 return Err(lags(to));

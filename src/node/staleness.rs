@@ -1,17 +1,17 @@
 //! Bounds on how stale this member's state can be, proved with its own clock alone.
 //!
 //! Each bound is a read index together with the moment just before it was requested. A quorum
-//! confirmed the index after that moment, so every write that was acknowledged before it is at or
-//! below the index. Once the member has applied the index, its state is at most as old as that
-//! moment. A heartbeat would prove nothing: a leader that was cut off keeps sending them.
+//! confirmed the index after that moment, so every write that was acknowledged before that moment
+//! is at or below the index. Once the member has applied the index, its state is at most as old as
+//! that moment. A heartbeat would prove nothing: a partitioned leader keeps sending them.
 
 use std::{collections::VecDeque, time::Duration};
 
 use parking_lot::Mutex;
 use quorate_client::env::Moment;
 
-/// The maximum number of bounds. Beyond it, every second one is dropped, so a member that lags far
-/// behind proves a slightly greater age than it could.
+/// The maximum number of bounds. Beyond it, every other bound is dropped, so a member that lags far
+/// behind reports a slightly looser bound than necessary.
 const KEPT_MAX: usize = 256;
 
 /// The staleness bounds of one member.
@@ -37,8 +37,7 @@ impl StalenessBounds {
         }
     }
 
-    /// The maximum age of a state that has applied the log up to `applied`. `None` if nothing is
-    /// proved.
+    /// The maximum age of a state that has applied the log up to `applied`. `None` if no bound applies.
     pub fn staleness(&self, now: Moment, applied: u64) -> Option<Duration> {
         let mut kept = self.kept.lock();
         let newest = kept.iter().rposition(|(_, index)| *index <= applied)?;

@@ -114,7 +114,7 @@ impl Node {
     }
 }
 
-/// A member before Raft runs.
+/// A member that has not started Raft yet.
 struct Starting {
     stores: Arc<dyn Stores>,
     env: Env,
@@ -134,7 +134,8 @@ impl Starting {
         let recovered = self.recover().await?;
         let has_voted = recovered.log.state().vote.is_some();
         if has_voted {
-            // An earlier run may have ended between its first vote and this record.
+            // An earlier run may have stopped after its first vote but before recording that Raft had
+            // started.
             self.bootstrap.record_initialized()?;
         }
         let recovered_to = recovered.log.state().last.map(|at| at.index);
@@ -173,7 +174,7 @@ impl Starting {
             followers: followers.clone(),
             append_timeout: self.config.election_timeout_max,
         };
-        // The promise must be on disk before Raft runs and makes it.
+        // The promise must be on disk before Raft starts and sends it to a leader.
         let promise = self.bootstrap.record_promise()?;
         let raft = self.run_raft(has_voted, network, log.clone(), applier).await?;
         let guard = self.vote_guard(has_voted, promise, &raft).await?;
@@ -221,9 +222,9 @@ impl Starting {
         Ok(Node { inner, origin: Origin::Program })
     }
 
-    /// Returns whether this member is about to found a cluster with restored data. Fails if the configuration
-    /// has other members than those for which the backup was restored. The others would take no part, although
-    /// they seem to.
+    /// Returns whether this member is about to found a cluster with restored data. Fails if the configured
+    /// members differ from those that the backup was restored for. Any extra members would appear to belong
+    /// to the cluster without taking part in it.
     fn check_restored_members(&self) -> Result<bool, Error> {
         if self.bootstrap.identity().is_none_or(|own| own.initialized) {
             return Ok(false);
@@ -234,7 +235,7 @@ impl Starting {
         let restored = restored.read_meta().map_err(unreadable)?.last_membership;
         let nodes = restored.membership().nodes().map(|(id, peer)| (*id, Peer { format: 0, ..peer.clone() }));
         let (restored, configured) = (nodes.collect::<BTreeMap<_, _>>(), self.bootstrap.founding_members());
-        // The only member may have moved since. It announces its new addresses.
+        // A sole member may have moved since the restore. It will announce its new addresses.
         let is_alone = restored.len() == 1 && restored.keys().eq(configured.keys());
         if is_alone || restored == configured {
             return Ok(true);
@@ -260,8 +261,8 @@ impl Starting {
         promise: Duration,
         raft: &Raft<Applier>,
     ) -> Result<Duration, Error> {
-        // An uncommitted membership may be void, and the last committed one may be unknown here. If this
-        // member is the only voter in both, no other member can lead.
+        // An uncommitted membership may be rolled back, and the last committed one may be unknown here. If
+        // this member is the only voter in both, no other member can lead.
         let own_id = self.config.id;
         let is_alone = raft.with_raft_state(move |state| {
             let (committed, last) = (state.membership_state.committed(), state.membership_state.effective());
@@ -275,8 +276,8 @@ impl Starting {
         }
     }
 
-    /// Starts openraft. A member that has voted does not campaign before the vote guard is over,
-    /// because a candidate votes for itself.
+    /// Starts openraft. A member that has voted does not campaign until the vote guard expires, because a
+    /// candidate votes for itself.
     async fn run_raft(
         &self,
         has_voted: bool,
@@ -310,7 +311,7 @@ impl Starting {
 }
 
 impl Inner {
-    /// Lets the calls of peers reach Raft and this node.
+    /// Starts routing peer calls to Raft and this node.
     fn accept_peers(self: &Arc<Self>, context: &OnceLock<PeerContext<NodeHandler>>, guard: Duration) {
         let node = Arc::downgrade(self);
         let contacted = node.clone();
@@ -366,8 +367,8 @@ impl Inner {
     }
 }
 
-/// Lets this member vote and campaign once the promises that it made before the restart have run
-/// out (hazard H2 in docs/adr/0002-openraft-alpha.md).
+/// Lets this member vote and campaign once the promises that it made before the restart have expired
+/// (hazard H2 in docs/adr/0002-openraft-alpha.md).
 async fn allow_elections(node: Arc<Inner>, guard: Duration) {
     sleep(guard).await;
     node.raft.runtime_config().elect(true);
@@ -381,12 +382,12 @@ async fn allow_elections(node: Arc<Inner>, guard: Duration) {
 async fn dispatch_events(node: Arc<Inner>) -> Error {
     match node.watches.dispatch().await {
         Err(error) => error,
-        // The watches are closed, because the member shuts down or has failed.
+        // The watches are closed because the member is shutting down or has failed.
         Ok(()) => pending().await,
     }
 }
 
-/// Logs each leader change, until Raft ends.
+/// Logs each leader change until Raft stops.
 async fn log_leaders(node: Arc<Inner>) {
     let mut metrics = node.raft.server_metrics();
     let mut known = None;
@@ -403,7 +404,7 @@ async fn log_leaders(node: Arc<Inner>) {
     }
 }
 
-/// Returns the reason when Raft stops, which it does when its storage fails.
+/// Waits for Raft to stop and returns the reason. Raft stops when its storage fails.
 async fn watch_raft(node: Arc<Inner>) -> String {
     let mut metrics = node.raft.metrics();
     loop {

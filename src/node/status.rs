@@ -31,7 +31,7 @@ pub struct Status {
     pub first_log_index: u64,
     /// The index of the last entry in the log.
     pub last_log_index: u64,
-    /// The index of the last entry that the newest snapshot covers, or 0 without a snapshot.
+    /// The index of the last entry that the newest snapshot covers, or 0 if there is no snapshot.
     pub snapshot_index: u64,
     /// The oldest revision that can be read.
     pub compact_revision: Revision,
@@ -43,26 +43,26 @@ pub struct Status {
     pub state_bytes: u64,
     /// The free space on the disk of the data directory, in bytes.
     pub free_disk_bytes: u64,
-    /// The log format that the cluster writes. Members can return to any version that reads it.
+    /// The log format that the cluster writes. Members can be downgraded to any version that supports it.
     pub log_format: u32,
     /// The number of leases, sessions included.
     pub leases: usize,
     /// The number of open watches on this member.
     pub watches: usize,
-    /// The memory of events that watches have not sent yet, in bytes.
+    /// The memory used by events that watches have not sent yet, in bytes.
     pub watch_bytes: u64,
-    /// The memory of the answers that sessions store for retries, in bytes.
+    /// The memory used by the responses that sessions store for retries, in bytes.
     pub session_bytes: u64,
-    /// Why disk space keeps the member from accepting writes that add data. On a follower, whether
-    /// its own disk is low.
+    /// The error for writes that add data, if disk space is low. On a follower, this reflects only its
+    /// own disk.
     pub low_space: Option<Error>,
-    /// Whether the member has recovered, and a quorum has confirmed its position. A leader is not
-    /// ready while no quorum answers.
+    /// Whether the member has recovered, and a quorum has confirmed its position. A leader is not ready
+    /// while it cannot reach a quorum.
     pub ready: bool,
     /// The time since the member started.
     pub uptime: Duration,
-    /// The time since the last message from the leader. On the leader: since a quorum last
-    /// answered.
+    /// The time since the last message from the leader. On the leader, this is the time since a quorum
+    /// last answered.
     pub leader_contact_age: Option<Duration>,
     /// The lag of each follower. Empty unless the member leads.
     pub lag: Vec<Lag>,
@@ -70,7 +70,7 @@ pub struct Status {
     pub log_store: log::Kind,
     /// The latencies of each stage of processing since the member started.
     pub stages: Vec<Stage>,
-    /// The results of the periodic backups of this member.
+    /// The results of this member's periodic backups.
     pub backups: ScheduledBackups,
 }
 
@@ -81,7 +81,7 @@ pub struct StateHash {
     pub header: Header,
     /// The hash of the keys and values.
     pub hash: u128,
-    /// The revision.
+    /// The revision that was hashed.
     pub revision: Revision,
     /// The number of keys at this revision.
     pub keys: u64,
@@ -126,7 +126,7 @@ impl Node {
         }
     }
 
-    /// The load with reads, and that with writes.
+    /// Returns the read load and the write load, in that order.
     pub(crate) fn load(&self) -> [Load; 2] {
         self.inner.admission.load()
     }
@@ -136,8 +136,8 @@ impl Node {
         self.inner.log.stages()
     }
 
-    /// The members of the cluster, as this one knows them. A member that does not serve clients has
-    /// no `client_addr`.
+    /// The members of the cluster, as seen by this member. A member that does not serve clients has no
+    /// `client_addr`.
     pub fn members(&self) -> Vec<Member> {
         self.inner.list_members()
     }
@@ -152,8 +152,9 @@ impl Node {
     /// has applied. Members with equal data return equal hashes.
     ///
     /// # Errors
-    /// [`Error::Compacted`] and [`Error::FutureRevision`]. [`Error::Deadline`] if too many large
-    /// reads are running for all of [`Config::default_timeout`](crate::Config::default_timeout).
+    /// [`Error::Compacted`] or [`Error::FutureRevision`] if the revision cannot be read.
+    /// [`Error::Deadline`] if the request is queued behind other large reads for longer than
+    /// [`Config::default_timeout`](crate::Config::default_timeout).
     pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
         let node = &self.inner;
         let call = self.begin(CallOptions::default());
@@ -187,7 +188,7 @@ impl Inner {
     }
 }
 
-/// The lag of each follower, as the leader knows it.
+/// The lag of each follower, as seen by the leader.
 fn lag(metrics: &RaftMetrics<TypeConfig>) -> Vec<Lag> {
     let last = metrics.last_log_index.map_or(0, |index| index + 1);
     let peers = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);

@@ -1,5 +1,4 @@
-//! Access to a member's storage. The simulator replaces it, to make disks stall and lose unsynced
-//! data.
+//! Access to a member's storage. The simulator replaces it to make disks stall and lose unsynced data.
 
 use std::{io, path::Path, sync::Arc};
 
@@ -11,7 +10,7 @@ use quorate_store::{
 use crate::config::Config;
 pub use crate::raft::space::FreeSpace;
 
-/// Opens the storage of a member. The methods may wait for the disk.
+/// Opens the storage of a member. The methods may block on disk I/O.
 pub trait Stores: Send + Sync + 'static {
     /// Opens the Raft log of `owner` in `dir`.
     fn log(&self, config: &Config, dir: &Path, owner: Owner) -> Result<Arc<dyn RaftLog>, OpenError>;
@@ -19,16 +18,16 @@ pub trait Stores: Send + Sync + 'static {
     /// Returns the generations of the state's engine in `dir`.
     fn generations(&self, config: &Config, dir: &Path) -> Arc<dyn Generations>;
 
-    /// Returns the free space on the disk of `dir`.
+    /// Returns the free space on the disk that holds `dir`.
     fn free_space(&self, dir: &Path) -> io::Result<FreeSpace> {
         let stat = rustix::fs::statvfs(dir)?;
-        // Some file systems create inodes as they need them, and report that they have none.
+        // Some file systems allocate inodes on demand and report a total of zero.
         let inodes = if stat.f_files == 0 { u64::MAX } else { stat.f_favail };
         Ok(FreeSpace { bytes: stat.f_bavail.saturating_mul(stat.f_frsize), inodes })
     }
 }
 
-/// Files in the data directory, and the kind of log that the configuration names.
+/// Real storage in the data directory, using the configured log store.
 pub struct Disks;
 
 impl Stores for Disks {

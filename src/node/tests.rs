@@ -1,5 +1,4 @@
-//! Tests of small clusters in this process, with access to the internals of their members. Most are
-//! about failures.
+//! Tests of small in-process clusters, with access to member internals. Most cover failure handling.
 
 use std::{
     collections::BTreeMap,
@@ -31,7 +30,7 @@ use crate::{
     raft::{peer_clients::ReadIndexStream, service::ReadIndexHandler, types::Peer, wire::ReadIndexRequest},
 };
 
-/// A timeout for operations that should be fast. Generous, for loaded machines.
+/// A timeout for operations that should be fast. It is generous to allow for loaded machines.
 const SOON: Duration = Duration::from_secs(30);
 
 struct Cluster {
@@ -41,7 +40,7 @@ struct Cluster {
     dir: TempDir,
 }
 
-/// Real storage, on a disk whose free space the test decides.
+/// Real storage, on a disk whose free space the test controls.
 struct TestDisk(Mutex<FreeSpace>);
 
 impl TestDisk {
@@ -103,7 +102,7 @@ impl Cluster {
         let until = tokio::time::Instant::now() + SOON;
         let node = loop {
             match Node::start_on(self.disks[&config.id].clone(), Env::real(), config.clone()).await {
-                // Its last task is about to unlock the directory.
+                // The old instance's last task is about to unlock the directory.
                 Err(error) if error.to_string().contains("in use") => {
                     assert!(tokio::time::Instant::now() < until, "{error}");
                     tokio::time::sleep(Duration::from_millis(10)).await;
@@ -194,7 +193,7 @@ impl io::Write for Captured {
 async fn without_a_leader_a_call_retries_once_per_heartbeat() {
     let cluster = Cluster::start(3, short_timeouts).await;
     let (leader, others) = cluster.roles().await;
-    // The survivor is not told, so it still believes in the old leader.
+    // The survivor is not notified, so it still follows the old leader.
     for stopped in [&leader, &others[0]] {
         stop_silently(stopped).await;
     }
@@ -283,14 +282,14 @@ async fn a_leader_that_fails_gives_up_leadership() {
     drop(cluster.dir);
 }
 
-/// Occupies all of the runtime's threads for blocking work until it is dropped.
+/// Occupies all of the runtime's blocking threads until it is dropped.
 struct BlockedThreads {
     release: Arc<AtomicBool>,
 }
 
 const BLOCKING_THREADS: usize = 4;
 
-/// Runs a test on a runtime with [`BLOCKING_THREADS`] threads for blocking work.
+/// Runs a test on a runtime with [`BLOCKING_THREADS`] blocking threads.
 fn with_few_threads(test: impl Future<Output = ()>) {
     let mut runtime = tokio::runtime::Builder::new_multi_thread();
     runtime.worker_threads(2).max_blocking_threads(BLOCKING_THREADS).enable_all();
@@ -397,7 +396,7 @@ async fn a_snapshot_waits_for_disk_space_and_warns_once() {
     fill(&cluster.nodes[0], 40).await;
     let captured = Captured::default();
     let capturing = captured.start();
-    // Enough for a start, but not for the reserve and a snapshot.
+    // Enough to start, but not for the reserve and a snapshot.
     cluster.disks[&1].set_free(FreeSpace { bytes: 10 << 20, ..FreeSpace::UNLIMITED });
     cluster.restart(|config| config.snapshot_log_bytes = 16 << 10).await;
     eventually("a warning", || (captured.count("no space for a snapshot") > 0).then_some(())).await;
@@ -465,7 +464,7 @@ async fn a_request_that_completes_a_quorum_needs_no_heartbeats() {
     .await;
     let (leader, others) = cluster.roles().await;
     let written = leader.put_with(put("k"), within(SOON)).await.expect("a write").write.log_index;
-    // Heartbeats would not be answered from now on, and no other leader is elected either.
+    // From here on, heartbeats go unanswered and no other leader can be elected.
     for stopped in &others {
         stop_silently(stopped).await;
     }

@@ -12,11 +12,11 @@ use tracing::debug;
 
 use super::Inner;
 
-/// The shortest time between two records. A restore to a point in time can lack the writes of the last
-/// interval before that point.
+/// The minimum interval between records. A point-in-time restore can miss writes made up to one interval
+/// before the requested time.
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// The time limit for committing a record.
+/// The timeout for committing a record.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Records the time periodically while this member leads. Runs until the member stops.

@@ -1,5 +1,5 @@
-//! Watches of a node: the hub's output with response headers. A member sends what it has applied
-//! and needs no leader for that.
+//! The node's watch API, which adds response headers to the hub's output. A member serves watches
+//! from its applied state, so they do not require a leader.
 
 use std::{future::Future, pin::Pin};
 
@@ -16,11 +16,11 @@ use crate::watch::{Output, ProgressRequest, wire_bytes};
 /// by a quorum. An election takes fewer, even if it has to be repeated once.
 const OUT_OF_TOUCH_ELECTIONS: u32 = 4;
 
-/// Limit for one revision of an embedded watch with `prev_kv`. Previous pairs are read for this
-/// watch alone; without them a revision is no larger than it already is in the state.
+/// The size limit for one revision of an embedded watch with `prev_kv`. Previous pairs are read for
+/// this watch alone; without them a revision is no larger than it already is in the state.
 const PREV_KV_REVISION_BYTES_MAX: usize = 64 << 20;
 
-/// The output of a watch, with large revisions in parts. An error is the last item.
+/// The output of a watch, with large revisions split into parts. The stream ends after an error.
 pub type WatchOutputs = Pin<Box<dyn Stream<Item = Result<Output, Error>> + Send>>;
 
 /// Limits the size of a revision that is sent in one piece.
@@ -33,9 +33,9 @@ pub struct RevisionLimit {
 }
 
 impl WatchApi for Node {
-    /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision has more than
-    /// 64 MiB, previous pairs included. [`Node::open_watch`] has no such limit, since it sends
-    /// large revisions in parts.
+    /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 64
+    /// MiB, previous pairs included. [`Node::open_watch`] has no such limit, since it sends large
+    /// revisions in parts.
     async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let (outputs, _) = self.open_watch(watch)?;
@@ -73,7 +73,7 @@ async fn next_joined(outputs: &mut WatchOutputs, limit: RevisionLimit) -> Result
 
 impl Node {
     /// Starts a watch. Unlike [`WatchApi::watch_with`] it sends large revisions in parts and adds
-    /// no headers. The handle requests progress reports.
+    /// no headers. Use the returned handle to request progress reports.
     ///
     /// Dropping the stream ends the watch. A stream that is not read holds a bounded amount of
     /// memory and delays neither writers nor other watches.
@@ -111,8 +111,8 @@ impl Node {
         }
     }
 
-    /// Returns whether no quorum has confirmed this member's state for several election timeouts.
-    /// Its watches stay open, but may miss what the other members have committed since.
+    /// Returns whether this member has gone several election timeouts without confirmation from a
+    /// quorum. Its watches stay open, but may miss what the other members have committed since.
     pub fn is_out_of_touch(&self) -> bool {
         let config = &self.inner.config;
         let age_max = config.election_timeout_max.max(config.staleness_interval) * OUT_OF_TOUCH_ELECTIONS;
@@ -129,7 +129,7 @@ impl Node {
         }
     }
 
-    /// Completes when the member ends all its watches, because it shuts down or has failed.
+    /// Completes when the member closes all its watches because it is shutting down or has failed.
     pub fn watches_closed(&self) -> impl Future<Output = ()> + Send + 'static {
         self.inner.watches.closed()
     }

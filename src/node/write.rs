@@ -1,4 +1,5 @@
-//! Writes: validated, admitted, and proposed by the leader. A follower forwards a write once.
+//! The write path: validation, admission, and proposal on the leader. A follower forwards a write at most one
+//! hop.
 
 use std::{mem, sync::Arc};
 
@@ -36,7 +37,7 @@ impl From<Attempt> for Error {
     }
 }
 
-/// A function for [`Node::write`] that extracts the result of an operation of this kind.
+/// Builds a closure for [`Node::write`] that extracts the result of an operation of this kind.
 macro_rules! result_of {
     ($kind:ident) => {
         |outcome| match outcome {
@@ -66,7 +67,7 @@ impl Node {
         let Applied { outcome, revision, log_index, log_term, deduplicated } =
             node.propose(command, &call).await?;
         if matches!(call.origin, Origin::EtcdClient(_)) && !node.applied.has(log_index) {
-            // The write is done, so it is acknowledged even if the time is up.
+            // The write is committed, so it is acknowledged even if this wait times out.
             let _ = node.applied.wait_for(log_index, &call).await;
         }
         node.log.stages().record(Stage::Write, began.elapsed());
@@ -79,8 +80,8 @@ impl Node {
             }
             false => Error::Protocol("the state machine returned the result of another request".to_owned()),
         })?;
-        // Revision and index are those of the write. This member may have applied less than the
-        // leader, or more.
+        // The header reports the write's revision and index. This member's own state may be behind or ahead
+        // of them.
         let own = node.header(call.request_id, &node.state.view());
         let header = Header { revision, applied_index: log_index, ..own };
         Ok(WriteAnswer { header, result, write: WriteEvidence { log_index, log_term, deduplicated } })
@@ -103,7 +104,7 @@ impl Inner {
             call.check_time("its turn to be proposed")?;
             let attempt = match self.leader() {
                 Leader::Me => self.propose_here(proposal.clone(), call).await,
-                // Boxed, because the future of a write at the leader would otherwise be as large.
+                // Boxed so that forwarding does not inflate the future of writes on the leader.
                 Leader::Other(id, peer) => Box::pin(self.forward(id, &peer, &proposal, call)).await,
                 Leader::Unknown => Err(Attempt::NotAppended(Error::NoLeader)),
             };
@@ -115,7 +116,7 @@ impl Inner {
         }
     }
 
-    /// Proposes a command of the member itself, if it leads.
+    /// Proposes an internal command if this member is the leader.
     pub async fn propose_own(&self, command: Command, call: &Call) -> Result<Applied, Attempt> {
         let proposal = Proposal::new(command).map_err(|error| Attempt::Final(error.into()))?;
         self.propose_here(proposal, call).await
@@ -148,7 +149,7 @@ impl Inner {
         }
     }
 
-    /// Proposes a command for a follower, if this member leads. Never forwards it again.
+    /// Proposes a command on behalf of a follower if this member is the leader. Never forwards it again.
     pub async fn propose_forwarded(&self, encoded: Bytes, mut call: Call) -> Result<Applied, Error> {
         let proposal = Proposal::decode(&encoded)?;
         state::validate_command(proposal.command(), &self.config.limits)?;
@@ -175,11 +176,11 @@ impl Inner {
         reply.map_err(|error| forward_failed(id, error))
     }
 
-    /// Refuses a command with ranges that visits too many keys, so that it does not enter the log. The
-    /// state machine refuses all others that take too long.
+    /// Rejects a command whose ranges visit too many keys before it enters the log. The state machine rejects
+    /// any overly expensive command that gets past this check.
     ///
-    /// In a session, the command may be a retry, which gets its stored response. A new leader may
-    /// not have applied earlier deletes yet.
+    /// The check is skipped in a session, where the command may be a retry that must get its stored response.
+    /// It is also skipped on a new leader, which may not have applied earlier deletes yet.
     async fn check_work(&self, proposal: &Proposal) -> Result<(), Error> {
         let knows_all_writes = || self.state.view().applied.is_some_and(|at| at.term == self.term());
         if proposal.command().session.is_some() || !knows_all_writes() {
@@ -190,7 +191,7 @@ impl Inner {
         Ok(checked.map_err(|panic| Error::Stopped(panic.to_string()))??)
     }
 
-    /// Refuses a command that an older member cannot read, or for which this leader, or a quorum, has no disk
+    /// Refuses a command that an older member cannot read, or for which this leader or a quorum has no disk
     /// space.
     fn accept(&self, proposal: &Proposal) -> Result<InFlight<'_>, Error> {
         self.members.check_format(&proposal.command().op)?;
@@ -200,9 +201,9 @@ impl Inner {
     }
 }
 
-/// `ForwardToLeader` means that nothing was appended. `LogEntryDiscarded` means that the entry was
-/// appended, and another leader may still commit it. openraft's own helper treats both like the
-/// first.
+/// Classifies a write error from openraft. `ForwardToLeader` means that nothing was appended.
+/// `LogEntryDiscarded` means that the entry was appended, and another leader may still commit it. openraft's
+/// own helper treats both as `ForwardToLeader`.
 pub fn refused(error: ClientWriteError<TypeConfig>) -> Attempt {
     match error {
         ClientWriteError::ForwardToLeader(forward) => Attempt::NotAppended(match forward.reason {
@@ -213,7 +214,7 @@ pub fn refused(error: ClientWriteError<TypeConfig>) -> Attempt {
     }
 }
 
-/// Decides whether a forwarded write may be sent again.
+/// Decides whether a forwarded write is safe to retry.
 fn forward_failed(id: NodeId, error: Error) -> Attempt {
     match error {
         Error::NotLeader { .. }
@@ -221,7 +222,7 @@ fn forward_failed(id: NodeId, error: Error) -> Attempt {
         | Error::NoQuorum
         | Error::NotReady(_)
         | Error::ShuttingDown => Attempt::NotAppended(error),
-        // A member that cannot be reached no longer leads.
+        // An unreachable leader is treated as no leader.
         Error::Connection { maybe_committed: false, .. } => Attempt::NotAppended(Error::NoLeader),
         Error::Connection { why, .. } => Attempt::Final(Error::UnknownOutcome(format!("member {id}: {why}"))),
         error => Attempt::Final(error),

@@ -1,5 +1,5 @@
-//! The metadata of messages between members: the cluster, the sender, the addressee, and the
-//! client's request id and remaining time.
+//! The metadata of messages between members: the cluster, the sender, the recipient, and the client's
+//! request id and remaining time.
 
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ const TO: &str = "quorate-to";
 const REQUEST_ID: &str = "x-request-id";
 const TIMEOUT_MS: &str = "quorate-timeout-ms";
 
-/// The sender and the addressee of a message.
+/// The sender and recipient of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Envelope {
     /// The sender's cluster, or 0 if it has not joined one.
@@ -25,7 +25,7 @@ pub struct Envelope {
 }
 
 impl Envelope {
-    /// Creates a request. It has no `grpc-timeout`: the sender ends the call by dropping it.
+    /// Creates a request. It has no `grpc-timeout`: the sender cancels the call by dropping it.
     pub fn wrap<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         for (key, id) in [(CLUSTER, self.cluster_id), (FROM, self.from), (TO, self.to)] {
@@ -50,22 +50,22 @@ pub fn with_request_id<T>(mut request: Request<T>, id: &str) -> Request<T> {
     if !id.is_empty()
         && let Ok(mut value) = AsciiMetadataValue::try_from(id)
     {
-        // Sensitive values are not indexed by HPACK, the header compression of HTTP/2. Request ids never
-        // repeat.
+        // Sensitive values are not indexed by HPACK, HTTP/2's header compression. Request ids never
+        // repeat, so indexing them is pointless.
         value.set_sensitive(true);
         request.metadata_mut().insert(REQUEST_ID, value);
     }
     request
 }
 
-/// Adds the time that is left to answer the client.
+/// Adds the time remaining until the client's deadline.
 pub fn with_timeout<T>(mut request: Request<T>, left: Duration) -> Request<T> {
     let left_ms = AsciiMetadataValue::from(left.as_millis() as u64);
     request.metadata_mut().insert(TIMEOUT_MS, left_ms);
     request
 }
 
-/// Reads the time that is left to answer the client. `None` if the request does not say it.
+/// Reads the time remaining until the client's deadline, if the request includes it.
 pub fn timeout(metadata: &MetadataMap) -> Option<Duration> {
     metadata.get(TIMEOUT_MS)?.to_str().ok()?.parse().ok().map(Duration::from_millis)
 }

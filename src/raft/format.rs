@@ -1,15 +1,15 @@
 //! Versions of the log format.
 //!
-//! During an upgrade, members of two versions run together. The membership stores a log format for each
-//! member. It stays that of the old version until `quorate upgrade` raises it. Until then, operations of a
-//! newer format are refused, so the members can return to the old version.
+//! During an upgrade, two versions run side by side. The membership stores a log format for each member.
+//! That format does not change until `quorate upgrade` raises it. Until then, operations that need a newer
+//! format are rejected, so members can still be downgraded.
 
 use quorate_store::state::Operation;
 
 /// The newest log format that this version reads. Increase it when an operation is added.
 pub const LOG_FORMAT: u32 = 2;
 
-/// Returns the first log format that contains an operation.
+/// Returns the first log format that supports `operation`.
 pub fn first_format(operation: &Operation) -> u32 {
     match operation {
         Operation::Put(_)

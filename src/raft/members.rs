@@ -1,8 +1,8 @@
 //! The members of the cluster, as of the last entry that this member has applied.
 //!
 //! openraft also knows the members, but not which ids belonged to former ones. Ids are assigned in ascending
-//! order and never reused. An id up to the highest assigned one that belongs to no member is therefore that
-//! of a removed member.
+//! order and never reused. Any id that has been assigned but is not in the membership therefore belongs to a
+//! removed member.
 
 use std::collections::BTreeMap;
 
@@ -28,7 +28,7 @@ struct Known {
 }
 
 impl Known {
-    /// Records a membership, and the highest id that was assigned before. Returns the highest id of all.
+    /// Records a membership and the highest previously assigned id. Returns the new highest id.
     fn update(&mut self, membership: &Membership, highest_id: NodeId) -> NodeId {
         self.peers = membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
         let newest = self.peers.keys().next_back().copied().unwrap_or(0);
@@ -42,7 +42,7 @@ impl Known {
 pub enum MemberStatus {
     /// The id belongs to a member.
     Member,
-    /// The id is above all that were assigned. This member may not have applied the entry that adds it yet.
+    /// The id is higher than any known id. This member may not yet have applied the entry that adds it.
     Unknown,
     /// The id belonged to a member that was removed. It is never assigned again.
     Removed,
@@ -54,7 +54,7 @@ impl Members {
         self.0.write().update(membership, 0)
     }
 
-    /// Replaces the members by those in a stored state, such as a snapshot.
+    /// Replaces the members with those in a stored state, such as a snapshot.
     pub fn replace(&self, stored: Option<state::Membership>) -> Result<(), CodecError> {
         let Some((_, encoded)) = stored else { return Ok(()) };
         let (membership, highest_id) = decode_membership(encoded)?;
@@ -62,8 +62,8 @@ impl Members {
         Ok(())
     }
 
-    /// Uses the address that a member has announced, until the next membership is applied. The leader could
-    /// otherwise not reach enough members to commit the address.
+    /// Uses the address that a member has announced, until the next membership is applied. Otherwise the
+    /// leader might not reach enough members to commit the address change.
     pub fn use_announced(&self, id: NodeId, peer_addr: String) {
         if let Some(peer) = self.0.write().peers.get_mut(&id) {
             peer.peer_addr = peer_addr;
@@ -75,7 +75,7 @@ impl Members {
         self.0.read().peers.get(&id).map(|peer| peer.peer_addr.clone())
     }
 
-    /// Checks that the log format of every member contains an operation.
+    /// Checks that every member's log format supports `operation`.
     pub fn check_format(&self, operation: &Operation) -> Result<(), Error> {
         let needed = format::first_format(operation);
         if needed == 1 {
@@ -91,9 +91,9 @@ impl Members {
         }
     }
 
-    /// Returns the newest log format that all members are known to read.
+    /// Returns the newest log format that all members are known to support.
     pub fn log_format(&self) -> u32 {
-        // Members of the first version recorded no format.
+        // The first release did not record a format.
         self.0.read().peers.values().map(|peer| peer.format).min().unwrap_or(0).max(1)
     }
 
@@ -102,7 +102,7 @@ impl Members {
         self.0.read().highest_id
     }
 
-    /// Returns whether an id belongs to a member, or to a removed one.
+    /// Returns whether an id belongs to a current member, a removed member, or neither.
     pub fn status(&self, id: NodeId) -> MemberStatus {
         let known = self.0.read();
         match known.peers.contains_key(&id) {

@@ -1,5 +1,5 @@
-//! Consensus: adapters between openraft and the log, the state and the network of a member. Only
-//! this module and `node` use openraft.
+//! Consensus: adapters between openraft and a member's log, state and network. Only this module and
+//! `node` use openraft.
 
 pub mod codec;
 pub mod envelope;

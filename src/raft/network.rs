@@ -1,6 +1,6 @@
 //! Sends openraft's messages to the other members.
 //!
-//! openraft retries failed messages. Appends to one follower are sent one after the other over a
+//! openraft retries failed messages. Appends to one follower are sent one at a time over a
 //! [`RequestStream`]; openraft batches the entries in the meantime.
 
 use std::{
@@ -43,15 +43,15 @@ use super::{
     wire as pb,
 };
 
-/// The bytes of a snapshot in one message.
+/// The number of snapshot bytes per message.
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
-/// The number of chunks to read before the network needs them.
+/// The number of chunks to read ahead.
 const SNAPSHOT_CHUNKS_AHEAD: usize = 2;
-/// A snapshot transfer fails if no chunk can be sent for this long. The whole transfer has no
-/// deadline, so a large snapshot also arrives over a slow network.
+/// A snapshot transfer fails if no chunk can be sent for this long. There is no overall deadline,
+/// so a large snapshot can still be sent over a slow network.
 const SNAPSHOT_IDLE_MAX: Duration = Duration::from_secs(15);
-/// The time that the receiver of a snapshot has to check, load and acknowledge it, plus one second
-/// for each [`SNAPSHOT_INSTALL_BYTES_PER_SEC`].
+/// The base timeout for the receiver to verify, load and acknowledge a snapshot. One second is
+/// added for every [`SNAPSHOT_INSTALL_BYTES_PER_SEC`] bytes.
 const SNAPSHOT_INSTALL: Duration = Duration::from_secs(300);
 /// A rate at which even a slow disk can install a snapshot.
 const SNAPSHOT_INSTALL_BYTES_PER_SEC: u64 = 2 << 20;
@@ -63,13 +63,13 @@ pub struct Network {
     pub me: NodeId,
     /// The snapshots for followers whose next entry is already purged.
     pub snapshots: Arc<SnapshotStore>,
-    /// The record of the other members' promises.
+    /// The promises received from other members.
     pub promises: Arc<Promises>,
-    /// The record of the other members' disk space.
+    /// The disk space reported by other members.
     pub followers: Arc<FollowerSpace>,
-    /// The timeout of an append. openraft suggests one heartbeat interval, but the answer waits for
-    /// the follower's disk, and a slow sync takes longer (hazard H6 in ADR 0002). For heartbeats,
-    /// openraft itself enforces its shorter timeout.
+    /// The timeout for an append. openraft suggests one heartbeat interval, but the answer waits
+    /// for the follower's disk, and a slow sync takes longer (hazard H6 in ADR 0002). For
+    /// heartbeats, openraft itself enforces its shorter timeout.
     pub append_timeout: Duration,
 }
 
@@ -86,7 +86,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub struct PeerNetwork {
     network: Network,
     target: NodeId,
-    /// The member's address when openraft created this.
+    /// The member's address when openraft created this client.
     addr: String,
     appends: RequestStream<pb::AppendRequest, pb::AppendReply>,
 }
@@ -96,7 +96,7 @@ impl PeerNetwork {
         self.network.peer_clients.to(self.target, &self.addr).map_err(|why| unreachable(&why))
     }
 
-    /// Waits for an answer, at most for `limit`.
+    /// Waits up to `limit` for a response.
     async fn within<T>(
         &self,
         action: RPCTypes,
@@ -247,7 +247,7 @@ async fn send_snapshot(
     let request = client.request(ReceiverStream::new(stream));
     let mut answer = pin!(client.grpc.snapshot(request));
     let reply = tokio::select! {
-        // A refusal may come before the end of the transfer.
+        // The receiver can reject the snapshot before the transfer completes.
         reply = &mut answer => reply,
         fed = feed(file, head, chunks) => {
             fed.map_err(Status::unavailable)?;
@@ -289,7 +289,7 @@ async fn feed(
     }
 }
 
-/// Reads the next bytes of a file. Empty at its end.
+/// Reads the next chunk of a file. Returns an empty chunk at EOF.
 async fn read_chunk(file: File) -> io::Result<(File, Vec<u8>)> {
     on_disk(move || {
         let mut data = Vec::with_capacity(SNAPSHOT_CHUNK_BYTES);

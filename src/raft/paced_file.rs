@@ -1,7 +1,7 @@
 //! Writes a large file without stalling the log.
 //!
-//! A sync of the log waits for whatever else the disk is writing. If a snapshot were synced only at its end,
-//! clients would wait for all of it.
+//! A log sync waits for whatever else the disk is writing. If a snapshot were synced only once complete,
+//! client writes would stall until the whole file reached the disk.
 
 use std::{
     fs::File,
@@ -10,19 +10,19 @@ use std::{
     time::Instant,
 };
 
-/// How much of the disk and of a processor a file may take.
+/// Limits the disk bandwidth and CPU time used to write a file.
 #[derive(Clone, Copy)]
 pub struct Pace {
-    /// The bytes between two syncs.
+    /// The number of bytes written between syncs.
     step_bytes: usize,
-    /// The pause after a step, as a multiple of the time that the step took.
+    /// The pause after a step, as a multiple of the step's duration.
     pause_factor: u32,
 }
 
 impl Pace {
-    /// For a snapshot that must keep up with the log.
+    /// Full speed, for a snapshot that must keep up with the log.
     pub const FULL: Pace = Pace { step_bytes: 8 << 20, pause_factor: 0 };
-    /// For a snapshot that can wait.
+    /// A throttled pace, for a snapshot that is not urgent.
     pub const GENTLE: Pace = Pace { step_bytes: 512 << 10, pause_factor: 3 };
 }
 

@@ -1,4 +1,4 @@
-//! Clients of the other members: one HTTP/2 connection to each, shared by all calls.
+//! Peer clients. There is one HTTP/2 connection to each peer, shared by all calls.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -24,11 +24,11 @@ use crate::raft::{
     wire::{self as pb, peer_client::PeerClient as GrpcClient},
 };
 
-/// Maximum bytes of one message between members. Far above the size at which batches of entries are
-/// cut, so that a single entry of the largest request always fits.
+/// The maximum size of a peer message. It is far above the batch size limit, so that an entry holding
+/// the largest request always fits.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
-/// The clients of one member for all others.
+/// A member's clients for all of its peers.
 pub struct PeerClients {
     me: NodeId,
     cluster_id: ClusterId,
@@ -39,7 +39,7 @@ pub struct PeerClients {
     members: Arc<Members>,
     /// The address of each member, and the connection to it.
     channels: Mutex<BTreeMap<NodeId, (String, Channel)>>,
-    /// The last entry that each member has acknowledged to this one as the leader of a term.
+    /// The last entry that each peer acknowledged to this leader, and the term in which it did so.
     acknowledged: Mutex<BTreeMap<NodeId, (u64, RaftLogId)>>,
     removed: watch::Sender<bool>,
 }
@@ -64,8 +64,8 @@ impl PeerClients {
         PeerClients { me, cluster_id, net, dial_overrides, members, channels, acknowledged, removed }
     }
 
-    /// Uses the newest addresses of the members from now on. openraft continues to use the one that a
-    /// member had when it last became a target.
+    /// Looks up current addresses in `members`. openraft keeps passing the address that a member had
+    /// when it last became a replication target.
     pub fn with_members(self, members: Arc<Members>) -> PeerClients {
         PeerClients { members, ..self }
     }
@@ -96,7 +96,7 @@ impl PeerClients {
         *known = (*known).max((term, entry));
     }
 
-    /// The last entry that a member has acknowledged to this one as the leader of `term`.
+    /// The last entry that a member has acknowledged to this member as the leader of `term`.
     pub fn last_acknowledged(&self, member: NodeId, term: u64) -> Option<RaftLogId> {
         let known = self.acknowledged.lock();
         known.get(&member).filter(|(in_term, _)| *in_term == term).map(|(_, entry)| *entry)
@@ -114,7 +114,7 @@ impl PeerClients {
 }
 
 impl PeerClient {
-    /// Creates a request to this member, with a message or a stream of messages.
+    /// Creates a request addressed to this peer from a message or a stream of messages.
     pub fn request<T>(&self, message: T) -> Request<T> {
         self.envelope.wrap(message)
     }
@@ -130,8 +130,8 @@ impl PeerClient {
         self.required("read_index", reply.read_index)
     }
 
-    /// Forwards an encoded command to the leader, which proposes it unless the time that is `left`
-    /// has run out by then.
+    /// Forwards an encoded command to the leader, which proposes it unless the timeout `left` has
+    /// already expired.
     pub async fn propose(
         &mut self,
         request: pb::ProposeRequest,
@@ -139,7 +139,7 @@ impl PeerClient {
         left: Duration,
     ) -> Result<Applied, Error> {
         let request = with_request_id(self.request(request), request_id);
-        // The leader gets a little less, so that its answer arrives in time.
+        // The leader gets a slightly shorter timeout, so that its answer arrives in time.
         let request = with_timeout(request, left.mul_f64(0.9));
         let reply = self.grpc.propose(request).await;
         let pb::ProposeReply { applied, deduplicated } =
@@ -163,7 +163,7 @@ impl PeerClient {
         self.answered(reply, RequestKind::Read).map(Response::into_inner)
     }
 
-    /// Makes a member a founding member of `cluster_id`.
+    /// Makes the peer a founding member of `cluster_id`.
     pub async fn found(
         &mut self,
         cluster_id: ClusterId,
@@ -182,7 +182,7 @@ impl PeerClient {
         self.answered(reply, RequestKind::Read).map(Response::into_inner)
     }
 
-    /// Changes the members, if the called member leads.
+    /// Requests a membership change. The peer must be the leader.
     pub async fn change_members(
         &mut self,
         request: v1::ChangeMembersRequest,
@@ -198,7 +198,8 @@ impl PeerClient {
         reply.map_err(|status| self.failed(&status, kind))
     }
 
-    /// Converts the status of a failed call. Notices if this member was removed from the cluster.
+    /// Converts the status of a failed call. Also detects whether this member has been removed from
+    /// the cluster.
     pub fn failed(&self, status: &Status, kind: RequestKind) -> Error {
         let error = from_status(status, &format!("member {}", self.envelope.to), kind);
         if error == Error::Removed(self.envelope.from) {
@@ -213,26 +214,25 @@ impl PeerClient {
     }
 }
 
-/// The time of a client's lease, as the leader counts it.
+/// The remaining time of a client lease, according to the leader.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseTime {
-    /// The position that a member must have applied before it reads the rest of the lease. Its term
-    /// is the leader's.
+    /// The position that a member must have applied before it reads the lease's other fields. Its
+    /// term is the leader's.
     pub read_index: LogId,
     /// The remaining time. After a renewal, this is the full time to live, counted from the start
     /// of the call.
     pub remaining: Duration,
 }
 
-/// Requests for read indexes to one leader.
+/// A stream of read index requests to one leader.
 pub type ReadIndexStream = RequestStream<pb::ReadIndexRequest, pb::ReadIndexReply>;
 
-/// A stream that carries one request after the other to one member. The next is sent once the last
-/// is answered.
+/// A stream of requests to one peer, with at most one request in flight.
 ///
-/// Separate calls would add headers, and double the messages and wake-ups on both sides, which are
-/// most of the cost of a heartbeat. The stream opens with the first request, and again after it has
-/// broken.
+/// Separate calls would add headers, and double the messages and wake-ups on both sides. These
+/// dominate the cost of a heartbeat. The stream opens with the first request, and reopens after a
+/// failure.
 pub struct RequestStream<Q, A> {
     open: Option<Open<Q, A>>,
 }
@@ -249,15 +249,15 @@ impl<Q, A> Default for RequestStream<Q, A> {
 }
 
 impl<Q: Clone, A> RequestStream<Q, A> {
-    /// Sends a request and waits for its answer. `open` opens the stream if there is none. If this
-    /// future is dropped, so is the stream, so no later request can receive the answer.
+    /// Sends a request and waits for its answer. `open` opens the stream if there is none. Dropping
+    /// this future drops the stream, so no later request can receive the answer.
     ///
-    /// The stream may have broken long ago, when the member restarted. So a request that fails on
-    /// an old stream is sent once more on a new one, and must be harmless when it arrives twice. An
-    /// error with details, or `InvalidArgument`, is the member's answer and is not repeated.
+    /// The stream may have broken long ago, when the member restarted. A request that fails on an
+    /// existing stream is therefore retried once on a new one, and must be idempotent.
+    /// `InvalidArgument` and errors with details come from the peer itself and are not retried.
     ///
     /// # Errors
-    /// Fails if the member cannot be reached, or refuses the request. This ends the stream.
+    /// Fails if the member cannot be reached, or refuses the request. Either failure closes the stream.
     pub async fn send(
         &mut self,
         request: Q,
@@ -270,7 +270,7 @@ impl<Q: Clone, A> RequestStream<Q, A> {
             }
         }
         let (requests, stream) = mpsc::channel(1);
-        // The server answers the opening of the stream only once it has a request.
+        // The server does not respond to a new stream until it receives the first request.
         requests.try_send(request).map_err(|_| broken())?;
         let opened = open(ReceiverStream::new(stream)).await?;
         self.receive(Open { requests, answers: opened.into_inner() }).await
@@ -281,7 +281,7 @@ impl<Q: Clone, A> RequestStream<Q, A> {
         self.receive(open).await
     }
 
-    /// Waits for the answer. Keeps the stream only if there is one.
+    /// Waits for the answer. The stream is kept for reuse only on success.
     async fn receive(&mut self, mut open: Open<Q, A>) -> Result<A, Status> {
         let answer = open.answers.message().await?.ok_or_else(broken)?;
         self.open = Some(open);

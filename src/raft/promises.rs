@@ -1,12 +1,13 @@
 //! The promises on which the leader's lease rests.
 //!
-//! After each message from its leader, a member promises to elect no other member for some time.
-//! Timeouts may differ between members, for example while they are changed one by one. So each
-//! acknowledgement contains the member's promise, and the lease rests on the shortest one received
-//! (docs/adr/0007-promises.md).
+//! After each message from its leader, a member promises not to vote for another candidate for some
+//! time. Timeouts may differ between members, for example during a rolling configuration change.
+//! Each acknowledgement therefore contains the member's promise, and the lease rests on the
+//! shortest one received (docs/adr/0007-promises.md).
 //!
-//! A promise is recorded before Raft counts the acknowledgement that carried it. A member that
-//! never answered is in no quorum that could support a lease, so its promise need not be known.
+//! A promise is recorded before Raft counts the acknowledgement that carried it. A member that has
+//! never responded cannot be part of a quorum that supports a lease, so its promise need not be
+//! known.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,7 +19,7 @@ use tracing::warn;
 /// The promises that this member has received.
 pub struct Promises {
     own: Duration,
-    /// By member. Bounded by the size of the cluster.
+    /// The latest promise from each member. Bounded by the size of the cluster.
     received: Mutex<BTreeMap<NodeId, Received>>,
 }
 
@@ -29,18 +30,18 @@ struct Received {
 }
 
 impl Promises {
-    /// Creates the record of a member that itself promises `own`.
+    /// Creates an empty record. `own` is this member's own promise.
     pub fn new(own: Duration) -> Promises {
         Promises { own, received: Mutex::default() }
     }
 
-    /// Records the promise in the answer of `member` to a request that was sent at `sent`. Zero
-    /// comes from a version that sends no promise, and allows no lease.
+    /// Records the promise in `member`'s response to a request sent at `sent`. A promise of zero
+    /// comes from a version that does not send promises, and disables the lease.
     ///
     /// A longer promise replaces a shorter one only if the request was sent after the shorter one
     /// was received, because an answer from before a restart may arrive late. The longer promise
     /// also covers what the member acknowledged before the restart: a restarted member does not
-    /// vote until the longer of its old and its new promise has passed.
+    /// vote until the longer of its old and new promises has expired.
     pub fn record(&self, member: NodeId, promise: Duration, sent: Instant) {
         let mut received = self.received.lock();
         let replaces = received

@@ -1,7 +1,8 @@
-//! The async runtime of openraft: tokio, with replaceable random numbers and time.
+//! The async runtime for openraft: tokio, with injectable randomness and time.
 //!
-//! In a simulation, the random election timeouts follow from the seed. The time is that of this
-//! process, which tests can make run faster or slower ([`quorate_client::env::follow_clock_file`]).
+//! In a simulation, the random election timeouts are derived from the seed. Time comes from the
+//! process's clock, which tests can speed up or slow down
+//! ([`quorate_client::env::follow_clock_file`]).
 
 use std::{
     convert::Infallible,
@@ -22,7 +23,7 @@ use quorate_types::error::panic_text;
 use rand::{TryRng, rand_core::utils};
 use tokio::{task_local, time::Instant};
 
-/// Runs work that waits for the disk on a thread that may block.
+/// Runs disk I/O on a blocking thread.
 pub async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
@@ -30,13 +31,13 @@ pub async fn on_disk<T: Send + 'static>(
 }
 
 task_local! {
-    /// Called with the reason when a task of openraft panics.
+    /// Called with the reason when an openraft task panics.
     static ON_PANIC: Arc<dyn Fn(&str) + Send + Sync>;
 }
 
 /// Runs `start`, which starts openraft. From then on, `on_panic` is called when one of its tasks
-/// panics. openraft itself notices only some of them: without its timer, for example, it would never
-/// campaign again.
+/// panics. openraft itself detects only some panics. If its timer task died, for example, it would
+/// silently stop campaigning.
 pub async fn reporting_panics<T>(
     on_panic: impl Fn(&str) + Send + Sync + 'static,
     start: impl Future<Output = T>,
@@ -44,11 +45,11 @@ pub async fn reporting_panics<T>(
     ON_PANIC.scope(Arc::new(on_panic), start).await
 }
 
-/// The runtime. Everything that it does not define itself is tokio's.
+/// The runtime passed to openraft. It delegates to tokio for everything that it does not override.
 #[derive(Debug)]
 pub struct Runtime(TokioRuntime);
 
-/// A source of random numbers over [`random`].
+/// A random number generator backed by [`random`].
 pub struct EnvRng;
 
 impl TryRng for EnvRng {
@@ -67,7 +68,7 @@ impl TryRng for EnvRng {
     }
 }
 
-/// An instant of this process's clock. It never decreases, even if a test changes the clock.
+/// An instant on this process's clock. It never decreases, even if a test changes the clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RaftInstant(Instant);
 
@@ -131,7 +132,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        // Tasks that openraft's tasks start report to the same function.
+        // Child tasks inherit the panic handler.
         let Ok(on_panic) = ON_PANIC.try_with(Arc::clone) else { return TokioRuntime::spawn(future) };
         TokioRuntime::spawn(ON_PANIC.scope(on_panic.clone(), async move {
             AssertUnwindSafe(future).catch_unwind().await.unwrap_or_else(|panic| {

@@ -1,5 +1,5 @@
-//! The settings of openraft. Some follow from the member's configuration. The others are fixed,
-//! because they protect against hazards of openraft (docs/adr/0002-openraft-alpha.md).
+//! openraft's settings. Some are derived from the member's configuration. The others are fixed,
+//! because they protect against known openraft hazards (docs/adr/0002-openraft-alpha.md).
 
 use std::time::Duration;
 
@@ -23,14 +23,14 @@ pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
         election_timeout_min: millis(config.election_timeout_min),
         election_timeout_max: millis(config.election_timeout_max),
         // By default, a restarted leader continues its term without an election. If it has lost the
-        // unsynced end of its log, it would give the same log positions to other entries (hazard H1
-        // in ADR 0002).
+        // unsynced tail of its log, it would reuse those log positions for different entries
+        // (hazard H1 in ADR 0002).
         enable_leader_restore: Some(Mutant::LeaderRestored.is_on()),
-        // `PeerNetwork::pre_vote` asks the peer. openraft's default implementation always grants
-        // (hazard H4 in ADR 0002).
+        // `PeerNetwork::pre_vote` asks the peer. openraft's default implementation grants every
+        // pre-vote (hazard H4 in ADR 0002).
         enable_pre_vote: Some(true),
         allow_log_reversion: Some(false),
-        // The node decides by the size of the log.
+        // The node triggers snapshots itself, based on the size of the log.
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: config.log_entries_kept,
         purge_batch_size: PURGE_BATCH.min(config.log_entries_kept.max(1)),

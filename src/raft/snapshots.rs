@@ -4,8 +4,8 @@
 //! newest one is kept, and the log is purged only up to it. A sender can finish reading a file that
 //! has been replaced, because it holds the file open.
 //!
-//! A damaged file is moved aside for inspection. Only the last of them is kept. Until a new
-//! snapshot is published, the log keeps the entries that the damaged one covered
+//! A damaged file is moved aside for inspection. Only the most recent damaged file is kept. Until a
+//! new snapshot is published, the log keeps the entries that the damaged one covered
 //! ([`SnapshotStore::needs_replacement`]).
 
 use std::{
@@ -36,7 +36,7 @@ use super::{
 const SUFFIX: &str = ".snapshot";
 /// A file that is being written or received.
 const UNFINISHED: &str = ".unfinished";
-/// A complete file from the leader, until the log is purged up to it.
+/// A complete file from the leader. It keeps this suffix until the log is purged up to it.
 const RECEIVED: &str = ".received";
 const DAMAGED: &str = ".damaged";
 
@@ -68,20 +68,20 @@ impl SnapshotFile {
         position(&self.path, SUFFIX)
     }
 
-    /// Checks the whole file, and returns what it covers. [`is_damage`] explains the errors.
+    /// Verifies the whole file and returns its metadata. Use [`is_damage`] to classify errors.
     pub fn verify(&self) -> io::Result<SnapshotMeta> {
         let header = snapshot::verify(self.reader()?).map_err(read_error)?.header;
         meta(header.applied, header.membership)
     }
 
-    /// Reads only the header, and returns what the file covers. [`is_damage`] explains the errors.
+    /// Reads only the header and returns the metadata. Use [`is_damage`] to classify errors.
     pub fn read_meta(&self) -> io::Result<SnapshotMeta> {
         let header = snapshot::read_header(self.reader()?).map_err(read_error)?;
         meta(header.applied, header.membership)
     }
 
-    /// Builds a state from the file in a new generation, and makes that the current one.
-    /// [`is_damage`] explains the errors.
+    /// Loads the file into a new generation and makes that generation current. Use [`is_damage`] to
+    /// classify errors.
     pub fn load(&self, generations: &dyn Generations) -> io::Result<StateMachine> {
         load(self.reader()?, generations)
     }
@@ -98,12 +98,12 @@ fn load(snapshot: impl Read, generations: &dyn Generations) -> io::Result<StateM
     Ok(machine)
 }
 
-/// Copies a state to a new generation, and makes that the current one. The copy needs no snapshot
-/// file, for which there may be no space.
+/// Copies a state to a new generation and makes that generation current. No snapshot file is written,
+/// because there may be no space for one.
 pub fn copy(pinned: &PinnedSnapshot, generations: &dyn Generations) -> io::Result<StateMachine> {
     let (reader, mut writer) = io::pipe()?;
     thread::scope(|scope| {
-        // If loading fails, it drops the reader, which ends this thread. If writing fails, the
+        // If loading fails, the reader is dropped and this thread exits. If writing fails, the
         // snapshot is incomplete, and loading fails.
         scope.spawn(move || pinned.write(&mut writer));
         load(BufReader::new(reader), generations)
@@ -117,13 +117,13 @@ fn position(path: &Path, suffix: &str) -> Option<LogId> {
     Some(LogId { term: term.parse().ok()?, index: index.parse().ok()? })
 }
 
-/// Whether an error means that the contents of a snapshot file are damaged, so that another attempt
-/// cannot succeed. Any other error means that the file cannot be read now.
+/// Whether an error means that the contents of a snapshot file are damaged, so a retry cannot
+/// succeed. Any other error means that the file cannot be read at the moment.
 pub fn is_damage(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }
 
-/// An unknown format counts as damage: the state replaces the file by one in a known format.
+/// An unknown format counts as damage, so the file is replaced with a new snapshot in a known format.
 fn read_error(error: SnapshotError) -> io::Error {
     match error {
         SnapshotError::Io(error) => error,
@@ -132,7 +132,7 @@ fn read_error(error: SnapshotError) -> io::Error {
     }
 }
 
-/// Describes a state that has applied entries up to `applied`, in openraft's terms.
+/// Builds openraft's snapshot metadata for a state that has applied entries up to `applied`.
 pub fn meta(applied: Option<LogId>, membership: Option<Membership>) -> io::Result<SnapshotMeta> {
     let last_membership = match membership {
         None => StoredMembership::default(),
@@ -191,16 +191,16 @@ impl SnapshotStore {
         self.dir.join(format!("{number}{UNFINISHED}"))
     }
 
-    /// Lets the next snapshot take its time, so that clients hardly notice it.
+    /// Throttles the next snapshot to minimize its impact on clients.
     pub fn write_next_gently(&self) {
         self.is_next_gentle.store(true, Ordering::Relaxed);
     }
 
     /// Writes and publishes a snapshot of `pinned`, whose last applied entry is `last`.
     ///
-    /// The state on disk is flushed up to the same entry first. The log is purged up to it soon
-    /// afterwards, and a member that is then killed starts from its own state, without the
-    /// snapshot.
+    /// The state on disk is flushed up to the same entry first. The log is purged up to that entry
+    /// soon afterwards, and the flush lets a killed member restart from its own state without loading
+    /// the snapshot.
     pub fn write(&self, pinned: &PinnedSnapshot, last: LogId) -> io::Result<SnapshotFile> {
         let path = self.temporary_path();
         let pace = if self.is_next_gentle.swap(false, Ordering::Relaxed) { Pace::GENTLE } else { Pace::FULL };
@@ -211,8 +211,8 @@ impl SnapshotStore {
         };
         let published = write().and_then(|()| self.publish(&path, last));
         if published.is_err() {
-            // Frees the space, whose lack may be the reason for the failure. If the file was
-            // renamed, there is nothing to remove.
+            // Free the space, since a full disk may have caused the failure. If the file was renamed,
+            // there is nothing to remove.
             let _ = fs::remove_file(&path);
         }
         published
@@ -297,8 +297,8 @@ impl SnapshotStore {
         self.needs_replacement.load(Ordering::SeqCst)
     }
 
-    /// The files with a suffix, in no particular order. Names are zero-padded, so they compare like
-    /// positions.
+    /// The files that end in `suffix`, in no particular order. Names are zero-padded, so they sort by
+    /// log position.
     fn files(&self, suffix: &str) -> io::Result<Vec<PathBuf>> {
         let mut found = Vec::new();
         for entry in fs::read_dir(&self.dir)? {
@@ -452,7 +452,7 @@ mod tests {
         assert_eq!(store.newest().expect("a directory"), None);
     }
 
-    /// The last applied index that a member finds in the directory `state` if it is killed now.
+    /// The last applied index that a member would find in the `state` directory if it were killed now.
     fn applied_after_a_kill(state: &Path) -> Option<u64> {
         let copy = tempfile::tempdir().expect("a temporary directory");
         let copied = Command::new("cp").arg("-r").arg(state).arg(copy.path()).status();

@@ -1,9 +1,8 @@
-//! Applies committed entries to the replicated state, and installs and builds snapshots of it, for
-//! openraft.
+//! The state machine adapter for openraft: applies committed entries, and builds and installs snapshots.
 //!
 //! Entries are applied in chunks, and only once this member's own log has them on disk, so the
 //! state is never ahead of the log on disk (hazard H3 in ADR 0002). A chunk is usually one atomic
-//! batch for the engine; it is divided if it takes long. After each batch its changes become
+//! batch for the engine; it is split if it takes too long. After each batch its changes become
 //! visible to readers, and then the writers get their results.
 
 use std::{
@@ -46,18 +45,19 @@ use crate::stages::Stage;
 
 /// Maximum number of entries in a chunk. Readers and writers wait for the whole chunk.
 const CHUNK_ENTRIES_MAX: usize = 512;
-/// The size of the commands after which a chunk ends.
+/// A chunk is cut off once its commands reach this size.
 const CHUNK_BYTES: usize = 1 << 20;
-/// The time after which a batch ends. A whole chunk usually takes a few milliseconds, but a single
-/// command may take tens. Results do not depend on how the log is divided into batches.
+/// The time budget for one batch. A whole chunk usually takes a few milliseconds, but a single
+/// command can take tens of milliseconds. Results do not depend on how the log is divided into
+/// batches.
 const BATCH_TIME: Duration = Duration::from_millis(10);
 
-/// The number of keys up to which the end of a lease takes less than a millisecond.
+/// A lease with at most this many keys can be revoked in under a millisecond.
 const SMALL_LEASE_KEYS: usize = 128;
 
 /// The state machine that openraft drives.
 pub struct Applier {
-    /// A mutex, so that another thread can apply a batch. There is never contention.
+    /// The mutex lets a blocking thread apply a batch. It is never contended.
     writer: Arc<Mutex<Writer>>,
     generations: Arc<dyn Generations>,
     log: LogStore,
@@ -74,13 +74,13 @@ struct Writer {
     sink: Box<dyn CommitSink>,
 }
 
-/// Receives the changes of each commit, in order. The calls delay the apply path, so they must be
-/// short and must not block.
+/// Receives the changes of each commit, in order. The methods run on the apply path, so they must
+/// be short and must not block.
 pub trait CommitSink: Send + Sync + 'static {
-    /// A chunk of entries was committed. `view` is the new position of the state.
+    /// Called after a batch of entries is committed. `view` is the new position of the state.
     fn committed(&self, committed: Committed, view: &View);
 
-    /// A snapshot has replaced the whole state.
+    /// Called after a snapshot has replaced the whole state.
     fn replaced(&self, view: &View);
 }
 
@@ -92,7 +92,7 @@ type Entries = vec::IntoIter<EntryResponder<TypeConfig>>;
 type Responses = Vec<(ApplyResponder<TypeConfig>, Response)>;
 
 impl Applier {
-    /// Continues from a recovered state.
+    /// Creates an applier that resumes from a recovered state.
     pub fn new(
         machine: StateMachine,
         generations: Arc<dyn Generations>,
@@ -174,9 +174,9 @@ impl Applier {
         on_disk(move || engine.drain().map_err(io::Error::other)).await
     }
 
-    /// Purges the log up to a snapshot from the leader, and then publishes the snapshot. In this
-    /// order, no snapshot or state is ever ahead of the log on disk. Recovery relies on this: it
-    /// takes such a snapshot or state as proof that the log has lost entries.
+    /// Purges the log up to a snapshot from the leader, and then publishes the snapshot. This order
+    /// ensures that no snapshot or state is ever ahead of the log on disk. Recovery relies on this:
+    /// it takes such a snapshot or state as proof that the log has lost entries.
     async fn publish_received(&self, snapshot: SnapshotFile, last: RaftLogId) -> io::Result<SnapshotFile> {
         let (snapshots, at) = (self.snapshots.clone(), log_id(last));
         let stored = on_disk(move || snapshots.store_received(snapshot.path(), at)).await?;
@@ -187,7 +187,7 @@ impl Applier {
 }
 
 impl Writer {
-    /// Replaces the whole state. Dropping the former one can be slow.
+    /// Replaces the whole state. Dropping the old state can be slow.
     fn replace(&mut self, loaded: StateMachine) -> io::Result<RetiredState> {
         self.members.replace(loaded.membership()).map_err(io::Error::other)?;
         let former = self.machine.replace(loaded);
@@ -197,8 +197,8 @@ impl Writer {
         Ok(former)
     }
 
-    /// Applies entries as one batch, until there are no more or [`BATCH_TIME`] is over.
-    /// Returns the responses and the entries that are left.
+    /// Applies entries as one batch, until they run out or [`BATCH_TIME`] elapses. Returns the
+    /// responses and the remaining entries.
     fn apply_batch(&mut self, mut entries: Entries) -> io::Result<(Responses, Entries)> {
         let began = Instant::now();
         let mut batch = self.machine.begin();
@@ -292,7 +292,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
         SnapshotBuilder { pinned: Some(self.writer.lock().machine.pin()), snapshots: self.snapshots.clone() }
     }
 
-    /// Replaces the state by a snapshot. At startup, openraft calls this if this member's own
+    /// Replaces the state with a snapshot. At startup, openraft calls this if this member's own
     /// snapshot is newer than its state.
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: SnapshotFile) -> io::Result<()> {
         let Some(last) = meta.last_log_id else { return Ok(()) };
@@ -309,8 +309,8 @@ impl RaftStateMachine<TypeConfig> for Applier {
     }
 
     /// Returns the newest snapshot. If it is damaged, takes a new one from the state, which
-    /// contains everything that the file did: it is a fatal error for openraft if it needs a
-    /// snapshot and gets none.
+    /// contains everything that the file did. openraft treats a missing snapshot as fatal when it
+    /// needs one.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot<SnapshotFile>>> {
         if let Some(file) = self.snapshots.newest()? {
             match file.read_meta() {
@@ -325,7 +325,7 @@ impl RaftStateMachine<TypeConfig> for Applier {
     }
 }
 
-/// Writes a snapshot of a pinned state, while further entries are applied.
+/// Writes a snapshot of a pinned state while further entries are applied.
 pub struct SnapshotBuilder {
     pinned: Option<PinnedSnapshot>,
     snapshots: Arc<SnapshotStore>,

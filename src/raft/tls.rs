@@ -1,4 +1,4 @@
-//! TLS between members. Both sides present a certificate of the cluster's CA.
+//! TLS between members. Both sides present a certificate signed by the cluster's CA.
 
 use std::sync::Arc;
 
@@ -7,8 +7,7 @@ use quorate_types::Error;
 
 use crate::{config::Config, transport::Acceptor};
 
-/// Encrypts the connections that a member opens to its peers, if that is configured. Returns what
-/// the peer port needs to accept theirs.
+/// Enables TLS for outgoing peer connections, if configured. Also returns the acceptor for incoming ones.
 ///
 /// # Errors
 /// `Invalid` if a file cannot be used.

@@ -23,7 +23,7 @@ use super::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
-/// `declare_raft_types!` cannot set the responder.
+/// Implemented by hand because `declare_raft_types!` cannot set the responder.
 impl openraft::RaftTypeConfig for TypeConfig {
     type D = Proposal;
     type R = Response;
@@ -53,7 +53,7 @@ pub type EntryPayload = openraft::type_config::alias::EntryPayloadOf<TypeConfig>
 pub type RaftLogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 /// A vote: the term, the candidate, and whether a quorum has elected it.
 pub type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
-/// The voters and learners of a cluster. While the voters change, there are two sets of them.
+/// The voters and learners of a cluster. There are two sets of voters during joint consensus.
 pub type Membership = openraft::Membership<NodeId, Peer>;
 /// A membership, with the position of its log entry.
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
@@ -71,30 +71,30 @@ pub type RPCError = openraft::errors::RPCError<TypeConfig>;
 /// openraft's handle for one member, with the state machine `SM`.
 pub type Raft<SM> = openraft::Raft<TypeConfig, SM>;
 
-/// What the membership says about a member.
+/// A member's record in the membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
     /// The peer address, `host:port`.
     pub peer_addr: String,
     /// The client address, `host:port`. Empty if the member does not serve clients.
     pub client_addr: String,
-    /// Whether the member stays a learner. Any other learner gets a vote once it has caught up.
+    /// Whether the member stays a learner. Any other learner is promoted once it has caught up.
     pub is_replica: bool,
-    /// The member that leaves when this one gets its vote. 0: none.
+    /// The member to remove when this one is promoted, or 0 for none.
     pub replaces: NodeId,
     pub joined: Joined,
-    /// The newest format of the log that the member is known to read.
+    /// The newest log format that the member is known to support.
     pub format: u32,
 }
 
-/// How a member came into the cluster.
+/// How a member joined the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Joined {
     #[default]
     Founding,
-    /// A request has added it, and it has not been started yet.
+    /// The member has been added but has not started yet.
     Expected,
-    /// The data directory with this key has joined.
+    /// The member has joined with this key, which identifies its data directory.
     With(u64),
 }
 
@@ -164,7 +164,7 @@ impl fmt::Display for Proposal {
     }
 }
 
-/// A value that is kept until a write is done.
+/// A value that is kept alive until a write completes.
 pub type Held = Arc<dyn Any + Send + Sync>;
 
 /// Receives the result of a write from openraft.
@@ -174,7 +174,7 @@ pub struct Responder<T> {
 }
 
 impl<T> Responder<T> {
-    /// Returns the receiver too. `held` is dropped when openraft is done with the write.
+    /// Creates a responder and its receiver. `held` is dropped when openraft is done with the write.
     pub fn new(held: Option<Held>) -> (Responder<T>, oneshot::Receiver<T>) {
         let (result, receiver) = oneshot::channel();
         (Responder { result, _held: held }, receiver)

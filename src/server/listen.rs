@@ -52,7 +52,7 @@ fn listen_address(config: &Config) -> Option<ListenAddress> {
     (!address.is_empty()).then_some(ListenAddress { field, address })
 }
 
-/// Binds the first address of the host name that is available.
+/// Resolves the host name and binds the first available address.
 async fn bind_any(address: &str) -> io::Result<TcpSocket> {
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     for address in lookup_host(address).await? {

@@ -30,14 +30,14 @@ use crate::{
 /// admission control limits the total over all connections.
 const CALLS_PER_CONNECTION_MAX: u32 = 1024;
 
-/// Silence after which a client is pinged.
+/// How long a client can be silent before it is pinged.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Time to wait for the response to a ping before the connection is closed.
 const PING_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Extra time for a shutdown, after which it is abandoned. The node keeps its own timeout, so this
-/// only limits the effect of a bug.
+/// The grace period after which an overdue shutdown is abandoned. The node enforces its own
+/// timeout, so this only guards against bugs.
 const BACKSTOP: Duration = Duration::from_secs(1);
 
 /// Why a member did not start, or why it stopped.
@@ -54,7 +54,7 @@ pub enum ServerError {
         field: String,
         /// The address.
         address: String,
-        /// The error of the operating system.
+        /// The operating system error.
         why: io::Error,
     },
     /// The member could not recover its data, bootstrap or join its cluster, or listen for peers.
@@ -76,9 +76,8 @@ pub enum ServerError {
 
 /// Runs a member until `shutdown` resolves or the member fails.
 ///
-/// The client port is bound before the member starts, but refuses connections until it has
-/// recovered. A client then tries another member immediately, and knows that its request was not
-/// sent.
+/// The client port is bound before the member starts, but refuses connections until the member has recovered.
+/// A client then tries another member immediately, and knows that its request was not sent.
 ///
 /// # Errors
 /// Fails if the member does not start, fails while running, or does not shut down cleanly.
@@ -86,7 +85,7 @@ pub async fn run(config: Config, shutdown: impl Future<Output = ()>) -> Result<(
     run_observed(config, shutdown, |_| ()).await
 }
 
-/// Like [`run`], and calls `on_start` once the member has started.
+/// Like [`run`], but calls `on_start` once the member has started.
 pub async fn run_observed(
     config: Config,
     shutdown: impl Future<Output = ()>,
@@ -122,8 +121,8 @@ pub async fn run_observed(
     ended.and(served).and(stopped)
 }
 
-/// Serves clients until `stop`. Cancels `stop` if the listener ends earlier. Without an address for
-/// clients, it only waits.
+/// Serves clients until `stop`. Cancels `stop` if the listener exits first. Without a client
+/// address, just waits for `stop`.
 async fn run_listener(
     node: Node,
     port: Option<BoundPort>,
@@ -145,7 +144,7 @@ async fn run_listener(
     }
 }
 
-/// Logs that the member has started, and once it is ready, that it is ready.
+/// Logs "started" immediately, and "ready" once the member is ready.
 fn announce(node: &Node, clients: Option<SocketAddr>) -> AbortOnDropHandle<()> {
     let config = node.config();
     let peers = config.advertised().peer;
@@ -167,8 +166,8 @@ async fn shut_down(node: &Node) -> Result<(), ServerError> {
         .map_err(ServerError::Shutdown)
 }
 
-/// Serves the clients of `incoming` until `shutdown` resolves. For programs that embed a node and
-/// listen on their own.
+/// Serves the clients of `incoming` until `shutdown` resolves. Intended for applications that embed
+/// a node and provide their own listener.
 ///
 /// Returns at most `shutdown_timeout` after `shutdown` resolves; the node keeps running. Dropping
 /// the future closes all connections.

@@ -9,8 +9,7 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// The maximum number of client connections, if there are enough file descriptors.
 const CONNECTIONS_MAX: usize = 4096;
 
-/// File descriptors that are reserved for the log, the state, snapshots, and the connections of
-/// peers.
+/// File descriptors that are reserved for the log, the state, snapshots, and peer connections.
 const DESCRIPTORS_RESERVED: usize = 300;
 
 /// The default of `limits.client_bytes_max` on machines with enough memory.
@@ -31,15 +30,15 @@ pub fn client_connections_max() -> usize {
     connections_within(descriptors)
 }
 
-/// At least half of the descriptors are for clients, even if there are very few. Connections that
-/// are closing still need one, so an eighth more than the maximum may exist.
+/// Derives the connection limit from the descriptor limit. Clients get at least half of the descriptors,
+/// however few there are. An extra eighth of the limit is set aside for connections that are still closing.
 fn connections_within(descriptors: usize) -> usize {
     let free = descriptors.saturating_sub(DESCRIPTORS_RESERVED).max(descriptors / 2);
     (free / 9 * 8).clamp(1, CONNECTIONS_MAX)
 }
 
-/// Returns the bytes that the calls of all clients may hold: as configured, or a quarter of the
-/// memory that this process may use.
+/// Returns the memory budget for all client calls. Unless configured, it is a quarter of the memory
+/// available to this process, within fixed bounds.
 pub fn client_bytes_max(limits: &Limits) -> usize {
     limits.client_bytes_max.unwrap_or_else(|| {
         let quarter = usable_memory().map_or(usize::MAX, |bytes| (bytes / 4) as usize);
@@ -47,7 +46,7 @@ pub fn client_bytes_max(limits: &Limits) -> usize {
     })
 }
 
-/// Returns the memory of the machine, or that of this process's control group if it is less.
+/// Returns the machine's memory or this process's cgroup limit, whichever is lower.
 fn usable_memory() -> Option<u64> {
     let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let limits = group_limit_files(&groups).into_iter().filter_map(|file| number(Path::new(&file)));

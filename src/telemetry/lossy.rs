@@ -1,5 +1,5 @@
-//! A writer that never blocks its caller and never fails. A thread writes the lines; those that it
-//! cannot write are counted and lost.
+//! A writer that never blocks its caller and never fails. A background thread writes the lines, and
+//! counts and drops any that it cannot write.
 //!
 //! The crate `tracing-appender` has a similar writer. It bounds the number of lines, not their
 //! size, does not count lines that fail to be written, and prints to standard output when it is
@@ -15,11 +15,11 @@ use std::{
 
 use parking_lot::{Condvar, Mutex};
 
-/// The maximum size of the lines that wait to be written. Further ones are lost.
+/// The maximum size of the buffered lines. Further lines are dropped.
 const WAITING_BYTES_MAX: usize = 1 << 20;
 
-/// Pause before the next attempt if the destination is in non-blocking mode, which another process
-/// can set for a shared pipe or terminal.
+/// The retry delay when a write would block. Another process can switch a shared pipe or terminal
+/// to non-blocking mode.
 const RETRY_PAUSE: Duration = Duration::from_millis(10);
 
 /// The writer. All clones write to the same destination.
@@ -53,13 +53,13 @@ impl LossyWriter {
         Ok(writer)
     }
 
-    /// Waits until all lines are written, at most for `limit`.
+    /// Waits up to `limit` for all lines to be written.
     pub fn flush_within(&self, limit: Duration) {
         let is_busy = |lines: &mut Lines| lines.is_writing || !lines.waiting.is_empty();
         self.shared.changed.wait_while_for(&mut self.shared.lines.lock(), is_busy, limit);
     }
 
-    /// Writes lines until the process ends. After a loss, logs the number of lost lines as soon as
+    /// Writes lines until the process exits. After a loss, logs the number of lost lines as soon as
     /// writing succeeds again.
     fn run(&self, mut out: impl Write) {
         let mut reported = 0;
@@ -135,7 +135,7 @@ mod tests {
 
     const SOON: Duration = Duration::from_secs(60);
 
-    /// A pipe whose reader decides about each write.
+    /// A pipe that lets the test decide the result of each write.
     struct Pipe {
         written: SyncSender<String>,
         answers: Receiver<io::Result<()>>,

@@ -1,4 +1,4 @@
-//! Sends the answer to one call. Its memory is counted until it is sent.
+//! Sends the answer to one call. The answer counts against the memory budget until it is sent.
 
 use std::{
     convert::Infallible,
@@ -20,7 +20,7 @@ use super::{
 };
 
 /// The maximum size of the data that is passed to HTTP/2 at a time. The rest of an answer waits
-/// here, where a stalled client is noticed.
+/// here, so that a stalled client can be detected.
 const PIECE_BYTES_MAX: usize = 256 << 10;
 
 /// A part of an answer. HTTP/2 drops it once it is written.
@@ -49,7 +49,7 @@ impl Buf for Piece {
     }
 }
 
-/// Counts the data of an answer, and its call, until the data is sent.
+/// Keeps an answer's data and its call charged to the memory budget until the data is sent.
 struct Held {
     memory: Arc<CallMemory>,
     bytes: usize,
@@ -73,16 +73,16 @@ impl Drop for Held {
     }
 }
 
-/// Returns the same data. It counts towards the memory of its call until it is dropped.
+/// Wraps `bytes` so that they are charged to the call until they are dropped.
 pub fn counted(bytes: Bytes, memory: &Arc<CallMemory>) -> Bytes {
     Bytes::from_owner(Piece { _held: Some(Held::new(memory, &bytes)), bytes })
 }
 
-/// The call has ended early: the client has cancelled it or disconnected, or was too slow.
+/// The call ended early because the client cancelled it, disconnected, or was too slow.
 struct Ended;
 
-/// Waits for the answer of a service, and sends it. If the client cancels the call, the service's
-/// work is dropped, or not even begun.
+/// Waits for a service's answer and sends it. If the client cancels the call, the service's work is
+/// dropped or never started.
 pub async fn answer(
     answering: impl Future<Output = Result<Response<Body>, Infallible>>,
     mut reply: SendResponse<Piece>,
@@ -98,7 +98,7 @@ pub async fn answer(
     let is_complete = body.is_end_stream();
     let Ok(stream) = reply.send_response(Response::from_parts(head, ()), is_complete) else { return };
     if !is_complete {
-        // An error means that the client no longer waits for the answer.
+        // An error means that the client is no longer waiting for the answer.
         let _ = send_body(body, stream, &memory).await;
     }
 }
@@ -156,8 +156,7 @@ async fn send_data(
     Ok(())
 }
 
-/// Waits until the client takes more data. Ends the call if the client is stalled and others need
-/// the memory.
+/// Waits for send capacity. Resets the stream if the client has stalled and other calls need the memory.
 fn poll_capacity(
     stream: &mut SendStream<Piece>,
     memory: &CallMemory,

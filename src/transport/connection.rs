@@ -31,42 +31,42 @@ use super::{
     request::RequestBody,
 };
 
-/// How an HTTP/2 connection begins. No request of HTTP/1.1 does.
+/// The start of the HTTP/2 connection preface. No HTTP/1.1 request starts with these bytes.
 pub const HTTP2_BEGIN: &[u8] = b"PRI ";
 
-/// Time for the client to open TLS, and then the HTTP/2 connection. After that, pings show whether it is alive.
+/// The timeout for each of the TLS and HTTP/2 handshakes. After those, pings detect dead clients.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Time for the client to leave a connection that closes to make room.
+/// The grace period before an evicted connection is closed.
 const LEAVING_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// The bytes that a client may send on one stream, and on the whole connection, before the member
-/// has read them. A single stream cannot use up the window of the connection.
+/// The flow-control windows for a stream and for the whole connection. A single stream cannot
+/// exhaust the connection's window.
 const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 
-/// The memory that the HTTP/2 library allows for small frames that were not read. Each costs up to
-/// 256 bytes, so a client that fills its window with messages of two bytes stays below this limit.
-/// [`super::inbox`] soon joins such frames.
+/// The memory that the HTTP/2 library allows for small unread frames. Each costs up to 256 bytes,
+/// so a client that fills its window with two-byte messages stays below this limit.
+/// [`super::inbox`] soon coalesces such frames.
 const SMALL_FRAMES_BYTES_MAX: usize = 40 << 20;
 
-/// Calls that a client may cancel before the member has accepted them. The library reads up to 1
-/// MiB of frames at once, and an honest client may have cancelled all calls in it.
+/// The number of calls that a client can cancel before the member accepts them. The library reads up to 1 MiB
+/// of frames at once, and a well-behaved client may have cancelled every call in that batch.
 const CANCELLED_CALLS_MAX: usize = 16 << 10;
 
-/// Calls that the member has ended early, and for which the client may still send data. Each is
-/// remembered for the given time, and its data is ignored.
+/// How many locally reset streams to remember, and for how long. The client may still send data on
+/// them, which is ignored.
 const REFUSED_CALLS_MAX: usize = 1 << 10;
 const REFUSED_CALLS_TIME: Duration = Duration::from_secs(30);
 
-/// Calls that a connection begins before other tasks run. Otherwise thousands of calls would be queued ahead
-/// of the next heartbeat, and a burst would cause an election.
+/// The number of calls that a connection starts before yielding. Otherwise thousands of calls would
+/// be queued ahead of the next heartbeat, and a burst would cause an election.
 const CALLS_PER_TURN: usize = 16;
 
-/// Bytes of a request's headers.
+/// The maximum size of a request's headers.
 const HEADER_BYTES_MAX: u32 = 16 << 10;
 
-/// Request bodies are joined whenever this much has arrived.
+/// Unread request frames are coalesced each time this many bytes have arrived.
 const JOIN_INTERVAL_BYTES: u64 = 256 << 10;
 
 fn http2(settings: &Settings) -> h2::server::Builder {
@@ -80,13 +80,13 @@ fn http2(settings: &Settings) -> h2::server::Builder {
         .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
         .max_concurrent_reset_streams(REFUSED_CALLS_MAX)
         .reset_stream_duration(REFUSED_CALLS_TIME)
-        // This would count refusals over the whole life of a connection.
+        // Disabled, because this limit counts resets over the connection's whole lifetime.
         .max_local_error_reset_streams(None);
     http2
 }
 
-/// Serves a connection until the client closes it or is silent for too long. After `stop` it
-/// completes the calls in progress. Dropping the future closes the connection at once.
+/// Serves a connection until the client closes it or is silent for too long. After `stop` it drains
+/// the calls in flight. Dropping the future closes the connection at once.
 pub async fn serve<IO, S>(
     io: IO,
     mut service: S,
@@ -158,7 +158,7 @@ pub async fn serve<IO, S>(
     }
 }
 
-/// Opens TLS, if the port uses it. Returns the stream, and whether the client speaks HTTP/2.
+/// Performs the TLS handshake, if enabled. Returns the stream and whether the client speaks HTTP/2.
 async fn open<IO>(mut io: Counted<IO>, settings: &Settings) -> io::Result<(Either<Counted<IO>, BoxIo>, bool)>
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -176,7 +176,7 @@ where
     Ok((io, is_http2 || !settings.http1))
 }
 
-/// Begins a call, in its own task.
+/// Starts a call in its own task.
 fn begin<S>(
     service: &mut S,
     request: Request<RecvStream>,
@@ -207,7 +207,7 @@ async fn silence(pings: Option<PingPong>, connection: &Connection, settings: &Se
     }
 }
 
-/// Pings the client. While anything else arrives, the response may be late.
+/// Pings the client. The timeout is extended for as long as other data keeps arriving.
 async fn is_alive(pings: &mut PingPong, connection: &Connection, settings: &Settings) -> bool {
     let mut response = pin!(pings.ping(Ping::opaque()));
     loop {
@@ -222,11 +222,11 @@ async fn is_alive(pings: &mut PingPong, connection: &Connection, settings: &Sett
 
 /// Counts the bytes that are received and sent.
 ///
-/// It reports that it lacks vectored writes, as does [`quorate_client::env::BoxIo`].
+/// Like [`quorate_client::env::BoxIo`], it does not advertise support for vectored writes.
 pub struct Counted<IO> {
     io: IO,
     pub connection: Arc<Connection>,
-    /// The first bytes of the connection, until they are read again.
+    /// Bytes peeked from the start of the connection, to be replayed to the reader.
     begun: Vec<u8>,
 }
 
@@ -237,8 +237,7 @@ impl<IO> Counted<IO> {
 }
 
 impl<IO: AsyncRead + Unpin> Counted<IO> {
-    /// Waits for the first bytes of the connection, and returns whether they are `expected`. They are
-    /// read again afterwards.
+    /// Peeks at the first bytes of the connection and returns whether they match `expected`.
     pub async fn begins_with(&mut self, expected: &[u8]) -> io::Result<bool> {
         while self.begun.len() < expected.len() && expected.starts_with(&self.begun) {
             let mut byte = [0];

@@ -1,5 +1,4 @@
-//! The open connections of a port. Their number is limited. At the limit, idle ones are closed to
-//! make room for new ones.
+//! Tracks a port's open connections. At the connection limit, idle connections are evicted to admit new ones.
 
 use std::{
     cmp::Reverse,
@@ -23,12 +22,12 @@ use super::{
 /// Limits of one port.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The number of connections. Closing ones are not counted, so up to an eighth more may exist
-    /// for a moment.
+    /// The maximum number of connections. Those that are closing do not count, so the total can
+    /// briefly exceed this by an eighth.
     pub connections_max: usize,
     /// The name of `bytes_max`, for errors.
     pub bytes_name: &'static str,
-    /// The bytes that all calls may hold together.
+    /// The memory budget shared by all calls, in bytes.
     pub bytes_max: usize,
 }
 
@@ -45,7 +44,7 @@ pub struct Connections {
 struct Open {
     last_id: u64,
     by_id: BTreeMap<u64, Arc<Connection>>,
-    /// The number of connections that are closing to make room.
+    /// The number of evicted connections that are still closing.
     closing: usize,
 }
 
@@ -56,7 +55,7 @@ pub struct Connection {
     pub id: u64,
     /// The address of the client, if the transport knows it.
     pub address: Option<IpAddr>,
-    /// The memory that its calls hold.
+    /// The memory held by this connection's calls.
     pub share: Share,
     /// The request bodies that are still arriving.
     pub inboxes: Inboxes,
@@ -87,7 +86,7 @@ impl Connection {
         self.received.store(self.received() + bytes as u64, Relaxed);
     }
 
-    /// The bytes that have arrived on this connection.
+    /// Returns the number of bytes received.
     pub fn received(&self) -> u64 {
         self.received.load(Relaxed)
     }
@@ -97,12 +96,12 @@ impl Connection {
         self.sent.fetch_add(bytes as u64, Relaxed);
     }
 
-    /// The bytes that have passed in both directions.
+    /// Returns the total number of bytes sent and received.
     pub fn moved(&self) -> u64 {
         self.received() + self.sent.load(Relaxed)
     }
 
-    /// Resolves when the connection must close to make room.
+    /// Resolves when the connection is evicted.
     pub async fn must_close(&self) {
         self.close.cancelled().await;
     }
@@ -132,13 +131,13 @@ impl Connections {
         self.max
     }
 
-    /// The memory that the calls of all connections hold.
+    /// Returns the memory budget shared by all connections.
     pub fn memory(&self) -> &Memory {
         &self.memory
     }
 
-    /// Admits a connection from `address`. If the maximum is reached, others begin to close.
-    /// Returns `None` if that frees no room.
+    /// Admits a connection from `address`, evicting others if the port is at its limit. Returns
+    /// `None` if no slot can be freed.
     pub fn admit(self: &Arc<Self>, address: Option<IpAddr>) -> Option<Admitted> {
         let mut open = self.open.lock();
         if open.by_id.len() - open.closing >= self.max {
@@ -158,7 +157,7 @@ impl Connections {
 }
 
 impl Open {
-    /// Closes several connections at a time, because selecting them takes a pass over all.
+    /// Evicts several connections at a time, because choosing them requires a full scan.
     fn make_room(&mut self, max: usize) {
         for connection in self.expendable(max).into_iter().take(max / 64 + 1) {
             connection.close.cancel();
@@ -166,10 +165,9 @@ impl Open {
         }
     }
 
-    /// Returns the connections that may close, the best candidates first: idle ones come first,
-    /// then those of the address with the most connections, then those that have not been used for
-    /// the longest time. A busy connection may close only if its address has more than half of all
-    /// connections.
+    /// Returns the eviction candidates, best first. Idle connections rank first; ties go to the
+    /// address with the most connections, then to the least recently used connection. A busy
+    /// connection is a candidate only if its address holds more than half of all slots.
     fn expendable(&self, max: usize) -> Vec<Arc<Connection>> {
         let staying = || self.by_id.values().filter(|connection| !connection.close.is_cancelled());
         let mut by_address: HashMap<_, usize> = HashMap::new();
@@ -190,7 +188,7 @@ impl Open {
     }
 }
 
-/// An open connection. It is counted until this is dropped.
+/// A guard that counts a connection as open until it is dropped.
 #[derive(Debug)]
 pub struct Admitted {
     connections: Arc<Connections>,
@@ -198,7 +196,7 @@ pub struct Admitted {
 }
 
 impl Admitted {
-    /// Records that the connection is used now.
+    /// Marks the connection as just used.
     pub fn record_use(&self) {
         let used_at_ms = self.connections.opened.elapsed().as_millis() as u64;
         self.connection.used_at_ms.store(used_at_ms, Relaxed);

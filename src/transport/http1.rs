@@ -31,20 +31,21 @@ use super::{
     patience,
 };
 
-/// Time for the client to send the headers of a request. An idle connection is closed after it.
+/// The timeout for receiving request headers. It also serves as the idle timeout.
 const HEADER_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Bytes of a request's headers.
+/// The maximum size of a request's headers.
 const HEADER_BYTES_MAX: usize = 16 << 10;
 
-/// Serves the requests of a connection, one after the other. After `stop` it completes the current one.
+/// Serves a connection's requests sequentially. After `stop`, finishes the request in flight and returns.
 pub async fn serve<IO, S>(io: IO, service: S, admitted: &Admitted, stop: CancellationToken)
 where
     IO: AsyncRead + AsyncWrite + Unpin,
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
     let (connection, service) = (&admitted.connection, Mutex::new(service));
-    // Whether the request has arrived and its answer is not ready: the client then waits for this member.
+    // Set from the end of the request until its answer is ready. A silent client is then waiting,
+    // not stalled.
     let is_working = &Arc::new(AtomicBool::new(false));
     let answer = service_fn(|request: Request<Incoming>| {
         admitted.record_use();
@@ -83,7 +84,7 @@ where
     let _ = serving.await;
 }
 
-/// Resolves when the client has stalled while others need the memory that it holds.
+/// Resolves when the client has stalled while other connections need the memory that it holds.
 async fn hoards_memory(connection: &Connection, is_working: &AtomicBool) {
     loop {
         let before = connection.moved();

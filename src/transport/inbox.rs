@@ -1,9 +1,8 @@
-//! Joins small frames of requests that wait to be read.
+//! Coalesces small request frames that are waiting to be read.
 //!
-//! HTTP/2's flow control counts the bytes of a request, but the library needs about 250 bytes more
-//! for each frame. A client may send thousands of small frames while its stream waits, for example
-//! for a leader. The connection's task therefore joins the frames that have arrived and were not
-//! read, and counts them.
+//! HTTP/2's flow control counts the bytes of a request, but the library needs about 250 bytes more for each
+//! frame. A client may send thousands of small frames while its stream waits, for example for a leader. The
+//! connection's task therefore coalesces unread frames and charges them to the memory budget.
 
 use std::{
     collections::VecDeque,
@@ -44,7 +43,7 @@ impl Inbox {
         Inbox { frames: Mutex::new(frames), memory }
     }
 
-    /// Returns the next data, and lets the client send as much again.
+    /// Returns the next chunk of data and releases its flow-control capacity.
     pub fn poll_data(&self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
         let mut frames = self.frames.lock();
         if let Some(data) = frames.pop_joined() {
@@ -55,7 +54,7 @@ impl Inbox {
         poll_data(&mut frames.stream, cx)
     }
 
-    /// Joins the frames that were not read yet.
+    /// Coalesces the unread frames.
     fn join(&self, cx: &mut Context<'_>) {
         let mut frames = self.frames.lock();
         // This never waits, so it does not replace the waker of the request's reader.
@@ -87,7 +86,7 @@ impl Frames {
     }
 }
 
-/// Returns the next frame, and lets the client send as much again.
+/// Returns the next frame and releases its flow-control capacity.
 pub fn poll_data(stream: &mut RecvStream, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, h2::Error>>> {
     stream.poll_data(cx).map_ok(|data| {
         release(stream, data.len());
@@ -100,7 +99,7 @@ fn release(stream: &mut RecvStream, bytes: usize) {
     let _ = stream.flow_control().release_capacity(bytes);
 }
 
-/// The requests of a connection that have not arrived completely.
+/// A connection's partially received requests.
 #[derive(Debug, Default)]
 pub struct Inboxes(Mutex<Vec<Weak<Inbox>>>);
 
@@ -109,7 +108,7 @@ impl Inboxes {
         self.0.lock().push(Arc::downgrade(inbox));
     }
 
-    /// Joins the frames of all requests that were not read yet.
+    /// Coalesces the unread frames of every request.
     pub fn join(&self, cx: &mut Context<'_>) {
         self.0.lock().retain(|inbox| inbox.upgrade().inspect(|inbox| inbox.join(cx)).is_some());
     }

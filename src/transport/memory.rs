@@ -1,5 +1,4 @@
-//! Counts the memory that calls hold: requests that arrive or are in progress, and answers that
-//! wait to be sent.
+//! Accounts for the memory held by calls: requests being received or processed, and unsent answers.
 //!
 //! The limit applies to all connections of a port together. Three quarters of it are shared: any
 //! connection may use them, up to half of the limit. The last quarter is divided evenly among the
@@ -17,25 +16,25 @@ use quorate_types::Error;
 
 use super::connections::Connection;
 
-/// The bytes that are counted for each open call: its task, buffers and headers. Messages up to
-/// this size are not counted separately.
+/// The fixed charge for each open call, covering its task, buffers and headers. Messages up to this
+/// size are not charged separately.
 pub const CALL_BYTES: usize = 8 << 10;
 
-/// A connection reports to the total in units of this size. Otherwise all threads would update one
+/// A connection updates the total in units of this size. Otherwise all threads would contend on one
 /// counter for every call.
 const BLOCK_BYTES: usize = 16 << 10;
 
-/// Suggested delay before a client repeats a refused request. Stalled calls are ended by then.
+/// Suggested delay before a client retries a refused request. Stalled calls are aborted by then.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The memory for the calls of one port.
+/// The memory budget for the calls on one port.
 #[derive(Debug)]
 pub struct Memory {
     /// The name of the limit, for errors.
     limit_name: &'static str,
     bytes_max: usize,
-    /// The total that the connections have reported. Reports of two threads may arrive in any
-    /// order, so it can be negative for a moment.
+    /// The total that the connections have reported. Reports from different threads may arrive in
+    /// any order, so the total can briefly be negative.
     blocks: AtomicIsize,
     connections: AtomicUsize,
 }
@@ -49,7 +48,7 @@ impl Memory {
         self.bytes_max
     }
 
-    /// The bytes that all calls hold, without the last incomplete block of each connection.
+    /// Returns the bytes held by all calls, rounded down to whole blocks for each connection.
     pub fn held(&self) -> usize {
         self.blocks.load(Relaxed).max(0) as usize * BLOCK_BYTES
     }
@@ -110,7 +109,7 @@ impl Share {
         shared || own <= memory.bytes_max / 4 / memory.connections()
     }
 
-    /// Whether memory is short, and this connection holds more of it than the average one.
+    /// Whether memory is short, and this connection holds at least an average share.
     pub fn is_greedy(&self) -> bool {
         self.memory.is_short() && self.held() >= self.memory.held() / self.memory.connections()
     }
@@ -122,8 +121,7 @@ impl Drop for Share {
     }
 }
 
-/// The memory that one call holds. Its last owner releases it: the call, or the answer once it is
-/// sent.
+/// The memory held by one call. It is released once the call has completed and its answer has been sent.
 #[derive(Debug)]
 pub struct CallMemory {
     connection: Arc<Connection>,
@@ -131,14 +129,14 @@ pub struct CallMemory {
 }
 
 impl CallMemory {
-    /// Counts a new call, even if there is no room for it: it is refused later.
+    /// Charges a new call to the budget, even if the budget is exhausted. The service then refuses the call.
     pub fn new(connection: Arc<Connection>) -> Arc<CallMemory> {
         let memory = CallMemory { connection, held: AtomicUsize::new(0) };
         memory.hold(CALL_BYTES);
         Arc::new(memory)
     }
 
-    /// A call on a connection of its own, without a limit.
+    /// Creates a call on its own connection, with no memory limit.
     #[cfg(test)]
     pub fn unlimited() -> Arc<CallMemory> {
         let memory = Arc::new(Memory::new("limits.test", usize::MAX));
@@ -150,7 +148,7 @@ impl CallMemory {
         &self.connection
     }
 
-    /// Checks that there is room for `bytes` more.
+    /// Checks that another `bytes` would fit in the budget.
     ///
     /// # Errors
     /// `Overloaded`, with the name and the value of the limit.
@@ -161,7 +159,7 @@ impl CallMemory {
         }
     }
 
-    /// Counts `bytes` more, if there is room.
+    /// Reserves `bytes` if they fit in the budget.
     ///
     /// # Errors
     /// `Overloaded`, with the name and the value of the limit.
@@ -171,24 +169,24 @@ impl CallMemory {
         Ok(())
     }
 
-    /// Counts `bytes` more, which are already in memory.
+    /// Charges `bytes` unconditionally, for data that is already in memory.
     pub fn hold(&self, bytes: usize) {
         self.held.fetch_add(bytes, Relaxed);
         self.connection.share.hold(bytes);
     }
 
-    /// Releases some of the bytes that were counted.
+    /// Returns `bytes` to the budget.
     pub fn release(&self, bytes: usize) {
         self.held.fetch_sub(bytes, Relaxed);
         self.connection.share.release(bytes);
     }
 
-    /// Whether a call that waits for its client must be ended, because others need the memory.
+    /// Returns whether a call that is waiting for its client must be aborted to free memory for others.
     pub fn must_yield(&self) -> bool {
         self.connection.share.is_greedy()
     }
 
-    /// The error for a call that finds no room.
+    /// Returns the error for a call that exceeds the budget.
     pub fn exhausted(&self) -> Error {
         let memory = &self.connection.share.memory;
         let (what, limit) = (memory.limit_name.to_owned(), memory.bytes_max as u64);

@@ -1,16 +1,16 @@
 //! Serves gRPC over HTTP/2, to clients and to peers. The limits apply to all connections of a port
 //! together, so no client can exhaust the member's memory or file descriptors.
 //!
-//! - *Connections.* Their number is limited. At the limit, idle ones are closed (`connections`). A
-//!   connection must begin to speak HTTP/2 within seconds, and answer pings from then on.
+//! - *Connections.* At the connection limit, idle connections are evicted (`connections`). A new
+//!   connection must complete its handshake within seconds and, over HTTP/2, answer pings from then on.
 //! - *Memory.* Requests count from their first byte until their call has ended, answers until they
-//!   are sent (`memory`). Beyond the limit, calls are refused, and calls of the greediest
-//!   connections end if their clients neither send nor read.
+//!   are sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
+//!   connections that hold the most memory.
 //! - *TLS.* The handshake runs in the connection's own task (`tls`).
 //! - *Cancelled calls and small messages* never close a connection.
 //!
-//! It uses the `h2` library directly, because hyper and tonic's server support only some of this
-//! (docs/adr/0015-http2.md).
+//! This module uses the `h2` library directly, because hyper and tonic's server support only some
+//! of this (docs/adr/0015-http2.md).
 
 mod answer;
 mod connection;
@@ -56,22 +56,22 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// How the connections of a port are served.
 #[derive(Clone)]
 pub struct Settings {
-    /// Concurrent calls on a connection; HTTP/2 makes the client wait with further ones.
+    /// The maximum number of concurrent calls per connection. Further calls queue in the client.
     pub calls_max: u32,
     /// The largest message that the services accept, in bytes.
     pub message_bytes_max: usize,
-    /// Silence after which a client is pinged.
+    /// How long a client can be silent before it is pinged.
     pub ping_interval: Duration,
-    /// Time for the response before the connection is closed.
+    /// How long to wait for a ping response before closing the connection.
     pub ping_timeout: Duration,
-    /// Whether clients may speak HTTP/1.1, too.
+    /// Whether HTTP/1.1 is accepted in addition to HTTP/2.
     pub http1: bool,
     /// Encrypts the connections. Without it, clients speak plain HTTP.
     pub tls: Option<Arc<Acceptor>>,
 }
 
-/// Serves the connections of `incoming` until `stop`, then completes the calls in progress. The
-/// requests carry their [`CallMemory`] as an extension. Dropping the future closes all connections.
+/// Serves the connections of `incoming` until `stop`, then drains the calls in flight. The requests
+/// carry their [`CallMemory`] as an extension. Dropping the future closes all connections.
 pub async fn serve<IO, S>(
     connections: Arc<Connections>,
     settings: Settings,
@@ -86,16 +86,15 @@ pub async fn serve<IO, S>(
     let mut serving = JoinSet::new();
     accept(incoming, &stop, &mut serving, |io: IO| {
         let admitted = connections.admit(address(&io))?;
-        // Each connection has its own token, because all waits for a shared one would compete for a
-        // lock.
+        // Each connection has its own token, because waiters on a shared one would contend for its lock.
         Some(connection::serve(io, service.clone(), admitted, settings.clone(), stop.child_token()))
     })
     .await;
     while serving.join_next().await.is_some() {}
 }
 
-/// Accepts connections until `stop`, and spawns what `serve` returns for them. It returns `None` if
-/// a connection is not admitted, which closes it.
+/// Accepts connections until `stop`, and spawns the future that `serve` returns for each. `serve`
+/// returns `None` to reject and close a connection.
 async fn accept<IO, F>(
     incoming: impl Stream<Item = io::Result<IO>>,
     stop: &CancellationToken,

@@ -1,4 +1,4 @@
-//! Measures how long a call waits for its client to send or to take data.
+//! Measures how long a call waits for its client to send or read data.
 
 use std::{
     pin::Pin,
@@ -11,28 +11,28 @@ use tokio::time::{Sleep, sleep};
 /// Interval at which the progress of a waiting call is checked.
 pub const INTERVAL: Duration = Duration::from_secs(2);
 
-/// A client that moved fewer bytes within an interval counts as stalled.
+/// A client that transfers fewer bytes than this in one interval counts as stalled.
 pub const BYTES_MIN: usize = 4 << 10;
 
-/// The wait of one call for its client. The timer is created only if the call has to wait.
+/// Tracks how long one call has waited for its client. The timer is created only if the call has to wait.
 #[derive(Default)]
 pub struct Patience {
     timer: Option<Pin<Box<Sleep>>>,
-    /// Bytes moved since the last check.
+    /// Bytes transferred since the last check.
     moved: usize,
     waited: Duration,
 }
 
 /// The result of a check.
 pub struct Check {
-    /// The client has moved almost nothing since the last check.
+    /// Whether the client has transferred almost nothing since the last check.
     pub is_stalled: bool,
     /// The time since the wait began.
     pub waited: Duration,
 }
 
 impl Patience {
-    /// Records that the client has sent or taken data.
+    /// Records that the client has sent or read data.
     pub fn record(&mut self, bytes: usize) {
         self.moved = self.moved.saturating_add(bytes);
     }

@@ -1,5 +1,5 @@
-//! The body of a request, as tonic reads it: counts its messages, and limits how long the member
-//! waits for the rest of one.
+//! The request body that tonic reads. It charges each message to the memory budget, and times out
+//! partially received messages.
 
 use std::{
     mem,
@@ -33,12 +33,12 @@ pub struct RequestBody {
     patience: Patience,
 }
 
-/// Most requests arrive at once and are read directly. The others are registered with their
-/// connection, which joins their small frames.
+/// The source of a request's frames. Most requests arrive in one piece and are read directly. The
+/// rest are registered with their connection, which coalesces their small frames.
 enum Frames {
     Direct(RecvStream),
     Joined(Arc<Inbox>),
-    /// Only during the change from `Direct` to `Joined`.
+    /// A placeholder during the transition from `Direct` to `Joined`.
     Moving,
 }
 
@@ -64,14 +64,14 @@ impl Frames {
 }
 
 impl RequestBody {
-    /// Messages above `message_bytes_max` are not counted, because tonic refuses them at their
-    /// header.
+    /// Wraps a stream. Messages above `message_bytes_max` are not charged, because tonic refuses
+    /// them as soon as it reads their header.
     pub fn new(stream: RecvStream, memory: Arc<CallMemory>, message_bytes_max: usize) -> RequestBody {
         let messages = Messages { bytes_max: message_bytes_max, ..Messages::default() };
         RequestBody { frames: Frames::Direct(stream), messages, memory, patience: Patience::default() }
     }
 
-    /// Waits for the rest of a message. Fails if it takes too long, or if others need the memory.
+    /// Waits for the rest of a message. Fails on timeout, or if the client stalls while memory is short.
     fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
         loop {
             let check = ready!(self.patience.poll_check(cx));
@@ -125,7 +125,7 @@ impl Body for RequestBody {
     }
 }
 
-/// Follows the messages in a request. Each has a header: a flag, and its length in four bytes.
+/// Tracks message boundaries in a request. Each message starts with a flag byte and a four-byte length.
 #[derive(Default)]
 struct Messages {
     header: [u8; HEADER_BYTES],
@@ -133,8 +133,8 @@ struct Messages {
     header_bytes: usize,
     /// Bytes of the message that have not arrived.
     missing: usize,
-    /// What the message is counted with. It is released when the next one begins, because only
-    /// then has the service taken this one. The call releases the last one.
+    /// The bytes charged for the current message. They are released when the next message starts, because
+    /// only then has the service consumed this one. The last charge is released with the call.
     held: usize,
     count: u64,
     bytes_max: usize,
@@ -143,10 +143,10 @@ struct Messages {
 const HEADER_BYTES: usize = 5;
 
 impl Messages {
-    /// Counts each message when its header is complete.
+    /// Charges each message to the memory budget once its header is complete.
     ///
     /// # Errors
-    /// `Overloaded` if there is no room for a message.
+    /// `Overloaded` if a message does not fit in the budget.
     fn follow(&mut self, mut data: &[u8], memory: &CallMemory) -> Result<(), Error> {
         while !data.is_empty() {
             if self.missing > 0 {
@@ -179,7 +179,7 @@ impl Messages {
         Ok(())
     }
 
-    /// Whether a message has begun and is not complete.
+    /// Returns whether a message has been partially received.
     fn is_partial(&self) -> bool {
         self.missing > 0 || self.header_bytes > 0
     }

@@ -1,4 +1,5 @@
-//! Tests the transport with raw HTTP/2 clients, which do what gRPC libraries do not, or seldom.
+//! Tests the transport with raw HTTP/2 clients, which can behave in ways that gRPC libraries rarely
+//! or never do.
 
 use std::{
     future::{Ready, ready},
@@ -26,7 +27,7 @@ const SETTINGS: Settings = Settings {
 
 type Answer = Result<Response<Body>, Infallible>;
 
-/// Serves one connection with `service`. Returns its other end.
+/// Serves one connection with `service`. Returns the client end.
 fn served<F>(
     bytes_max: usize,
     service: impl Fn(Request<Body>) -> F + Clone + Send + Sync + 'static,
@@ -43,7 +44,7 @@ where
     (client, connections)
 }
 
-/// Opens HTTP/2 with these windows for answers.
+/// Opens an HTTP/2 connection with the given receive window.
 async fn connect(io: DuplexStream, window: u32) -> SendRequest<Bytes> {
     let mut client = h2::client::Builder::new();
     client.initial_window_size(window).initial_connection_window_size(window.max(65_535));
@@ -78,7 +79,7 @@ async fn read(mut body: Body) -> Result<usize, tonic::Status> {
     Ok(size)
 }
 
-/// Answers a call with a new connection's worth of trust: an empty request on the same connection.
+/// Asserts that the connection is still usable by sending an empty request.
 async fn assert_open(requests: &SendRequest<Bytes>) {
     let (answer, _) = requests.clone().ready().await.expect("open").send_request(post(), true).expect("sent");
     assert_eq!(answer.await.expect("an answer").status(), 200);
@@ -145,8 +146,8 @@ async fn thousands_of_cancelled_calls_do_not_close_the_connection() {
     }
 }
 
-/// Each message is a frame. While nothing is read, they must neither close the connection nor take
-/// more memory than is counted.
+/// Each message is a separate frame. Unread frames must neither close the connection nor use more
+/// memory than is accounted for.
 #[tokio::test]
 async fn small_messages_wait_until_they_are_read() {
     const STREAMS: usize = 10;
@@ -225,7 +226,7 @@ async fn half_received_messages_are_refused_beyond_the_limit_and_end_in_time() {
     assert_eq!(connections.memory().held(), 0);
 }
 
-/// Nine answers of 1 MiB are not read. They are counted until their calls are ended.
+/// Leaves nine 1 MiB answers unread. They count against the budget until their calls are aborted.
 #[tokio::test(start_paused = true)]
 async fn calls_whose_answers_are_not_read_end_when_memory_is_short() {
     let (client, connections) = served(8 * MIB, |_| async {
@@ -246,7 +247,7 @@ async fn calls_whose_answers_are_not_read_end_when_memory_is_short() {
     assert!(connections.memory().held() <= 6 * MIB, "{} bytes", connections.memory().held());
 }
 
-/// A body of any frames.
+/// A body made of arbitrary frames.
 struct Frames(stream::BoxStream<'static, Result<http_body::Frame<Bytes>, tonic::Status>>);
 
 impl http_body::Body for Frames {

@@ -1,4 +1,4 @@
-//! Accepts TLS connections, and tells clients that fail why.
+//! Accepts TLS connections, and tells rejected clients what went wrong.
 
 use std::{error::Error, io, sync::Arc, time::Duration};
 
@@ -20,13 +20,13 @@ use tokio_rustls::TlsAcceptor;
 
 use super::connection::{Counted, HTTP2_BEGIN};
 
-/// The type of the first record of every TLS connection. No request in plain HTTP begins with it.
+/// The type of the first record of every TLS connection. No plaintext HTTP request begins with it.
 const TLS_BEGIN: &[u8] = &[22];
 
-/// The name of HTTP/2 in the handshake.
+/// The ALPN identifier for HTTP/2.
 const HTTP2: &[u8] = b"h2";
 
-/// Time for a client that speaks plain HTTP to send its first call.
+/// How long to wait for a plaintext client to send its first call.
 const CALL_TIME: Duration = Duration::from_millis(100);
 
 /// The answer to clients that speak plain HTTP.
@@ -40,18 +40,18 @@ pub struct Acceptor {
     log: LogLimit,
 }
 
-/// Made from the current files.
+/// The configuration built from the current certificate files.
 struct Current {
     server: Arc<ServerConfig>,
     trusted: Arc<RootCertStore>,
 }
 
 impl Acceptor {
-    /// Accepts clients. If the files have a CA, each client must present a certificate that it has
-    /// signed.
+    /// Creates an acceptor for clients. If `files` includes a CA, each client must present a
+    /// certificate signed by that CA.
     ///
     /// # Errors
-    /// Fails if a file cannot be used, and names it.
+    /// Fails if a file cannot be used. The error names the file.
     pub fn for_clients(files: TlsFiles) -> Result<Acceptor, String> {
         Ok(Acceptor {
             current: Reloaded::new(files, configure)?,
@@ -60,26 +60,26 @@ impl Acceptor {
         })
     }
 
-    /// Accepts only members. The same CA may sign the certificates of clients, but those are not valid
-    /// for servers, as the certificate of a member must be.
+    /// Creates an acceptor that admits only members. The same CA can also sign client certificates:
+    /// unlike a member's certificate, they are not valid for server authentication.
     ///
     /// # Errors
-    /// Fails if a file cannot be used, and names it.
+    /// Fails if a file cannot be used. The error names the file.
     pub fn for_members(files: TlsFiles) -> Result<Acceptor, String> {
         Ok(Acceptor { members_only: true, ..Acceptor::for_clients(files)? })
     }
 
-    /// Opens TLS. Returns the stream, and whether the client has chosen HTTP/2.
+    /// Performs the TLS handshake. Returns the stream and whether the client negotiated HTTP/2.
     ///
     /// # Errors
-    /// Fails once a client that is refused has closed the connection. The caller limits the time.
+    /// Fails if the client is refused, but only after it has disconnected. The caller must apply a timeout.
     pub async fn accept<IO>(&self, mut io: Counted<IO>) -> io::Result<(BoxIo, bool)>
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         if !io.begins_with(TLS_BEGIN).await? {
             let answer = plain_answer(io.begins_with(HTTP2_BEGIN).await?);
-            // A client reports the answer only to calls that it has sent.
+            // A client surfaces this error only on calls that it has already sent.
             sleep(CALL_TIME).await;
             io.write_all(&answer).await?;
             return Err(self.refuse(io, io::Error::other("the client does not speak TLS")).await);
@@ -110,7 +110,7 @@ impl Acceptor {
             let client = io.connection.address.map(tracing::field::display);
             tracing::warn!(client, %error, "refused a connection; similar failures are not logged for a while");
         }
-        // The client may have closed it already.
+        // The client may have already closed the connection.
         let _ = io.shutdown().await;
         let _ = copy(&mut io, &mut sink()).await;
         error
@@ -132,7 +132,7 @@ fn configure(certificates: &Certificates) -> Result<Current, Box<dyn Error + Sen
     Ok(Current { server: Arc::new(server), trusted })
 }
 
-/// Fails unless the other side's certificate is also valid for servers.
+/// Fails unless the peer's certificate is also valid for server authentication.
 fn check_member(session: &ServerConnection, trusted: &RootCertStore) -> Result<(), rustls::Error> {
     let Some([certificate, intermediates @ ..]) = session.peer_certificates() else {
         return Err(rustls::Error::NoCertificatesPresented);
@@ -146,13 +146,13 @@ fn check_member(session: &ServerConnection, trusted: &RootCertStore) -> Result<(
     )
 }
 
-/// Says in plain HTTP that the port needs TLS.
+/// Returns a plaintext response saying that the port requires TLS.
 fn plain_answer(is_http2: bool) -> Vec<u8> {
     if !is_http2 {
         let headers = "HTTP/1.1 400 Bad Request\r\ncontent-type: text/plain\r\nconnection: close";
         return format!("{headers}\r\n\r\n{NEEDS_TLS}\n").into_bytes();
     }
-    // Frames of RFC 9113: length, type, flags and stream; then the last stream and the error.
+    // RFC 9113 frames: length, type, flags and stream id. GOAWAY adds the last stream id and an error code.
     let settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     let go_away = [0, 0, 8 + NEEDS_TLS.len() as u8, 7, 0, 0, 0, 0, 0];
     let inadequate_security = [0, 0, 0, 0, 0, 0, 0, 12];

@@ -1,5 +1,5 @@
-//! Counts the bytes of events that all watches of a member hold, so that unread watches cannot
-//! exhaust memory.
+//! Tracks the total size of the events buffered by a member's watches, so that unread watches
+//! cannot exhaust memory.
 
 use std::sync::{
     Arc,
@@ -15,14 +15,14 @@ pub struct Budget {
 }
 
 impl Budget {
-    /// Returns whether `bytes` more fit into the budget.
+    /// Returns whether another `bytes` bytes fit in the budget.
     pub fn has_room(&self, bytes: usize) -> bool {
         self.held() + bytes <= WATCHES_BYTES_MAX
     }
 
-    /// Returns how many bytes a watch may collect in one step of catching up. If the budget is
-    /// exhausted, one byte lets it collect a single revision, so that a watch with an active reader
-    /// still makes progress.
+    /// Returns how many bytes a watch may collect in one catch-up step. If the budget is exhausted,
+    /// the result is one byte, which allows a single revision, so that a watch with an active
+    /// reader still makes progress.
     pub fn catch_up_bytes(&self) -> usize {
         if self.has_room(HISTORY_BYTES) { HISTORY_BYTES } else { 1 }
     }

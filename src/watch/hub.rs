@@ -1,5 +1,4 @@
-//! The hub of a member's watches. It receives every commit and delivers its events to the
-//! subscriptions.
+//! The watch hub receives every commit and delivers its events to the subscriptions.
 
 use std::{
     collections::BTreeMap,
@@ -54,13 +53,13 @@ pub struct Shared {
     watches_max: usize,
     next_id: AtomicU64,
     pub budget: Arc<Budget>,
-    /// Limits the watches that read history at the same time.
+    /// Limits the number of concurrent history reads.
     history_permits: Arc<Semaphore>,
 }
 
-/// The synced subscriptions. Its lock orders joining and dispatching.
+/// The synced subscriptions. The lock around this struct serializes adding subscriptions with dispatching.
 struct Synced {
-    /// The first revision that is not dispatched yet.
+    /// The first revision that has not been dispatched yet.
     next: Revision,
     index: Index,
 }
@@ -94,8 +93,8 @@ impl Hub {
         }
     }
 
-    /// Continues at `revision` after a snapshot has replaced the state. Watches read the revisions
-    /// between from the new state's history, unless they are compacted.
+    /// Continues at `revision` after a snapshot has replaced the state. Watches read the skipped
+    /// revisions from the new state's history, unless they are compacted.
     pub fn reset(&self, revision: Revision) {
         *self.shared.ring.lock() = Ring::new(revision + 1);
         self.shared.published.notify_one();
@@ -167,14 +166,14 @@ impl Hub {
         self.shared.watches_max.min(Semaphore::MAX_PERMITS) - self.shared.watch_permits.available_permits()
     }
 
-    /// The bytes of events that watches have not sent yet.
+    /// The total size of the events that watches have not sent yet.
     pub fn buffered_bytes(&self) -> usize {
         self.shared.budget.held()
     }
 }
 
 impl Shared {
-    /// Returns the reason why the hub was closed as an error.
+    /// Fails with the close reason if the hub has been closed.
     pub fn check_open(&self) -> Result<(), Error> {
         self.closed.get().map_or(Ok(()), |reason| Err(reason.clone()))
     }
@@ -185,7 +184,7 @@ impl Shared {
         Arc::new(Subscription::new(id, watch, next, self.budget.clone()))
     }
 
-    /// Makes a subscription synced if its watch has received everything before `next` and the
+    /// Marks a subscription as synced if its watch has received everything before `next` and the
     /// dispatcher has not passed `next`. Returns whether it did.
     pub fn sync(&self, subscription: &Arc<Subscription>, next: Revision) -> bool {
         let mut synced = self.synced.lock();
@@ -202,8 +201,8 @@ impl Shared {
         self.synced.lock().index.remove(subscription);
     }
 
-    /// Returns the last dispatched revision. A caller that looks into a synced subscription's inbox
-    /// afterwards finds all events up to this revision there.
+    /// Returns the last dispatched revision. All matching events up to this revision have already
+    /// been delivered to the inbox of every synced subscription.
     pub fn dispatched(&self) -> Revision {
         self.dispatched.load(Ordering::Acquire)
     }
@@ -213,15 +212,15 @@ impl Shared {
         self.ring.lock().since(from, RING_COMMITS)
     }
 
-    /// Reads a chunk of history for a watch that catches up, as soon as a permit is free.
+    /// Reads a chunk of history for a watch that is catching up, as soon as a permit is free.
     ///
-    /// This runs in a separate task, because a watch is polled only while its reader takes events:
-    /// a permit held by a watch that is not read would never be released.
+    /// This runs in a separate task, because a watch is polled only while its reader consumes
+    /// events: a permit held by an unread watch would never be released.
     pub async fn history(&self, subscription: Arc<Subscription>, from: Revision) -> Result<Found, ReadError> {
         let (state, permits, budget) =
             (self.state.clone(), self.history_permits.clone(), self.budget.clone());
         let reading = AbortOnDropHandle::new(tokio::spawn(async move {
-            // The semaphore is never closed, so this is always a permit.
+            // The semaphore is never closed, so this cannot fail.
             let permit = permits.acquire_owned().await;
             let reading = blocking(move || {
                 let _permit = permit;
@@ -262,7 +261,7 @@ impl Shared {
     }
 
     /// Moves the dispatcher to the start of the ring. All subscriptions become unsynced: their
-    /// watches read the skipped revisions from the history, or end with an error if these are
+    /// watches read the skipped revisions from the history, or end with an error if those have been
     /// compacted.
     fn skip_to_ring(&self) {
         let mut synced = self.synced.lock();
@@ -284,7 +283,7 @@ impl Shared {
     }
 }
 
-/// The error of a history read that panicked or was cut off by the end of the runtime.
+/// The error for a history read that panicked or was cancelled by runtime shutdown.
 fn read_failed<T>(reason: impl fmt::Display) -> Result<T, ReadError> {
     Err(ReadError::Broken(Corruption::Damaged(format!("reading history: {reason}"))))
 }
@@ -292,7 +291,7 @@ fn read_failed<T>(reason: impl fmt::Display) -> Result<T, ReadError> {
 impl Synced {
     /// Delivers the events of one revision to the subscriptions that match them.
     fn deliver(&mut self, events: &[Event]) {
-        // Ordered by id, so that a simulation is repeatable.
+        // Ordered by id, so that a simulation is deterministic.
         let mut matches: BTreeMap<u64, (Arc<Subscription>, Vec<usize>)> = BTreeMap::new();
         for (at, event) in events.iter().enumerate() {
             for subscription in self.index.matching(&event.kv.key).filter(|one| one.wants(event)) {

@@ -14,8 +14,8 @@ use super::subscription::Subscription;
 type Subscriptions = BTreeMap<u64, Arc<Subscription>>;
 
 /// The synced subscriptions by key range. A lookup costs one hash of the key, one hash per distinct
-/// *length* of a watched prefix, and one comparison per subscription to any other range, which are
-/// rare.
+/// *length* of a watched prefix, and one comparison per subscription to any other kind of range.
+/// Such ranges are rare.
 #[derive(Default)]
 pub struct Index {
     keys: HashMap<Bytes, Subscriptions>,

@@ -1,5 +1,5 @@
-//! Watches: each one receives every change of its keys exactly once, in revision order, with the
-//! changes of one revision together.
+//! Watches: each one receives every change to its keys exactly once, in revision order, with the
+//! changes of one revision grouped together.
 //!
 //! ```text
 //!   apply ──publish──▶ ring ──▶ dispatcher ──▶ inbox of a synced subscription ──▶ Watcher::next
@@ -10,8 +10,8 @@
 //! - *The apply path never waits.* [`Hub::publish`] pushes the events of a commit into a bounded
 //!   ring.
 //! - One task, [`Hub::dispatch`], moves events from the ring to the *synced* subscriptions. The
-//!   index finds the subscriptions of a key without scanning all of them. If the ring has overtaken
-//!   the dispatcher, it reads the state's history instead.
+//!   index finds the subscriptions for a key without scanning all of them. If the ring has
+//!   overtaken the dispatcher, the dispatcher reads the state's history instead.
 //! - Each subscription has a bounded inbox. When the inbox is full, the subscription becomes
 //!   *unsynced*: its watcher drains the inbox, then reads what it missed from the ring or from the
 //!   history, at its reader's pace, until it has caught up with the dispatcher. A slow reader
@@ -25,7 +25,7 @@
 //!
 //! A large revision is sent in parts, and [`Output::Events`] says whether more parts follow.
 //!
-//! The history is complete down to the compact revision. A watch that still needs older events ends
+//! The history is complete back to the compact revision. A watch that still needs older events ends
 //! with [`Error::Compacted`](quorate_types::Error::Compacted).
 //!
 //! A watch reports what this member has applied, which may be behind the leader. Response headers
@@ -48,31 +48,31 @@ pub use self::{
     watcher::{Output, Watcher, wire_bytes},
 };
 
-/// Bytes of recent events in the ring. Older events are read from the history.
+/// Maximum size of the events in the ring. Older events are read from the history.
 const RING_BYTES_MAX: usize = 8 << 20;
 
-/// Revisions in the ring: a few seconds of usual load, so that a watch that moves to another member
-/// rarely has to read the history.
+/// Maximum number of revisions in the ring. This covers a few seconds of typical load, so that a
+/// watch that moves to another member rarely has to read the history.
 const RING_REVISIONS_MAX: u64 = 4096;
 
-/// Revisions in the inbox of a subscription. One more makes it unsynced.
+/// Maximum number of revisions in an inbox. On overflow, the subscription becomes unsynced.
 const INBOX_REVISIONS_MAX: usize = 256;
 
-/// Bytes in the inbox of a subscription. An empty inbox accepts one revision of any size.
+/// Maximum size of an inbox. An empty inbox accepts one revision of any size.
 const INBOX_BYTES_MAX: usize = 256 << 10;
 
-/// Bytes that all watches of a member hold, in inboxes and in results of catching up. Above this
+/// Maximum bytes buffered by all of a member's watches, in inboxes and catch-up results. Above this
 /// limit a subscription with a non-empty inbox becomes unsynced when it is offered more, and an
 /// unsynced watch reads one revision at a time. This keeps many unread watches from exhausting
 /// memory.
 const WATCHES_BYTES_MAX: usize = 64 << 20;
 
-/// Bytes of history per read. It bounds the memory of a watch that catches up, and the time for
-/// which the read blocks compaction.
+/// Bytes of history per read. It bounds the memory of a watch that is catching up, and how long the
+/// read blocks compaction.
 const HISTORY_BYTES: usize = 256 << 10;
 
-/// Concurrent history reads by watches; others wait for a permit. Each read occupies a thread, and
-/// the state runs them one at a time. The dispatcher needs no permit.
+/// Maximum number of concurrent history reads by watches; others wait for a permit. Each read
+/// occupies a thread, and the state runs them one at a time. The dispatcher needs no permit.
 const HISTORY_READS_MAX: usize = 2;
 
 /// Approximate size of one part of a revision, previous pairs included. Previous pairs are read
@@ -83,7 +83,7 @@ const PART_BYTES: usize = 1 << 20;
 /// Upper bound for the encoded size of a key-value pair without its key and value.
 const PAIR_BYTES: usize = 64;
 
-/// Commits copied from the ring at a time.
+/// Number of commits copied from the ring at a time.
 const RING_COMMITS: usize = 32;
 
 /// Up to this many previous pairs are read on the runtime's thread; more are read on a blocking

@@ -7,7 +7,7 @@ use quorate_types::Revision;
 
 use super::{RING_BYTES_MAX, RING_REVISIONS_MAX};
 
-/// The events of consecutive revisions, which end before `end`.
+/// The events of consecutive revisions up to, but not including, `end`.
 pub struct Commit {
     /// The first revision after this commit.
     pub end: Revision,
@@ -33,14 +33,14 @@ pub fn size(event: &Event) -> usize {
     size_of::<Event>() + event.kv.key.len() + event.kv.value.len()
 }
 
-/// The result of reading the ring from some revision on.
+/// The result of reading the ring from a given revision.
 pub enum Recent {
     /// The next commits, but not necessarily all of them. The first may begin before the requested
     /// revision.
     Commits(Vec<Arc<Commit>>),
     /// The requested revision is not published yet.
     Nothing,
-    /// The requested revision has left the ring, which now begins at this one.
+    /// The requested revision has been evicted. The ring now begins at the given revision.
     Gone(Revision),
 }
 
@@ -58,9 +58,9 @@ impl Ring {
         Ring { from: next, next, bytes: 0, commits: VecDeque::new() }
     }
 
-    /// Adds the commit that brought the state to `revision`, then drops the oldest commits until
-    /// the ring is within its bounds. A commit that exceeds them alone is dropped as well. Returns
-    /// false if the commit made no revision.
+    /// Adds the commit that brought the state to `revision`, then evicts the oldest commits until
+    /// the ring is within its bounds. A commit that exceeds them on its own is evicted as well.
+    /// Returns false if the commit did not create a revision.
     pub fn push(&mut self, events: Vec<Event>, revision: Revision) -> bool {
         if revision < self.next {
             return false;

@@ -37,7 +37,7 @@ impl Group {
     }
 }
 
-/// The result of one step of catching up.
+/// The result of one catch-up step.
 pub struct Found {
     pub groups: VecDeque<Group>,
     /// The revision to continue from.
@@ -73,7 +73,7 @@ pub enum SyncState {
 /// Events that the dispatcher has delivered and the watch has not sent yet.
 pub struct Inbox {
     pub sync: SyncState,
-    /// A progress report was requested and not sent yet.
+    /// Whether a requested progress report is still pending.
     pub progress_requested: bool,
     groups: VecDeque<Group>,
     bytes: usize,
@@ -116,8 +116,8 @@ impl Subscription {
         if event.deleted { !self.watch.no_delete } else { !self.watch.no_put }
     }
 
-    /// Selects the events that match this subscription, from revision `next` on, until the budget's
-    /// limit for one step is reached.
+    /// Selects the events that match this subscription, starting at revision `next`, until the size
+    /// limit for one catch-up step is reached.
     pub fn find<'a>(&self, commits: impl IntoIterator<Item = &'a Commit>, next: Revision) -> Found {
         let mut found = Found { groups: VecDeque::new(), next };
         let (bytes_max, mut bytes) = (self.budget.catch_up_bytes(), 0);
@@ -167,8 +167,7 @@ impl Subscription {
         accepted
     }
 
-    /// Makes the subscription unsynced: the dispatcher delivers no event of revision `next` or
-    /// later.
+    /// Marks the subscription as unsynced: the dispatcher delivers no event of revision `next` or later.
     pub fn unsync(&self, next: Revision) {
         let mut inbox = self.inbox.lock();
         if let SyncState::Synced { from } = inbox.sync {
@@ -186,7 +185,7 @@ pub struct ProgressRequest {
 
 impl ProgressRequest {
     /// Asks the watch to report its progress after the events that it has already received.
-    /// Requests that arrive before the report share one report.
+    /// Requests that arrive before the report is sent are coalesced.
     pub fn send(&self) {
         self.subscription.inbox.lock().progress_requested = true;
         self.subscription.changed.notify_one();

@@ -97,7 +97,7 @@ fn line(event: &WatchEvent) -> String {
     }
 }
 
-/// Formats the next output of the watch. "nothing" means that none came for ten seconds.
+/// Formats the next output of the watch. "nothing" means that none arrived within ten seconds.
 async fn output(watcher: &mut Watcher) -> String {
     match tokio::time::timeout(Duration::from_secs(10), watcher.next()).await {
         Err(_) => "nothing".to_owned(),

@@ -26,7 +26,7 @@ pub enum Output {
     Created(Revision),
     /// The matching events of one revision, in order: all of them, or the next part.
     Events {
-        /// The revision that made these events.
+        /// The revision that produced these events.
         revision: Revision,
         /// The events of this part.
         events: Vec<WatchEvent>,
@@ -43,18 +43,18 @@ pub struct Watcher {
     hub: Arc<Shared>,
     subscription: Arc<Subscription>,
     created: bool,
-    /// Found while catching up and not sent yet. These events precede everything in the inbox.
+    /// Events found while catching up that have not been sent yet. They precede everything in the inbox.
     found: VecDeque<Group>,
     sending: Option<Sending>,
     /// All matching events up to this revision have been sent.
     sent_revision: Revision,
     last_sent: Instant,
-    /// Whether the watch has taken a step of catching up since the last output.
+    /// Whether the watch has taken a catch-up step since the last output.
     tried_to_catch_up: bool,
     _permit: OwnedSemaphorePermit,
 }
 
-/// A revision of which some events may have been sent.
+/// A revision that may have been partially sent.
 struct Sending {
     group: Group,
     sent: usize,
@@ -90,8 +90,8 @@ impl Watcher {
         ProgressRequest { subscription: self.subscription.clone() }
     }
 
-    /// Returns the next output, of which the first is [`Output::Created`]. Revisions never
-    /// decrease. Cancel-safe: dropping the future loses no output.
+    /// Returns the next output. The first is always [`Output::Created`]. Revisions never decrease.
+    /// Cancel-safe: dropping the future loses no output.
     ///
     /// # Errors
     /// `Compacted` if the history no longer holds the next events, `Stopped` if the state is
@@ -160,8 +160,8 @@ impl Watcher {
         let progress_due =
             inbox.progress_requested || interval.is_some_and(|interval| self.last_sent.elapsed() >= interval);
         match inbox.sync {
-            // Catching up may take long, so progress is reported between its steps. At least one
-            // step lies between two reports, since the second would otherwise repeat the first.
+            // Catching up can take a while, so progress is reported between its steps. At least one
+            // step runs between two reports, since the second would otherwise repeat the first.
             SyncState::Unsynced { next } if !progress_due || !self.tried_to_catch_up => Step::CatchUp(next),
             SyncState::Synced { .. } if !progress_due => Step::Wait,
             _ => {
@@ -185,8 +185,8 @@ impl Watcher {
         }
     }
 
-    /// Makes the subscription synced if possible. Otherwise reads some events from revision `next`
-    /// on.
+    /// Marks the subscription as synced if possible. Otherwise reads a batch of events starting at
+    /// revision `next`.
     async fn catch_up(&mut self, next: Revision) -> Result<(), Error> {
         self.tried_to_catch_up = true;
         if self.hub.sync(&self.subscription, next) {
@@ -234,8 +234,8 @@ impl Sending {
 /// Upper bound for a timer: tokio cannot represent arbitrarily distant instants.
 const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Converts the first events, at most about [`PART_BYTES`] of them and at least one. Adds the pair
-/// before each change if it gets a `state`.
+/// Converts up to about [`PART_BYTES`] of the leading events, and always at least one. If `state`
+/// is given, each event includes its previous key-value pair.
 fn part(events: &[Event], state: Option<&StateReader>) -> Result<Vec<WatchEvent>, Error> {
     let (mut part, mut bytes) = (Vec::new(), 0);
     for event in events {
@@ -256,8 +256,8 @@ pub fn wire_bytes(event: &WatchEvent) -> usize {
     pairs.map(|kv| PAIR_BYTES + kv.key.len() + kv.value.len()).sum()
 }
 
-/// Reads the pair that an event replaced or deleted. Returns `None` if there was none or it is
-/// compacted.
+/// Reads the pair that an event replaced or deleted. Returns `None` if there was none or it has
+/// been compacted.
 fn previous_pair(state: &StateReader, event: &Event) -> Result<Option<KeyValue>, Error> {
     let query = PageQuery {
         keys: &KeyRange::key(event.kv.key.clone()),

@@ -6,7 +6,7 @@
 //! | `quorate-session` | `4611686018427387911; seq=5; ack-below=3`, or `open` for `LeaseGrant` |
 //! | `quorate-guard-bin` | `1234:jobs/694d7a…`: the fencing token, and the key of the lock |
 //!
-//! The metadata of an answer says how fresh a read is, and whether a write was deduplicated.
+//! Response metadata reports how fresh a read is and whether a write was deduplicated.
 
 use std::time::Duration;
 
@@ -28,10 +28,10 @@ use super::{
 const CONSISTENCY: &str = "quorate-consistency";
 const SESSION: &str = "quorate-session";
 const GUARD: &str = "quorate-guard-bin";
-/// The metadata with the fencing token of a lock or a leadership that was granted.
+/// The metadata key for the fencing token of an acquired lock or a won election.
 pub const FENCING_TOKEN: &str = "quorate-fencing-token";
 
-/// A call of an etcd client.
+/// A call from an etcd client.
 #[derive(Clone, Debug)]
 pub struct Call {
     pub context: RpcContext,
@@ -55,7 +55,7 @@ impl Call {
         }
     }
 
-    /// Returns the consistency in the metadata, or else that of etcd.
+    /// Returns the consistency requested in the metadata, falling back to the level that etcd would use.
     pub fn consistency(&self, serializable: bool) -> Consistency {
         let level = if serializable { Level::Eventual } else { Level::Linearizable };
         self.consistency.unwrap_or(level.into())
@@ -96,8 +96,8 @@ impl Call {
     }
 }
 
-/// Converts an error into a status. Its metadata has the reason of our own error, and says whether a write
-/// may still be applied.
+/// Converts an error into a status. The metadata carries Quorate's error reason and says whether a
+/// write may still be applied.
 fn status(context: &RpcContext, error: EtcdError) -> Status {
     let is_over = |end: Instant| end <= Instant::now();
     let EtcdError { code, text, cause } = match &error.cause {
@@ -128,7 +128,7 @@ pub fn with_evidence<T>(answer: T, evidence: &Evidence) -> Response<T> {
     metadata.insert("quorate-level", from_static(evidence.level_served.name()));
     if let Some(age) = evidence.staleness_bound {
         let mut age = AsciiMetadataValue::from(age.as_nanos().div_ceil(1_000_000) as u64);
-        // It rarely repeats, so HPACK must not index it.
+        // The value rarely repeats, so HPACK must not index it.
         age.set_sensitive(true);
         metadata.insert("quorate-staleness-ms", age);
     }

@@ -32,7 +32,7 @@ impl Etcd {
         };
         let member = |member: v1::Member| pb::Member {
             id: self.member_id(member.id),
-            // As in etcd, a member has no name before it has started.
+            // As in etcd, a member has no name until it has started.
             name: if member.is_expected { String::new() } else { member.id.to_string() },
             peer_ur_ls: url(peers, member.peer_addr),
             client_ur_ls: url(clients, member.client_addr),
@@ -49,7 +49,7 @@ impl Etcd {
         Ok(Changed { header, id: self.member_id(changed.id), members: self.listed(changed.members) })
     }
 
-    /// Returns the address in the only peer URL of a member. Fails if a member already has this address.
+    /// Extracts the address from a member's single peer URL. Fails if the address is already in use.
     fn address(&self, urls: &[String]) -> Result<String, EtcdError> {
         let [url] = urls else { return Err(URLS_INVALID) };
         let address = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));

@@ -13,7 +13,7 @@ pub type Codec<T, U> = CheckedCodec<T, U, EtcdShapes>;
 static OP: Shape = Shape(&[Field::one(4, &TXN)]);
 static TXN: Shape = Shape(&[Field::many(1, &LEAF), Field::many(2, &OP), Field::many(3, &OP)]);
 
-/// The requests of the etcd API.
+/// The shapes of etcd API requests.
 pub struct EtcdShapes;
 
 impl Shapes for EtcdShapes {

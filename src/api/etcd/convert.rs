@@ -43,8 +43,8 @@ pub fn delete(delete: pb::DeleteRangeRequest) -> Result<Delete, EtcdError> {
     Ok(Delete { keys: key_range(delete.key, delete.range_end), prev_kv: delete.prev_kv })
 }
 
-/// Converts a read. Negative revisions and limits count as 0. Transactions refuse negative revisions before
-/// they call this.
+/// Converts a read. Negative revisions and limits count as 0. Transactions refuse negative
+/// revisions before calling this function.
 pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
     check_key(&request.key)?;
     let order = SortOrder::try_from(request.sort_order).map_err(|_| SORT_OPTION)?;

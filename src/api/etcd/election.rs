@@ -25,8 +25,8 @@ use super::{
 use crate::node::Node;
 
 impl Etcd {
-    /// Waits until the candidate leads, the client's own deadline passes, or the client cancels the call. As
-    /// in etcd, the answer has the header of the write that entered the queue.
+    /// Waits until the candidate is elected, the client's own deadline passes, or the client cancels the
+    /// call. As in etcd, the response carries the header of the write that enqueued the candidate.
     async fn run_for_leader(
         &self,
         request: CampaignRequest,
@@ -90,7 +90,7 @@ struct Observer {
     /// be read first.
     changes: Option<WatchStream>,
     has_leader: bool,
-    /// New values of the leader. One revision changes an entry at most a few times.
+    /// Leader values not yet reported. The queue stays short: a revision changes an entry only a few times.
     values: VecDeque<(Header, KeyValue)>,
 }
 
@@ -122,7 +122,7 @@ impl Observer {
         }
     }
 
-    /// Reads the leader, and watches for what happens next.
+    /// Reads the current leader and starts watching for changes.
     async fn read(&mut self) -> Result<Option<(Header, KeyValue)>, Error> {
         let (header, leader) = queue::first(&self.node, &self.keys, CallOptions::default()).await?;
         self.has_leader = leader.is_some();

@@ -1,4 +1,4 @@
-//! The errors of etcd. Clients compare their codes and texts, so both are part of the API.
+//! etcd's errors. Clients match on both the code and the message, so both are part of the API.
 
 use std::borrow::Cow;
 
@@ -10,8 +10,8 @@ use tonic::Code::{self, *};
 pub struct EtcdError {
     pub code: Code,
     pub text: Cow<'static, str>,
-    /// The error of the node. Its reason is sent in the metadata, because several of our errors have the same
-    /// text.
+    /// The underlying node error. Its reason is sent in the metadata, because several Quorate
+    /// errors map to the same etcd message.
     pub cause: Option<Box<Error>>,
 }
 
@@ -71,11 +71,11 @@ pub const ELECTION_WITHOUT_LEADER: EtcdError = refusal(Unknown, "election: no le
 pub const ELECTION_LOST: EtcdError = refusal(Unknown, "election: not leader");
 pub const LEADER_MISSING: EtcdError = refusal(Unknown, "\"leader\" field must be provided");
 
-/// The reasons for which a watch is cancelled.
+/// Reasons for cancelling a watch.
 pub const WATCH_RANGE_EMPTY: &str = "mvcc: watcher range is empty";
 pub const WATCH_ID_TAKEN: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
-/// Maps our errors to those of etcd. An error that etcd does not have keeps our text.
+/// Maps a Quorate error to its etcd equivalent. An error without one keeps its own message.
 fn counterpart(error: &Error) -> EtcdError {
     match error {
         Error::KeyNotFound(_) => KEY_NOT_FOUND,
@@ -124,8 +124,8 @@ impl From<Error> for EtcdError {
 }
 
 impl EtcdError {
-    /// Replaces the code with `Unknown`, as etcd's services for locks and elections do. A deadline keeps its
-    /// code.
+    /// Replaces the code with `Unknown`, as etcd's lock and election services do. A deadline error
+    /// keeps its code.
     pub fn unknown(self) -> EtcdError {
         let code = if self.code == DeadlineExceeded { self.code } else { Unknown };
         EtcdError { code, ..self }

@@ -1,7 +1,7 @@
 //! The JSON gateway: `POST /v3/…`, over HTTP/1.1 and HTTP/2.
 //!
-//! It translates messages with the help of the protobuf descriptors, and calls the gRPC services of this
-//! member. Limits and answers are therefore the same as over gRPC, and no route needs code of its own.
+//! The gateway transcodes messages using the protobuf descriptors and calls this member's gRPC services.
+//! Limits and responses are therefore the same as over gRPC, and no route needs its own handler.
 
 mod codec;
 mod health;
@@ -30,20 +30,20 @@ use crate::transport::CallMemory;
 /// The maximum size of a request. Keys and values are in base64, which takes a third more space.
 const REQUEST_BYTES_MAX: usize = 3 << 20;
 
-/// The time for a client to send the body of a request.
+/// The timeout for receiving a request body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Larger messages are translated on another thread, so that they delay no heartbeat.
+/// Messages above this size are translated on a blocking thread so that they do not delay heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// Headers that become metadata with another name. Clients send their authentication token as
+/// Headers that become metadata under a different name. Clients send their authentication token as
 /// `authorization`.
 const RENAMED: [(&str, &str); 1] = [("authorization", "token")];
 
-/// Headers that are passed on as they are, besides those that begin with [`OWN`].
+/// Headers that are forwarded unchanged, in addition to those that start with [`OWN`].
 const PASSED_ON: [&str; 2] = ["grpc-timeout", "x-request-id"];
 
-/// The prefix of our own metadata, which is passed on in both directions.
+/// The prefix of Quorate's own metadata, which is forwarded in both directions.
 const OWN: &str = "quorate-";
 
 /// Returns whether the gateway serves a path.
@@ -93,7 +93,7 @@ where
         let message = messages.message().await?.ok_or_else(|| Status::unknown("there is no answer"))?;
         let bytes = message.encoded_len();
         let memory = head.extensions.get::<Arc<CallMemory>>();
-        // Other calls must see this memory while the message waits for a thread.
+        // Charge the message to the memory budget while it waits for a thread.
         memory.inspect(|memory| memory.hold(bytes));
         let text = format(message).await;
         memory.inspect(|memory| memory.release(bytes));
@@ -103,7 +103,7 @@ where
     Ok(response)
 }
 
-/// Runs the translation of a message of this size.
+/// Runs `work` inline for a small message, or on a blocking thread for a large one.
 async fn translate<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
@@ -123,7 +123,7 @@ fn own_headers(metadata: &MetadataMap) -> HeaderMap {
     own.map(|(name, value)| (name.clone(), value.clone())).collect()
 }
 
-/// Reads the body of a request. It counts towards the memory of the call until the call ends.
+/// Reads a request body and charges it to the call's memory budget until the call completes.
 async fn read(head: &Parts, mut body: Body) -> Result<Bytes, Status> {
     let memory = head.extensions.get::<Arc<CallMemory>>();
     let refused = |error: Error| Status::resource_exhausted(error.to_string());
@@ -159,7 +159,7 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
     MetadataMap::from_headers(passed_on.collect())
 }
 
-/// Formats each message of a stream as a line. An error is the last line.
+/// Formats each message of a stream as a line. An error, if any, becomes the last line.
 fn lines(messages: Streaming<DynamicMessage>) -> Body {
     let lines = messages.and_then(format).map(|message| {
         let line = match message {

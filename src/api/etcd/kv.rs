@@ -24,7 +24,7 @@ use super::{
 /// The maximum size of a write. etcd has the same limit.
 const REQUEST_BYTES_MAX: usize = 1536 << 10;
 
-/// The maximum size of the pairs in an answer. etcd has no limit, and its clients may not look at `more`.
+/// The maximum total size of the pairs in a response. etcd has no limit, so its clients might ignore `more`.
 const RANGE_BYTES_MAX: usize = 16 << 20;
 
 /// The maximum number of pairs in an answer. Each takes memory, however small it is.
@@ -62,9 +62,10 @@ impl Etcd {
         Ok(with_evidence(response, &evidence))
     }
 
-    /// Reads a range again, at the same revision but with a higher limit, because the first answer was cut.
+    /// Reads a range again, at the same revision but with a higher limit, because the first answer
+    /// was truncated.
     ///
-    /// A client that has set a limit checks `more`, so it gets the pairs that fit. Other clients may not
+    /// A client that has set a limit checks `more`, so it gets the pairs that fit. Other clients might not
     /// check it and would miss pairs, so they get an error if the range is still too large.
     async fn read_more(
         &self,
@@ -95,7 +96,7 @@ impl Etcd {
         Ok(RangeAnswer { result, ..first })
     }
 
-    /// Counts all keys of a range at the revision of `answer`. Bounds on revisions do not affect the count.
+    /// Counts all keys of a range at the revision of `answer`. Revision filters do not affect the count.
     async fn count(&self, range: &Range, answer: &RangeAnswer, call: &Call) -> Result<u64, Error> {
         let revision = if range.revision == 0 { answer.header.revision } else { range.revision };
         let all = Range { revision, count_only: true, ..Range::new(range.keys.clone()) };
@@ -185,8 +186,8 @@ impl Etcd {
         Ok(with_deduplication(response, &write))
     }
 
-    /// Puts a key, but keeps its value or its lease. If both the key and the new lease are missing, the error
-    /// is that of the lease, as in etcd.
+    /// Puts a key, but keeps its value or its lease. If both the key and the new lease are missing,
+    /// the lease error takes precedence, as in etcd.
     async fn keep(&self, put: pb::PutRequest, call: &Call) -> Result<WriteAnswer<Vec<OpResult>>, Error> {
         let lease = put.lease as u64;
         let answer = self.run(EtcdOp::Put(txn::keeping(put)), call).await;
@@ -253,7 +254,7 @@ impl Etcd {
     }
 }
 
-/// Returns whether a result was cut by a limit of the member rather than that of the client.
+/// Returns whether a result was truncated by the member's limit rather than the client's.
 fn is_cut(result: &RangeResult, range: &Range) -> bool {
     result.more && (range.limit == 0 || (result.kvs.len() as u64) < range.limit)
 }
@@ -278,8 +279,8 @@ fn bytes(kvs: &[KeyValue]) -> usize {
     kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
 }
 
-/// Checks that there is memory for the answer to a write. Otherwise the client gets an error that says that
-/// the outcome is unknown.
+/// Checks that the response to a write fits in the memory budget. If it does not, the client gets
+/// an unknown-outcome error.
 fn check_written(call: &Call, bytes: usize) -> Result<(), Error> {
     let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped, {error}"));
     call.context.memory().check(bytes).map_err(lost)

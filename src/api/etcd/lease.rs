@@ -101,7 +101,7 @@ impl Etcd {
         Ok(info)
     }
 
-    /// Lists all leases except those that are ending.
+    /// Lists all leases except those that are being revoked.
     async fn list(&self, call: &Call) -> Result<pb::LeaseLeasesResponse, EtcdError> {
         let mut page = self.node(call).leases(0, 0, call.options()?).await?;
         let mut leases = Vec::new();
@@ -117,7 +117,7 @@ impl Etcd {
     }
 }
 
-/// Converts to whole seconds, rounded up, so that a lease that still exists never has 0.
+/// Rounds up to whole seconds, so that a live lease never reports 0.
 fn seconds(time: Duration) -> i64 {
     time.as_millis().div_ceil(1000) as i64
 }

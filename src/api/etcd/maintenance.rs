@@ -39,7 +39,7 @@ impl Etcd {
         }
     }
 
-    /// Returns the raised alarms, for the API and for `/health`.
+    /// Returns the active alarms, for the API and for `/health`.
     pub fn raised_alarms(&self) -> Vec<pb::AlarmMember> {
         self.node.alarms().into_iter().map(|(alarm, member)| self.alarm_member(alarm, member)).collect()
     }
@@ -110,7 +110,7 @@ fn alarm_text(alarm: &pb::AlarmMember) -> String {
     format!("memberID:{} alarm:{} ", alarm.member_id, alarm.alarm().as_str_name())
 }
 
-/// Returns the error that refuses a downgrade. Quorate has no versions of etcd to downgrade to.
+/// Returns the error for a downgrade request. There is no etcd version that Quorate could downgrade to.
 fn downgrade(request: &pb::DowngradeRequest) -> EtcdError {
     let numbers: Vec<_> = request.version.split('.').map(str::parse::<u32>).collect();
     match request.action() {
@@ -137,7 +137,7 @@ impl pb::maintenance_server::Maintenance for Etcd {
         Ok(response)
     }
 
-    /// The state needs no defragmentation: compaction frees its space.
+    /// Does nothing, because compaction already reclaims space.
     async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Reply<pb::DefragmentResponse> {
         Ok(Response::new(pb::DefragmentResponse::default()))
     }

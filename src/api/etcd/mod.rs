@@ -1,9 +1,9 @@
-//! The v3 API of etcd, so that its clients can use Quorate.
+//! The etcd v3 API, which lets existing etcd clients use Quorate.
 //!
-//! The services translate between this API and [`Node`], which those of `quorate.v1` also call. Both APIs see
-//! the same keys, revisions and leases. `error` has the table that maps our errors to those of etcd.
-//! `call` reads the metadata with which an etcd client can choose a read level, a session and guards.
-//! docs/etcd.md lists what differs.
+//! The services translate this API into calls to the same [`Node`] that serves `quorate.v1`, so
+//! both APIs see the same keys, revisions and leases. `error` maps Quorate's errors to etcd's.
+//! `call` parses the metadata that lets an etcd client choose a read level, a session and guards.
+//! docs/etcd.md lists the differences from etcd.
 
 mod auth;
 mod call;
@@ -62,14 +62,14 @@ use generated::{v3electionpb, v3lockpb};
 /// The encoded file descriptors of all services.
 pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
-/// The release of etcd that this API corresponds to. Clients derive from it which features they may use.
-/// Kubernetes, for example, decides whether it can request the progress of watches.
+/// The etcd release that this API corresponds to. Clients use it for feature detection: Kubernetes,
+/// for example, checks it before requesting watch progress.
 const VERSION: &str = "3.6.5";
 
-/// The start of the paths of [`KvService`].
+/// The path prefix of [`KvService`].
 pub const KV_PATH: &str = "/etcdserverpb.KV/";
 
-/// The unary calls that wait for other clients. Only the client's own deadline ends them.
+/// The unary calls that wait for other clients. Only the client's own deadline applies to them.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 
 /// The full names of all services.
@@ -103,7 +103,7 @@ impl Etcd {
         Etcd { node: node.clone() }
     }
 
-    /// Creates the service `etcdserverpb.KV`, which gets most calls.
+    /// Creates the `etcdserverpb.KV` service, which receives most of the calls.
     pub fn kv(&self) -> KvService {
         KvServer::new(self.clone()).max_decoding_message_size(self.node.limits().request_bytes_max)
     }
@@ -121,7 +121,7 @@ impl Etcd {
             .add_service(ElectionServer::new(self.clone()).max_decoding_message_size(bytes_max))
     }
 
-    /// Returns a handle of the node for the client that has sent `call`.
+    /// Returns a node handle that acts on behalf of the client that sent `call`.
     fn node(&self, call: &Call) -> Node {
         self.node.on_behalf_of(Origin::EtcdClient(call.context.origin().client()))
     }
@@ -131,8 +131,8 @@ impl Etcd {
         header(&self.node.header(""))
     }
 
-    /// Converts a member's id to the one that etcd clients see, or back. Tools of etcd expect large ids that
-    /// differ between clusters.
+    /// Converts a member's id to the one that etcd clients see, or back. etcd tools expect large
+    /// ids that differ between clusters.
     fn member_id(&self, id: NodeId) -> u64 {
         id ^ self.node.header("").cluster_id
     }

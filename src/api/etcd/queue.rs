@@ -1,5 +1,6 @@
-//! The queues of locks and elections. Their keys are those of etcd's own clients: the name, a slash, and the
-//! lease in hexadecimal. The oldest entry holds the lock, and its create revision is the fencing token.
+//! Wait queues for locks and elections. Keys have the layout that etcd's own clients use: the name,
+//! a slash, and the lease id in hexadecimal. The oldest entry holds the lock, and its create
+//! revision is the fencing token.
 
 use std::{future::Future, time::Duration};
 
@@ -17,7 +18,7 @@ use tokio::{
 
 use crate::node::Node;
 
-/// The time to live of the lease that the member grants if the client has sent none.
+/// The time to live of the lease that the member grants if the client does not supply one.
 const LEASE_TTL: Duration = Duration::from_secs(60);
 
 /// How often waiters poll. A partitioned member cannot notify them of deletions.
@@ -52,8 +53,8 @@ pub fn is_entry(key: Bytes, revision: Revision) -> Compare {
     Compare { keys: KeyRange::key(key), operator: Operator::Equal, target }
 }
 
-/// A client's entry in a queue. If it is dropped while the client is still waiting, it is deleted in the
-/// background, unless it existed before or has become the oldest.
+/// A client's entry in a queue. Dropping it while the client is still waiting deletes the key in the
+/// background, unless the key predates this call or a retry may already hold the lock through it.
 pub struct Entry {
     node: Node,
     keys: KeyRange,
@@ -61,7 +62,7 @@ pub struct Entry {
     pub lease: LeaseId,
     /// The create revision.
     pub created: Revision,
-    /// The header of the answer with which the client entered the queue.
+    /// The header of the write that enqueued the client.
     pub header: Header,
     /// The value, if the lease already had an entry.
     pub old_value: Option<Bytes>,
@@ -111,7 +112,7 @@ impl Entry {
     /// Waits until no older entry is left, even through leader changes.
     ///
     /// # Errors
-    /// [`Error::LeaseNotFound`] if the entry was deleted, usually because its lease has ended.
+    /// [`Error::LeaseNotFound`] if the entry was deleted, usually because its lease expired.
     pub async fn wait(&mut self) -> Result<Header, Error> {
         loop {
             let waited = match self.blocker().await {
@@ -153,7 +154,7 @@ impl Entry {
         Ok((answer.header, newest.next()))
     }
 
-    /// Waits until `blocker` or this entry is deleted, at most for [`POLL_INTERVAL`].
+    /// Waits up to [`POLL_INTERVAL`] for `blocker` or this entry to be deleted.
     async fn wait_for_deletion(&self, blocker: Bytes, after: Revision) -> Result<(), Error> {
         let watch = |key: &Bytes| {
             let keys = KeyRange::key(key.clone());
@@ -172,8 +173,8 @@ impl Entry {
         timeout(POLL_INTERVAL, deleted).await.unwrap_or(Ok(()))
     }
 
-    /// Deletes this entry unless it is the oldest. The client may have repeated its call at another member
-    /// and got the lock there, with the same entry. Deleting it then would give the lock to a second client.
+    /// Deletes this entry, unless it is shared and the oldest. The client may have retried on another member
+    /// and acquired the lock through the same entry; deleting it would then give the lock to a second client.
     fn deletion(&self) -> impl Future<Output = ()> + Send + 'static {
         let (node, key) = (self.node.clone(), self.key.clone());
         let compares = vec![is_entry(key.clone(), self.created)];

@@ -1,4 +1,4 @@
-//! `Maintenance.Snapshot`: a backup of Quorate in the form that `etcdctl snapshot save` expects.
+//! `Maintenance.Snapshot`: a Quorate backup in the format that `etcdctl snapshot save` expects.
 //!
 //! The file is padded to a multiple of 512 bytes and followed by its SHA-256, because the client checks both.
 //! `quorate restore` ignores them.
@@ -24,7 +24,7 @@ struct Snapshot {
     call: Call,
     sha256: Context,
     sent_bytes: u64,
-    /// The estimated size. The real one is not known before the end.
+    /// The estimated size. The actual size is not known until the stream ends.
     total_bytes: u64,
     state: State,
 }
@@ -38,7 +38,7 @@ enum State {
 }
 
 impl Etcd {
-    /// Streams a snapshot, until its end or the deadline.
+    /// Streams a snapshot until it is complete or the deadline passes.
     pub(super) async fn snapshot(&self, call: Call) -> Result<Messages<pb::SnapshotResponse>, EtcdError> {
         let consistency = call.consistency(false);
         let (_, _, parts) = self.node(&call).backup(consistency, call.options()?).await?;

@@ -1,4 +1,4 @@
-//! Conversions of transactions, with the checks that etcd makes before it accepts one.
+//! Converts transactions and validates them as etcd does.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ use super::{
     },
 };
 
-/// Converts a transaction. Each of its lists may have `ops_max` elements. The limit of a nested transaction
-/// is lower by the length of the longest list around it.
+/// Converts a transaction. Each of its lists can have up to `ops_max` elements. A nested
+/// transaction gets its parent's limit minus the length of the parent's longest list.
 pub fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<EtcdTxn, EtcdError> {
     let txn = unchecked(request, ops_max)?;
     writes(&txn.then_ops)?;
@@ -40,7 +40,7 @@ fn unchecked(request: pb::TxnRequest, ops_max: usize) -> Result<EtcdTxn, EtcdErr
 
 fn op(op: pb::RequestOp, ops_max: usize) -> Result<EtcdOp, EtcdError> {
     Ok(match op.request.ok_or(KEY_NOT_FOUND)? {
-        // The compacted revisions include all negative ones.
+        // Negative revisions count as compacted.
         Request::RequestRange(range) if range.revision < 0 => return Err(COMPACTED),
         Request::RequestRange(range) => EtcdOp::Range(convert::range(range)?),
         Request::RequestPut(put) => {
@@ -67,7 +67,7 @@ fn compare(compare: pb::Compare) -> Result<Compare, EtcdError> {
         CompareResult::Greater => Operator::Greater,
         CompareResult::Less => Operator::Less,
     };
-    // If the operand does not belong to the target, 0 or an empty value is compared, as in etcd.
+    // As in etcd, an operand that does not match the target is treated as 0 or as an empty value.
     let (operator, target) = match (target, compare.target_union) {
         (Target::Value, Some(TargetUnion::Value(value))) => (operator, CompareTarget::Value(value)),
         (Target::Value, _) => (operator, CompareTarget::Value(Bytes::new())),
@@ -89,7 +89,7 @@ fn compare(compare: pb::Compare) -> Result<Compare, EtcdError> {
     Ok(Compare { keys: convert::key_range(compare.key, compare.range_end), operator, target })
 }
 
-/// Converts the operand of a compare. Every stored number is above a negative one.
+/// Converts the operand of a compare. Stored numbers are unsigned, so they exceed any negative operand.
 fn with_number(
     operator: Operator,
     number: i64,
@@ -153,8 +153,8 @@ pub fn response(result: TxnResult, header: pb::ResponseHeader, revision: Revisio
     pb::TxnResponse { header: Some(header), ..nested(result, revision, &mut at) }
 }
 
-/// Converts the results of a transaction or a nested one. The header of each result has the revision at that
-/// point: the old one before the first write, and the new one after it. `at` tracks it.
+/// Converts the results of a top-level or nested transaction. Each result's header carries the
+/// running revision `at`: the old revision before the first write, and the new one from then on.
 fn nested(result: TxnResult, revision: Revision, at: &mut Revision) -> pb::TxnResponse {
     let convert = |result: OpResult| {
         if is_write(&result) {

@@ -1,8 +1,8 @@
 //! `etcdserverpb.Watch`: many watches on one gRPC stream.
 //!
-//! As in [`quorate.v1.Watch`](super::super::watch), the client sets the pace: a stream buffers one response,
-//! and each of its watches has a bounded buffer. The creation of a watch is reported immediately, in the
-//! order of the requests, because clients match the responses by their order.
+//! As in [`quorate.v1.Watch`](super::super::watch), the client sets the pace: a stream buffers one
+//! response, and each of its watches has a bounded buffer. Create requests are acknowledged
+//! immediately and in order, because clients match responses to requests by position.
 
 mod batch;
 mod progress;
@@ -42,7 +42,7 @@ use crate::{
 /// The id in the response to a rejected request, and in a progress report about all watches.
 const NO_ID: i64 = -1;
 
-/// How long a watch with `progress_notify` is idle before it reports its progress. The default of etcd.
+/// How long a `progress_notify` watch stays idle before reporting progress. Matches etcd's default.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 
 /// The delay before a watch that is still catching up is asked for its progress again.
@@ -51,10 +51,10 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// How often to check whether this member has reached the start of a watch whose progress was requested.
 const BEHIND_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Limits a revision of a watch without `fragment`, which must fit into one response.
+/// The size limit per revision for a watch without `fragment`, where a revision must fit in one response.
 const REVISION_LIMIT: RevisionLimit = RevisionLimit { name: "of a watch without fragment", bytes: 16 << 20 };
 
-/// With this metadata, a stream must end when the member has no leader. The client then asks another member.
+/// The metadata key that makes a stream fail when the member has no leader, so the client can fail over.
 const REQUIRE_LEADER: &str = "hasleader";
 
 #[tonic::async_trait]
@@ -86,11 +86,11 @@ struct Multiplexer {
     watches: BTreeMap<i64, OpenWatch>,
     /// The lowest id that the member may choose next.
     next_id: i64,
-    /// The responses that were not sent yet.
+    /// Responses waiting to be sent.
     ready: VecDeque<pb::WatchResponse>,
     progress: Progress,
     ask_again_at: Option<Instant>,
-    /// Completes when the member ends its watches, or has lost its leader and the client needs one.
+    /// Completes when the member closes its watches, or has lost its leader and the client needs one.
     ended: future::Fuse<BoxFuture<'static, Error>>,
 }
 
@@ -101,7 +101,7 @@ struct OpenWatch {
 
 enum Next {
     Request(Result<pb::WatchRequest, Status>),
-    /// The requests or the items of a watch have ended.
+    /// The request stream or a watch's output stream has ended.
     Nothing,
     AskAgain,
     Output(i64, Result<Item, Error>),
@@ -175,7 +175,7 @@ impl Multiplexer {
         Next::Output(id, item)
     }
 
-    /// Plans to ask a watch for its progress again if a request still waits for it.
+    /// Schedules another progress poll if a progress request is still waiting for this watch.
     fn ask_later(&mut self, id: i64) {
         if self.progress.awaits(id) {
             self.ask_again_at.get_or_insert_with(|| Instant::now() + ASK_AGAIN_AFTER);
@@ -212,8 +212,8 @@ impl Multiplexer {
     /// Creates a watch or rejects it, and returns the response.
     ///
     /// # Errors
-    /// Ends the stream if this member is starting or stopping. The client then tries again, which it never does
-    /// after a rejection.
+    /// Ends the stream if this member is starting or stopping. The client then retries, which it
+    /// never does after a rejection.
     fn create(&mut self, create: WatchCreateRequest) -> Result<pb::WatchResponse, Status> {
         if create.start_revision < 0 {
             return Ok(self.rejection(&COMPACTED.text));
@@ -245,8 +245,8 @@ impl Multiplexer {
         }
     }
 
-    /// Opens a watch. Unless the client has chosen a start, it begins after `present`, the revision in the
-    /// header of the response.
+    /// Opens a watch. Without an explicit start revision, it begins after `present`, the revision
+    /// in the response header.
     fn open(
         &mut self,
         id: i64,
@@ -348,7 +348,7 @@ impl Multiplexer {
         self.removed(id);
     }
 
-    /// Queues reports of progress: the id of a watch, or [`NO_ID`] for all of them, and its revision.
+    /// Queues progress reports. Each is a watch id, or [`NO_ID`] for all watches, and a revision.
     fn report(&mut self, reports: Vec<(i64, Revision)>) {
         for (id, revision) in reports {
             let response = self.response_at(id, revision);
@@ -366,7 +366,7 @@ impl Multiplexer {
     }
 }
 
-/// Returns the keys of a watch. An empty key stands for the lowest one.
+/// Returns the watched range. An empty key stands for the lowest possible key.
 fn watched_keys(create: &WatchCreateRequest) -> KeyRange {
     let key = if create.key.is_empty() { "\0".into() } else { create.key.clone() };
     key_range(key, create.range_end.clone())

@@ -1,5 +1,5 @@
-//! Copies leases, and renews them while etcd still has them. Without that, their keys would disappear
-//! before the clients have moved.
+//! Copies leases, and renews them while etcd still has them. Otherwise, their keys would disappear
+//! before the clients have migrated.
 
 use std::{
     cell::RefCell,
@@ -15,15 +15,15 @@ use tokio::time::{Instant, sleep};
 
 use super::{Failure, source::Source};
 
-/// A lease is renewed this many times in its time to live.
+/// The number of renewals per time to live.
 const RENEWALS: u32 = 3;
-/// How often to look for leases that are due.
+/// How often to look for leases that are due for renewal.
 const RENEW_INTERVAL: Duration = Duration::from_millis(100);
-/// How often to list the leases of etcd.
+/// How often to list etcd's leases.
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
-/// Leases that are granted or renewed at the same time.
+/// The maximum number of concurrent grants or renewals.
 const CONCURRENCY: usize = 64;
-/// The time to live of a lease that etcd has ended already. The deletion of its keys follows.
+/// The time to live for a lease that is already gone from etcd. The watch will deliver its keys' deletion.
 const ENDED_TTL: Duration = Duration::from_secs(60);
 
 /// The leases that this run has copied.
@@ -43,13 +43,13 @@ impl<'a> Leases<'a> {
         Leases { source, target, renewals: RefCell::default() }
     }
 
-    /// Grants a lease with the same id and time to live, unless this run renews it already.
+    /// Grants a lease with the same id and time to live, unless this run is already renewing it.
     pub async fn copy(&self, lease: LeaseId) -> Result<(), Error> {
         if lease == 0 || self.renewals.borrow().contains_key(&lease) {
             return Ok(());
         }
         let ttl = self.source.lease_ttl(lease).await?.unwrap_or(ENDED_TTL);
-        // The lease may be left from an earlier run, and about to expire.
+        // The lease may be left over from an earlier run and about to expire.
         let copied = match self.target.keep_alive(lease, CallOptions::default()).await {
             Err(Error::LeaseNotFound(_)) => self
                 .target
@@ -67,7 +67,7 @@ impl<'a> Leases<'a> {
         Ok(())
     }
 
-    /// Copies new leases, also those without keys, and stops renewing those that etcd has ended.
+    /// Copies new leases, including those without keys, and stops renewing those that are gone from etcd.
     pub async fn follow(&self) -> Infallible {
         loop {
             // After an error, the next round tries again.
@@ -89,7 +89,7 @@ impl<'a> Leases<'a> {
         }
     }
 
-    /// Renews the leases, also while etcd cannot be reached. Returns if one has expired nevertheless.
+    /// Renews the leases, even while etcd is unreachable. Returns only if a lease expires anyway.
     pub async fn renew(&self) -> Failure {
         loop {
             sleep(RENEW_INTERVAL).await;
@@ -119,7 +119,7 @@ impl<'a> Leases<'a> {
                 3,
                 format!("lease {lease} has ended in Quorate: run the import again to restore its keys"),
             )),
-            // After any other error, the next renewal is still in time.
+            // Other errors are tolerated, because the next renewal is due before the lease expires.
             _ => Ok(()),
         }
     }

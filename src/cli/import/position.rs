@@ -1,11 +1,11 @@
-//! How far an import has come. It is a key of the target, written together with the data that it describes.
+//! An import's checkpoint, stored as a key in the target and written atomically with the data that it covers.
 
 use bytes::Bytes;
 use quorate_client::{Client, api::KvApi};
 use quorate_types::{CallOptions, ClusterId, Error, KeyRange, Level, Range};
 use serde::{Deserialize, Serialize};
 
-/// The key of the position. It names the etcd cluster, so several can be imported.
+/// Returns the position's key. It includes the etcd cluster id, so several clusters can be imported.
 pub fn key(cluster: ClusterId) -> String {
     format!("quorate/import/{cluster:016x}")
 }
@@ -15,11 +15,12 @@ pub struct Position {
     /// The etcd cluster.
     #[serde(skip)]
     pub cluster: ClusterId,
-    /// The revision of etcd that is copied, or up to which all changes are written. 0 before the import.
+    /// The etcd revision being copied, or the last one whose changes were written. 0 before the
+    /// import starts.
     pub revision: u64,
     /// The last key that was copied.
     pub copied_until: Vec<u8>,
-    /// Whether all keys are copied.
+    /// Whether all keys have been copied.
     pub is_copied: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The etcd that is imported.
+//! A client for the etcd cluster being imported.
 
 use std::{
     cell::Cell,
@@ -23,24 +23,24 @@ use tonic_prost::ProstCodec;
 
 use crate::api::etcd::{mvccpb, pb};
 
-/// Keys in one page.
+/// The number of keys per page.
 const PAGE_KEYS: i64 = 200;
 
-/// The time for etcd to answer a request.
+/// The timeout for a request to etcd.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The time to connect, the interval of pings, and the time to answer one. Without pings, a member that is
-/// cut off would look like a cluster without writes.
+/// The connect timeout, ping interval and ping timeout. Without pings, a partitioned member would
+/// look like an idle cluster.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
-/// How often a request is tried at each endpoint, and the pause after each failure. This outlasts an election.
+/// The number of attempts per endpoint. With the pause after each failure, the retries outlast an election.
 const ROUNDS: usize = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// The largest answer that is accepted.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
 
-/// A change of one key.
+/// A change to one key.
 pub enum Change {
     Put(Put),
     Delete(Bytes),
@@ -55,7 +55,7 @@ pub struct Page {
 /// The changes of each revision, in order.
 pub type Revisions = Pin<Box<dyn Stream<Item = Result<(u64, Vec<Change>), Error>> + Send>>;
 
-/// A connection to etcd. It uses any of the endpoints that answers.
+/// A connection to etcd that fails over between endpoints.
 pub struct Source {
     channels: Vec<Channel>,
     /// The index of the channel in use.
@@ -86,7 +86,7 @@ impl Source {
         Ok(self.first_key().await?.cluster_id)
     }
 
-    /// The newest revision.
+    /// Returns the latest revision.
     pub async fn revision(&self) -> Result<u64, Error> {
         Ok(self.first_key().await?.revision as u64)
     }
@@ -116,13 +116,14 @@ impl Source {
         Ok(answer.leases.iter().map(|lease| lease.id as LeaseId).collect())
     }
 
-    /// The time to live that a lease was granted. `None` if it has ended.
+    /// Returns the time to live that a lease was granted with, or `None` if the lease no longer exists.
     pub async fn lease_ttl(&self, lease: LeaseId) -> Result<Option<Duration>, Error> {
         let answer = self.lease(lease, false).await?;
         Ok((answer.ttl >= 0).then(|| Duration::from_secs(answer.granted_ttl.max(1) as u64)))
     }
 
-    /// Reads the pairs that a lease has now, as they were at `revision`. Omits those that did not have it then.
+    /// Reads the keys now attached to a lease, as of `revision`. Omits keys that were not attached
+    /// to it then.
     pub async fn pairs_of(&self, lease: LeaseId, revision: u64) -> Result<Vec<Put>, Error> {
         let mut puts = Vec::new();
         for key in self.lease(lease, true).await?.keys {
@@ -138,7 +139,7 @@ impl Source {
         self.call("/etcdserverpb.Lease/LeaseTimeToLive", request).await
     }
 
-    /// Watches all keys from a revision on.
+    /// Watches all keys, starting at `revision`.
     pub async fn changes(&self, revision: u64) -> Result<Revisions, Error> {
         // This finds a member that has a quorum.
         self.revision().await?;
@@ -149,14 +150,14 @@ impl Source {
             ..Default::default()
         };
         let request = pb::watch_request::RequestUnion::CreateRequest(create);
-        // The stream of requests stays open: its end would end the watch.
+        // Keep the request stream open, because closing it would cancel the watch.
         let requests =
             stream::iter([pb::WatchRequest { request_union: Some(request) }]).chain(stream::pending());
         let mut grpc = self.grpc().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
         let codec = ProstCodec::<pb::WatchRequest, pb::WatchResponse>::default();
         let mut request = Request::new(requests);
-        // A member without a leader then ends the watch.
+        // This makes the member cancel the watch if it loses its leader.
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         let watch = grpc.streaming(request, path, codec).await;
         let responses = watch.map_err(|status| self.failed(&status))?.into_inner();
@@ -171,7 +172,7 @@ impl Source {
         Ok(revisions.try_flatten().boxed())
     }
 
-    /// Makes a request that changes nothing. After a failure it tries the next endpoint.
+    /// Sends a read-only request, retrying on the next endpoint after a failure.
     async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Error>
     where
         Q: Message + Clone + Send + Sync + 'static,
@@ -237,7 +238,7 @@ fn cancelled(response: &pb::WatchResponse, requested: u64) -> Error {
     }
 }
 
-/// Groups events by revision. Of several changes of a key in one revision, only the last counts.
+/// Groups events by revision. If a revision changes a key several times, only the last change is kept.
 fn by_revision(events: Vec<mvccpb::Event>) -> Vec<(u64, Vec<Change>)> {
     let mut revisions: BTreeMap<u64, BTreeMap<Bytes, Change>> = BTreeMap::new();
     for event in events {

@@ -57,11 +57,11 @@ pub struct BenchArgs {
     /// How keys are chosen.
     #[arg(long, value_enum, default_value = "uniform", value_name = "HOW")]
     pub distribution: Distribution,
-    /// Start this many operations per second, whether or not earlier ones have ended (open loop).
-    /// Latency counts from the scheduled start.
+    /// Start this many operations per second, whether or not earlier ones have completed (open
+    /// loop). Latency counts from the scheduled start.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=10_000_000), value_name = "PER SECOND")]
     pub rate: Option<u32>,
-    /// Skip writing the keys before a workload that reads: they exist already.
+    /// Skip loading the keys before a read workload, because they already exist.
     #[arg(long)]
     pub loaded: bool,
     /// Process ids of the members on this machine, to measure their CPU, memory and disk use.
@@ -175,7 +175,7 @@ fn create_page(path: &PathBuf) -> Result<fs::File, Failure> {
         .map_err(|error| Failure::usage(format!("cannot write {}: {error}", path.display())))
 }
 
-/// Runs the server that does no work, and prints its address.
+/// Runs the no-op server and prints its address.
 pub(super) async fn serve_noop(value_size: usize, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     let mut printed = Ok(());
     let announce = |address| printed = writeln!(out, "{address}").and_then(|()| out.flush());
@@ -212,7 +212,7 @@ async fn against_noop(mut options: Options, report: &Report) -> Result<Baseline,
     Ok(Baseline { ratios: report.ratio_to(&noop), noop })
 }
 
-/// Minimum time between two lines of progress that are not for a terminal.
+/// The minimum interval between progress lines when standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
 async fn measure(options: Options, name: &'static str) -> Result<Report, Failure> {

@@ -36,7 +36,7 @@ pub struct CheckArgs {
     /// inferred from its rows]
     #[arg(long, value_name = "MODEL")]
     pub model: Option<Model>,
-    /// Time limit for searches. What is undecided by then is reported as unknown.
+    /// Time limit for searches. Anything undecided by then is reported as unknown.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "60s", value_name = "TIME")]
     pub deadline: Duration,
     /// Memory limit for searches, such as 512MiB.
@@ -115,10 +115,10 @@ fn export(history: &History, format: Format, key: Option<&str>, path: &Path) -> 
     file.flush().map_err(|error| file_error(path, &error))
 }
 
-/// Time after which a step of the check reports its progress, and the interval of updates.
+/// The delay before a step first reports progress, and the interval between updates.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs `work`, and reports on standard error if it takes long.
+/// Runs `work`, and reports on standard error if it takes a while.
 fn with_progress<T>(what: &str, work: impl FnOnce() -> T) -> T {
     let started = Instant::now();
     let in_place = io::stderr().is_terminal();

@@ -23,7 +23,7 @@ pub enum LabCommand {
     /// Measure throughput, latency and cost of a cluster under load.
     #[command(after_help = BENCH, args_override_self = true)]
     Bench(Box<BenchArgs>),
-    /// Answer requests without doing any work, until standard input ends. Started by `bench` only.
+    /// Answer requests without doing any work, until standard input is closed. Used internally by `bench`.
     #[command(hide = true)]
     NoopServer {
         /// Size of the values in the answers, in bytes.
@@ -32,7 +32,7 @@ pub enum LabCommand {
 }
 
 impl LabCommand {
-    /// Whether the command is itself a server, which then gets as many threads as a member.
+    /// Returns whether the command is a server, in which case it gets as many threads as a member.
     pub(super) fn is_server(&self) -> bool {
         matches!(self, LabCommand::NoopServer { .. })
     }

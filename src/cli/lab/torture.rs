@@ -34,7 +34,7 @@ pub struct TortureArgs {
     #[arg(long, default_value = "60s", value_name = "TIME")]
     #[arg(value_parser = duration_from(Duration::from_secs(5)))]
     pub duration: Duration,
-    /// Seed of the faults and of the clients' operations [default: random, and printed]
+    /// Seed for the faults and the clients' operations [default: random, and printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
     /// Faults to inject [default: all; none with --endpoints]
@@ -50,7 +50,7 @@ pub struct TortureArgs {
     #[arg(long, default_value_t = 500, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     #[arg(value_name = "OPERATIONS")]
     pub rate: u32,
-    /// Encrypt all connections, with certificates made for the run.
+    /// Encrypt all connections, with certificates generated for the run.
     #[arg(long)]
     pub tls: bool,
     /// Output directory for history, logs and report. Must be empty or not exist.
@@ -175,7 +175,7 @@ fn torture_failed(error: TortureError) -> Failure {
     Failure::new(code, error)
 }
 
-/// Minimum time between two lines of progress that are not for a terminal.
+/// The minimum interval between progress lines when standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats) -> String {

@@ -23,7 +23,7 @@ pub(super) use self::{
 };
 use quorate_types::KeyValue;
 
-/// Prints a value as one line of JSON. Integers that other readers would round are strings.
+/// Prints a value as one line of JSON. Integers that JSON parsers would round are written as strings.
 pub(super) fn json(out: &mut dyn Write, value: &impl Serialize) -> io::Result<()> {
     quorate_types::json::write(&mut *out, value)?;
     out.write_all(b"\n")

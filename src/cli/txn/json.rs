@@ -1,4 +1,4 @@
-//! Parses transactions in JSON, which cover the whole API, nested transactions included.
+//! Parses the JSON form of transactions, which covers the whole API, including nested transactions.
 //!
 //! ```json
 //! {"if":   [{"key": "k", "version": {"=": 0}}],

@@ -2,7 +2,7 @@
 //!
 //! A word is a run of characters other than white space, quotes and ``( ) = ! < > ; #``. Any other
 //! text must be quoted. Escapes inside quotes are `\n`, `\t`, `\r`, `\\`, `\"` and `\xNN` (one
-//! byte). `#` starts a comment that ends with the line.
+//! byte). `#` starts a comment that runs to the end of the line.
 
 use super::ParseError;
 
@@ -66,7 +66,7 @@ fn symbol(text: &str) -> Result<&'static str, String> {
     symbol.ok_or_else(|| "expected != here".to_owned())
 }
 
-/// Parses a quoted string, and returns its length in `text`. An error has an offset in `text`.
+/// Parses a quoted string. Returns the token and its length in `text`, or an error and its offset.
 fn quoted(text: &str) -> Result<(Kind, usize), (usize, &'static str)> {
     let mut bytes = Vec::new();
     let mut chars = text.char_indices().skip(1);

@@ -1,4 +1,4 @@
-//! Compares typed transactions with the parsed request, or with the exact error.
+//! Checks that each input parses to the expected request or fails with the expected error.
 
 use quorate_types::{Compare, CompareTarget, Delete, KeyRange, Op, Operator, Put, Range, Txn};
 

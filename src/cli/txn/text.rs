@@ -132,7 +132,7 @@ impl Parser<'_> {
         Ok(Op::Range(range))
     }
 
-    /// Takes a word or a quoted string.
+    /// Consumes a word or a quoted string.
     fn bytes(&mut self, what: &str) -> Result<Vec<u8>, ParseError> {
         let bytes = match self.peek() {
             Some(Kind::Word(word)) => word.clone().into_bytes(),
@@ -150,7 +150,7 @@ impl Parser<'_> {
         Ok(number)
     }
 
-    /// Takes one of the keywords.
+    /// Consumes one of the keywords.
     fn keyword(&mut self, keywords: &[&'static str], what: &str) -> Result<&'static str, ParseError> {
         let found = keywords.iter().find(|keyword| self.accept_word(keyword));
         found.copied().ok_or_else(|| self.expected(what))

@@ -1,4 +1,4 @@
-//! Keeps one connection from taking all leases or sessions of the cluster.
+//! Prevents a single connection from exhausting the cluster's leases or sessions.
 //!
 //! The last quarter of each limit is reserved for clients that have asked for only a few. The limit that
 //! applies is part of the command, so all members make the same decision.
@@ -9,10 +9,10 @@ use parking_lot::Mutex;
 
 use super::Origin;
 
-/// The number of grants for which a client may use the reserve.
+/// A client may use the reserve only for this many initial grants.
 const FEW: usize = 16;
 
-/// The number of clients to remember. At this bound, those with few grants are forgotten first.
+/// The maximum number of clients to track. Clients with few grants are evicted first.
 const CLIENTS_MAX: usize = 16 << 10;
 
 /// The number of leases and sessions that each client has asked for.
@@ -20,7 +20,8 @@ const CLIENTS_MAX: usize = 16 << 10;
 pub struct Grants(Mutex<HashMap<u64, usize>>);
 
 impl Grants {
-    /// Counts a request. Returns a function that reduces a limit to what applies to this request.
+    /// Counts a request. Returns a function that maps a configured limit to the effective limit for this
+    /// request.
     pub fn count(&self, origin: Origin) -> impl Fn(usize) -> usize + use<> {
         let mut counts = self.0.lock();
         if counts.len() >= CLIENTS_MAX {

@@ -1,45 +1,44 @@
-//! A limit on concurrent requests that adapts to how long they take.
+//! A concurrency limit that adapts to request latency.
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The limit never adapts to less. So few requests are not an overload: if they are slow, the cause
-/// is something else, such as a slow disk or distant members.
+/// The floor of the adaptive limit. This few requests cannot overload a member: if they are slow,
+/// the cause is something else, such as a slow disk or distant members.
 const LIMIT_MIN: usize = 256;
 
-/// The shortest time between two changes of the limit.
+/// The minimum interval between adjustments.
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The limit changes only after this many answers.
+/// The minimum number of completed requests between adjustments.
 const ANSWERS_MIN: u32 = 16;
 
-/// The target is that requests take a fifth of the time for which their callers wait, but at least
-/// this long. The rest allows for the network, for the wait before admission, and for
-/// requests that are slower than the average.
+/// The minimum target latency. The target is otherwise a fifth of the caller's timeout, which
+/// leaves time for the network, for queueing before admission, and for slower-than-average
+/// requests.
 const TIME_MIN: Duration = Duration::from_millis(50);
 
-/// Bounds of the delay that is suggested to refused clients.
+/// Bounds on the retry delay suggested to rejected clients.
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(4);
 
-/// Refused clients are asked to return this far apart, because refusals cost time too.
+/// The spacing between suggested retry times. Retries are spread out because rejections also take time.
 const RETRY_GAP: Duration = Duration::from_micros(500);
 
-/// Limits the requests that run at once, so that they are answered while their callers are still
-/// waiting.
+/// Limits concurrency so that requests complete before their callers time out.
 ///
-/// Without it, a member that gets more requests than it can serve answers all of them too late. By
-/// Little's law, the duration of a request is proportional to the number in progress. So the limit
-/// is multiplied by the target duration and divided by the measured one, as `GradientLimit` does in
-/// Netflix's library `concurrency-limits` (2018).
+/// Without a limit, a member that gets more requests than it can serve answers all of them too
+/// late. By Little's law, latency is proportional to the number of requests in flight. The limit is
+/// therefore scaled by the ratio of target latency to measured latency, like `GradientLimit` in
+/// Netflix's `concurrency-limits` library (2018).
 #[derive(Debug)]
 pub struct AdaptiveLimit {
     max: usize,
     current: usize,
-    /// When the client that was refused last is to return.
+    /// The retry time given to the most recently rejected client.
     last_retry: Instant,
-    /// Requests since the last change. Those that began earlier show the effect of an older limit.
+    /// The start of the current sampling window. Requests that began earlier reflect an older limit.
     since: Instant,
     peak: usize,
     answers: u32,
@@ -74,8 +73,8 @@ impl AdaptiveLimit {
         self.peak = self.peak.max(in_progress);
     }
 
-    /// Records a refusal, and returns when the client should try again. Each returns a little
-    /// after the one before it, so the delay grows with the number of clients that wait.
+    /// Records a rejection and returns the retry delay. Each retry is scheduled slightly after the
+    /// previous one, so the delay grows with the number of waiting clients.
     pub fn record_refused(&mut self) -> Duration {
         self.refusals = self.refusals.saturating_add(1);
         let now = Instant::now();
@@ -83,7 +82,7 @@ impl AdaptiveLimit {
         self.last_retry - now
     }
 
-    /// Records the end of a request whose caller waited for at most `patience`.
+    /// Records a completed request. `patience` is the caller's timeout.
     pub fn record_ended(&mut self, began: Instant, now: Instant, patience: Duration) {
         if began < self.since {
             return;
@@ -98,7 +97,7 @@ impl AdaptiveLimit {
         }
     }
 
-    /// Halves or doubles the limit at most, because a short stall says little.
+    /// Adjusts the limit by at most a factor of two, to avoid overreacting to a short stall.
     fn adapt(&mut self) {
         let gradient = self.wanted.as_secs_f64() / self.took.as_secs_f64().max(f64::EPSILON);
         let scale = |count: usize| (count as f64 * gradient.clamp(0.5, 2.0)) as usize;
@@ -119,8 +118,8 @@ mod tests {
 
     const PATIENCE: Duration = Duration::from_millis(300);
 
-    /// Offers `load` requests at a time to a member that answers `rate` in a second. Returns the
-    /// limit after this many rounds.
+    /// Offers `load` requests at a time to a member that serves `rate` per second. Returns the
+    /// limit after `rounds` rounds.
     async fn offer(limit: &mut AdaptiveLimit, load: usize, rate: usize, rounds: usize) -> usize {
         for _ in 0..rounds {
             let (began, admitted) = (Instant::now(), load.min(limit.current()));

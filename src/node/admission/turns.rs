@@ -1,4 +1,4 @@
-//! Turns for large reads, and for writes with ranges.
+//! Fair queueing for large reads and range writes.
 
 use std::{collections::VecDeque, sync::Arc};
 
@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::Origin;
 
-/// Lets a few large requests run at once. The clients of the others take turns, so a client with
+/// Lets a few large requests run at once. Waiting clients are served round-robin, so a client with
 /// many waiting requests does not delay the rest.
 #[derive(Debug)]
 pub struct Turns(Mutex<Waiting>);
@@ -15,8 +15,8 @@ pub struct Turns(Mutex<Waiting>);
 #[derive(Debug)]
 struct Waiting {
     free: usize,
-    /// The clients with waiting requests, the next one first. Bounded, because each request has a
-    /// permit.
+    /// The clients with waiting requests, in the order they will be served. Bounded, because each
+    /// request has a permit.
     clients: VecDeque<(Origin, VecDeque<oneshot::Sender<Turn>>)>,
 }
 
@@ -78,8 +78,7 @@ impl Drop for Turn {
             next
         };
         if let Some(read) = next {
-            // If the request has ended in the meantime, the turn is dropped here, which passes it
-            // on.
+            // If the request was cancelled in the meantime, the turn is dropped here, which passes it on.
             let _ = read.send(Turn(turns.clone()));
         }
     }

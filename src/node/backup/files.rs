@@ -1,10 +1,10 @@
-//! The files of periodic backups, and the schedule that their names are derived from.
+//! Periodic backup files, and the schedule that determines their names.
 //!
 //! ```text
 //! quorate-CLUSTER-TIME-REVISION.backup   a backup
 //! quorate-CLUSTER-TIME.reserved          a member has reserved the turn that began at TIME
 //! ```
-//! All parts before the revision have a fixed length, so the names of one cluster sort by time.
+//! All parts before the revision have a fixed length, so a cluster's file names sort by time.
 
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -18,7 +18,7 @@ const TURNS: u64 = 4;
 const BACKUP: &str = ".backup";
 const RESERVED: &str = ".reserved";
 
-/// A period in which one member may make the backup of an interval. All times are since 1970.
+/// A period in which one member may make an interval's backup. Times are relative to the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
     pub start: Duration,
@@ -28,7 +28,7 @@ pub struct Turn {
 }
 
 impl Turn {
-    /// Returns the first turn that begins after `now`. Members with equal clocks get equal turns.
+    /// Returns the first turn that begins after `now`. Members whose clocks agree compute the same turn.
     pub fn after(now: Duration, interval: Duration) -> Turn {
         let length_ms = (interval.as_millis() as u64 / TURNS).max(1);
         let number = now.as_millis() as u64 / length_ms + 1;
@@ -37,7 +37,7 @@ impl Turn {
     }
 }
 
-/// The files of one cluster in a directory.
+/// One cluster's backup files in a directory.
 pub struct Files {
     pub directory: Location,
     pub cluster_id: ClusterId,
@@ -53,7 +53,7 @@ impl Files {
         format!("quorate-{:016x}-", self.cluster_id)
     }
 
-    /// Returns the names of this cluster's files with a suffix, oldest first.
+    /// Returns the names of this cluster's files that end in `suffix`, oldest first.
     async fn names(&self, suffix: &str) -> Result<Vec<String>, StorageError> {
         let mut names = self.directory.names().await?;
         names.retain(|name| name.starts_with(&self.prefix()) && name.ends_with(suffix));
@@ -66,9 +66,9 @@ impl Files {
         self.directory.file(&format!("{}-{revision}{BACKUP}", self.name(now)))
     }
 
-    /// Returns whether the interval of a turn has a backup.
+    /// Returns whether the interval that contains `turn` already has a backup.
     pub async fn has_backup(&self, turn: &Turn) -> Result<bool, StorageError> {
-        // A member whose clock is far ahead may have made a backup with a later time.
+        // A member whose clock is far ahead may have made a backup with a future timestamp.
         let (start, end) = (self.name(turn.interval), self.name(turn.start + turn.length * TURNS as u32));
         Ok(self.names(BACKUP).await?.iter().any(|name| (&start..&end).contains(&name)))
     }
@@ -79,8 +79,8 @@ impl Files {
         file.create(format!("member {member}\n")).await
     }
 
-    /// Deletes all but the newest `keep` backups, the reservations up to `turn`, and what members that were
-    /// killed have left of theirs.
+    /// Deletes all but the newest `keep` backups, the reservations up to `turn`, and any partial backups
+    /// left behind by killed members.
     pub async fn delete_old(&self, turn: &Turn, keep: usize) -> Result<(), StorageError> {
         let mut old = self.names(BACKUP).await?;
         old.truncate(old.len().saturating_sub(keep));

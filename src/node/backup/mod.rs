@@ -1,7 +1,7 @@
 //! Streams a snapshot of this member's state as a backup.
 //!
-//! The snapshot is a file that no longer changes, so writes and compaction continue even if the client
-//! reads slowly. `schedule` saves backups periodically.
+//! The snapshot is an immutable file, so writes and compaction continue even if the client reads slowly.
+//! `schedule` saves backups periodically.
 
 mod files;
 mod schedule;
@@ -35,20 +35,20 @@ use super::{Node, call::Call};
 /// The maximum size of a part.
 const PART_BYTES: u64 = 512 << 10;
 
-/// The pause before each part while clients write. It limits a backup to 32 MiB per second.
+/// The pause before each part while clients are writing. It limits a backup to 32 MiB per second.
 const PART_PAUSE: Duration = Duration::from_millis(16);
 
-/// The time without a write after which a backup runs at full speed.
+/// A backup runs at full speed once there have been no writes for this long.
 const IDLE_AFTER: Duration = Duration::from_millis(200);
 
-/// How often the client gets an empty part while the snapshot is being taken. Without these parts, it would
-/// time out if the state is large.
+/// How often the client gets an empty part while the snapshot is being taken. Without these parts, the client
+/// would time out if the state is large.
 const KEEPALIVE: Duration = Duration::from_millis(500);
 
 /// How long a client may leave a part unread. An abandoned backup would keep others from starting.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The delay that a refused client should wait before it tries again.
+/// The retry delay suggested to a rejected client.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// The parts of a backup file.
@@ -75,14 +75,14 @@ impl Backups {
 }
 
 impl Node {
-    /// Streams this member's state as a backup file. The backup has a single revision, which is at least that
-    /// of the header. Parts are empty while the member prepares the file.
+    /// Streams this member's state as a backup file. The backup is taken at a single revision, no older than
+    /// the one in the header. Parts are empty while the member prepares the file.
     ///
     /// The timeout applies to each part, not to the whole backup.
     ///
     /// # Errors
-    /// [`Error::NoSpace`] if there may be no space for a snapshot on this member's disk.
-    /// [`Error::Overloaded`] while another backup is running: each may keep a whole snapshot on disk.
+    /// [`Error::NoSpace`] if a snapshot might not fit on this member's disk. [`Error::Overloaded`] while
+    /// another backup is running, because each backup can pin a whole snapshot on disk.
     pub async fn backup(
         &self,
         consistency: Consistency,
@@ -113,7 +113,7 @@ impl Node {
     }
 }
 
-/// Produces the parts in a task, which also notices if the client stops reading.
+/// Produces the parts in a separate task, which also detects when the client stops reading.
 fn read_ahead(parts: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) -> BackupStream {
     let (sender, received) = mpsc::channel(1);
     let producing = tokio::spawn(async move {
@@ -121,26 +121,26 @@ fn read_ahead(parts: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) 
         while let Some(part) = parts.next().await {
             match timeout(UNREAD_TIME_MAX, sender.send(part)).await {
                 Ok(Ok(())) => {}
-                // The client has left.
+                // The client has disconnected.
                 Ok(Err(_)) => break,
                 Err(_) => return Err(Error::deadline("the client to read the backup")),
             }
         }
         Ok(())
     });
-    // Without this error, the backup would seem to be complete.
+    // Without this error, the backup would appear complete.
     let failure = producing.map(|ended| ended.unwrap_or_else(|panic| Err(Error::Stopped(panic.to_string()))));
     let failure = stream::once(failure).filter_map(|ended| ready(ended.err().map(Err)));
     ReceiverStream::new(received).chain(failure).boxed()
 }
 
-/// A running backup. It holds no permit for reads between two parts, because the client may read slowly.
+/// A running backup. It holds no read permit between parts, because the client may read slowly.
 struct Backup {
     node: Node,
     call: Call,
     part_timeout: Duration,
     source: Source,
-    /// The newest revision that this backup has seen, and when it saw it first.
+    /// The newest revision that this backup has seen, and when it was first seen.
     last_write: (Revision, Instant),
     _turn: OwnedSemaphorePermit,
 }
@@ -152,7 +152,7 @@ enum Source {
 }
 
 impl Backup {
-    /// Pauses unless the state has not changed for a while.
+    /// Pauses if there have been recent writes.
     async fn yield_to_writes(&mut self) {
         let revision = self.node.inner.state.view().revision;
         if revision != self.last_write.0 {
@@ -183,7 +183,7 @@ impl Backup {
     }
 }
 
-/// Reads the next part of a file, which is empty at the end.
+/// Reads the next part of a file. Returns an empty part at EOF.
 async fn read(node: &Node, call: &Call, file: File) -> Result<(Bytes, File), Error> {
     let admission = &node.inner.admission;
     let permit = admission.next_read(call).await?;

@@ -1,10 +1,10 @@
 //! Periodic backups to [`Config::backup_to`](crate::Config::backup_to).
 //!
-//! The members coordinate only through the directory of the backups. Each interval has four turns. At the
-//! start of a turn, the members check one at a time whether the interval already has a backup: learners
-//! first, then followers, and the leader last. The first member that finds none creates a file that reserves
-//! the turn, and makes the backup. If it fails or stops, another member takes over in the next turn, within a
-//! quarter of the interval.
+//! The members coordinate only through the backup directory. Each interval has four turns. At the start of a
+//! turn, the members check one at a time whether the interval already has a backup: learners first, then
+//! followers, and the leader last. The first member that finds none creates a file that reserves the turn,
+//! and makes the backup. If it fails or stops, another member takes over in the next turn, within a quarter
+//! of the interval.
 //!
 //! Two members may make a backup at the same time, for example if one takes longer than a turn. This is
 //! harmless, because each writes its own file. If the members do not share the directory, each makes its own
@@ -26,7 +26,7 @@ use crate::{
     node::{Inner, Node, Origin},
 };
 
-/// The maximum delay between the starts of two members in a turn.
+/// The maximum stagger between consecutive members within a turn.
 const STEP_MAX: Duration = Duration::from_secs(30);
 
 /// The results of this member's periodic backups since it started.
@@ -34,7 +34,7 @@ const STEP_MAX: Duration = Duration::from_secs(30);
 pub struct ScheduledBackups {
     pub completed: u64,
     pub failed: u64,
-    /// When the last backup was completed, in milliseconds since 1970.
+    /// When the last backup was completed, in milliseconds since the Unix epoch.
     pub completed_at_ms: Option<u64>,
     /// Why the last attempt failed. `None` if any member has made a backup since.
     pub error: Option<String>,
@@ -66,8 +66,8 @@ impl From<Error> for BackupError {
     }
 }
 
-/// Makes periodic backups in turn with the other members. Runs until the member stops. A failed backup does
-/// not affect the member.
+/// Makes periodic backups, taking turns with the other members. Runs until the member stops. A failed backup
+/// does not affect the member.
 pub async fn run(node: Arc<Inner>, directory: Location) -> Infallible {
     let node = Node { inner: node, origin: Origin::Program };
     let files = Files { directory, cluster_id: node.inner.cluster_id };
@@ -83,7 +83,7 @@ pub async fn run(node: Arc<Inner>, directory: Location) -> Infallible {
 
 impl Node {
     /// Returns how long this member waits after the start of a turn. After a failure, it waits until all
-    /// others have had the chance to begin.
+    /// others have had a chance to start.
     fn delay(&self, turn: Duration) -> Duration {
         let mut members = self.members();
         members.sort_by_key(|member| (member.is_leader, member.voter, member.id));
@@ -140,7 +140,7 @@ impl Inner {
 /// Reads the revision at the beginning of a backup. Returns it with the whole stream.
 async fn read_revision(mut parts: BackupStream) -> Result<(Revision, BackupStream), Error> {
     let mut beginning = BytesMut::new();
-    // The first part that is not empty is the head of the file. The next one contains the snapshot's header.
+    // The first non-empty part is the head of the file. The next one contains the snapshot's header.
     while beginning.len() <= backup::HEAD_BYTES {
         let part = parts.try_next().await?.ok_or_else(|| Error::Protocol("the backup is empty".into()))?;
         beginning.extend_from_slice(&part);

@@ -1,12 +1,12 @@
 //! Membership changes.
 //!
-//! The leader makes one change at a time. `plan` decides which step Raft has to make. Voters change by
-//! joint consensus, which takes two log entries. Between the two, every decision needs a majority of the
-//! old voters and a majority of the new ones.
+//! The leader makes one change at a time. `plan` decides which step Raft has to take. Voters change by joint
+//! consensus, which takes two log entries. Between the two, every decision needs a majority of the old voters
+//! and a majority of the new ones.
 //!
-//! A new member starts as a learner. The leader gives it a vote once it has caught up, and completes
-//! changes that an earlier leader has begun (`upkeep`). The membership itself records what is left to do,
-//! so a leader change does not lose it.
+//! A new member starts as a learner. The leader promotes it once it has caught up, and completes any change
+//! that a previous leader started (`upkeep`). The membership itself records what is left to do, so a leader
+//! change does not lose it.
 
 mod plan;
 mod upkeep;
@@ -35,22 +35,22 @@ use crate::raft::{
     wire::{JoinReply, JoinRequest},
 };
 
-/// A member has caught up if it lacks at most this many log entries. The leader sends them in a fraction
-/// of a second.
+/// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
+/// fraction of a second.
 const LAG_MAX: u64 = 1000;
 
 /// How often to check whether members have answered a heartbeat.
 const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
 
-/// The time limit for committing the entry that adds a new member.
+/// The timeout for committing the entry that adds a new member.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Node {
-    /// Changes the members of the cluster, or its leader. Every member accepts this call. The answer lists
-    /// the members after the change. Other members may show the change slightly later.
+    /// Changes the cluster's membership or leader. Every member accepts this call. The answer lists the
+    /// members after the change. Other members may show the change slightly later.
     ///
-    /// The change is refused if it would leave the voters without a majority that answers and has caught
-    /// up. `force` makes it anyway, but the cluster may then be unable to commit anything.
+    /// The change is refused unless a majority of the resulting voters is reachable and caught up. `force`
+    /// skips this check, but the cluster may then be unable to commit anything.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -61,7 +61,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::ChangeRefused`], [`Error::MemberNotFound`], [`Error::Invalid`]. After an error with
-    /// [`Error::maybe_committed`], the change may still be made: list the members.
+    /// [`Error::maybe_committed`], the change may still take effect: list the members to find out.
     pub async fn change_members(
         &self,
         change: MemberChange,
@@ -81,8 +81,8 @@ impl Node {
 }
 
 impl Inner {
-    /// Makes a change. Fails unless this member leads. If the change would take this member's vote, it
-    /// hands over leadership first, and the next leader makes the change.
+    /// Performs a membership change. Fails unless this member is the leader. If the change would demote or
+    /// remove this member, it hands over leadership first, and the next leader makes the change.
     pub async fn change_members_here(
         &self,
         change: &MemberChange,
@@ -108,7 +108,7 @@ impl Inner {
         self.carry_out(plan, call).await
     }
 
-    /// Hands leadership to the voter `to`, or to the best successor if that is 0.
+    /// Hands leadership to the voter `to`, or to the best successor if `to` is 0.
     pub async fn hand_over_to(&self, to: NodeId, call: &Call) -> Result<ChangedMembers, Error> {
         if to != self.config.id {
             self.hand_over(Some(to).filter(|id| *id != 0), call.deadline).await?;
@@ -116,7 +116,7 @@ impl Inner {
         match self.leader() {
             Leader::Other(id, _) if to == 0 || to == id => Ok(self.changed(id)),
             Leader::Me if to == self.config.id => Ok(self.changed(to)),
-            // A third member was elected. It can hand leadership over too.
+            // A third member was elected. The transfer can be retried there.
             Leader::Other(..) => Err(self.not_leader()),
             Leader::Me | Leader::Unknown => Err(Error::NoLeader),
         }
@@ -155,7 +155,7 @@ impl Inner {
     }
 
     /// Returns the last membership in the log. Fails until it is applied, because the highest id is not known
-    /// before.
+    /// until then.
     fn applied_membership(&self) -> Result<Arc<StoredMembership>, Error> {
         let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
         match stored.log_id().is_none_or(|at| self.applied.has(at.index())) {
@@ -180,7 +180,7 @@ impl Inner {
         metrics.borrow_watched().membership_config.membership().clone()
     }
 
-    /// Lets Raft make the planned step, and waits until it is committed.
+    /// Submits the planned step to Raft and waits until it is committed.
     async fn carry_out(&self, plan: Plan, call: &Call) -> Result<ChangedMembers, Error> {
         let Some(change) = plan.change else { return Ok(self.changed(plan.id)) };
         // The plan is void if another leader has changed the members since.
@@ -192,7 +192,7 @@ impl Inner {
         };
         match call.outcome("the membership change", changing).await? {
             Ok(_) => Ok(self.changed(plan.id)),
-            // The first step may have been made, and the next leader then makes the second.
+            // The first step may have succeeded, in which case the next leader completes the second.
             Err(RaftError::APIError(error)) if is_void() => Err(Error::UnknownOutcome(error.to_string())),
             Err(RaftError::APIError(error)) => Err(refused(error)),
             Err(RaftError::Fatal(fatal)) => Err(Error::UnknownOutcome(fatal.to_string())),
@@ -206,7 +206,7 @@ impl Inner {
     /// Checks that a member answers at the address that it announces.
     async fn check_reachable(&self, id: NodeId, addr: &str) -> Result<(), Error> {
         let (net, overrides) = (self.env.net(), self.config.peer_dial.clone());
-        // The clients of this member use the address that is known so far.
+        // The existing peer clients would dial the old address.
         let peers = PeerClients::new(self.config.id, self.cluster_id, net, overrides);
         match id == self.config.id || identify(&peers, id, addr).await.is_some() {
             true => Ok(()),
@@ -214,8 +214,8 @@ impl Inner {
         }
     }
 
-    /// Checks that no member runs a version that does not know everything about a change. A member that
-    /// does not answer counts only if `all_answer` is set: otherwise it could never be removed.
+    /// Checks that no member runs a version too old to understand the change. An unreachable member fails the
+    /// check only if `all_answer` is set, because it must remain possible to remove such a member.
     async fn check_versions(&self, all_answer: bool) -> Result<(), Error> {
         let membership = self.membership();
         if !all_answer && membership.nodes().all(|(_, peer)| peer.format >= LOG_FORMAT) {
@@ -235,11 +235,11 @@ impl Inner {
         }
     }
 
-    /// Checks that a majority of the voters after a change answers and has caught up. A member that is
-    /// promoted must have caught up, too.
+    /// Checks that a majority of the resulting voters is reachable and caught up. A member being promoted
+    /// must also be caught up.
     ///
-    /// Only answers from now on count. If the majority included a member that has just died, the cluster
-    /// could neither complete the change nor undo it.
+    /// Only responses received after the check starts count. If the majority included a member that has just
+    /// died, the cluster could neither complete the change nor undo it.
     async fn check_votes(&self, plan: &Plan, promotes: bool) -> Result<(), Error> {
         let began = Instant::now();
         let mut lagging = plan.voters.clone();
@@ -264,8 +264,8 @@ impl Inner {
         )))
     }
 
-    /// Returns whether a member has answered this leader within `silence_max`, and lacks at most [`LAG_MAX`]
-    /// log entries.
+    /// Returns whether a member has answered this leader within `silence_max` and is at most [`LAG_MAX`] log
+    /// entries behind.
     pub fn keeps_up(&self, metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: Duration) -> bool {
         if id == self.config.id {
             return true;
@@ -282,7 +282,7 @@ pub fn has_answered(metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: 
     answered.is_some_and(|at| at.elapsed() < silence_max)
 }
 
-/// The error for a member that cannot take part yet.
+/// The error for a member that is unreachable or has not caught up.
 pub fn lags(id: NodeId) -> Error {
     Error::ChangeRefused(format!("member {id} does not answer, or has not caught up yet"))
 }

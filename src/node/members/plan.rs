@@ -18,20 +18,20 @@ const MEMBERS_MAX: usize = 32;
 pub struct Plan {
     /// The member that is added or changed.
     pub id: NodeId,
-    /// The change for Raft. `None` if the members are already as requested.
+    /// The change for Raft. `None` if the membership already matches the request.
     pub change: Option<ChangeMembers<NodeId, Peer>>,
     /// The voters after the change.
     pub voters: BTreeSet<NodeId>,
     /// Whether a voter that loses its vote stays in the cluster as a learner.
     pub keeps_demoted: bool,
-    /// The entry with the membership that the plan changes.
+    /// The log id of the membership that the plan is based on.
     pub based_on: Option<RaftLogId>,
 }
 
 /// The members before the change.
 pub struct Current<'a> {
     pub membership: &'a Membership,
-    /// The entry with this membership.
+    /// The log id of this membership.
     pub log_id: Option<RaftLogId>,
     /// The highest id that the cluster has ever assigned.
     pub highest_id: NodeId,
@@ -41,8 +41,8 @@ impl Current<'_> {
     /// Plans a change.
     ///
     /// # Errors
-    /// [`Error::MemberNotFound`]. [`Error::Invalid`] for an address that cannot be used, and for a change that
-    /// would leave no voter. [`Error::TooLarge`] if there are too many members.
+    /// [`Error::MemberNotFound`] for an unknown id. [`Error::Invalid`] for an address that cannot be used,
+    /// and for a change that would leave no voter. [`Error::TooLarge`] if there are too many members.
     pub fn plan(&self, change: &MemberChange) -> Result<Plan, Error> {
         match change {
             MemberChange::Add(member) => self.add(member, Joined::Expected, LOG_FORMAT),
@@ -64,8 +64,8 @@ impl Current<'_> {
         }
     }
 
-    /// Plans the update of a member's addresses. They may still be those of another member: two members
-    /// that exchange their addresses announce them one after the other.
+    /// Plans an update to a member's addresses. They may still be registered to another member, because two
+    /// members that swap addresses announce them one at a time.
     pub fn announce(&self, id: NodeId, addresses: [&String; 2]) -> Result<Plan, Error> {
         let [peer_addr, client_addr] = addresses.map(String::clone);
         let peer = Peer { peer_addr, client_addr, ..self.member(id)?.clone() };
@@ -73,8 +73,8 @@ impl Current<'_> {
         Ok(self.set(id, peer))
     }
 
-    /// Plans how the data directory with the join key `key` becomes a member. If an earlier request has added
-    /// it, or `quorate member add` has announced its address, it gets the id that was assigned then.
+    /// Plans a join for the data directory identified by `key`. If an earlier request already added it, or
+    /// `quorate member add` registered its address, the id assigned at that time is reused.
     pub fn join(&self, member: &NewMember, key: u64, format: u32) -> Result<Plan, Error> {
         if self.membership.nodes().any(|(_, peer)| format < peer.format) {
             let why = "the new member runs an older version than the cluster: upgrade it first";
@@ -129,7 +129,7 @@ impl Current<'_> {
         Ok(Plan { id, change, ..self.unchanged() })
     }
 
-    /// Gives a learner a vote. The member that it replaces leaves in the same step.
+    /// Promotes a learner to a voter. The member that it replaces is removed in the same step.
     fn promote(&self, id: NodeId) -> Result<Plan, Error> {
         let peer = Peer { is_replica: false, replaces: 0, ..self.member(id)?.clone() };
         let replaced = self.member(id)?.replaces;
@@ -196,7 +196,7 @@ impl Current<'_> {
         }
     }
 
-    /// Checks that the addresses belong to no other member than `owner`.
+    /// Checks that the addresses belong to no member other than `owner`.
     fn check_unused(&self, owner: NodeId, addresses: [&String; 2]) -> Result<(), Error> {
         let taken: BTreeMap<_, _> = self
             .membership
@@ -218,7 +218,7 @@ impl Current<'_> {
     }
 }
 
-/// Checks the addresses of a member for its peers and for clients. Only the second may be empty.
+/// Checks the syntax of a member's peer and client addresses. Only the client address may be empty.
 fn check_syntax([peer_addr, client_addr]: [&String; 2]) -> Result<(), Error> {
     if peer_addr.is_empty() {
         return Err(Error::Invalid("a member needs a peer address".to_owned()));
@@ -239,7 +239,7 @@ mod tests {
         Peer { peer_addr: format!("m{id}:7501"), client_addr: format!("m{id}:7401"), ..Peer::default() }
     }
 
-    /// Voters 1 to 3, and a learner 4.
+    /// Voters 1 to 3 and learner 4.
     fn four_members() -> Membership {
         let peers: BTreeMap<_, _> = (1..=4).map(|id| (id, peer(id))).collect();
         Membership::new(vec![[1, 2, 3].into()], peers).expect("a membership")

@@ -1,4 +1,5 @@
-//! Background tasks for membership changes: on the leader, and on a member that moved or was removed.
+//! Background tasks that complete membership changes, announce this member's addresses and detect its
+//! removal.
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
@@ -18,20 +19,20 @@ use crate::{
 /// How often the leader looks for a change to complete.
 const COMPLETION_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The time limit for one step of a change, and for one request to another member.
+/// The timeout for one step of a change, and for one request to another member.
 const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The delay between two attempts to announce the addresses of this member.
+/// The delay between attempts to announce this member's addresses.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// A member announces itself again after this long without a confirmation by a quorum.
+/// A member announces itself again after this long without confirmation from a quorum.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
-/// The reason why an announcement fails is logged once in this many attempts.
+/// The number of failed announcements between warnings.
 const ATTEMPTS_PER_REPORT: u32 = 20;
 
-/// Completes the changes that an earlier leader has begun, and gives new members their votes. Does nothing
-/// while another member leads.
+/// Completes changes that a previous leader started, and promotes new members. Does nothing while another
+/// member leads.
 pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
     loop {
         sleep(COMPLETION_INTERVAL).await;
@@ -82,12 +83,12 @@ fn completion(stored: &StoredMembership) -> Plan {
     Plan { id: 0, change, voters, keeps_demoted, based_on: *stored.log_id() }
 }
 
-/// Announces the addresses of this member to the cluster after each start. They may have changed, or the
-/// cluster may have a wrong one.
+/// Announces this member's addresses to the cluster at every startup, in case they have changed or were
+/// registered incorrectly.
 ///
 /// The leader may be unable to reach this member at its old address. This member then does not know who
-/// leads, so it sends the announcement to all others. They also say if this member was removed. Raft does
-/// not, so a member repeats the announcement whenever it has lost contact.
+/// leads, so it sends the announcement to all others. Their replies also reveal whether this member has
+/// been removed. Raft does not report that, so the announcement is repeated whenever contact is lost.
 pub async fn announce(node: Arc<Inner>) -> Infallible {
     loop {
         announce_until_accepted(&node).await;
@@ -139,8 +140,8 @@ impl Inner {
     }
 }
 
-/// Stops this member for good once it was removed from the cluster. A peer reports that, or this member
-/// has applied the change itself.
+/// Permanently stops this member once it has been removed from the cluster. The member learns of its
+/// removal from a peer or by applying the change itself.
 pub async fn stop_when_removed(node: Arc<Inner>) {
     let mut removal = node.peer_clients.removal();
     while !*removal.borrow_and_update() && node.members.status(node.config.id) != MemberStatus::Removed {

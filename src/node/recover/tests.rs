@@ -30,7 +30,7 @@ fn state_at(last: u64) -> MemoryGenerations {
     generations
 }
 
-/// A log with one entry for each term in `terms` and a vote of the last one, purged up to `purged`.
+/// A log with one entry for each term in `terms` and a vote in the last term, purged up to `purged`.
 fn log_of(terms: &[u64], purged: Option<u64>) -> Arc<dyn RaftLog> {
     let log = Disk::default().open_threaded().expect("a log");
     let vote = Vote { term: terms.last().copied().unwrap_or(0), node_id: 1, committed: true };
@@ -112,7 +112,7 @@ fn a_snapshot_ahead_of_the_log_proves_that_the_log_lost_entries() {
     assert_eq!(refused, Some(RecoverError::LostEntries { why, entry: Some(at(1, 3)) }));
 }
 
-/// A state of three puts that lacks a block in its middle, as after a power cut.
+/// A state of three puts with a block missing from the middle, as after a power cut.
 fn damaged_state() -> MemoryGenerations {
     let generations = MemoryGenerations::default();
     let engine = generations.open_current().expect("an engine");

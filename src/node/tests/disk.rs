@@ -1,11 +1,11 @@
-//! Disks that run full, in clusters whose free space the tests decide.
+//! Tests of full disks, using clusters with simulated free space.
 
 use quorate_client::api::LeaseApi;
 use quorate_types::{Compare, CompareTarget, Delete, Grant, Operator, Txn};
 
 use super::*;
 
-/// A disk of which the default reserve, 128 MiB, is used up to `mib`.
+/// A disk with `mib` MiB free. The default reserve is 128 MiB.
 fn mib(mib: u64) -> FreeSpace {
     FreeSpace { bytes: mib << 20, ..FreeSpace::UNLIMITED }
 }
@@ -98,7 +98,7 @@ async fn a_follower_with_a_full_disk_waits_and_catches_up() {
         .await;
 }
 
-/// Followers refused a delete that the leader had accepted, and with it everything after it.
+/// Followers used to reject a delete that the leader had accepted, which blocked every later entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_store_what_the_leader_accepts_until_they_have_less_space_than_it_needs() {
     let cluster = Cluster::start(3, short_timeouts).await;
@@ -106,7 +106,7 @@ async fn followers_store_what_the_leader_accepts_until_they_have_less_space_than
     write(&leader).await.expect("a write");
     for follower in &others {
         cluster.disks[&follower.id()].set_free(mib(20));
-        // The leader does not know yet, as right after a log segment was allocated.
+        // The leader does not know yet, as happens right after a log segment is allocated.
         follower.inner.space.measure().expect("measured");
     }
     delete(&leader).await.expect("the followers store the delete");

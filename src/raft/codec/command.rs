@@ -41,7 +41,7 @@ pub fn encode_command(command: Command) -> Result<Bytes, CodecError> {
     Ok(record.into())
 }
 
-/// Decodes the message of a command, without [`COMMAND`].
+/// Decodes a command message that has no [`COMMAND`] prefix.
 pub fn decode_command(encoded: Bytes) -> Result<Command, CodecError> {
     let malformed = |error: Error| CodecError::Malformed { what: "Command", why: error.to_string() };
     check(&encoded, &parts::COMMAND).map_err(malformed)?;
@@ -246,7 +246,7 @@ impl TryFrom<pb::Range> for Range {
         };
         Ok(Range {
             keys: key_range(range.keys)?,
-            // A read in a transaction always sees the state at that transaction.
+            // A read in a transaction always sees the state as of that transaction.
             revision: 0,
             limit: range.limit,
             sort_by,

@@ -36,8 +36,8 @@ pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, CodecError> {
     Ok(Entry { log_id, payload })
 }
 
-/// Encodes an entry for the log. A command is stored as it is, without a copy. Other entries are
-/// rare, and stored as an `Entry` message, which repeats the log id, so that a misplaced entry is
+/// Encodes an entry for the log. A command is stored as is, without copying. Other entries are rare
+/// and are stored as an `Entry` message, which repeats the log id so that a misplaced entry can be
 /// detected.
 pub fn to_record(entry: &Entry) -> Record {
     let payload = match &entry.payload {

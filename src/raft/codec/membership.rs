@@ -28,7 +28,7 @@ pub fn encode_membership(membership: &Membership, highest_id: NodeId) -> Bytes {
     pb::Membership { highest_id, ..membership.into() }.encode_to_vec().into()
 }
 
-/// Decodes a membership from the state, and the highest id that the cluster has ever assigned.
+/// Decodes a membership from the state, along with the highest id that the cluster has ever assigned.
 pub fn decode_membership(encoded: Bytes) -> Result<(Membership, NodeId), CodecError> {
     let membership: pb::Membership = parse("Membership", encoded)?;
     let highest_id = membership.highest_id;

@@ -1,11 +1,11 @@
 //! Converts log entries and messages to and from their encoded forms.
 //!
 //! Encode with `wire::X::from(&value)`; decode with `X::try_from(message)` or `x_from_pb(message)`.
-//! The bytes come from peers and files, so decoding may fail but never panics. An element that only
-//! a newer version knows is an error, and is never skipped.
+//! The bytes come from peers and files, so decoding may fail but never panics. An element from a
+//! newer version causes an error and is never skipped.
 //!
-//! This module does not validate what it decodes. The caller limits the size of the bytes, the
-//! proposer validates a command, and `raft/service/validate` the requests of peers.
+//! This module does not validate what it decodes. The caller limits the input size, the proposer
+//! validates commands, and `raft/service/validate` validates peer requests.
 
 mod command;
 mod entry;
@@ -47,10 +47,10 @@ pub enum CodecError {
     /// A membership that contradicts itself.
     #[error("invalid membership: {0}")]
     Membership(String),
-    /// A vote for a term after which there might be no next one.
+    /// A vote's term is so large that later terms could overflow.
     #[error("term {0} is greater than any cluster reaches, {TERM_MAX}")]
     TermTooGreat(u64),
-    /// A stored entry has the position of another one.
+    /// A stored entry's log id does not match its position in the log.
     #[error("the entry at {expected} says that it is {actual}")]
     Misplaced { expected: String, actual: String },
     /// Transactions are nested more deeply than a decoder allows.
@@ -69,7 +69,7 @@ fn parse<M: prost::Message + Default>(what: &'static str, bytes: bytes::Bytes) -
     M::decode(bytes).map_err(|error| CodecError::Malformed { what, why: error.to_string() })
 }
 
-/// Converts every element, up to the first error.
+/// Converts every element, stopping at the first error.
 fn all<A, B: TryFrom<A, Error = CodecError>>(items: Vec<A>) -> Result<Vec<B>, CodecError> {
     items.into_iter().map(B::try_from).collect()
 }

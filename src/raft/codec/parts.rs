@@ -7,12 +7,12 @@ use quorate_client::pb::codec::{CheckedCodec, Field, LEAF, Shape, Shapes};
 
 use crate::raft::wire as pb;
 
-/// The codec of the service for peers.
+/// The codec for the peer service.
 pub type PeerCodec<T, U> = CheckedCodec<T, U, PeerShapes>;
 
 static OP: Shape = Shape(&[Field::one(4, &TXN)]);
 static TXN: Shape = Shape(&[Field::many(1, &LEAF), Field::many(2, &OP), Field::many(3, &OP)]);
-/// A command of the replicated log. Both kinds of transactions have the same shape.
+/// The shape of a command in the replicated log. Both kinds of transactions have the same shape.
 pub static COMMAND: Shape = Shape(&[Field::many(3, &LEAF), Field::one(12, &TXN), Field::one(18, &TXN)]);
 
 static MEMBERSHIP: Shape = Shape(&[Field::many(1, &LEAF), Field::many(2, &LEAF)]);
@@ -22,7 +22,7 @@ static SNAPSHOT_HEAD: Shape = Shape(&[Field::one(4, &MEMBERSHIP)]);
 static SNAPSHOT: Shape = Shape(&[Field::one(1, &SNAPSHOT_HEAD)]);
 static FOUND: Shape = Shape(&[Field::many(2, &LEAF)]);
 
-/// The requests of peers.
+/// The shapes of peer requests.
 pub struct PeerShapes;
 
 impl Shapes for PeerShapes {

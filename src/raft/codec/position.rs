@@ -1,4 +1,4 @@
-//! Log ids and votes, in the forms of openraft, the log and the peer protocol.
+//! Converts log ids and votes between the types used by openraft, the log and the peer protocol.
 
 use quorate_store::log;
 use quorate_types::{LogId, same_fields};

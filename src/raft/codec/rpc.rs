@@ -1,4 +1,4 @@
-//! Encoding of openraft's requests and answers for the peer protocol.
+//! Encoding of openraft's requests and responses for the peer protocol.
 
 use openraft::raft::TransferLeaderError;
 
@@ -13,8 +13,7 @@ use super::{
 };
 use crate::raft::wire::{self as pb, append_reply, transfer_reply};
 
-/// The greatest term of a vote. openraft computes the next one as `term + 1`, which must not
-/// overflow.
+/// The maximum term in a vote. openraft computes the next one as `term + 1`, which must not overflow.
 pub const TERM_MAX: u64 = u64::MAX / 2;
 
 pub fn vote(vote: Option<pb::Vote>) -> Result<Vote, CodecError> {
@@ -156,7 +155,7 @@ pub fn snapshot_head(vote: Vote, meta: &SnapshotMeta, size: u64) -> pb::Snapshot
     }
 }
 
-/// Returns the vote of the leader and the metadata of the snapshot.
+/// Returns the leader's vote and the snapshot's metadata.
 pub fn snapshot_head_from_pb(head: pb::SnapshotHead) -> Result<(Vote, SnapshotMeta), CodecError> {
     let membership = membership_from_pb(head.membership.ok_or(CodecError::Missing("membership"))?)?;
     let last_membership = StoredMembership::new(head.membership_id.map(Into::into), membership);

@@ -1,5 +1,5 @@
-//! Tests that old logs stay readable, that values survive encoding, and that damaged bytes cause an
-//! error and no panic.
+//! Tests that old logs stay readable, that values round-trip, and that damaged bytes cause an error
+//! rather than a panic.
 
 use std::{collections::BTreeSet, fs, path::PathBuf};
 
@@ -162,7 +162,7 @@ fn a_record_without_an_entry_is_an_error() {
 
 #[test]
 fn an_unknown_command_comes_from_a_newer_version() {
-    // Field 99, which no version has: request_id "r1", then a message.
+    // request_id "r1", followed by a message in field 99, which no version defines.
     let bytes = Bytes::from_static(&[0x0a, 2, b'r', b'1', 0x9a, 0x06, 0]);
     let error = decode_command(bytes).unwrap_err();
     assert_eq!(error, CodecError::Newer("command"));

@@ -5,13 +5,13 @@ use std::{collections::VecDeque, ops::Range};
 
 use super::super::types::{Entry, EntryPayload};
 
-/// Approximate bytes of an entry without its command.
+/// The approximate size of an entry, excluding its command.
 const ENTRY_OVERHEAD: usize = 128;
 
-/// The maximum number of entries. Only a follower that lags needs older ones, and they are read from the log.
+/// The maximum number of entries. Only a lagging follower needs older ones, and they are read from the log.
 const ENTRIES_MAX: usize = 4096;
 
-/// The last entries of the log, without gaps. Limited in number and in bytes.
+/// A contiguous suffix of the log, bounded by entry count and size.
 #[derive(Debug)]
 pub(super) struct EntryCache {
     entries: VecDeque<Entry>,
@@ -20,7 +20,7 @@ pub(super) struct EntryCache {
 }
 
 impl EntryCache {
-    /// Creates a cache for about `bytes_max`. It always keeps the last entry.
+    /// Creates a cache that holds about `bytes_max` bytes. It always keeps the last entry.
     pub fn new(bytes_max: usize) -> Self {
         EntryCache { entries: VecDeque::new(), bytes: 0, bytes_max }
     }
@@ -53,8 +53,8 @@ impl EntryCache {
         }
     }
 
-    /// Reads the entries of `range`, up to the last one in the log. Stops after `bytes_max`, but
-    /// returns at least one. `None` if the first entry is not in the cache.
+    /// Reads the entries of `range`, up to the last one in the log. Stops after `bytes_max`, but returns at
+    /// least one entry. Returns `None` if the first entry is not in the cache.
     pub fn read(&self, range: &Range<u64>, bytes_max: usize) -> Option<Vec<Entry>> {
         let first = self.entries.front()?.log_id.index();
         let skip = range.start.checked_sub(first)?;

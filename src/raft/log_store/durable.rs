@@ -2,14 +2,15 @@
 //!
 //! An index is not enough for that: entry 8 may become durable, be truncated, and be appended
 //! again. It may even have the same term, if a leader restores an entry that another leader had
-//! removed. So appends are numbered. An entry is durable once the last append that wrote it is.
+//! removed. Appends are therefore numbered, and an entry is durable once the last append that wrote
+//! it has been synced.
 
 use std::{collections::VecDeque, io, sync::Arc};
 
 use quorate_store::log::Completion;
 use tokio::sync::watch;
 
-/// The progress of the disk.
+/// How far the log has been synced.
 #[derive(Clone, Debug, Default)]
 struct Progress {
     /// All appends up to this number are durable.
@@ -21,10 +22,9 @@ struct Progress {
 #[derive(Debug)]
 pub(super) struct Unsynced {
     progress: watch::Sender<Progress>,
-    /// The first index and the number of each append, in order. The queue of the log bounds their
-    /// number.
+    /// The first index and sequence number of each append, in order. Bounded by the log's write queue.
     appends: VecDeque<(u64, u64)>,
-    /// The number of the newest append.
+    /// The sequence number of the newest append.
     last: u64,
 }
 

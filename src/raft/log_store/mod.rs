@@ -1,13 +1,13 @@
 //! openraft's log storage on top of a [`RaftLog`].
 //!
 //! This layer encodes and decodes entries, caches recent ones in decoded form, and tracks which
-//! entries are durable. Two protections rely on the latter: the state must never be ahead of the
-//! log on disk (hazard H3 in ADR 0002), and a follower must not acknowledge a snapshot before its
-//! log is durable (hazard S1 in ADR 0002).
+//! entries are durable. Two safety rules rely on that tracking: the state must never be ahead of
+//! the log on disk (hazard H3 in ADR 0002), and a follower must not acknowledge a snapshot before
+//! its log is durable (hazard S1 in ADR 0002).
 //!
 //! Old entries are read from disk on the calling task, at most [`READ_BYTES_MAX`] at a time. There
 //! are no retries or fallbacks: a read error or a missing entry is returned as an error, never as a
-//! shorter list, and ends the member.
+//! shorter list, and stops the member.
 
 mod cache;
 mod durable;
@@ -38,11 +38,11 @@ use super::{
 };
 use crate::stages::{Stage, Stages};
 
-/// Approximate maximum of the bytes that one read returns. It limits the size of a message to a
-/// peer, and the entries that are loaded from disk at once to be applied.
+/// The approximate maximum size of one read. It bounds both messages to peers and the batches
+/// loaded from disk to be applied.
 pub const READ_BYTES_MAX: usize = 1 << 20;
 
-/// The log in openraft's terms. All clones share it. Only openraft's core writes to it.
+/// Adapts the log to openraft's storage traits. All clones share it. Only openraft's core writes to it.
 #[derive(Clone)]
 pub struct LogStore {
     log: Arc<dyn RaftLog>,
@@ -54,7 +54,7 @@ pub struct LogStore {
 
 type OnVote = Arc<dyn Fn() -> io::Result<()> + Send + Sync>;
 
-/// What is known about the newest entries.
+/// In-memory state for the newest entries.
 struct Recent {
     cache: EntryCache,
     unsynced: Unsynced,
@@ -75,8 +75,8 @@ impl LogStore {
         LogStore { log, recent, snapshots: None, on_vote: None, stages: Arc::default() }
     }
 
-    /// Keeps all entries while the newest snapshot is damaged and not replaced. openraft does not
-    /// know of the damage, and would purge the log up to that snapshot.
+    /// Suspends purging until a damaged snapshot has been replaced. openraft is unaware of the
+    /// damage, and would purge the log up to that snapshot.
     pub fn with_snapshots(self, snapshots: Arc<SnapshotStore>) -> Self {
         LogStore { snapshots: Some(snapshots), ..self }
     }
@@ -86,8 +86,8 @@ impl LogStore {
         LogStore { on_vote: Some(Arc::new(on_vote)), ..self }
     }
 
-    /// Waits until the entry `id`, which must be in the log, is on this member's disk. It must not
-    /// be applied before.
+    /// Waits until the entry `id`, which must be in the log, is on this member's disk. The entry
+    /// must not be applied until then.
     pub async fn wait_durable(&self, id: RaftLogId) -> io::Result<()> {
         let durable = {
             let mut recent = self.recent.lock();
@@ -104,8 +104,8 @@ impl LogStore {
         completed(|done| self.log.sync(done)).await
     }
 
-    /// Purges the log up to `last`, which a snapshot from the leader covers, and waits until this
-    /// is on disk. The next entry follows `last`.
+    /// Purges the log up to `last`, which a snapshot from the leader covers, and waits until the
+    /// purge is durable. The next entry follows `last`.
     pub async fn continue_after(&self, last: RaftLogId) -> io::Result<()> {
         self.purge_upto(last)?;
         self.barrier().await
@@ -115,7 +115,7 @@ impl LogStore {
         let mut recent = self.recent.lock();
         self.log.purge(log_id(upto))?;
         recent.cache.purge(upto.index());
-        // A snapshot covers these appends, so the time of their commit is unknown.
+        // A snapshot covers these appends, so their commit time is unknown.
         while recent.uncommitted.pop_front_if(|(last, _)| *last <= upto.index()).is_some() {}
         Ok(())
     }
@@ -127,9 +127,9 @@ impl LogStore {
         !is_damaged || self.log.state().last.is_none_or(|last| last.index < upto.index())
     }
 
-    /// Whether this member lacks `entry`, although it has acknowledged it to the leader that `vote`
-    /// names. If the member has voted in a later term, a new leader may have replaced the entry, so
-    /// nothing is proved.
+    /// Whether this member is missing `entry` despite having acknowledged it to the leader in
+    /// `vote`. If the member has voted in a later term, a new leader may have replaced the entry,
+    /// so its absence proves nothing.
     pub fn has_forgotten(&self, entry: RaftLogId, vote: &Vote) -> bool {
         let state = self.log.state();
         let is_outdated = state.vote.is_some_and(|own| own.term > vote.leader_id.term);
@@ -153,7 +153,7 @@ impl LogStore {
         self.log.state().last
     }
 
-    /// In bytes on disk.
+    /// The size of the log on disk, in bytes.
     pub fn size(&self) -> u64 {
         self.log.size()
     }
@@ -162,8 +162,7 @@ impl LogStore {
         &self.stages
     }
 
-    /// Records the latency of the appends that are committed now that the entries up to `index`
-    /// are.
+    /// Records the commit latency of all pending appends up to `index`.
     pub fn record_commit(&self, index: u64) {
         let mut recent = self.recent.lock();
         while let Some((_, began)) = recent.uncommitted.pop_front_if(|(last, _)| *last <= index) {
@@ -171,13 +170,13 @@ impl LogStore {
         }
     }
 
-    /// Syncs and closes the log. Blocks.
+    /// Syncs and closes the log. This call blocks.
     pub fn close(&self) -> io::Result<()> {
         self.log.close()
     }
 
     /// Reads the entries of `range`, up to the last one in the log. Stops after `bytes_max`, but
-    /// returns at least one.
+    /// returns at least one entry.
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         if let Some(entries) = self.recent.lock().cache.read(&range, bytes_max) {
             return Ok(entries);
@@ -195,7 +194,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
     {
         let purged = self.log.state().purged;
         let mut range = half_open(&range);
-        // openraft also asks for purged entries here. They are left out.
+        // openraft also asks for purged entries here. They are skipped.
         range.start = range.start.max(purged.map_or(0, |purged| purged.index + 1));
         if range.is_empty() { Ok(Vec::new()) } else { self.read(range, usize::MAX) }
     }
@@ -318,7 +317,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         Ok(())
     }
 
-    /// Purges the log unless its entries are still needed. The next purge then includes them.
+    /// Purges the log unless its entries are still needed, in which case a later purge removes them.
     async fn purge(&mut self, upto: RaftLogId) -> io::Result<()> {
         if self.may_purge(upto) { self.purge_upto(upto) } else { Ok(()) }
     }
@@ -327,7 +326,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 /// Submits an operation to the log, and waits until it is durable.
 async fn completed(submit: impl FnOnce(Completion) -> io::Result<()>) -> io::Result<()> {
     let (sender, receiver) = oneshot::channel();
-    // Sending fails if the caller no longer waits.
+    // Sending fails if the caller has stopped waiting.
     submit(Box::new(move |result| drop(sender.send(result))))?;
     receiver.await.map_err(|_| io::Error::other("the log ended before the sync"))?
 }

@@ -1,8 +1,8 @@
 //! The gRPC service for peers.
 //!
-//! It listens before Raft runs, because members also talk to each other to bootstrap a cluster.
-//! Until then it answers calls to Raft with `UNAVAILABLE`. Calls from another cluster, or for
-//! another member, never reach Raft. Nor do messages that no honest member sends (`validate`).
+//! It listens before Raft starts, because members also talk to each other to bootstrap a cluster. Until then
+//! it answers calls to Raft with `UNAVAILABLE`. Calls from another cluster, or for another member, never
+//! reach Raft. Nor do messages that no honest member sends (`validate`).
 
 mod refusals;
 mod snapshot;
@@ -42,13 +42,13 @@ use super::{
 };
 use crate::transport::{self, Acceptor, Connections, Limits, Settings};
 
-/// Limits of the peer port. Each member needs one connection to each of the others. Any more
-/// come from strangers, or from members that have just restarted.
+/// Limits for the peer port. Each member needs one connection to each of the others. Additional connections
+/// come from non-members or from members that have just restarted.
 const LIMITS: Limits =
     Limits { connections_max: 64, bytes_name: "the memory for peers", bytes_max: 4 * MESSAGE_BYTES_MAX };
 
-/// Maximum number of concurrent calls of a peer. It is high, because a follower forwards each write
-/// in a separate call.
+/// Maximum number of concurrent calls per peer. It is high, because a follower forwards each write in a
+/// separate call.
 const CALLS_PER_PEER_MAX: u32 = 16 << 10;
 
 /// Answers the calls that are allowed before Raft runs.
@@ -56,11 +56,11 @@ pub trait BootstrapHandler: Send + Sync + 'static {
     /// This member's identity.
     fn identify(&self) -> pb::IdentifyReply;
 
-    /// Makes this member a founding member of a cluster, durably. The error says why not.
+    /// Durably records that this member is a founding member of a cluster.
     fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error>;
 }
 
-/// Answers the read-index requests of followers.
+/// Answers read index requests from followers.
 pub trait ReadIndexHandler: Send + Sync + 'static {
     /// Confirms that this member leads, and returns a read index for the member `from`.
     fn confirm_read_index(
@@ -85,10 +85,10 @@ pub trait LeaderHandler: ReadIndexHandler {
         options: CallOptions,
     ) -> impl Future<Output = Result<Applied, Error>> + Send;
 
-    /// Assigns an id to a new member, or names the leader.
+    /// Assigns an id to a new member, or returns the leader's address.
     fn join(&self, request: pb::JoinRequest) -> impl Future<Output = Result<pb::JoinReply, Error>> + Send;
 
-    /// Changes the members. Never forwards the request.
+    /// Changes the membership. Never forwards the request.
     fn change_members(
         &self,
         from: NodeId,
@@ -96,7 +96,7 @@ pub trait LeaderHandler: ReadIndexHandler {
         options: CallOptions,
     ) -> impl Future<Output = Result<v1::ChangeMembersResponse, Error>> + Send;
 
-    /// Reads or renews the time of a client's lease for the member `from`.
+    /// Queries or renews a client lease on behalf of the member `from`.
     fn lease(
         &self,
         from: NodeId,
@@ -105,7 +105,7 @@ pub trait LeaderHandler: ReadIndexHandler {
     ) -> impl Future<Output = Result<LeaseTime, Error>> + Send;
 }
 
-/// The parts of a running member that its peers' calls need.
+/// The parts of a running member needed to serve peer calls.
 pub struct PeerContext<L> {
     pub raft: Raft<Applier>,
     /// A snapshot is acknowledged only once the log is durable (hazard S1 in ADR 0002).
@@ -114,7 +114,7 @@ pub struct PeerContext<L> {
     pub snapshots: Arc<SnapshotStore>,
     pub space: Arc<DiskSpace>,
     pub members: Arc<Members>,
-    /// How long this member elects no other leader after it heard from its leader.
+    /// How long this member refuses to vote for another candidate after hearing from its leader.
     pub promise: Duration,
     /// Before this moment the member must not vote, because it may have promised a lease before it
     /// restarted.
@@ -129,8 +129,8 @@ impl<L> PeerContext<L> {
         self.promise.as_millis() as u64
     }
 
-    /// Fails if a member was removed from the cluster. A member that lags behind must accept a leader that
-    /// it does not know yet (Raft thesis, section 4.1).
+    /// Fails if a member was removed from the cluster. Unknown ids are allowed, because a lagging member must
+    /// accept a leader that it does not know yet (Raft thesis, section 4.1).
     fn check_not_removed(&self, id: NodeId) -> Result<(), Error> {
         match self.members.status(id) {
             MemberStatus::Removed => Err(Error::Removed(id)),
@@ -138,8 +138,9 @@ impl<L> PeerContext<L> {
         }
     }
 
-    /// Fails if a candidate is certainly no member, so that it cannot raise the term. A new member has the entry
-    /// that added it. If this member does not know the candidate, that entry must follow all applied ones.
+    /// Fails if a candidate cannot be a member, to keep it from raising the term. A new member's log contains
+    /// the entry that added it. If the candidate is unknown here, that entry must come after every applied
+    /// entry.
     fn check_candidate(&self, id: NodeId, request: &VoteRequest) -> Result<(), Error> {
         let applied = self.raft.metrics().borrow_watched().last_applied;
         match self.members.status(id) == MemberStatus::Unknown && request.last_log_id < applied {
@@ -148,26 +149,26 @@ impl<L> PeerContext<L> {
         }
     }
 
-    /// Validates the messages of the member `from`.
+    /// Returns a validator for messages sent by member `from`.
     fn validator(&self, from: NodeId) -> Validator {
         Validator { from, own_term: self.log.term() }
     }
 }
 
-/// The service of one member.
+/// A member's peer service.
 pub struct PeerService<F, L> {
     pub me: NodeId,
-    /// Its cluster; empty until it has joined one.
+    /// The cluster id. Unset until this member has joined a cluster.
     pub cluster_id: Arc<OnceLock<ClusterId>>,
     pub env: Env,
-    /// Answers until Raft runs.
+    /// Handles the calls that do not need Raft.
     pub bootstrap: Arc<F>,
-    /// Set once Raft runs.
+    /// Set once Raft is running.
     pub context: Arc<OnceLock<PeerContext<L>>>,
     pub refusals: Refusals,
-    /// Accepts only members with a certificate. Without it, peers are not authenticated.
+    /// Accepts only members with a certificate. If `None`, peers are not authenticated.
     pub tls: Option<Arc<Acceptor>>,
-    /// Ends the service and its streams.
+    /// Stops the service and closes its streams.
     pub stop: CancellationToken,
 }
 
@@ -193,7 +194,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         Envelope::open(request.metadata()).map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))
     }
 
-    /// Checks that a call is for this member, and from another one.
+    /// Checks that a call is addressed to this member and comes from another one.
     fn addressed<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
         let envelope = self.envelope(request)?;
         if envelope.to == self.me && envelope.from != self.me {
@@ -228,9 +229,9 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
 
     /// Decodes a request for a vote or a pre-vote.
     ///
-    /// Refuses to vote for one lease after a restart, because this member has forgotten which lease
-    /// it promised before (hazard H2 in docs/adr/0002-openraft-alpha.md). A leader that hands over
-    /// has ended its own lease.
+    /// Refuses to vote for one lease period after a restart, because this member has forgotten which lease it
+    /// promised before (hazard H2 in docs/adr/0002-openraft-alpha.md). Leadership transfers are exempt,
+    /// because the old leader has given up its lease.
     fn vote_request(
         &self,
         request: Request<pb::VoteRequest>,
@@ -251,7 +252,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     }
 }
 
-/// Returns the context, or an error while Raft does not run yet.
+/// Returns the context, or an error if Raft has not started yet.
 fn running<L>(context: &OnceLock<PeerContext<L>>) -> Result<&PeerContext<L>, Status> {
     context.get().ok_or_else(|| refuse(Error::NotReady("it is starting".to_owned())))
 }
@@ -259,8 +260,8 @@ fn running<L>(context: &OnceLock<PeerContext<L>>) -> Result<&PeerContext<L>, Sta
 /// Passes an append to Raft, unless it shows that this member has lost entries. openraft itself
 /// checks this only on the leader, and only in debug builds (hazard H5 in ADR 0002).
 ///
-/// Entries without disk space are refused before Raft sees them, because a failed write would stop
-/// this member. The leader sends them again. Heartbeats have no entries and always pass.
+/// Entries that do not fit on the disk are refused before Raft sees them, because a failed write would stop
+/// this member. The leader resends them. Heartbeats have no entries and always pass.
 async fn append<L: LeaderHandler>(
     context: Arc<OnceLock<PeerContext<L>>>,
     me: NodeId,
@@ -295,7 +296,7 @@ fn refuse(error: Error) -> Status {
     to_status(&error, "")
 }
 
-/// The status after Raft has stopped.
+/// The status returned after Raft has stopped.
 fn fatal(error: impl std::fmt::Display) -> Status {
     Status::unavailable(format!("raft: {error}"))
 }
@@ -307,7 +308,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     type AppendStream = BoxStream<'static, Result<pb::AppendReply, Status>>;
     type ReadIndexStream = BoxStream<'static, Result<pb::ReadIndexReply, Status>>;
 
-    /// Answers one append after the other. The first that fails ends the stream.
+    /// Handles appends one at a time. The first failure closes the stream.
     async fn append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
         let (_, caller) = self.admit(&request)?;
         let (me, context, refusals) = (self.me, self.context.clone(), self.refusals.clone());
@@ -356,7 +357,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
             let context = context.clone();
             async move {
                 let (context, id) = (running(&context)?, request.request_id.clone());
-                // The member may have been removed since it opened the stream. It learns that here.
+                // The member may have been removed since it opened the stream. This error notifies it.
                 context.check_not_removed(from).map_err(refuse)?;
                 let answer = context.leader.confirm_read_index(from, request).await;
                 let read_index = answer.map_err(|error| to_status(&error, &id))?;

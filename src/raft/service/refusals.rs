@@ -1,4 +1,4 @@
-//! Refuses calls and messages of peers, and logs the reason at a limited rate.
+//! Rejects peer calls and messages, with rate-limited logging.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -11,14 +11,14 @@ use tracing::warn;
 use super::refuse;
 use crate::raft::envelope::Envelope;
 
-/// Minimum time between two log lines about the same caller. A peer with a wrong configuration calls
-/// many times per second.
+/// Minimum time between two log lines about the same caller. A misconfigured peer calls many times
+/// per second.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Maximum number of callers that are logged within one interval. Callers can invent ids, so this
-/// bounds the log and the memory. Further callers are refused without a log line.
+/// bounds log volume and memory use. Further callers are refused without a log line.
 const CALLERS_MAX: usize = 16;
 
-/// The callers that were refused recently. All clones share them.
+/// The callers that were refused recently. All clones share this state.
 #[derive(Clone, Default)]
 pub struct Refusals {
     /// The time at which each caller was last logged. `None` stands for callers without a valid id.

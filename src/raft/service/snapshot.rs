@@ -23,12 +23,12 @@ use crate::raft::{
     wire::{self as pb, snapshot_chunk::Part},
 };
 
-/// The longest wait for the next chunk. The call has no deadline, so only this and the announced
-/// size limit a transfer. The sender gives up sooner.
+/// The longest wait for the next chunk. The call has no deadline, so only this timeout and the
+/// announced size limit a transfer. The sender gives up sooner.
 const IDLE_MAX: Duration = Duration::from_secs(20);
 
-/// Installing a snapshot takes this many times its size on disk: once for the file, and the rest
-/// for the new state, which the engine writes less densely.
+/// Installing a snapshot takes this many times its size on disk: one copy for the file and the rest
+/// for the new state, which the engine stores less compactly.
 const INSTALL_COPIES: u64 = 3;
 
 /// Receives one snapshot and installs it. Refuses it before any data arrives if there is no space.
@@ -51,8 +51,8 @@ pub async fn receive<L: LeaderHandler>(
     store(&file.0, size, &mut chunks).await?;
     let snapshot = verify(&file, &meta).await?;
     let (raft, log) = (context.raft.clone(), context.log.clone());
-    // This call is dropped if the sender hangs up, as a leader that steps down does. Raft would
-    // still need the file, and fail without it. So a separate task owns the file.
+    // This call is dropped if the sender hangs up, for example when the leader steps down. Raft
+    // would still need the file and would fail without it, so a separate task owns the file.
     let installing = tokio::spawn(async move {
         let _file = file;
         install(&raft, &log, vote, Snapshot { meta, snapshot }).await
@@ -98,8 +98,8 @@ async fn store(path: &Path, size: u64, chunks: &mut Streaming<pb::SnapshotChunk>
     Ok(())
 }
 
-/// Compares the whole file with its announcement, before Raft sees it: inconsistent metadata would
-/// make openraft panic (hazard H8 in ADR 0002).
+/// Verifies the whole file against the announced metadata before Raft sees it: inconsistent
+/// metadata would make openraft panic (hazard H8 in ADR 0002).
 async fn verify(file: &TemporaryFile, meta: &SnapshotMeta) -> Result<SnapshotFile, Status> {
     let snapshot = SnapshotFile::open(file.0.clone()).map_err(fatal)?;
     let checked = snapshot.clone();
@@ -112,7 +112,7 @@ async fn verify(file: &TemporaryFile, meta: &SnapshotMeta) -> Result<SnapshotFil
 
 /// Installs a snapshot, and acknowledges it once the log is durable.
 ///
-/// openraft itself may answer immediately, if this member's log already has the entries in memory.
+/// openraft itself may answer immediately if this member's log already has the entries in memory.
 /// The leader would then rely on entries that a crash of this member can still lose (hazard S1 in
 /// ADR 0002).
 async fn install(

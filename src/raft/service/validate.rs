@@ -1,12 +1,12 @@
-//! Validates the messages of peers before Raft sees them.
+//! Validates peer messages before Raft sees them.
 //!
 //! openraft trusts its peers. It checks some rules only in debug builds, where a violation stops the
-//! member (hazard H8 in ADR 0002), and others not at all. For example, it stores a vote for the
-//! greatest term. The next term is then 0, and no leader can be elected again.
+//! member (hazard H8 in ADR 0002), and others not at all. For example, it accepts a vote for the
+//! maximum term. The next term then wraps to 0, and no leader can be elected again.
 //!
-//! No honest member reaches these limits, even after years without contact, because refusing an
-//! honest message would be worse than accepting an odd one. A forged message that an honest member
-//! could have sent is accepted: members trust their network.
+//! The limits are generous enough that no honest member reaches them, even after years without
+//! contact: rejecting a valid message would be worse than accepting a suspicious one. A forged
+//! message that an honest member could have sent is accepted: members trust their network.
 
 use std::cmp::Ordering;
 
@@ -21,16 +21,16 @@ use crate::raft::{
 
 /// How many terms a message may be ahead of its receiver.
 ///
-/// A member that was offline has missed the elections of that time. With the shortest timeouts that
-/// a configuration allows, 30 ms, it takes four years of uninterrupted elections to get this far.
-/// The limit is relative, because a vote for the last term below a fixed limit would leave no term
-/// for the next election.
+/// A member misses elections while it is offline. With the shortest timeouts that a configuration
+/// allows, 30 ms, it takes four years of uninterrupted elections to get this far. The limit is
+/// relative, because a vote for the last term below a fixed limit would leave no term for the next
+/// election.
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
-/// The greatest index of a log entry. A million entries per second reach it after 2,000 years.
+/// The maximum log index. At a million entries per second, reaching it takes 2,000 years.
 const INDEX_MAX: u64 = 1 << 56;
 
-/// Decodes and validates the messages of one peer. The errors name the value and the limit.
+/// Decodes and validates messages from one peer. The errors name the value and the limit.
 #[derive(Clone, Copy, Debug)]
 pub struct Validator {
     /// The sender, according to the metadata of its call.
@@ -48,7 +48,7 @@ impl Validator {
         Ok(request)
     }
 
-    /// Validates a request to append.
+    /// Validates an append request.
     pub fn append(&self, message: pb::AppendRequest) -> Result<AppendEntriesRequest, String> {
         let acknowledged = message.acknowledged.map(RaftLogId::from);
         let mut request = codec::append_request(message).map_err(text)?;
@@ -90,7 +90,7 @@ impl Validator {
         Ok((vote, meta))
     }
 
-    /// Validates a leader's request to take over.
+    /// Validates a leadership transfer request.
     pub fn transfer(&self, message: pb::TransferRequest) -> Result<TransferLeaderRequest, String> {
         let request = codec::transfer_request(message).map_err(text)?;
         let term = self.check_vote(request.from_leader(), true)?;
@@ -123,7 +123,7 @@ fn text(error: CodecError) -> String {
     error.to_string()
 }
 
-/// Checks that the entries follow each other, and returns the last position in the request.
+/// Checks that the entries are consecutive, and returns the last position in the request.
 fn check_entries(request: &AppendEntriesRequest) -> Result<Option<RaftLogId>, String> {
     let mut last = request.prev_log_id;
     for entry in &request.entries {

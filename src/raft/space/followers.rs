@@ -1,4 +1,4 @@
-//! The disk space of the followers, as their answers to the leader report it.
+//! The followers' disk space, as reported in their responses to the leader.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -12,37 +12,36 @@ use tokio::time::Instant;
 
 use super::{Purpose, Reserve};
 
-/// The voters. While they change, there are two sets of them, and a quorum needs a majority of each.
+/// The voters. During joint consensus there are two sets, and a quorum needs a majority of each.
 pub type VoterSets = Vec<BTreeSet<NodeId>>;
 
 pub struct FollowerSpace {
-    /// This member.
+    /// This member's id.
     me: NodeId,
     /// A follower that has not answered for this long does not count as having space.
     silence_max: Duration,
-    /// Whether any follower is low. It saves the lock on the usual path.
+    /// Whether any follower is low on space. This avoids taking the lock on the fast path.
     any_low: AtomicBool,
     reports: Mutex<Reports>,
 }
 
 struct Reports {
-    /// The last answer of each follower, and its reserve if that is low.
+    /// When each follower last responded, and its reserve if it is low on space.
     last: BTreeMap<NodeId, (Instant, Option<Reserve>)>,
-    /// The start of the current sequence of answers without a long pause: roughly when this member
-    /// began to lead.
+    /// When responses resumed after the last long gap: roughly when this member became the leader.
     since: Instant,
     newest: Instant,
 }
 
 impl FollowerSpace {
-    /// Creates an empty record of the member `me`.
+    /// Creates an empty record for member `me`.
     pub fn new(me: NodeId, silence_max: Duration) -> FollowerSpace {
         let now = Instant::now();
         let reports = Mutex::new(Reports { last: BTreeMap::new(), since: now, newest: now });
         FollowerSpace { me, silence_max, any_low: AtomicBool::new(false), reports }
     }
 
-    /// Records an answer of a follower.
+    /// Records a follower's response.
     pub fn record(&self, member: NodeId, low: Option<Reserve>) {
         let now = Instant::now();
         let mut reports = self.reports.lock();
@@ -54,7 +53,7 @@ impl FollowerSpace {
         self.any_low.store(reports.last.values().any(|(_, low)| low.is_some()), Ordering::Relaxed);
     }
 
-    /// Checks whether this member and its followers that have space for an entry are a quorum. The
+    /// Checks that this member forms a quorum with the followers that have space for an entry. The
     /// error names a follower without space.
     ///
     /// This check does not report a missing quorum if all followers have space.
@@ -75,20 +74,20 @@ impl FollowerSpace {
         }
     }
 
-    /// Whether the followers alone are a quorum with space for an entry, so that one of them should
-    /// lead.
+    /// Whether the followers that have space for an entry form a quorum on their own, so that one of
+    /// them could take over.
     pub fn suffice(&self, purpose: Purpose, voters: &VoterSets) -> bool {
         let reports = self.reports.lock();
         is_quorum(voters, |id| *id != self.me && self.can_store(&reports, *id, purpose))
     }
 
-    /// Whether the disk of a follower is low.
+    /// Whether a follower is low on disk space.
     pub fn is_low(&self, member: NodeId) -> bool {
         self.reports.lock().last.get(&member).is_some_and(|(_, low)| low.is_some())
     }
 
-    /// Whether a follower can store an entry. One that has not answered yet counts for a while after an
-    /// election.
+    /// Whether a follower can store an entry. Shortly after an election, a follower that has not
+    /// responded yet is assumed to have space.
     fn can_store(&self, reports: &Reports, member: NodeId, purpose: Purpose) -> bool {
         let is_new = reports.since.elapsed() <= self.silence_max;
         match reports.last.get(&member) {
@@ -101,7 +100,7 @@ impl FollowerSpace {
     }
 }
 
-/// Whether the members that `counts` selects are a majority of each set of voters.
+/// Whether the members selected by `counts` form a majority of each set of voters.
 fn is_quorum(voters: &VoterSets, counts: impl Fn(&NodeId) -> bool) -> bool {
     voters.iter().all(|set| set.iter().filter(|id| counts(id)).count() > set.len() / 2)
 }

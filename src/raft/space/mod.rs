@@ -1,15 +1,15 @@
 //! Free disk space, and which log entries may use it.
 //!
-//! Each member keeps a reserve, [`free_bytes_min`](crate::Config::free_bytes_min). An entry may use
-//! a part of it that depends on its [`Purpose`], so that a full disk can still be freed by deletes
-//! and compaction. `purpose` has the table.
+//! Each member keeps a reserve, [`free_bytes_min`](crate::Config::free_bytes_min). How much of it
+//! an entry may use depends on its [`Purpose`], so that a full disk can still be freed by deletes
+//! and compaction. See the table in `purpose`.
 //!
-//! - The **leader** refuses a command if its own disk, or the disks of too many followers
-//!   (`followers`), have no space for it.
-//! - A **follower** refuses an append for which it has no space. Raft sends it again later. So a
-//!   follower with a full disk lags behind and catches up, but does not fail.
+//! - The **leader** refuses a command if there is no space for it on its own disk or on too many
+//!   followers (`followers`).
+//! - A **follower** refuses an append for which it has no space. Raft retries it, so a follower
+//!   with a full disk falls behind and catches up later instead of failing.
 //!
-//! Inodes count like bytes: the log, the state and snapshots all create files.
+//! Inodes are tracked as well as bytes, because the log, the state and snapshots all create files.
 
 mod followers;
 mod purpose;
@@ -35,11 +35,11 @@ const INODES_RESERVE: u64 = 16;
 /// therefore be too high by this much.
 const MEASURE_BYTES: u64 = 512 << 10;
 
-/// An entry may take this many times its size on disk until it is in the log and in the state. A
-/// page with several large values is written again for each of them.
+/// An entry can take up this many times its size on disk by the time it is in both the log and the
+/// state. A page with several large values is rewritten for each of them.
 const COPIES: u64 = 5;
 
-/// The free space on a disk, for processes without privileges.
+/// The disk space available to unprivileged processes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FreeSpace {
     pub bytes: u64,
@@ -53,7 +53,7 @@ impl FreeSpace {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     Bytes,
-    /// Each file needs one.
+    /// Each file needs one inode.
     Inodes,
 }
 
@@ -66,7 +66,7 @@ impl fmt::Display for Unit {
     }
 }
 
-/// How much of one unit is free on a member, and how much of it is reserved.
+/// A member's free and reserved space, in bytes or inodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reserve {
     pub unit: Unit,
@@ -100,7 +100,7 @@ impl From<pb::LowSpace> for Reserve {
     }
 }
 
-/// Why an entry must not be written.
+/// A lack of space that prevents a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shortage {
     unit: Unit,
@@ -109,7 +109,7 @@ pub struct Shortage {
 }
 
 impl Shortage {
-    /// Converts this into the error for the client. The disk belongs to `member`.
+    /// Converts this into a client error that names `member` as the one that is short of space.
     pub fn on(self, member: NodeId) -> Error {
         let Shortage { unit, free, needed } = self;
         Error::NoSpace { member, unit: unit.to_string(), free, needed }
@@ -122,9 +122,9 @@ pub struct DiskSpace {
     bytes_reserve: u64,
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
-    /// The bytes of the entries that are being written.
+    /// The total size of the entries being written.
     in_flight: AtomicU64,
-    /// The bytes of the entries that were accepted since the last measurement.
+    /// The total size of the entries accepted since the last measurement.
     unmeasured: AtomicU64,
 }
 
@@ -179,8 +179,8 @@ impl DiskSpace {
         if free < needed { Err(Shortage { unit, free, needed }) } else { Ok(()) }
     }
 
-    /// Reserves space for entries of this size, or fails if there is not enough. Keep the result
-    /// until they are written.
+    /// Reserves space for entries of this size, or fails if there is not enough. Hold the returned
+    /// guard until they are written.
     pub fn accept(&self, purpose: Purpose, bytes: usize) -> Result<InFlight<'_>, Shortage> {
         let bytes = bytes as u64;
         self.in_flight.fetch_add(bytes, Ordering::Relaxed);
@@ -193,9 +193,9 @@ impl DiskSpace {
         self.check(purpose).map(|()| accepted)
     }
 
-    /// Why data cannot be added, according to the last measurement alone. Unlike
-    /// [`DiskSpace::check`], this ignores the entries that are being written, so it does not change
-    /// with the load.
+    /// The shortage that prevents adding data, if any, according to the last measurement alone.
+    /// Unlike [`DiskSpace::check`], this ignores the entries that are being written, so it does not
+    /// change with the load.
     pub fn measured_shortage(&self) -> Option<Shortage> {
         self.reserves_beside(0).iter().find_map(|reserve| reserve.check(Purpose::Add).err())
     }

@@ -1,18 +1,18 @@
-//! What an entry does to the disk.
+//! Classifies log entries by their effect on disk usage.
 //!
 //! | entry | the leader needs | a follower needs |
 //! |---|---|---|
 //! | adds data, or is large | the reserve | an eighth of it, at most 16 MiB |
-//! | is small, and deletes, ends a lease, or changes nothing | half of it, at most 64 MiB | the same eighth |
-//! | compacts, or ends expired leases | a quarter of it, at most 32 MiB | the same eighth |
-//! | Raft's own: first entry of a leader, members | nothing | nothing |
+//! | is small, and deletes, revokes a lease, or changes nothing | half of it, at most 64 MiB | the same eighth |
+//! | compacts, or expires leases | a quarter of it, at most 32 MiB | the same eighth |
+//! | is internal to Raft: a leader's first entry, or a membership | nothing | nothing |
 //!
 //! A follower stores whatever the leader has accepted, because it cannot skip an entry: if it refused
-//! a delete, the compaction after it could not free any space. So followers need less than the leader
-//! does for any entry, and the leader stops before they do.
+//! a delete, the compaction after it could not free any space. Followers therefore need less free
+//! space than the leader does for any entry, and the leader stops before they do.
 //!
-//! The last part of the reserve is for the files that must grow in any case: the log has segments
-//! of up to 16 MiB, and the state is written a few seconds later than the log.
+//! The last part of the reserve is for files that grow regardless: the log has segments of up to 16
+//! MiB, and the state is written a few seconds later than the log.
 
 use quorate_store::state::{Command, EtcdOp, Operation};
 use quorate_types::{Op, Txn};
@@ -31,18 +31,18 @@ const QUARTER_BYTES_MAX: u64 = 32 << 20;
 /// The part of the reserve that followers, snapshots and copies of the state may not use.
 const EIGHTH_BYTES_MAX: u64 = 16 << 20;
 
-/// What an entry does to the disk. The purposes are ordered by the free space that they need.
+/// An entry's effect on disk usage. The variants are ordered by the free space that they need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
-    /// Raft writes it to have a leader.
+    /// Raft needs the entry to establish a leader or change the membership.
     Lead,
-    /// The leader has accepted it, and a follower stores it.
+    /// A follower is storing an entry that the leader has already accepted.
     Follow,
-    /// It frees space. The number of such entries is bounded by what there is to remove.
+    /// The entry frees space. The number of such entries is bounded by the amount of data to remove.
     Reclaim,
-    /// It adds nothing except itself.
+    /// The entry takes up space only in the log.
     Keep,
-    /// It adds data.
+    /// The entry adds data.
     Add,
 }
 
@@ -92,8 +92,7 @@ impl Purpose {
     }
 }
 
-/// Whether a transaction puts a key. If its answer is stored, also whether the answer contains
-/// pairs.
+/// Whether a transaction adds data: it puts a key, or its response is stored and can contain key-value pairs.
 fn adds(txn: &Txn, stores_answer: bool) -> bool {
     txn.then_ops.iter().chain(&txn.else_ops).any(|op| match op {
         Op::Put(_) => true,
@@ -103,7 +102,7 @@ fn adds(txn: &Txn, stores_answer: bool) -> bool {
     })
 }
 
-/// The same for one operation of an etcd client's transaction.
+/// Whether one operation of an etcd transaction adds data.
 fn etcd_adds(op: &EtcdOp, stores_answer: bool) -> bool {
     match op {
         EtcdOp::Put(_) => true,

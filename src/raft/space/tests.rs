@@ -153,7 +153,7 @@ async fn a_silent_follower_has_no_space() {
     let refused =
         followers.check(Purpose::Add, voters).expect_err("member 3 is silent, and member 2 has no space");
     assert!(matches!(refused, Error::NoSpace { member: 2, .. }), "{refused:?}");
-    // This member led before. It leads again, and hears member 2 first.
+    // This member is re-elected and hears from member 2 first.
     tokio::time::advance(10 * SILENCE_MAX).await;
     followers.record(2, LOW);
     assert_eq!(followers.check(Purpose::Add, voters), Ok(()), "member 3 may answer soon");

@@ -39,7 +39,7 @@ impl Ca {
         Ca { dir }
     }
 
-    /// The files of `member` or `client`, which trust `ca`.
+    /// Returns the TLS files for `member` or `client`, with `ca` as the trust root.
     fn files(&self, name: &str, ca: &Ca) -> TlsFiles {
         let path = |file: String| self.dir.path().join(file);
         TlsFiles {

@@ -1,4 +1,4 @@
-//! `/version` and `/health`, which tools of etcd read.
+//! The `/version` and `/health` endpoints used by etcd tooling.
 
 use http::StatusCode;
 use quorate_client::api::KvApi;

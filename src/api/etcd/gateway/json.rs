@@ -40,7 +40,7 @@ pub fn format(message: &DynamicMessage) -> String {
     String::from_utf8(json).expect("JSON is UTF-8")
 }
 
-/// Formats the error of a request. Older clients read `error`, newer ones `message`.
+/// Formats an error response. Older clients read `error`; newer ones read `message`.
 pub fn error(status: &Status) -> String {
     let (code, text) = (status.code() as i32, status.message());
     json!({ "error": text, "code": code, "message": text }).to_string()

@@ -6,8 +6,7 @@ use prost_reflect::{DescriptorPool, MethodDescriptor};
 
 use super::super::DESCRIPTORS;
 
-/// The descriptors of all messages. They are decoded at the first request, because most members never get
-/// one.
+/// The descriptors of all messages, decoded lazily because most members never receive a gateway request.
 static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("the compiled-in descriptors are valid"));
 

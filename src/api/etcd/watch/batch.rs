@@ -1,5 +1,5 @@
-//! Joins the events of a watch that are ready at the same time into one response, as etcd does. This saves
-//! many messages while a watch catches up.
+//! Batches a watch's ready events into one response, as etcd does. This greatly reduces the number
+//! of messages while the watch catches up.
 
 use futures::{FutureExt, Stream, StreamExt, stream};
 use quorate_types::{Error, Revision, WatchEvent};
@@ -9,11 +9,11 @@ use crate::{
     watch::{Output, wire_bytes},
 };
 
-/// The size above which further events go into the next response. The events that are read at once may be
-/// larger. etcd splits the responses of a watch with `fragment` at this size.
+/// The target size of a response; further events go into the next one. A single read of events can
+/// exceed it. etcd splits the responses of a `fragment` watch at the same size.
 const BATCH_BYTES_MAX: usize = 2 << 20;
 
-/// The size after which a watch lets the others of its stream send, at the end of the next revision.
+/// After this many bytes, a watch yields to the others on its stream at the next revision boundary.
 const TURN_BYTES_MAX: usize = 8 << 20;
 
 /// What a watch sends next.
@@ -27,8 +27,9 @@ pub enum Item {
         complete_until: Revision,
         /// Whether the next events belong to the same response, which was split.
         fragment: bool,
-        /// Whether the stream must take the next item from the same watch. Clients cannot join fragments
-        /// with other responses between them, and only one watch at a time may hold events that did not fit.
+        /// Whether the stream must take the next item from the same watch. Clients cannot
+        /// reassemble fragments that are interleaved with other responses, and only one watch at a
+        /// time may hold events that did not fit.
         keeps_turn: bool,
     },
     /// All events up to this revision have been sent.
@@ -48,7 +49,7 @@ struct Batcher {
     outputs: WatchOutputs,
     /// An output that did not fit into the previous item.
     held: Option<Result<Output, Error>>,
-    /// The bytes of the items in this turn.
+    /// The number of bytes sent in this turn.
     turn_bytes: usize,
     may_split: bool,
 }
@@ -61,7 +62,7 @@ impl Batcher {
                 None => self.outputs.next().await?,
             };
             return Some(Ok(match first {
-                // The creation was reported before.
+                // The create request has already been acknowledged.
                 Ok(Output::Created(_)) => continue,
                 Ok(Output::Progress(revision)) => Item::Progress(revision),
                 Ok(Output::Events { revision, events, more }) => self.join(events, revision, more),
@@ -70,7 +71,7 @@ impl Batcher {
         }
     }
 
-    /// Adds the following events that are ready, as long as they fit.
+    /// Appends further ready events for as long as they fit.
     fn join(&mut self, mut events: Vec<WatchEvent>, mut revision: Revision, mut more: bool) -> Item {
         let mut bytes = size(&events);
         while self.turn_bytes < TURN_BYTES_MAX
@@ -128,7 +129,7 @@ mod tests {
         Ok(Output::Events { revision, events: vec![WatchEvent { deleted: false, kv, prev_kv: None }], more })
     }
 
-    /// The number of events, the revision, and whether a fragment follows, of each item.
+    /// Returns each item's event count, revision and fragment flag.
     async fn sent(outputs: Vec<Result<Output, Error>>, may_split: bool) -> Vec<(usize, Revision, bool)> {
         let items = batches(stream::iter(outputs).boxed(), may_split);
         let item = |item: Result<Item, Error>| match item.expect("no error") {

@@ -1,8 +1,8 @@
-//! Answers requests for progress, if possible with one response for all watches of a stream.
+//! Answers progress requests, where possible with a single response for all watches on a stream.
 //!
-//! The revision of that response must not be lower than that of an earlier one: clients such as the API
-//! server of Kubernetes would go back in time. Under load, the watches of a stream can reach different
-//! revisions, and each watch then reports its own.
+//! The revision of that response must not be lower than that of an earlier one, or clients such as
+//! the Kubernetes API server would go back in time. Under load, the watches of a stream can reach
+//! different revisions, and each watch then reports its own.
 //!
 //! A client resumes a watch after the last reported revision. A report above what the watch has sent would
 //! make it miss events, and a report below its start would make it repeat some. A watch therefore reports
@@ -38,12 +38,12 @@ impl Progress {
         }
     }
 
-    /// The watches that delay a request until they reach their floors, with these floors.
+    /// Returns the id and floor of each watch that is holding up a request because it is below its floor.
     pub fn catching_up(&self) -> impl Iterator<Item = (i64, Revision)> {
         self.waiting.iter().filter_map(|id| Some((*id, *self.floors.get(id)?)))
     }
 
-    /// Whether a request waits for this watch.
+    /// Returns whether a progress request is waiting for this watch.
     pub fn awaits(&self, id: i64) -> bool {
         self.waiting.contains(&id)
     }
@@ -54,7 +54,7 @@ impl Progress {
         self.sent_revision = self.sent_revision.max(revision);
     }
 
-    /// Starts a request. Without watches it gets no answer.
+    /// Starts a progress request. If there are no watches, it is never answered.
     pub fn request(&mut self, ids: impl Iterator<Item = i64>) {
         self.waiting.extend(ids);
     }

@@ -112,8 +112,8 @@ fn print_violation(history: &History, violation: &Violation, out: &mut dyn Write
 /// Prints a table of levels and guarantees: the violations of each, out of the number of checks.
 /// Guarantees that the level does not give are in parentheses.
 fn print_guarantees(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
-    // Watches, leases and locks have other guarantees than reads. Each set of guarantees gets its
-    // own table.
+    // Watches, leases and locks have different guarantees from reads. Each set of guarantees gets
+    // its own table.
     let mut groups: Vec<(BTreeSet<&str>, Vec<&str>)> = vec![];
     for (level, guarantees) in &findings.guarantees {
         let names: BTreeSet<&str> = guarantees.keys().copied().collect();

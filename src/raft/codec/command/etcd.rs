@@ -1,4 +1,4 @@
-//! Encoding of the commands that clients of the etcd API cause.
+//! Encoding of the commands issued through the etcd API.
 
 use quorate_store::state::{EtcdOp, EtcdPut, EtcdRange, EtcdTxn, SetAlarm};
 use quorate_types::{Alarm, Range};
@@ -6,7 +6,7 @@ use quorate_types::{Alarm, Range};
 use super::super::{CodecError, all, each};
 use crate::raft::wire::{self as pb, etcd_op::Op as PbOp};
 
-/// The nesting depth of a transaction, which is 1 without nested ones.
+/// The nesting depth of a transaction. A flat transaction has depth 1.
 pub fn depth(txn: &EtcdTxn) -> usize {
     let nested = txn.then_ops.iter().chain(&txn.else_ops);
     let deepest = nested.map(|op| if let EtcdOp::Txn(txn) = op { depth(txn) } else { 0 }).max();

@@ -1,12 +1,12 @@
-//! Each table changes one valid message. An unchanged one, and the greatest values that a member
-//! could ever see, must pass.
+//! Each table lists mutations of one valid message. The original message must pass, as must the
+//! largest values that a member could ever see.
 
 use pb::{LogId, entry::Payload};
 
 use super::*;
 
 const OWN_TERM: u64 = 3;
-/// Validates messages of member 2.
+/// Validates messages from member 2.
 const PEER: Validator = Validator { from: 2, own_term: OWN_TERM };
 
 fn at(term: u64, index: u64) -> LogId {
@@ -27,10 +27,10 @@ fn membership() -> pb::Membership {
     pb::Membership { configs, nodes: vec![node(1), node(2)], ..pb::Membership::default() }
 }
 
-/// A change that makes a message invalid, and words of the refusal.
+/// A change that makes a message invalid, and a substring of the expected error.
 type Change<M> = (fn(&mut M), &'static str);
 
-/// Checks the control, and that each change is refused with the expected words.
+/// Checks that `valid` is accepted and that each change is rejected with the expected error.
 fn refuses<M: Clone, A>(valid: &M, validate: impl Fn(M) -> Result<A, String>, changes: &[Change<M>]) {
     validate(valid.clone()).map(drop).expect("control: the unchanged message is valid");
     for (change, expected) in changes {
@@ -110,7 +110,7 @@ fn appends_that_no_leader_sends_are_refused() {
     refuses(&valid, |message| PEER.append(message), &changes);
 }
 
-/// A leader may have committed more than a follower has. That is no reason to commit entries that
+/// The leader's commit index can be beyond the follower's log. It must not apply to entries that
 /// arrive later.
 #[test]
 fn an_append_commits_at_most_its_own_entries() {
