@@ -1,8 +1,8 @@
 //! Loads many keys in transactions of 100 puts and prints the rate: `bulk ENDPOINTS COUNT
 //! [VALUE_BYTES]`.
 //!
-//! The keys are `bulk/00000000`, `bulk/00000001` and so on. An interrupted load can be repeated,
-//! because existing keys are overwritten. `scripts/million.sh` uses this program.
+//! The keys are `bulk/00000000`, `bulk/00000001` and so on. An interrupted load can be rerun, because
+//! existing keys are overwritten. `scripts/million.sh` uses this program.
 
 use std::{
     env,
@@ -45,7 +45,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Writes batches of keys, numbered by the shared counter `next`, until it reaches `count`.
+/// Writes batches of keys, numbered by the shared counter `next`, until the counter reaches `count`.
 async fn write(
     client: Client,
     next: Arc<AtomicU64>,

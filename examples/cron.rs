@@ -3,9 +3,9 @@
 //!
 //! `cargo run --release --example cron`
 //!
-//! Every machine runs the same scheduler. An election decides which machine runs the job. Before
-//! each run, the leader claims the period in a transaction that compares the last claimed period
-//! and carries the leadership as a guard. So no period runs twice, even while the leadership moves.
+//! Every machine runs the same scheduler. An election decides which machine runs the job. Before each run,
+//! the leader claims the period in a transaction that compares the last claimed period and carries the
+//! leadership as a guard. As a result, no period runs twice, even during a leadership change.
 
 use std::{error::Error, time::Duration};
 
@@ -19,7 +19,7 @@ mod common;
 const LAST_PERIOD: &str = "cron/report/last";
 const PERIOD: Duration = Duration::from_millis(500);
 const PERIODS: u64 = 12;
-/// The machine that runs the job in this period fails after it.
+/// The period after which the machine running the job is made to fail.
 const FAILS_AFTER: u64 = 5;
 
 /// A period, and the machine that ran the job in it.
@@ -55,7 +55,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Waits until this machine leads, then runs the job once per period until it loses the leadership.
+/// Waits until this machine is elected, then runs the job once per period until it loses leadership.
 async fn schedule(
     client: &Client,
     name: &'static str,
@@ -76,14 +76,14 @@ async fn schedule(
     }
 }
 
-/// Reads the last claimed period. 0 if there is none.
+/// Reads the last claimed period, or 0 if there is none.
 async fn last_period(client: &Client) -> Result<u64, quorate::Error> {
     let answer = client.get(LAST_PERIOD).await?;
     Ok(answer.value().and_then(|value| std::str::from_utf8(value).ok()?.parse().ok()).unwrap_or(0))
 }
 
-/// Claims the period after `last`. Returns false if another machine has claimed it. Fails with
-/// `LockLost` if this machine no longer leads.
+/// Claims the period after `last`. Returns false if another machine has claimed it. Fails with `LockLost` if
+/// this machine is no longer the leader.
 async fn claim(client: &Client, leadership: &Leadership<Client>, last: u64) -> Result<bool, quorate::Error> {
     let unclaimed = match last {
         0 => Compare::missing(LAST_PERIOD),

@@ -23,8 +23,8 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     }
     println!("three members are ready");
 
-    // A member stops on its own when it fails, for example because its disk is full. The program
-    // must watch for that.
+    // A member stops on its own when it fails, for example after a disk error. The embedding program must
+    // watch for this.
     let failures = nodes.iter().map(|node| Box::pin(node.failed()));
     tokio::select! {
         result = tour(&nodes) => result?,
@@ -63,7 +63,7 @@ async fn tour(nodes: &[Node]) -> Result<(), Box<dyn Error>> {
 /// Returns the addresses of `count` members, with the ids 1, 2, …. Without a client address, a
 /// member serves only this program and its peers.
 fn members(count: u64) -> Result<BTreeMap<u64, MemberAddr>, std::io::Error> {
-    // Bind all ports before the first is released, so that they differ.
+    // Bind all ports before releasing any, so that they are distinct.
     let listeners = (0..count).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
     let mut members = BTreeMap::new();
     for (id, listener) in (1..).zip(&listeners) {

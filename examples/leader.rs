@@ -1,10 +1,10 @@
-//! Leader election for a service of three processes. Prints how long a failover takes.
+//! Leader election for a three-process service. Prints how long a failover takes.
 //!
 //! `cargo run --release --example leader`
 //!
-//! This program starts itself three times as `leader serve NAME ENDPOINTS`. The leader publishes
-//! its address, and this program observes the election. It first terminates one leader, which
-//! resigns, and then kills the next one, whose lease has to expire before another process can lead.
+//! This program spawns three copies of itself as `leader serve NAME ENDPOINTS`. The leader publishes its
+//! address, and this program observes the election. It first terminates one leader, which resigns, and then
+//! kills the next one, whose lease has to expire before another process can lead.
 
 use std::{
     error::Error,
@@ -33,15 +33,14 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Runs one process of the service until it is terminated or loses the leadership.
+/// Runs one process of the service until it is terminated or loses leadership.
 async fn serve(name: &str, endpoints: &str) -> Result<(), Box<dyn Error>> {
     let client = Client::connect(endpoints.split(','))?;
     let mut terminated = signal(SignalKind::terminate())?;
     let stop = async {
         terminated.recv().await;
     };
-    // Unlike `client.elect(…)`, this withdraws the candidacy before it returns when the process is
-    // terminated.
+    // Unlike `client.elect(…)`, this call reacts to SIGTERM by withdrawing the candidacy before it returns.
     let options = LockOptions { ttl: TTL, value: name.to_owned().into(), ..LockOptions::new(ELECTION) };
     let leadership = match client.campaign_until(options, stop).await {
         Ok(leadership) => leadership,
@@ -58,7 +57,7 @@ async fn serve(name: &str, endpoints: &str) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The processes of the service, by address. Dropping it kills them.
+/// The processes of the service, by address. Dropping this value kills them.
 struct Service(Vec<(&'static str, Child)>);
 
 impl Service {

@@ -2,13 +2,13 @@
 //!
 //! `cargo run --release --example paused_holder`
 //!
-//! Worker 1 takes a lock, reads a balance, and is paused (SIGSTOP) before it writes the new
-//! balance. A debugger, a garbage collector or a suspended laptop does the same. Its lease expires,
-//! worker 2 takes the lock and adds 50. Then worker 1 resumes and writes its outdated result.
+//! Worker 1 takes a lock, reads a balance, and is paused (SIGSTOP) before it writes the new balance. A
+//! debugger, a garbage collector or a suspended laptop can have the same effect. Worker 1's lease expires,
+//! and worker 2 takes the lock and adds 50. Then worker 1 resumes and writes its stale result.
 //!
-//! The program plays this twice. Without a guard, the late write overwrites the 50. With the lock
-//! as a guard, the late write fails with `LockLost`. The workers are this program, started again as
-//! `paused_holder work …`.
+//! The program runs this scenario twice. Without a guard, the late write overwrites worker 2's update. With
+//! the lock as a guard, the late write fails with `LockLost`. The workers are copies of this program, started
+//! as `paused_holder work …`.
 
 use std::{
     error::Error,
@@ -93,7 +93,7 @@ impl Worker {
         self.print_line()
     }
 
-    /// Waits for the next line of the worker and prints it.
+    /// Waits for the worker's next line of output and prints it.
     fn print_line(&mut self) -> Result<(), Box<dyn Error>> {
         let mut line = String::new();
         self.output.read_line(&mut line)?;

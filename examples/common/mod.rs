@@ -16,7 +16,7 @@ impl LocalCluster {
     /// Starts three members and waits until they serve reads.
     pub async fn start() -> Result<LocalCluster, Box<dyn Error>> {
         let dir = tempfile::tempdir()?;
-        // Bind all ports before the first is released, so that they differ.
+        // Bind all ports before releasing any, so that they are distinct.
         let listeners = (0..6).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<Vec<_>, _>>()?;
         let mut members = BTreeMap::new();
         for (id, pair) in (1..).zip(listeners.chunks(2)) {

@@ -1,10 +1,9 @@
-//! Takes the place of the crate `base2histogram`, which openraft uses for statistics about itself.
+//! A stub that replaces the `base2histogram` crate, which openraft uses for its internal statistics.
 //!
-//! The original allocates tables of 27 MiB in each process, for all sixteen widths of its scale, and
-//! openraft uses one of them. Quorate never reads these statistics (openraft's feature
-//! `runtime-stats`), so here a histogram records nothing. `[patch.crates-io]` in the root manifest
-//! applies only where this workspace is built: a program that embeds the crate gets the original,
-//! unless it has the same patch.
+//! The original allocates 27 MiB of tables per process, covering all sixteen scale widths, although openraft
+//! uses only one of them. Quorate never reads these statistics (openraft's `runtime-stats` feature), so these
+//! histograms record nothing. `[patch.crates-io]` in the root manifest applies only when this workspace is
+//! built: a program that embeds Quorate gets the original, unless it has the same patch.
 #![allow(missing_docs)]
 
 use std::{fmt, marker::PhantomData};
@@ -47,7 +46,7 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// A chart without lines.
+/// A chart that renders nothing.
 #[derive(Default)]
 pub struct AsciiChart;
 

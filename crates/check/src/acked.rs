@@ -1,4 +1,4 @@
-//! The revisions that clients knew at any time.
+//! Tracks which revisions had been acknowledged to clients at each point in time.
 
 use quorate_types::Revision;
 
@@ -7,7 +7,7 @@ use super::history::{History, Nanos, Operation};
 /// A revision, and the operation whose answer contained it.
 pub type Known<'a> = (Revision, &'a Operation);
 
-/// The revisions that answers contained, ordered by time.
+/// The acknowledged revisions, ordered by time.
 pub struct Acked<'a> {
     /// Return times in ascending order, each with the highest revision returned by then.
     highest: Vec<(Nanos, Known<'a>)>,

@@ -65,7 +65,8 @@ pub fn changes<'a>(action: &'a Action, mut visit: impl FnMut(&'a Text, Change<'a
     }
 }
 
-/// Returns whether the operation is an answered read. Consistency levels apply to these.
+/// Returns whether the operation is an answered read. Consistency levels apply only to such
+/// operations.
 pub fn is_read(operation: &Operation) -> bool {
     let reads = match &operation.action {
         Action::Read { .. } | Action::Range { .. } => true,

@@ -12,8 +12,8 @@ use super::{
 /// Position of a key in the sorted list of all keys. Keys with a common prefix are adjacent.
 pub type Key = u32;
 
-/// Time, in nanoseconds, for which a fault may have effects after its end. By then, leases and
-/// staleness bounds obtained during the fault have expired.
+/// How long a fault's effects can outlast it, in nanoseconds. After this time, leases and staleness
+/// bounds obtained during the fault have expired.
 pub const GRACE: u64 = 5_000_000_000;
 
 /// A history with its keys numbered in sorted order.
@@ -117,8 +117,8 @@ impl<'a> Index<'a> {
         self.owned[key as usize] || (self.history.about.complete && !self.locks)
     }
 
-    /// Returns whether the store may have contained data before the history began. Assumes that it
-    /// did not if answers contain no revisions.
+    /// Returns whether the store may have contained data before the history began. If answers
+    /// contain no revisions, the store is assumed to have been empty.
     pub fn has_past(&self) -> bool {
         !self.history.about.complete && self.first > 1
     }

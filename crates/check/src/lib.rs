@@ -2,11 +2,10 @@
 //!
 //! `quorate check` and `quorate torture` use this crate.
 //!
-//! A [`History`] records the requests of clients and the answers that they received, with all times
-//! on one clock. [`check`] returns [`Findings`]: a verdict, the operations that prove each
-//! violation, and, for each consistency level, how often each guarantee was tested and violated.
-//! The checker knows the guarantees in `docs/consistency.md`, but not how the store implements
-//! them.
+//! A [`History`] records client requests and the answers they received, with all times on one
+//! clock. [`check`] returns [`Findings`]: a verdict, the operations that prove each violation, and,
+//! for each consistency level, how often each guarantee was tested and violated. The checker knows
+//! the guarantees in `docs/consistency.md`, but not how the store implements them.
 //!
 //! The check runs in tiers, cheapest first:
 //!
@@ -20,9 +19,9 @@
 //! | levels | Did reads get what their levels guarantee? How stale were they? | revisions |
 //!
 //! Two rules hold in every tier. An operation with an unknown outcome may have taken effect at any
-//! time after its call, or never: a history is valid if any of these cases explains it. What could
-//! not be judged is not called valid: a search that reaches its deadline or memory limit reports
-//! [`Verdict::Unknown`], and a history that proves nothing is [`Verdict::Void`].
+//! time after its call, or never: a history is valid if any of these cases explains it. An
+//! inconclusive check never counts as a pass: a search that reaches its deadline or memory limit
+//! reports [`Verdict::Unknown`], and a history that proves nothing is [`Verdict::Void`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod acked;

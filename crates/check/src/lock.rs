@@ -1,14 +1,14 @@
 //! T4, locks and elections: mutual exclusion, tokens, and guarded writes.
 //!
-//! A client *holds* a lock from the answer that granted it until it calls its release, or until the
-//! time up to which its lease was last confirmed. Two clients must not hold a lock at the same
-//! time. Tokens are unique and increase over time. A guarded write is applied only while its token
-//! is the current holder's, so the tokens of applied writes never decrease (Kleppmann, *How to do
+//! A client *holds* a lock from the time it receives the grant until it requests the release or its
+//! last confirmed lease period runs out. Two clients must not hold a lock at the same time. Tokens
+//! are unique and increase over time. A guarded write is applied only while its token is the
+//! current holder's, so the tokens of applied writes never decrease (Kleppmann, *How to do
 //! distributed locking*, 2016).
 //!
 //! For a grant with a token but without `sure_until`, only the token is checked. Locks without any
-//! tokens are checked separately ([`mutex`]). The order of the queue is not checked, because
-//! histories do not contain it.
+//! tokens are checked separately ([`mutex`]). Queue order is not checked, because histories do not
+//! contain it.
 
 mod mutex;
 
@@ -55,7 +55,7 @@ fn lock_of(action: &Action) -> Option<&str> {
     }
 }
 
-/// The operations on one lock, in order of call.
+/// The operations on one lock, in call order.
 #[derive(Default)]
 struct Lock<'a> {
     acquired: Vec<&'a Operation>,
@@ -118,8 +118,8 @@ impl<'a> Lock<'a> {
     }
 }
 
-/// Returns whether both are the same grant. A session that acquires a lock again gets the same
-/// token.
+/// Returns whether both holds come from the same grant. A session that acquires a lock again gets
+/// the same token.
 fn is_same(one: &Hold, other: &Hold) -> bool {
     one.token.is_some() && one.token == other.token
 }
@@ -160,8 +160,8 @@ fn check_exclusion(name: &str, holds: &mut [Hold], promises: &mut Promises) {
     }
 }
 
-/// Checks that tokens are unique, and that a token requested after another one was granted is
-/// greater.
+/// Checks that tokens are unique, and that each is greater than all tokens granted before it was
+/// requested.
 fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
     let mut tokens: Vec<(&Operation, u64)> =
         holds.iter().filter_map(|hold| Some((hold.acquired, hold.token?))).collect();
@@ -201,7 +201,7 @@ fn broken(anomaly: &'static str, why: String, operations: Vec<u64>) -> Broken {
     Broken { anomaly, why, operations, clock: None }
 }
 
-/// Checks that the tokens of applied guarded writes never decrease, in order of revision.
+/// Checks that the tokens of applied guarded writes never decrease, in revision order.
 fn check_fencing(name: &str, lock: &Lock, promises: &mut Promises) {
     let mut done: Vec<(&Operation, u64)> = vec![];
     for operation in &lock.guarded {

@@ -1,25 +1,25 @@
-//! Options of a check.
+//! Checker options and data models.
 
 use std::{fmt, num::NonZero, str::FromStr, thread, time::Duration};
 
-/// Options of a check.
+/// Options that control a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
     /// Data model of the history. `None` runs every tier that finds rows of its kind.
     pub model: Option<Model>,
-    /// Time limit for all searches of tier T2 together, and for that of each lock without tokens.
-    /// Default: 60 s. What is undecided by then is reported as unknown.
+    /// Time limit shared by all searches in tier T2. The search for each lock without tokens gets
+    /// the same limit separately. Default: 60 s. Anything still undecided is reported as unknown.
     pub deadline: Duration,
-    /// Memory limit, in bytes, for the configurations that the searches of tier T2 have visited.
-    /// Default: 2 GiB. A key whose search reaches it is reported as unknown.
+    /// Memory limit, in bytes, for the configurations visited by the searches in tier T2. Default:
+    /// 2 GiB. A key whose search reaches it is reported as unknown.
     pub memory_bytes_max: u64,
     /// Number of threads for tier T2. Default: one per core.
     pub threads: usize,
 }
 
-/// Default of [`Options::deadline`].
+/// Default for [`Options::deadline`].
 const DEADLINE_DEFAULT: Duration = Duration::from_secs(60);
-/// Default of [`Options::memory_bytes_max`].
+/// Default for [`Options::memory_bytes_max`].
 const MEMORY_BYTES_DEFAULT: u64 = 2 << 30;
 
 impl Default for Options {
@@ -36,7 +36,7 @@ impl Default for Options {
 /// Data model of a history. Tiers T0, T1 and `levels` run with any model.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Model {
-    /// Keys with all operations of the store.
+    /// Keys that support all of the store's operations.
     Kv,
     /// Registers with reads and writes.
     Register,

@@ -9,7 +9,7 @@ use super::{
 pub(super) const TIER: &str = "t4";
 
 /// Records results for the guarantees of one subject: `watches`, `leases` or `locks`. In
-/// [`Findings::guarantees`], the subject takes the position of a level.
+/// [`Findings::guarantees`], the subject takes the place of a level.
 pub(super) struct Promises<'a> {
     pub findings: &'a mut Findings,
     pub faults: &'a [Fault],

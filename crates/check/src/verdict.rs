@@ -13,8 +13,8 @@ pub enum Verdict {
     /// No guarantee was violated.
     #[default]
     Ok,
-    /// Something could not be judged, for example because a search ended early. Nothing else was
-    /// violated.
+    /// The check was inconclusive, for example because a search timed out. No violations were
+    /// found.
     Unknown,
     /// The history proves nothing, for example because no operation succeeded.
     Void,
@@ -32,7 +32,7 @@ pub struct Findings {
     /// Violations in the order in which they were found, at most [`VIOLATIONS_MAX`] for each
     /// anomaly and level.
     pub violations: Vec<Violation>,
-    /// Staleness of each read whose keys had changed before it was called.
+    /// Staleness of each read that missed an acknowledged change to its keys.
     pub staleness: Vec<Staleness>,
 }
 
@@ -66,7 +66,7 @@ pub struct Violation {
     /// Consistency level of the read, if the violation concerns one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub level: Option<&'static str>,
-    /// Explanation for a reader who sees the operations.
+    /// A human-readable explanation, shown alongside the operations.
     pub why: String,
     /// Indices of the operations that prove the violation, as few as possible.
     pub operations: Vec<u64>,
@@ -75,8 +75,8 @@ pub struct Violation {
 /// How often a guarantee was tested at a level, and how often it was violated.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct GuaranteeCounts {
-    /// Whether the level gives this guarantee. Others are counted for comparison; their violations
-    /// do not affect the verdict.
+    /// Whether the level promises this guarantee. Others are counted for comparison; their
+    /// violations do not affect the verdict.
     pub promised: bool,
     /// Operations tested.
     pub checked: u64,
@@ -96,9 +96,9 @@ pub struct GuaranteeCounts {
 /// The worst violation of a guarantee at a level.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Worst {
-    /// Indices of the operations that prove it, the read first.
+    /// Indices of the operations that prove it, starting with the read.
     pub operations: Vec<u64>,
-    /// Explanation.
+    /// A human-readable explanation.
     pub why: String,
     /// Staleness of the read in milliseconds, rounded.
     pub stale_ms: u64,
@@ -118,13 +118,13 @@ pub struct Staleness {
 }
 
 impl Tier {
-    /// Adds a note to those before it.
+    /// Appends a note to the existing ones.
     pub fn add_note(&mut self, note: impl Into<String>) {
         let notes = self.note.take().into_iter().chain([note.into()]).collect::<Vec<_>>();
         self.note = Some(notes.join("; "));
     }
 
-    /// Records that something could not be judged, and why.
+    /// Records that a check was inconclusive, and why.
     pub fn undecided(&mut self, why: impl Into<String>) {
         self.verdict = self.verdict.max(Verdict::Unknown);
         self.add_note(why);

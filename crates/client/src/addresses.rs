@@ -1,6 +1,6 @@
-//! The addresses of names that have several, such as those of a headless service or of a host with
-//! IPv6 and IPv4. An address may accept connections and never answer, so the client remembers which
-//! ones failed and tries the others first.
+//! Address selection for host names that resolve to several addresses, such as a headless service or a
+//! dual-stack host. An address can accept connections yet never respond, so the client remembers which
+//! addresses failed and tries the others first.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -11,22 +11,23 @@ use parking_lot::Mutex;
 
 use crate::env::{BoxIo, Net};
 
-/// The maximum number of names to remember. The addresses of all others are tried in the resolver's
+/// The maximum number of names to remember. For any further name, addresses are tried in the resolver's
 /// order.
 const NAMES_MAX: usize = 128;
 
-/// What is known of each name that has several addresses.
+/// The connection history of each name that resolves to several addresses.
 #[derive(Default)]
 pub(super) struct Addresses(Mutex<BTreeMap<String, Name>>);
 
 struct Name {
     connected: String,
-    /// The addresses that failed, the oldest failure first.
+    /// The addresses that failed, oldest failure first.
     failed: Vec<String>,
 }
 
 impl Addresses {
-    /// Connects to an address of `name`. Those that failed are tried last, the oldest failure first.
+    /// Connects to one of the addresses of `name`. Addresses that failed before are tried last, oldest
+    /// failure first.
     pub async fn dial(&self, net: &dyn Net, name: &str) -> io::Result<BoxIo> {
         let mut addrs = net.resolve(name.to_owned()).await?;
         if let Some(known) = self.0.lock().get(name) {
@@ -41,7 +42,8 @@ impl Addresses {
         Ok(io)
     }
 
-    /// Records that the address at position `at` accepted. Those before it have failed, or are slow.
+    /// Records that the address at index `at` accepted the connection. The addresses before it failed or were
+    /// slow.
     fn connected(&self, name: &str, mut addrs: Vec<String>, at: usize) {
         let mut names = self.0.lock();
         let count = names.len();
@@ -61,7 +63,7 @@ impl Addresses {
         self.0.lock().contains_key(name)
     }
 
-    /// Records that the connected address of a name does not answer.
+    /// Records that the address currently in use for `name` is unresponsive.
     pub fn record_failure(&self, name: &str) {
         if let Some(Name { connected, failed }) = self.0.lock().get_mut(name) {
             failed.retain(|failed| failed != connected);

@@ -13,12 +13,12 @@ use quorate_types::{
 
 use crate::env::Env;
 
-/// The future of a call.
+/// The future returned by a call.
 pub trait AsyncResult<T>: Future<Output = Result<T, Error>> + Send {}
 
 impl<T, F: Future<Output = Result<T, Error>> + Send> AsyncResult<T> for F {}
 
-/// Keys and values.
+/// Key-value operations.
 pub trait KvApi: Send + Sync {
     /// Reads a range of keys. Fails if the requested consistency cannot be met, and never weakens
     /// it.
@@ -47,7 +47,7 @@ pub trait KvApi: Send + Sync {
     fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>>;
 }
 
-/// Leases.
+/// Lease operations.
 pub trait LeaseApi: Send + Sync {
     /// Grants a lease.
     ///
@@ -55,21 +55,21 @@ pub trait LeaseApi: Send + Sync {
     /// `LeaseExists` if the requested id is in use; `Overloaded` if there are too many leases.
     fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>>;
 
-    /// Ends a lease and deletes its keys, all in one revision unless there are more than 10,000.
+    /// Revokes a lease and deletes its keys, all in one revision unless there are more than 10,000.
     ///
     /// # Errors
     /// `LeaseNotFound`.
     fn revoke(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>>;
 
-    /// Renews a lease for its full time to live, counted from after the call began.
+    /// Renews a lease for its full time to live, counted from a point after the call began.
     ///
     /// # Errors
-    /// `LeaseNotFound` if the lease has ended.
+    /// `LeaseNotFound` if the lease has expired or was revoked.
     fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive>;
 
-    /// Reads the remaining time of a lease. With `keys_after`, the answer contains the attached
-    /// keys above that one; an empty key is below all others. A long list is cut, and `more` says
-    /// so.
+    /// Reads a lease's remaining time to live. If `keys_after` is set, the answer lists the attached keys
+    /// that sort after it; pass an empty key to start from the beginning. A long list is truncated and has
+    /// `more` set.
     ///
     /// # Errors
     /// `LeaseNotFound`.
@@ -80,7 +80,7 @@ pub trait LeaseApi: Send + Sync {
         options: CallOptions,
     ) -> impl AsyncResult<LeaseInfo>;
 
-    /// Lists leases with ids above `after`, at most `limit`. 0 lists as many as fit into one
+    /// Lists up to `limit` leases with ids greater than `after`. A `limit` of 0 returns as many as fit in one
     /// answer.
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList>;
 }
@@ -88,31 +88,31 @@ pub trait LeaseApi: Send + Sync {
 /// The updates of a watch. The stream ends after the first error.
 pub type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchUpdate, Error>> + Send>>;
 
-/// Watches.
+/// Watch operations.
 pub trait WatchApi: Send + Sync {
-    /// Watches a range of keys. The first update is `Created`. If a client loses its member, it
-    /// resumes on another one, without gaps or duplicates.
+    /// Watches a range of keys. The first update is `Created`. If a client loses its connection, it resumes
+    /// on another member without gaps or duplicates.
     ///
     /// # Errors
-    /// `Invalid` or `TooLarge` for the request; a node also returns `Overloaded`, `NotReady` or
+    /// `Invalid` or `TooLarge` for a bad request; a node also returns `Overloaded`, `NotReady` or
     /// `ShuttingDown`.
     ///
-    /// The stream fails with `Compacted` if the next event is no longer kept. A node's stream also
-    /// fails when the node stops. A client's stream also fails if no member starts the watch within
-    /// the client's timeout, or if a member has too many watches.
+    /// The stream fails with `Compacted` if the next event has been compacted. A node's stream also fails
+    /// when the node stops. A client's stream also fails if no member starts the watch within the client's
+    /// timeout, or if a member has too many watches.
     fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream>;
 }
 
 /// Everything that locks and elections need.
 pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
-    /// The environment, for its clock. A holder of a lock relies on this clock to count suspended
-    /// time.
+    /// Returns the environment. Lock holders rely on its clock to keep counting while the machine is
+    /// suspended.
     fn env(&self) -> &Env;
 
-    /// The maximum number of permits of a lock (`limits.lock_permits_max`).
+    /// The maximum number of permits per lock (`limits.lock_permits_max`).
     fn lock_permits_max(&self) -> u32;
 
-    /// Whether calls fail over to another member when one stops. A client does. A node stops with
-    /// its member.
+    /// Whether calls fail over to another member when one stops. True for a client; false for an embedded
+    /// node, which stops with its member.
     fn fails_over(&self) -> bool;
 }

@@ -1,4 +1,4 @@
-//! Backups: streams of the state of one member.
+//! Streaming backups of a member's state.
 
 use std::pin::Pin;
 
@@ -17,21 +17,21 @@ use crate::pb::v1::{self, maintenance_client::MaintenanceClient};
 
 /// A backup in progress. Returned by [`Client::backup`].
 pub struct BackupAnswer {
-    /// The member that answers. The backup is at least as new as its `revision`.
+    /// The member serving the backup. The backup is at least as recent as `header.revision`.
     pub header: Header,
-    /// The consistency level that is served, and what proves it.
+    /// The consistency level that was served, with its proof.
     pub evidence: Evidence,
-    /// The parts of the file. It is complete if the stream ends without an error. Empty parts mean
-    /// that the member is preparing it.
+    /// The parts of the backup file. The file is complete if the stream ends without an error. The member
+    /// sends empty parts while it prepares the file.
     pub parts: BackupStream,
 }
 
-/// The parts of a backup, of up to 1 MiB each. The stream ends after the first error.
+/// The parts of a backup, up to 1 MiB each. The stream ends after the first error.
 pub type BackupStream = Pin<Box<dyn Stream<Item = Result<Bytes, Error>> + Send>>;
 
 impl Client {
-    /// Streams a backup file of one member's state. `quorate restore` founds a new cluster from it.
-    /// The timeout limits the wait for each part, not the whole backup.
+    /// Streams a backup file of one member's state. `quorate restore` creates a new cluster from it. The
+    /// timeout limits the wait for each part, not the whole backup.
     ///
     /// # Errors
     /// The same as for [`Client::scan`]; `NoSpace` if the member has no space to prepare the file.

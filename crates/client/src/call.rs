@@ -1,5 +1,4 @@
-//! The loop over the attempts of one call: it tries members until one gives a definite answer, or
-//! the deadline passes.
+//! The retry loop of a call. It tries members until one gives a definite answer or the deadline passes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -25,7 +24,7 @@ pub(super) const REQUEST_ID: &str = "x-request-id";
 /// The longest request id that members accept, in characters.
 const REQUEST_ID_MAX: usize = 64;
 
-/// What all attempts of a call share.
+/// The parameters shared by all attempts of a call.
 pub(super) struct Plan {
     pub kind: Kind,
     pub route: Route,
@@ -39,18 +38,18 @@ pub(super) struct Answered<T> {
     pub message: T,
 }
 
-/// The attempts of a call so far.
+/// The retry state of a call.
 #[derive(Default)]
 struct Attempts {
-    /// Endpoints tried in this round. A round ends when every endpoint was tried.
+    /// Endpoints tried in this round. A round ends when every endpoint has been tried.
     tried: BTreeSet<String>,
-    /// Pauses so far.
+    /// The number of backoff pauses so far.
     pauses: u32,
     /// Set after [`Retry::EachMemberOnce`]: there is no second round.
     last_round: bool,
     /// The most informative error so far.
     error: Option<Error>,
-    /// Endpoints that could not be reached, with the first reason of each.
+    /// Unreachable endpoints, each with the cause of its first failure.
     unreached: BTreeMap<String, String>,
 }
 
@@ -67,8 +66,8 @@ impl Client {
         Ok(Plan { kind, route, deadline, request_id: parse_request_id(&request_id)? })
     }
 
-    /// Makes attempts until one is answered. `message` creates the message of an attempt, and
-    /// `send` sends it.
+    /// Retries a call until it is answered. For each attempt, `message` builds the message and `send` sends
+    /// it.
     pub(super) async fn call<M, A, S, F>(
         &self,
         plan: &Plan,
@@ -98,7 +97,7 @@ impl Client {
         }
     }
 
-    /// Makes a single attempt on `endpoint`, which may take this `time`.
+    /// Makes a single attempt on `endpoint`, with `time` as its timeout.
     pub(super) async fn attempt<M, A, S, F>(
         &self,
         plan: &Plan,
@@ -118,7 +117,8 @@ impl Client {
         };
         let connection = timeout_at(deadline, self.inner.pool.get(endpoint)).await;
         let Connection { channel, pipeline } = connection.map_err(|_| late("a connection to", false))??;
-        // Other calls can be retried on another member if this one turns out to be frozen.
+        // Other calls skip this check, because they can be retried on another member if this one turns out to
+        // be frozen.
         if plan.kind == Kind::Write || self.inner.pool.addresses.has_several(endpoint) {
             self.check_responsive(endpoint, &channel, time).await?;
         }
@@ -148,7 +148,7 @@ impl Client {
         error
     }
 
-    /// Selects the next endpoint. Starts a new round if all were tried.
+    /// Selects the next endpoint. Starts a new round once all have been tried.
     fn next_endpoint(&self, plan: &Plan, attempts: &mut Attempts) -> Result<String, Error> {
         let now = Instant::now();
         let mut view = self.view();
@@ -175,7 +175,7 @@ impl Client {
         f64::from(self.inner.settings.env.random() as u32) / (f64::from(u32::MAX) + 1.0)
     }
 
-    /// Pauses until the next attempt, or fails if there must be none.
+    /// Backs off before the next attempt, or returns an error if the call must not be retried.
     async fn prepare_retry(&self, plan: &Plan, attempts: &mut Attempts, error: Error) -> Result<(), Error> {
         let decision = retry::decide(plan.kind, &error);
         let others = self.untried(plan, attempts);
@@ -199,8 +199,7 @@ impl Client {
 }
 
 impl Attempts {
-    /// The most informative error of all attempts. If no endpoint could be reached, it names all of
-    /// them.
+    /// The most informative error of all attempts. If no endpoint could be reached, the error lists them all.
     fn most_informative(&mut self, last: Error) -> Error {
         if let Error::Connection { endpoint, why, maybe_committed: false } = &last {
             self.unreached.entry(endpoint.clone()).or_insert_with(|| why.clone());
@@ -247,12 +246,12 @@ fn parse_request_id(id: &str) -> Result<AsciiMetadataValue, Error> {
     }
     let value = id.parse::<AsciiMetadataValue>();
     let mut value = value.map_err(|_| Error::Invalid(format!("request id {id:?} cannot be sent")))?;
-    // Keeps it out of HPACK's table: request ids do not repeat.
+    // Request ids do not repeat, so keep them out of the HPACK table.
     value.set_sensitive(true);
     Ok(value)
 }
 
-/// The error of a call that has no suitable endpoint.
+/// Builds the error for a call that has no suitable endpoint.
 fn no_endpoint(route: Route, error: Option<Error>, members: &BTreeSet<NodeId>) -> Error {
     match (error, route) {
         (None | Some(Error::WrongRoute { .. }), Route::Member(id)) => {

@@ -1,8 +1,8 @@
-//! The connection pool: one connection per address, made on first use, shared by all calls,
-//! replaced after a failure.
+//! The connection pool: one connection per address, opened on first use, shared by all calls, and replaced
+//! after a failure.
 //!
-//! Connecting is separate from sending. If connecting fails, nothing was sent, and a write can be
-//! retried safely. Concurrent calls share one attempt to connect and its result.
+//! Connecting is separate from sending. If connecting fails, nothing was sent, and a write can be retried
+//! safely. Concurrent calls share one connection attempt and its result.
 
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
@@ -19,13 +19,13 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use super::{addresses::Addresses, pipeline::Pipeline};
 use crate::{env::Net, pb::convert::root_cause};
 
-/// The maximum number of connections to keep. Others are closed after their call.
+/// The maximum number of connections to pool. Excess connections are closed when their call completes.
 const CONNECTIONS_MAX: usize = 128;
 
 /// How long a member counts as responsive after an answer.
 const RESPONSIVE_FOR: Duration = Duration::from_secs(1);
 
-/// An attempt to connect, pending or complete.
+/// A connection attempt, pending or complete.
 type Connecting = Shared<BoxFuture<'static, Result<Connection, Error>>>;
 
 #[derive(Clone)]
@@ -54,10 +54,10 @@ impl Pool {
         Pool { net, connect_timeout, entries: Mutex::default(), addresses: Arc::default() }
     }
 
-    /// Returns the connection to `address`, and connects if there is none.
+    /// Returns the connection to `address`, connecting first if necessary.
     ///
     /// # Errors
-    /// `Connection` if connecting fails. Nothing was sent then.
+    /// `Connection` if connecting fails. In that case nothing was sent.
     pub async fn get(&self, address: &str) -> Result<Connection, Error> {
         let connecting = self.connecting(address);
         let connection = connecting.clone().await;
@@ -68,8 +68,8 @@ impl Pool {
         connection
     }
 
-    /// Drops the connection to `address`. The next call connects again, to another address if
-    /// `address` is a name that has several.
+    /// Drops the connection to `address`. The next call reconnects. If the name resolves to several
+    /// addresses, it tries a different one first.
     pub fn remove(&self, address: &str) {
         if self.entries.lock().remove(address).is_some() {
             self.addresses.record_failure(address);

@@ -1,5 +1,5 @@
-//! Calls about the cluster and its members. They return the protobuf messages of the public API
-//! unchanged, because command-line tools print them.
+//! Cluster status and membership calls. They return the protobuf messages of the public API unchanged, because
+//! command-line tools print them.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use crate::pb::{
     v1::{self, cluster_client::ClusterClient, maintenance_client::MaintenanceClient},
 };
 
-/// The shortest time between two requests for the member list because of a failure or an unknown leader.
+/// The minimum interval between member list refreshes triggered by a failure or an unknown leader.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// The age at which the member list is requested again, even if all members answer. Otherwise a client might
-/// not notice that one after the other is replaced, until it knows none of them.
+/// The age at which the member list is refreshed even if all members respond. Otherwise the members could be replaced
+/// one by one, unnoticed, until the client knew none of them.
 const MEMBERS_AGE_MAX: Duration = Duration::from_secs(30);
 /// The maximum time that a request for the member list may delay a call.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ pub(super) fn service(channel: Channel) -> ClusterClient<Channel> {
 }
 
 impl Client {
-    /// Lists the members of the cluster. Any of them answers.
+    /// Lists the members of the cluster. Any member can serve this call.
     ///
     /// # Errors
     /// Fails if no member answers within the deadline.
@@ -38,9 +38,9 @@ impl Client {
         Ok(answered.message)
     }
 
-    /// Changes the members of the cluster, or its leader. The change is refused if the voters
-    /// afterwards have no majority that answers and has caught up, unless `force` is set: the cluster
-    /// may then be unable to commit anything.
+    /// Changes the cluster's membership or transfers leadership. The change is refused unless a majority of the
+    /// resulting voters is responsive and caught up. `force` skips this check, which can leave the cluster unable to
+    /// commit anything.
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -50,8 +50,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// `ChangeRefused`, `MemberNotFound`, `Invalid`. After an error with [`Error::maybe_committed`],
-    /// the change may still be made: list the members.
+    /// `ChangeRefused`, `MemberNotFound`, `Invalid`. After an error with [`Error::maybe_committed`], the change may
+    /// still take effect: list the members to check.
     pub async fn change_members(
         &self,
         change: MemberChange,
@@ -65,8 +65,7 @@ impl Client {
         Ok(answered.message)
     }
 
-    /// Reads the status of the member at `endpoint`. Makes one attempt and never asks another
-    /// member.
+    /// Reads the status of the member at `endpoint`. Makes one attempt and never fails over.
     ///
     /// # Errors
     /// `Connection` or `Deadline` if the member does not answer; `WrongCluster`.
@@ -80,8 +79,8 @@ impl Client {
         Ok(status)
     }
 
-    /// Hashes all data visible at `revision` on the member at `endpoint`. 0 means its newest
-    /// revision. Makes one attempt and never asks another member.
+    /// Hashes all data visible at `revision` on the member at `endpoint`. 0 means its newest revision. Makes one
+    /// attempt and never fails over.
     ///
     /// # Errors
     /// `Compacted`, `FutureRevision`, `WrongCluster`; `Connection` or `Deadline` if the member does
@@ -103,14 +102,14 @@ impl Client {
         Ok(answer)
     }
 
-    /// Requests the member list if the call needs a member's address, or the leader, and it is
-    /// unknown, or if a member has failed. Errors are ignored: if the members cannot be reached, the call itself fails.
+    /// Refreshes the member list if a member has failed, or if the call needs a leader or member address that is not
+    /// yet known. Errors are ignored: if the members cannot be reached, the call itself fails.
     pub(super) async fn refresh_if_needed(&self, plan: &Plan) {
         let needed = match plan.route {
             Route::Nearest => return self.measure_if_due(plan).await,
             Route::Member(id) => !self.view().knows(id),
             Route::Leader if self.view().lacks_leader() => self.refresh_due(REFRESH_INTERVAL),
-            // The member may have been replaced.
+            // A failed member may have been replaced.
             Route::Leader | Route::Any | Route::Follower => {
                 self.view().has_failure() && self.refresh_due(REFRESH_INTERVAL)
             }
@@ -124,17 +123,18 @@ impl Client {
         }
     }
 
-    /// Requests the member list in the background if it is old.
+    /// Refreshes the member list in the background if it is stale.
     pub(super) fn refresh_if_old(&self) {
         if self.refresh_due(MEMBERS_AGE_MAX) {
             let client = self.clone();
-            // A failure does not matter: the next call asks again if a member does not answer.
+            // Failures are harmless: the next call refreshes the list if a member is unresponsive.
             tokio::spawn(async move { client.members(CallOptions::default()).await.map(drop) });
         }
     }
 
-    /// Whether the last request for the member list was at least `interval` ago. If so, the caller makes the
-    /// next one. A new client must wait too: its first write finds the leader, because members forward writes.
+    /// Whether at least `interval` has passed since the member list was last refreshed. If so, resets the timer, and
+    /// the caller performs the refresh. A new client also waits out the interval: members forward writes, so its first
+    /// write reaches the leader anyway.
     fn refresh_due(&self, interval: Duration) -> bool {
         let mut refreshed = self.inner.refreshed.lock();
         let due = refreshed.elapsed() >= interval;
@@ -146,10 +146,9 @@ impl Client {
 
     /// Checks that the member at `endpoint` is responsive before a write is sent to it.
     ///
-    /// The kernel accepts connections and requests for a process that is frozen. A write sent to it
-    /// would have an unknown outcome. Unless the member answered within the last second, it must
-    /// therefore answer a request for the member list first. Reads need no such check, because they
-    /// can be retried on another member.
+    /// The kernel accepts connections and requests on behalf of a frozen process. A write sent to such a member would
+    /// have an unknown outcome. Unless the member answered within the last second, it must therefore answer a request
+    /// for the member list first. Reads need no such check, because they can be retried on another member.
     ///
     /// # Errors
     /// `Connection` if the member does not answer within half of `time`; `WrongCluster`. The write
@@ -170,7 +169,7 @@ impl Client {
                 self.learn_members(endpoint, answer.get_ref())?;
                 None
             }
-            // Any other error is an answer too. The write will fail with it.
+            // Any other error still shows that the member is responsive. The write will fail with the same error.
             Ok(Err(status)) => match convert::from_status(&status, endpoint, RequestKind::Read) {
                 Error::Connection { why, .. } => Some(why),
                 _ => None,
@@ -185,7 +184,7 @@ impl Client {
         Err(Error::Connection { endpoint: endpoint.into(), why, maybe_committed: false })
     }
 
-    /// Updates what the client knows of the cluster from a member list.
+    /// Updates the client's view of the cluster from a member list.
     ///
     /// # Errors
     /// `WrongCluster`.
@@ -197,7 +196,8 @@ impl Client {
             view.learn_advertised(member.id, &member.client_addr);
         }
         let is_member = |id| answer.members.iter().any(|member| member.id == id);
-        // A member that has just joined may not know the others yet, and one that was removed may not know that.
+        // A member that has just joined may not know the others yet, and one that was removed may be unaware of its
+        // removal.
         if is_member(header.member_id) && view.is_current(header.term) {
             view.keep_members(is_member);
         }

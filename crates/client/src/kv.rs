@@ -71,7 +71,7 @@ impl KvApi for Client {
 }
 
 impl Client {
-    /// Makes a write that can go through the pipeline.
+    /// Sends a write that can go through the pipeline.
     async fn write_kv<R: Pipelined, T>(
         &self,
         options: CallOptions,
@@ -83,8 +83,8 @@ impl Client {
         self.write(options, request, send, convert).await
     }
 
-    /// Makes a write. It gets a sequence number of the client's session, unless the caller provides
-    /// one or sessions are disabled. After `WrongCluster`, the write was applied to that other
+    /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
+    /// one or sessions are disabled. A `WrongCluster` error means that the write was applied to the other
     /// cluster.
     pub(super) async fn write<M, A, S, F, T>(
         &self,
@@ -111,8 +111,8 @@ impl Client {
                 message(convert::write_options(&CallOptions { session, ..options.clone() }))
             };
             match (self.call(&plan, message, &send).await, number) {
-                // `SessionExpired` implies that no attempt had an unknown outcome: `call` would
-                // return that.
+                // `SessionExpired` implies that no attempt had an unknown outcome: `call` would have reported
+                // that instead.
                 (Err(Error::SessionExpired(_)), Some(number)) => number.mark_session_expired(),
                 (answered, _) => break answered?,
             }
@@ -122,8 +122,8 @@ impl Client {
         Ok(answer)
     }
 
-    /// Learns from an answer to a read. The member at `endpoint` served it itself, and named the
-    /// leader it knew.
+    /// Updates the cluster view from the answer to a read. The member at `endpoint` served the read itself
+    /// and reported `leader` as the leader.
     ///
     /// # Errors
     /// `WrongCluster`.
@@ -140,8 +140,8 @@ impl Client {
         Ok(())
     }
 
-    /// Learns the term from an answer to a write, or about a lease. It does not show which member
-    /// is at `endpoint`, because members forward such requests.
+    /// Records the term from the answer to a write or a lease call. Members forward such requests, so the
+    /// answer does not identify the member at `endpoint`.
     ///
     /// # Errors
     /// `WrongCluster`.

@@ -81,9 +81,9 @@ impl LeaseApi for Client {
     }
 }
 
-/// Reads the answer to the only keep-alive of a stream. The API reports errors inside the answer.
-/// They are converted to a status here, so that the call is retried like any other. Errors about
-/// the lease itself are definite and stay in the answer.
+/// Reads the answer to the single keep-alive sent on a stream. The API reports errors inside the answer. They
+/// are converted to a status here, so that the call is retried like any other. Errors about the lease itself
+/// are definite and stay in the answer.
 async fn first(
     mut answers: tonic::Streaming<v1::LeaseKeepAliveResponse>,
 ) -> Result<Response<v1::LeaseKeepAliveResponse>, Status> {

@@ -1,4 +1,4 @@
-//! The Rust client of Quorate, an embedded and replicated key-value store.
+//! The Rust client for Quorate, an embedded, replicated key-value store.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), quorate_client::Error> {
@@ -12,24 +12,23 @@
 //!
 //! `quorate::Node`, a member embedded in your program, has the same request methods.
 //!
-//! The client finds the leader, spreads reads over the members, and retries with backoff until the
-//! call's deadline. A retry never weakens the consistency level of a read. Writes carry a sequence
-//! number of a session that the client opens automatically, so a retried write is applied once.
-//! Without sessions ([`ClientBuilder::sessions`]), a write whose outcome is unknown is not retried:
-//! its error has [`Error::maybe_committed`].
+//! The client finds the leader, spreads reads over the members, and retries with backoff until the call's
+//! deadline. A retry never weakens the consistency level of a read. Writes carry a sequence number from a
+//! session that the client opens automatically, so a retried write is applied once. Without sessions
+//! ([`ClientBuilder::sessions`]), a write whose outcome is unknown is not retried: its error reports
+//! [`Error::maybe_committed`].
 //!
-//! A client belongs to the cluster that answers first. An answer from another cluster is
+//! A client binds to the first cluster that answers. An answer from another cluster results in
 //! [`Error::WrongCluster`].
 //!
 //! # Source code
 //!
 //! - `requests`, `kv`, `scan`, `lease`, `watch`, `cluster`, `backup`: the calls.
-//! - `call`: the loop over the attempts of a call. `routing` selects the member, `retry` decides
-//!   after an error.
+//! - `call`: the retry loop. `routing` selects the member, and `retry` decides what to do after an error.
 //! - `channel`: connections. `pipeline`: many calls on one stream. `session`: exactly-once writes.
-//! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and
-//!   elections, written for these traits.
-//! - `env`: clock, network and randomness, which the simulator replaces. `tls` encrypts the network.
+//! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and elections, built
+//!   on these traits.
+//! - `env`: clock, network and randomness, which the simulator replaces. `tls` encrypts connections.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
 mod addresses;
@@ -77,7 +76,7 @@ const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of configured endpoints.
 const ENDPOINTS_MAX: usize = 64;
 
-/// A client of one cluster. Clones are cheap and share connections, session and retry budget.
+/// A client for one cluster. Clones are cheap and share connections, session and retry budget.
 ///
 /// Calls need a tokio runtime. Dropping the future of a call cancels it, but a write may still be
 /// applied. A call that shares a stream ([`ClientBuilder::pipeline_above`]) continues on the member
@@ -91,16 +90,16 @@ struct Inner {
     settings: ClientBuilder,
     pool: Pool,
     budget: Budget,
-    /// Locked while a session is opened, so that concurrent writes open only one.
+    /// Locked while a session is being opened, so that concurrent writes open only one.
     session: AsyncMutex<Option<Arc<Session>>>,
-    /// Locked while a stream is opened, so that concurrent watches open only one.
+    /// Locked while a stream is being opened, so that concurrent watches open only one.
     watch_stream: AsyncMutex<SharedStream>,
-    /// Each call of `KvApi` in flight holds a clone.
+    /// Counts the `KvApi` calls in flight: each holds a clone.
     kv_calls: Arc<()>,
     view: Mutex<ClusterView>,
     /// When the member list was last requested.
     refreshed: Mutex<Instant>,
-    /// When the last measurement of round trips began.
+    /// When the last round-trip time measurement began.
     measured: Mutex<Option<Instant>>,
 }
 
@@ -133,46 +132,46 @@ impl ClientBuilder {
         }
     }
 
-    /// Limits a call, including all retries, unless the call has its own timeout. Default: 5 s.
+    /// Sets the timeout for calls that do not specify their own. It includes all retries. Default: 5 s.
     pub fn timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.timeout = timeout;
         self
     }
 
-    /// Limits one attempt to connect. Default: 1 s.
+    /// Sets the timeout for each connection attempt. Default: 1 s.
     pub fn connect_timeout(mut self, timeout: Duration) -> ClientBuilder {
         self.connect_timeout = timeout;
         self
     }
 
-    /// Limits the retries of all calls together: each retry takes one from the budget, and every
-    /// fifth answered call returns one. 0 disables retries. Default: 50.
+    /// Sets the retry budget shared by all calls: each retry spends one token, and every fifth answered call
+    /// refunds one. 0 disables retries. Default: 50.
     pub fn retry_budget(mut self, retries: u32) -> ClientBuilder {
         self.retry_budget = retries;
         self
     }
 
-    /// Enables exactly-once writes. The first write opens a session, and each write can then be
-    /// retried after any error. A program that makes a single write can disable it to save two log
-    /// entries. Default: true.
+    /// Enables exactly-once writes. The first write opens a session, and each write can then be retried after
+    /// any error. A program that makes a single write can disable sessions to save two log entries. Default:
+    /// true.
     pub fn sessions(mut self, sessions: bool) -> ClientBuilder {
         self.sessions = sessions;
         self
     }
 
-    /// Sends calls for keys through one shared stream per connection (`Kv.Pipeline`) while at least
-    /// this many are in flight, which saves most of the cost of a gRPC call. Guarantees and errors
-    /// stay the same, but a call whose future is dropped continues on the member until its
-    /// deadline. Requests above 16 KiB, and requests to members without support for it, are sent as
-    /// separate calls. 0 always shares, `usize::MAX` never does. Default: 32.
+    /// Sends key-value calls over one shared stream per connection (`Kv.Pipeline`) while at least this many
+    /// are in flight. This saves most of the cost of a gRPC call. Guarantees and errors stay the same, but a
+    /// call whose future is dropped continues on the member until its deadline. Requests above 16 KiB, and
+    /// requests to members without pipeline support, are sent as separate calls. 0 always pipelines;
+    /// `usize::MAX` never does. Default: 32.
     pub fn pipeline_above(mut self, calls: usize) -> ClientBuilder {
         self.pipeline_above = calls;
         self
     }
 
-    /// Encrypts all connections. The certificate of a member must be signed by the CA, and valid for
-    /// the host in its endpoint. The client's own certificate is needed only if the members demand
-    /// one. Default: no encryption.
+    /// Encrypts all connections. Each member's certificate must be signed by the CA and valid for the host in
+    /// its endpoint. The client's own certificate is needed only if the members require one. Default: no
+    /// encryption.
     ///
     /// ```no_run
     /// use quorate_client::{ClientBuilder, TlsFiles};
@@ -184,7 +183,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Replaces clock, network and randomness, for simulations. Default: [`Env::real`].
+    /// Replaces the clock, network and randomness, for simulations. Default: [`Env::real`].
     pub fn env(mut self, env: Env) -> ClientBuilder {
         self.env = env;
         self
@@ -193,8 +192,8 @@ impl ClientBuilder {
     /// Builds the client. It connects when it is first used.
     ///
     /// # Errors
-    /// `Invalid` if there is no endpoint, one is not of the form `host:port`, or the files for TLS
-    /// cannot be used; `TooLarge` for more than 64 endpoints.
+    /// `Invalid` if there is no endpoint, one is not of the form `host:port`, or the TLS files cannot be
+    /// used; `TooLarge` for more than 64 endpoints.
     pub fn build(mut self) -> Result<Client, Error> {
         let mut unique = Vec::new();
         for endpoint in std::mem::take(&mut self.endpoints) {
@@ -257,7 +256,7 @@ impl api::Api for Client {
         &self.inner.settings.env
     }
 
-    /// The default, because a client does not know the configuration of the members.
+    /// Returns the default, because a client does not know how the members are configured.
     fn lock_permits_max(&self) -> u32 {
         Limits::default().lock_permits_max
     }

@@ -1,4 +1,4 @@
-//! Measures the round trip to each member, for reads with [`Route::Nearest`].
+//! Measures the round-trip time to each member, for reads with [`Route::Nearest`].
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ use tokio::time::{Instant, timeout};
 use super::{Client, call::Plan, cluster::service, pipeline::Transport, retry::Kind};
 use crate::pb::v1::MembersRequest;
 
-/// The age at which round trips are measured again.
+/// How often round-trip times are measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
-/// The time limit for the member list, and for all probes of one member.
+/// The timeout for fetching the member list, and for all the probes sent to one member.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Probes per member. The fastest one counts, because the first may have to connect.
 const PROBES: usize = 3;
@@ -22,7 +22,8 @@ const PROBES: usize = 3;
 const FIRST_WAIT_MAX: Duration = Duration::from_millis(500);
 
 impl Client {
-    /// Starts a measurement in the background if the last one is old. Waits only for the first one.
+    /// Starts a measurement in the background if the last one is stale. Only the first measurement is
+    /// awaited.
     pub(super) async fn measure_if_due(&self, plan: &Plan) {
         let is_first = {
             let mut measured = self.inner.measured.lock();
@@ -38,11 +39,12 @@ impl Client {
         }
     }
 
-    /// Measures all members. The future is boxed because it makes calls, and calls start it.
+    /// Measures all members. The future is boxed because it is recursive: it makes calls, which can in turn
+    /// start a measurement.
     fn measure(self) -> BoxFuture<'static, ()> {
         async move {
-            // The nearest member may be a read replica that is not configured. Without the list, the
-            // known members are measured.
+            // The nearest member may be a read replica that is not a configured endpoint. If the member list
+            // is unavailable, only the known members are measured.
             let _ = self.members(probe_options()).await;
             let addresses = self.view().all_addresses();
             let measure = async |address: String| {
@@ -54,7 +56,8 @@ impl Client {
         .boxed()
     }
 
-    /// Returns the shortest round trip to `address`, or `None` if no member of this cluster answers there.
+    /// Returns the shortest round-trip time to `address`, or `None` if no member of this cluster answers
+    /// there.
     async fn round_trip(&self, address: &str) -> Option<Duration> {
         let plan = self.plan(Kind::Read, Route::Any, probe_options()).ok()?;
         let send = |to: Transport, request| async move { service(to.channel).members(request).await };

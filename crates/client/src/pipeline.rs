@@ -1,12 +1,13 @@
 //! `Kv.Pipeline`: many calls share one stream per connection, which saves most of the cost of a
 //! gRPC call.
 //!
-//! Calls are queued. Whenever the transport is ready, all queued calls become one message, so
-//! batching adds no delay. Answers are matched by id. If the stream breaks, calls that were still
-//! queued were not sent, and all others have an unknown outcome. Errors and retries are therefore
-//! the same as for separate calls.
+//! Calls are queued. Whenever the transport is ready, all queued calls are sent as one message, so batching
+//! adds no delay. Answers are matched by id. If the stream breaks, calls that were still queued were not
+//! sent, and all others have an unknown outcome. Errors and retries are therefore the same as for separate
+//! calls.
 //!
-//! A call that was sent is not cancelled when its future is dropped. It ends at its deadline.
+//! A call that was sent is not cancelled when its future is dropped. It runs until it completes or reaches
+//! its deadline.
 
 use std::{
     collections::HashMap,
@@ -35,8 +36,7 @@ use crate::pb::{
     v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
 };
 
-/// The maximum number of calls that wait for the transport. Other callers wait until there is
-/// capacity.
+/// The maximum number of calls queued for the transport. Further callers wait until there is capacity.
 const QUEUED_MAX: usize = 1024;
 
 /// Requests larger than this are sent as separate calls: they would delay the others and save
@@ -47,7 +47,7 @@ const CALL_BYTES_MAX: usize = 16 << 10;
 /// smallest request limit.
 const MESSAGE_BYTES_MAX: usize = 32 << 10;
 
-/// An upper bound on what a call adds to its request: id, request id, timeout, tags and lengths.
+/// An upper bound on the per-call overhead: id, request id, timeout, tags and lengths.
 const CALL_BYTES_EXTRA: usize = 128;
 
 /// A request that can be sent through a pipeline or as a separate gRPC call.
@@ -147,9 +147,9 @@ impl Transport {
 /// The pipeline of one connection. It opens a stream when one is needed.
 pub(super) struct Pipeline {
     address: String,
-    /// Locked while a stream is opened, so that concurrent calls open only one.
+    /// Locked while a stream is being opened, so that concurrent calls open only one.
     stream: AsyncMutex<Option<PipelineStream>>,
-    /// The member does not implement `Kv.Pipeline`.
+    /// Set if the member does not implement `Kv.Pipeline`.
     is_unsupported: AtomicBool,
 }
 
@@ -170,8 +170,8 @@ impl Pipeline {
         Pipeline { address, stream: AsyncMutex::default(), is_unsupported: AtomicBool::new(false) }
     }
 
-    /// Returns the queue of the open stream, or opens one. Opening it before a call is queued makes
-    /// sure that the member supports it: if not, this returns `None`.
+    /// Returns the queue of the open stream, opening a stream if necessary. Returns `None` if the member does
+    /// not support pipelining. The stream is opened first so that this is known before any call is queued.
     async fn queue(&self, channel: &Channel) -> Result<Option<mpsc::Sender<QueuedCall>>, Status> {
         if self.is_unsupported.load(Ordering::Relaxed) {
             return Ok(None);
@@ -197,14 +197,14 @@ impl Pipeline {
         }
     }
 
-    /// The status of a call that was not sent, and can be retried.
+    /// Builds the status for a call that was never sent and can be retried.
     fn not_sent(&self, why: &str) -> Status {
         let (endpoint, why) = (self.address.clone(), why.to_owned());
         to_status(&Error::Connection { endpoint, why, maybe_committed: false }, "")
     }
 }
 
-/// The calls of a stream that were sent and are not answered.
+/// The calls that were sent on a stream and are awaiting an answer.
 #[derive(Default)]
 struct Unanswered {
     by_id: HashMap<u64, AnswerSender>,
@@ -213,8 +213,7 @@ struct Unanswered {
     has_ended: bool,
 }
 
-/// Delivers answers until the stream ends. Then it fails all calls that are left: their outcome is
-/// unknown.
+/// Delivers answers until the stream closes, then fails the remaining calls with an unknown outcome.
 async fn deliver_answers(mut answers: Streaming<v1::PipelineResponse>, unanswered: Arc<Mutex<Unanswered>>) {
     let why = loop {
         match answers.message().await {
@@ -263,7 +262,7 @@ impl Stream for Messages {
                 None => this.queued.poll_recv(cx),
             };
             let Poll::Ready(Some(queued)) = queued else { break queued.is_ready() };
-            // The caller has given up, and nothing was sent yet.
+            // Skip calls that were cancelled before they could be sent.
             if queued.answer_sender.is_closed() {
                 continue;
             }
@@ -283,8 +282,8 @@ impl Stream for Messages {
 }
 
 impl Messages {
-    /// Numbers the calls and registers them as unanswered. Returns `None` if the stream has ended:
-    /// the calls are dropped and not sent.
+    /// Numbers the calls and registers them as unanswered. Returns `None` if the stream has ended: the calls
+    /// are dropped unsent.
     fn message(&mut self, batch: Vec<QueuedCall>) -> Option<v1::PipelineRequest> {
         let mut unanswered = self.unanswered.lock();
         if unanswered.has_ended {
@@ -303,7 +302,7 @@ impl Messages {
     }
 }
 
-/// Counts a call as in flight until it is dropped.
+/// A guard that counts a call as in flight until dropped.
 pub(super) struct InFlight {
     _count: Arc<()>,
     /// Whether enough calls are in flight to use the pipeline.
@@ -311,7 +310,7 @@ pub(super) struct InFlight {
 }
 
 impl Client {
-    /// Counts a call of `KvApi` that starts now.
+    /// Registers a new `KvApi` call as in flight.
     pub(super) fn kv_call_started(&self) -> InFlight {
         let count = self.inner.kv_calls.clone();
         // The client itself has one clone, and this call has another.

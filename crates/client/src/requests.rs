@@ -15,7 +15,7 @@ use quorate_types::{
 use crate::api::{Api, KvApi, WatchApi, WatchStream};
 use crate::recipes::{Leadership, LockGuard, LockOptions, Recipes};
 
-/// The result of awaiting a request.
+/// The future that a request turns into when awaited.
 type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 /// The answer to [`GetRequest`].
@@ -25,7 +25,7 @@ pub struct GetAnswer {
     pub header: Header,
     /// The key with its value and revisions. `None` if the key does not exist.
     pub kv: Option<KeyValue>,
-    /// The consistency level of the answer, and what proves it.
+    /// The consistency level of the answer, with its proof.
     pub evidence: Evidence,
 }
 
@@ -42,7 +42,7 @@ impl From<RangeAnswer> for GetAnswer {
     }
 }
 
-/// Methods of reads and writes.
+/// Defines the builder methods shared by reads and writes.
 macro_rules! call_methods {
     () => {
         /// Fails with [`Error::Deadline`] after this time, which includes all retries. The default
@@ -52,8 +52,8 @@ macro_rules! call_methods {
             self
         }
 
-        /// Sets the id under which every member that handles the request logs it: 1 to 64 printable
-        /// ASCII characters without spaces. Default: a random id.
+        /// Sets the id that identifies the request in the members' logs: 1 to 64 printable ASCII characters
+        /// without spaces. Default: a random id.
         pub fn request_id(mut self, id: impl Into<String>) -> Self {
             self.options.request_id = Some(id.into());
             self
@@ -61,7 +61,7 @@ macro_rules! call_methods {
     };
 }
 
-/// A read of keys that answers with a `T`.
+/// A read request that resolves to a `T`.
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Clone, Debug)]
 pub struct ReadRequest<'a, A, T> {
@@ -109,8 +109,8 @@ impl<'a, A, T> ReadRequest<'a, A, T> {
 }
 
 impl<A> RangeRequest<'_, A> {
-    /// Returns at most this many pairs. An answer never exceeds the member's limits (by default
-    /// 10,000 pairs and 3 MiB). If pairs are missing, `more` is set in the result.
+    /// Returns at most this many pairs. An answer never exceeds the member's limits (by default 10,000 pairs
+    /// and 3 MiB). If the result is truncated, `more` is set.
     pub fn limit(mut self, pairs: u64) -> Self {
         self.range.limit = pairs;
         self
@@ -172,8 +172,8 @@ impl<'a, A, W> WriteRequest<'a, A, W> {
 }
 
 impl<A> PutRequest<'_, A> {
-    /// Attaches the key to a lease: the key is deleted when the lease ends. Fails with
-    /// [`Error::LeaseNotFound`] if the lease has already ended.
+    /// Attaches the key to a lease: the key is deleted when the lease expires or is revoked. Fails with
+    /// [`Error::LeaseNotFound`] if the lease no longer exists.
     pub fn lease(mut self, lease: LeaseId) -> Self {
         self.write.lease = lease;
         self
@@ -219,13 +219,13 @@ impl<A> TxnRequest<'_, A> {
         self
     }
 
-    /// Adds an operation for the case that all conditions hold.
+    /// Adds an operation to run if all conditions hold.
     pub fn then(mut self, op: Op) -> Self {
         self.write.then_ops.push(op);
         self
     }
 
-    /// Adds an operation for the case that a condition does not hold.
+    /// Adds an operation to run if any condition fails.
     pub fn or_else(mut self, op: Op) -> Self {
         self.write.else_ops.push(op);
         self
@@ -255,8 +255,8 @@ impl<'a, A> WatchRequest<'a, A> {
         WatchRequest { api, watch: Watch::new(keys) }
     }
 
-    /// Starts with the changes of this revision, which may be in the past or in the future.
-    /// Default: the next change.
+    /// Starts with the changes at this revision, which may be in the past or in the future. Default: the next
+    /// change.
     pub fn from_revision(mut self, revision: Revision) -> Self {
         self.watch.start_revision = revision;
         self
@@ -278,7 +278,7 @@ impl<'a, A: WatchApi> IntoFuture for WatchRequest<'a, A> {
     }
 }
 
-/// Waits for a lock or a leadership, and answers with its guard `G`.
+/// A request that waits for a lock or for leadership and resolves to the guard `G`.
 #[must_use = "a request is sent when it is awaited"]
 pub struct AcquireRequest<'a, A, G> {
     api: &'a A,
@@ -453,9 +453,8 @@ macro_rules! request_methods {
                 $crate::requests::TxnRequest::new(self, $crate::Txn::default())
             }
 
-            /// Streams the changes of one key or a range of keys. Each change arrives exactly once,
-            /// in order of revision. A client resumes the stream on another member if it loses the
-            /// current one.
+            /// Streams the changes to one key or a range of keys. Each change arrives exactly once, in
+            /// revision order. A client resumes the stream on another member if it loses the current one.
             ///
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {

@@ -4,8 +4,8 @@
 //! otherwise apply it twice. Reads, and writes that are idempotent thanks to a session, are retried
 //! after every error that is not a definite answer. This module has no clock.
 //!
-//! Sources: backoff with jitter after Brooker, "Exponential Backoff And Jitter" (2015); the retry
-//! budget after gRPC's retry throttling (proposal A6).
+//! Sources: backoff with jitter follows Brooker, "Exponential Backoff And Jitter" (2015); the retry budget
+//! follows gRPC's retry throttling (proposal A6).
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -22,17 +22,17 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause, unless the server asks for more.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// A write is not retried if less than this is left until the deadline.
+/// A write is not retried if less time than this remains before the deadline.
 const WRITE_TIME_MIN: Duration = Duration::from_millis(100);
 
-/// Whether a call may be repeated if its outcome is unknown.
+/// Whether a call can be retried if its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// Changes nothing, so it may be repeated.
+    /// Changes nothing, so it can be retried.
     Read,
-    /// Must not be repeated unless it is known to have failed.
+    /// Must not be retried unless it is known to have failed.
     Write,
-    /// Has a sequence number in a session, or is harmless if applied twice, so it may be repeated.
+    /// Has a sequence number in a session, or is harmless if applied twice, so it can be retried.
     IdempotentWrite,
 }
 
@@ -50,12 +50,12 @@ impl Kind {
 pub(super) enum Retry {
     /// Return the error to the caller.
     Never,
-    /// The error comes from one member. Try another one immediately, or pause if none is left.
+    /// The error is specific to one member. Try another one immediately, or pause if none is left.
     OtherMember,
     /// The answer is definite for one member, but another may have newer data. Try each other
     /// member once.
     EachMemberOnce,
-    /// The error comes from the cluster, or its load. Pause for at least this long.
+    /// The error is cluster-wide or caused by load. Back off for at least this long.
     After(Duration),
 }
 
@@ -94,15 +94,15 @@ fn is_unanswered(error: &Error) -> bool {
     )
 }
 
-/// The pause before retry `round`, counted from 0. It is 20 ms, doubled each round up to 500 ms,
-/// and then reduced by up to a half according to `jitter`, a random number in 0..1.
+/// The pause before retry `round`, counted from 0. It is 20 ms, doubled each round up to 500 ms, and then
+/// reduced by up to half according to `jitter`, a random number in 0..1.
 pub(super) fn pause(round: u32, jitter: f64) -> Duration {
     let full = PAUSE_MIN.saturating_mul(1 << round.min(10)).min(PAUSE_MAX);
     full.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
 }
 
-/// Limits one attempt. A repeatable call reserves half of the remaining time if there are `others`
-/// left to try. A write that cannot be repeated uses all of it.
+/// Returns the timeout for one attempt. A retryable call holds back half of the remaining time if there are
+/// `others` left to try. A write that cannot be retried uses all of it.
 pub(super) fn attempt_time(kind: Kind, remaining: Duration, others: usize) -> Duration {
     match kind {
         Kind::Read | Kind::IdempotentWrite if others > 0 => remaining / 2,
@@ -142,9 +142,9 @@ pub(super) fn more_informative(earlier: Option<Error>, last: Error) -> Error {
     }
 }
 
-/// Ranks errors. The caller must learn first that a write may have been applied. Then come errors
-/// about the cluster, about one member, about a silent member, and about a member that cannot be
-/// reached.
+/// Ranks errors by how informative they are. An error saying that a write may have been applied ranks
+/// highest, followed by errors about the cluster, a single member, an unresponsive member, and an unreachable
+/// member.
 fn information(error: &Error) -> u8 {
     match error {
         _ if error.maybe_committed() => 5,
@@ -156,8 +156,8 @@ fn information(error: &Error) -> u8 {
     }
 }
 
-/// Combines connection failures into one error. `failed` maps each endpoint to its reason. `None`
-/// if it is empty.
+/// Combines connection failures into one error. `failed` maps each endpoint to the cause of its failure.
+/// Returns `None` if the map is empty.
 pub fn unreachable(failed: &BTreeMap<String, String>) -> Option<Error> {
     let endpoints: Vec<_> = failed.keys().map(String::as_str).collect();
     let reasons: BTreeSet<_> = failed.values().map(String::as_str).collect();
@@ -168,9 +168,9 @@ pub fn unreachable(failed: &BTreeMap<String, String>) -> Option<Error> {
     })
 }
 
-/// A token bucket for retries, shared by all calls of a client. A retry takes one token, and an
-/// answered call returns a fraction of one. During a long outage it runs dry: each call then gets a
-/// single attempt, and retries do not multiply the load.
+/// A token bucket for retries, shared by all calls of a client. A retry takes one token, and an answered call
+/// refunds a fraction of one. During a long outage the bucket runs dry: each call then gets a single attempt,
+/// and retries do not multiply the load.
 #[derive(Debug)]
 pub(super) struct Budget {
     tokens: Mutex<f64>,
@@ -178,8 +178,7 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// Tokens that an answered call returns. In the long run there is at most one retry per five
-    /// answers.
+    /// The tokens refunded per answered call. In the long run there is at most one retry per five answers.
     const REFUND: f64 = 0.2;
 
     /// Creates a full bucket.
@@ -198,7 +197,7 @@ impl Budget {
         allowed
     }
 
-    /// Returns the share of an answered call.
+    /// Refunds a fraction of a token for an answered call.
     pub fn refund(&self) {
         let mut tokens = self.tokens.lock();
         *tokens = (*tokens + Self::REFUND).min(self.max);

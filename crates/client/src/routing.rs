@@ -4,10 +4,9 @@
 //! and which member leads. To select an endpoint, [`ClusterView::pick`] ranks those that the call
 //! has not tried yet.
 //!
-//! Addresses that members advertise are added for members that no configured endpoint reaches, and
-//! are tried after the configured ones. Proxies and port mappings in the configuration therefore stay
-//! in effect, and a client continues to work when all members that it was configured with have been
-//! replaced.
+//! If no configured endpoint reaches a member, its advertised address is added and tried after the configured
+//! ones. Proxies and port mappings in the configuration therefore stay in effect, and a client continues to
+//! work when all members that it was configured with have been replaced.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -22,7 +21,7 @@ const DOWN_FOR: Duration = Duration::from_secs(1);
 /// The maximum number of advertised addresses to store. Raft groups have 3 to 7 members.
 const ADVERTISED_MAX: usize = 64;
 
-/// Selects the members for a read: those of its route, or the leader for levels that only the leader
+/// Returns the effective route of a read: the requested route, or the leader for levels that only the leader
 /// serves.
 pub(super) fn route_of_read(consistency: Consistency) -> Route {
     match (consistency.route, consistency.level) {
@@ -39,7 +38,7 @@ pub(super) struct Rank {
     down: bool,
     /// How well the member's role suits the route.
     tier: u8,
-    /// Counts only for [`Route::Nearest`].
+    /// Used only for [`Route::Nearest`].
     round_trip: Duration,
     advertised: bool,
     /// Whether the last call failed.
@@ -55,9 +54,9 @@ struct Endpoint {
     advertised: bool,
     /// The member that last answered at this address.
     member: Option<NodeId>,
-    /// Set after a failure, until the next answer: the endpoint is ranked last until this moment.
+    /// The endpoint is ranked last until this time. Set by a failure and cleared by the next answer.
     down_until: Option<Instant>,
-    /// `None` if it was not measured since the last failure.
+    /// The round-trip time, or `None` if it has not been measured since the last failure.
     round_trip: Option<Duration>,
 }
 
@@ -76,7 +75,7 @@ pub(super) struct ClusterView {
     /// The id of the cluster that answered first.
     cluster: Option<u64>,
     leader: Option<NodeId>,
-    /// Whether `leader` comes from an error. Errors name no term, so it may lead a newer term than
+    /// Whether `leader` comes from an error. Errors carry no term, so that leader's term may be newer than
     /// `term`.
     hinted: bool,
     /// The newest term seen.
@@ -130,14 +129,14 @@ impl ClusterView {
     /// - for the leader, any member if the leader is unknown: it forwards the request or names the
     ///   leader;
     /// - for a follower, the leader last;
-    /// - for one member, no other.
+    /// - for a specific member, only that member.
     pub fn pick(&mut self, route: Route, tried: &BTreeSet<String>, now: Instant) -> Option<String> {
         let (_, index) = self.untried(route, tried, now).min()?;
         self.next = (index + 1) % self.endpoints.len();
         Some(self.endpoints[index].address.clone())
     }
 
-    /// The endpoints that suit `route` and are not in `tried`: rank and index of each.
+    /// Returns the rank and index of each endpoint that suits `route` and is not in `tried`.
     pub fn untried(
         &self,
         route: Route,
@@ -149,9 +148,9 @@ impl ClusterView {
         (0..self.endpoints.len()).filter(untried).filter_map(ranked)
     }
 
-    /// Ranks an endpoint. The lowest rank is tried first, and `None` means never. For the leader,
-    /// endpoints that failed last come after the others in their tier, even after [`DOWN_FOR`]: any
-    /// of the others can forward.
+    /// Ranks an endpoint. The lowest rank is tried first, and `None` means never. When routing to the leader,
+    /// endpoints whose last call failed come after the others in their tier, even after [`DOWN_FOR`]: any of
+    /// the others can forward the request.
     fn rank(&self, route: Route, index: usize, now: Instant) -> Option<Rank> {
         let endpoint = &self.endpoints[index];
         let leads = endpoint.member.is_some() && endpoint.member == self.leader;
@@ -172,7 +171,7 @@ impl ClusterView {
         Some(Rank { down, tier, round_trip, advertised: endpoint.advertised, failed, distance })
     }
 
-    /// Records the round trip to `address`. `None` if it did not answer.
+    /// Records the round-trip time to `address`. `None` if it did not answer.
     pub fn learn_round_trip(&mut self, address: &str, round_trip: Option<Duration>) {
         if let Some(endpoint) = self.endpoint(address) {
             endpoint.round_trip = round_trip;
@@ -189,7 +188,7 @@ impl ClusterView {
         }
     }
 
-    /// Whether no answer had a newer term.
+    /// Whether `term` is at least as new as every term seen so far.
     pub fn is_current(&self, term: u64) -> bool {
         term >= self.term
     }
@@ -199,8 +198,8 @@ impl ClusterView {
         self.endpoints.retain(|endpoint| !endpoint.advertised || endpoint.member.is_some_and(&is_member));
     }
 
-    /// Records the cluster id in an answer from `address`. 0 means that it had none. The first id
-    /// decides which cluster this client belongs to.
+    /// Records the cluster id in an answer from `address`. 0 means that the answer had none. The first id
+    /// determines which cluster this client belongs to.
     ///
     /// # Errors
     /// `WrongCluster` for any other id.
@@ -223,7 +222,7 @@ impl ClusterView {
         }
     }
 
-    /// Records the leader that an answer of `term` named. `None` if it knew none.
+    /// Records the leader reported by an answer in `term`. `None` means that the member knew of no leader.
     pub fn learn_leader(&mut self, term: u64, leader: Option<NodeId>) {
         self.learn_term(term);
         if term == self.term && leader.is_some() {
@@ -251,7 +250,7 @@ impl ClusterView {
             return;
         }
         let count = self.endpoints.iter().filter(|endpoint| endpoint.advertised).count();
-        // A configured address that does not answer may be a former one.
+        // A configured address that does not answer may be out of date.
         let is_current = |endpoint: &Endpoint| endpoint.advertised || endpoint.down_until.is_none();
         let mut known = self.endpoints.iter_mut().filter(|endpoint| endpoint.member == Some(member));
         match known.find(|endpoint| is_current(endpoint)) {
@@ -265,7 +264,7 @@ impl ClusterView {
         }
     }
 
-    /// Learns from a failed request to `address`.
+    /// Updates the view after a failed request to `address`.
     pub fn learn_error(&mut self, address: &str, error: &Error, now: Instant) {
         match error {
             Error::NotLeader { leader } => self.learn_hint(address, leader.as_ref()),
@@ -287,13 +286,13 @@ impl ClusterView {
             }
             _ => {}
         }
-        // A member that is cut off or overloaded still answers probes quickly.
+        // A partitioned or overloaded member still answers probes quickly, so discard its round-trip time.
         if retry::decide(Kind::Read, error) != Retry::Never {
             self.learn_round_trip(address, None);
         }
     }
 
-    /// Learns from an error that names the leader. If it names none, the member at `address` is not
+    /// Applies the leader hint from an error. Without a hint, the member at `address` is no longer considered
     /// the leader.
     fn learn_hint(&mut self, address: &str, hint: Option<&LeaderHint>) {
         match hint {

@@ -1,7 +1,7 @@
 //! Scans: streaming reads of ranges of any size, at one revision.
 //!
-//! Only the start of a scan is retried. A stream that breaks later ends with an error. To resume,
-//! scan the rest of the range, after the last key received, at the revision of the header.
+//! Only the start of a scan is retried. A stream that breaks later ends with an error. To resume, scan the
+//! rest of the range, after the last key received, at the revision in the header.
 
 use std::{pin::Pin, time::Duration};
 
@@ -18,15 +18,15 @@ use crate::pb::{
 
 /// A scan in progress. Returned by [`Client::scan`].
 pub struct ScanAnswer {
-    /// The member that answers. `revision` is the revision of the whole scan.
+    /// The member serving the scan. `revision` is the revision of the whole scan.
     pub header: Header,
-    /// The consistency level that is served, and what proves it.
+    /// The consistency level that was served, with its proof.
     pub evidence: Evidence,
-    /// The pairs in key order. They are complete if the stream ends without an error.
+    /// The pairs in key order. The scan is complete if the stream ends without an error.
     pub chunks: ScanStream,
 }
 
-/// The chunks of a scan, of about 1 MiB each. The stream ends after the first error.
+/// The chunks of a scan, about 1 MiB each. The stream ends after the first error.
 pub type ScanStream = Pin<Box<dyn Stream<Item = Result<Vec<KeyValue>, Error>> + Send>>;
 
 impl Client {
@@ -50,8 +50,8 @@ impl Client {
             keys_only,
             consistency: Some(consistency.into()),
         };
-        // The first chunk is part of the attempt, because the member may refuse the consistency
-        // level with it.
+        // The first chunk is part of the attempt, because the member sends an error in its place if it cannot
+        // meet the consistency level.
         let send = |to: Transport, request| async move {
             let mut stream = service(to.channel).scan(without_deadline(request)).await?.into_inner();
             let first = stream.message().await?;
@@ -68,7 +68,7 @@ impl Client {
         Ok(ScanAnswer { header, evidence, chunks: Box::pin(chunks) })
     }
 
-    /// Converts the header and the evidence in the first message of a stream, and learns from them.
+    /// Converts the header and the evidence in the first message of a stream, and updates the cluster view.
     pub(super) fn begin_stream(
         &self,
         endpoint: &str,
@@ -83,14 +83,14 @@ impl Client {
     }
 }
 
-/// Removes the deadline of the whole call, because a stream may take any time. Each of its chunks has
+/// Removes the deadline of the whole call, because a stream can run arbitrarily long. Each of its chunks has
 /// a timeout instead.
 pub(super) fn without_deadline<T>(mut request: Request<T>) -> Request<T> {
     request.metadata_mut().remove("grpc-timeout");
     request
 }
 
-/// A stream after its first chunk.
+/// The remainder of a stream after its first chunk.
 pub(super) struct Rest<T> {
     pub stream: Streaming<T>,
     pub endpoint: String,

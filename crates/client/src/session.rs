@@ -1,10 +1,9 @@
 //! The client's exactly-once session. Each write gets a sequence number, so the cluster recognizes
 //! a retry and does not apply the write twice.
 //!
-//! The first write opens the session. It is kept alive while it is used, and closed after it was
-//! idle. If it expires during a write, the cluster no longer knows whether earlier attempts were
-//! applied, and the outcome of that write is unknown. A write without earlier attempts is sent in a
-//! new session.
+//! The first write opens the session. It is kept alive while in use and closed once idle. If it expires
+//! during a write, the cluster no longer knows whether earlier attempts were applied, and the outcome of that
+//! write is unknown. A write without earlier attempts is sent in a new session.
 
 use std::{
     collections::BTreeSet,
@@ -32,12 +31,12 @@ use crate::{
 /// The time to live of the session. It is much longer than an election or the deadline of a write.
 const TTL: Duration = Duration::from_secs(60);
 
-/// The session is closed if it was not used for this many keep-alives in a row. That frees memory
-/// of the cluster, which stores the last responses of each session.
+/// The session is closed after this many consecutive keep-alives without a write. This frees memory in the
+/// cluster, which stores each session's latest responses.
 const IDLE_KEEP_ALIVES_MAX: u32 = 3;
 
-/// The maximum distance between the oldest and the newest open sequence number. It keeps the
-/// responses within the number that the cluster stores per session.
+/// The maximum distance between the oldest and the newest open sequence number. It keeps the session within
+/// the cluster's limit on stored responses.
 const WINDOW: u64 = SESSION_RESPONSES_MAX as u64 - 1;
 
 pub(super) struct Session {
@@ -48,17 +47,17 @@ pub(super) struct Session {
 }
 
 struct State {
-    /// The last sequence number.
+    /// The last sequence number issued.
     last: u64,
-    /// Numbers of writes that are in progress.
+    /// The sequence numbers of the writes in flight.
     open: BTreeSet<u64>,
-    /// Whether a write used the session since the last keep-alive.
+    /// Whether a write has used the session since the last keep-alive.
     used: bool,
     ended: bool,
 }
 
-/// The sequence number of a write in progress. Dropping it closes the number. The next write
-/// acknowledges that, and from then on the cluster can no longer apply this write.
+/// The sequence number of a write in flight. Dropping it closes the number. The next write acknowledges the
+/// closed number, and from then on the cluster can no longer apply this write.
 pub(super) struct SequenceNumber {
     session: Arc<Session>,
     seq: u64,
@@ -86,7 +85,7 @@ impl Session {
         state.open.is_empty() && !std::mem::replace(&mut state.ended, true)
     }
 
-    /// Opens the next sequence number. `None` if the window is full or the session has ended.
+    /// Allocates the next sequence number. `None` if the window is full or the session has ended.
     fn next_number(self: &Arc<Self>) -> Option<SequenceNumber> {
         let mut state = self.state.lock();
         let seq = state.last + 1;
@@ -109,7 +108,7 @@ impl SequenceNumber {
         SessionSeq { id: self.session.id, seq: self.seq, ack_below: oldest.unwrap_or(self.seq) }
     }
 
-    /// Makes later writes open a new session, after the cluster reported that this one has expired.
+    /// Makes later writes open a new session, after the cluster has reported that this one has expired.
     pub fn mark_session_expired(&self) {
         self.session.end();
     }
@@ -123,11 +122,11 @@ impl Drop for SequenceNumber {
 }
 
 impl Client {
-    /// Opens a sequence number, and the session if there is none. Waits while the window is full.
+    /// Allocates a sequence number, opening a session first if necessary. Waits while the window is full.
     ///
     /// # Errors
-    /// `Overloaded` if the window is full until the deadline; `Deadline` and others if no session
-    /// can be opened.
+    /// `Overloaded` if the window stays full until the deadline; `Deadline` and others if no session can be
+    /// opened.
     pub(super) async fn sequence_number(&self, deadline: Instant) -> Result<SequenceNumber, Error> {
         loop {
             let session = self.session(deadline).await?;
@@ -186,7 +185,7 @@ impl Client {
     /// immediately. Later writes open a new session.
     ///
     /// # Errors
-    /// The same as for a write. The session then expires within a minute.
+    /// The same as for a write. On failure, the session expires within a minute.
     pub async fn close_session(&self) -> Result<(), Error> {
         let session = self.inner.session.lock().await.take();
         let Some(session) = session.filter(|session| session.is_usable()) else { return Ok(()) };
@@ -207,7 +206,7 @@ impl Client {
     }
 }
 
-/// Keeps a session alive until it ends, is idle, or the client is dropped.
+/// Keeps a session alive until it expires, is closed or goes idle, or until the client is dropped.
 async fn keep_alive(client: Weak<Inner>, session: Arc<Session>) {
     let mut idle = 0;
     let options = CallOptions { timeout: Some(TTL / 6), ..CallOptions::default() };

@@ -1,4 +1,4 @@
-//! Retries and errors of the client, tested against scripted members on real sockets.
+//! Tests the client's retries and errors against scripted members on real sockets.
 
 use std::{
     collections::VecDeque,
@@ -52,7 +52,7 @@ struct Received {
     session: Option<v1::SessionSeq>,
 }
 
-/// A member that follows a script. After its end it answers every request.
+/// A member that follows a script. Once the script runs out, it answers every request.
 #[derive(Clone)]
 struct Member {
     id: u64,
@@ -194,10 +194,10 @@ fn closed_port() -> String {
     listener.local_addr().expect("an address").to_string()
 }
 
-/// Occurs in each request, so that [`dropping_proxy`] can recognize it.
+/// A marker included in each request so that [`dropping_proxy`] can recognize it.
 const MARK: &[u8] = b"the request has arrived";
 
-/// A proxy before a member. It drops the connection as soon as a request with [`MARK`] arrives.
+/// A proxy in front of a member. It drops the connection as soon as a request with [`MARK`] arrives.
 async fn dropping_proxy() -> String {
     let (_, member) = Member::start(9, []).await;
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");

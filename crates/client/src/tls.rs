@@ -1,5 +1,5 @@
-//! TLS for clients and members: certificates that are read again when their files change, and a
-//! network that encrypts the connections it opens.
+//! TLS for clients and members: certificates that are reloaded when their files change, and a network that
+//! encrypts the connections it opens.
 
 use std::{
     error::Error,
@@ -27,11 +27,11 @@ use tokio_rustls::{TlsConnector, client::TlsStream};
 
 use crate::env::{BoxIo, Listener, Net};
 
-/// The files are read at most once in this time.
+/// The minimum interval between reads of the files.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Maximum time to wait for a server's first bytes after the handshake. Behind a proxy, a member may wait
-/// for those of the client.
+/// Maximum time to wait for a server's first bytes after the handshake. Behind a proxy, a member may wait for
+/// the client to send first.
 const FIRST_BYTES_TIME_MAX: Duration = Duration::from_millis(200);
 
 /// Minimum time between two log lines about failed handshakes.
@@ -39,14 +39,14 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The PEM files of one side of a TLS connection. An empty path means that there is no such file.
 ///
-/// New connections use new files within a second after they have changed.
+/// New connections pick up changes to the files within a second.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The CA that must have signed the certificate of the other side. The file may contain several.
+    /// The CA that must have signed the peer's certificate. The file may contain several.
     pub ca: PathBuf,
-    /// The own certificate, followed by those of intermediate CAs.
+    /// This side's certificate, followed by any intermediate CA certificates.
     pub cert: PathBuf,
-    /// The private key of the own certificate.
+    /// The private key for `cert`.
     pub key: PathBuf,
 }
 
@@ -76,7 +76,7 @@ fn is_none(path: &Path) -> bool {
     path.as_os_str().is_empty()
 }
 
-/// Reads the certificates in a file. There is at least one.
+/// Reads the certificates in a file. Fails if there are none.
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
     let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
     let found =
@@ -89,7 +89,7 @@ fn unreadable(path: &Path, error: &pem::Error) -> String {
 }
 
 impl Certificates {
-    /// The CAs that this side trusts. Empty if there is no file with CAs.
+    /// The CAs that this side trusts. Empty if there is no CA file.
     ///
     /// # Errors
     /// Fails if a certificate is malformed.
@@ -99,14 +99,14 @@ impl Certificates {
         Ok(trusted)
     }
 
-    /// The own certificate with its chain, and its private key.
+    /// This side's certificate chain and private key.
     pub fn identity(&self) -> Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
         self.identity.as_ref().map(|(chain, key)| (chain.clone(), key.clone_key()))
     }
 }
 
-/// The implementation of cryptography. Named explicitly, because a program that embeds this library
-/// may link others.
+/// Returns the crypto provider. It is chosen explicitly because a program that embeds this library may link
+/// others.
 #[allow(deprecated, reason = "`aws-lc-rs` has post-quantum algorithms, but a large C library to build")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
@@ -115,7 +115,7 @@ pub fn provider() -> Arc<CryptoProvider> {
 /// Creates a configuration from certificates.
 pub type Configure<C> = fn(&Certificates) -> Result<C, Box<dyn Error + Send + Sync>>;
 
-/// A TLS configuration that is created again when its files change.
+/// A TLS configuration that is rebuilt when its files change.
 pub struct Reloaded<C> {
     files: TlsFiles,
     configure: Configure<C>,
@@ -125,7 +125,7 @@ pub struct Reloaded<C> {
 struct Latest<C> {
     read_at: Instant,
     read: Result<Certificates, String>,
-    /// Created from the last contents that could be used.
+    /// Built from the most recent valid file contents.
     config: Arc<C>,
 }
 
@@ -133,7 +133,7 @@ impl<C> Reloaded<C> {
     /// Reads the files.
     ///
     /// # Errors
-    /// Fails if a file cannot be read or used, and names it.
+    /// Fails if a file cannot be read or used. The error names the file.
     pub fn new(files: TlsFiles, configure: Configure<C>) -> Result<Reloaded<C>, String> {
         let read = files.read();
         let config = create(&files, configure, &read)?;
@@ -144,8 +144,8 @@ impl<C> Reloaded<C> {
         })
     }
 
-    /// Returns the configuration for a new connection. Reads the files if that was not done within
-    /// the last second. If they cannot be used, the last configuration stays in use.
+    /// Returns the configuration for a new connection. Rereads the files at most once per second. If they are
+    /// invalid, the previous configuration stays in use.
     pub fn current(&self) -> Arc<C> {
         let mut latest = self.latest.lock();
         if latest.read_at.elapsed() < READ_INTERVAL {
@@ -180,7 +180,7 @@ fn create<C>(
     configure(read.as_ref()?).map(Arc::new).map_err(unusable)
 }
 
-/// Allows one log line in ten seconds.
+/// Rate-limits logging to one line every ten seconds.
 #[derive(Default)]
 pub struct LogLimit(Mutex<Option<Instant>>);
 
@@ -196,10 +196,11 @@ impl LogLimit {
     }
 }
 
-/// A network that encrypts the connections it opens. The certificate of the other side must be valid
-/// for the host in the address.
+/// A network that encrypts the connections it opens. The peer's certificate must be valid for the host in the
+/// address.
 ///
-/// Accepted connections are not encrypted yet, because a handshake must not delay the next one.
+/// Accepted connections are returned before their TLS handshake, so that a slow handshake cannot delay the
+/// next accept.
 pub struct TlsNet {
     net: Arc<dyn Net>,
     config: Reloaded<ClientConfig>,
@@ -231,7 +232,7 @@ fn configure(certificates: &Certificates) -> Result<ClientConfig, Box<dyn Error 
 }
 
 impl Net for TlsNet {
-    /// Appends `addr` to each address that is found, because `dial` needs the name of the host.
+    /// Appends `addr` to each resolved address, because `dial` needs the host name.
     fn resolve(&self, addr: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
         let resolving = self.net.resolve(addr.clone());
         Box::pin(
@@ -266,8 +267,8 @@ impl Net for TlsNet {
     }
 }
 
-/// Opens TLS. With TLS 1.3, this side's handshake ends before the other side has checked its
-/// certificate. HTTP/2 servers send first, so this waits for their first bytes, or for the refusal.
+/// Performs the TLS handshake. In TLS 1.3, the client finishes before the server has verified the client
+/// certificate. HTTP/2 servers send first, so this waits for the server's first bytes or its rejection.
 async fn open(tls: &TlsConnector, name: ServerName<'static>, io: BoxIo) -> io::Result<TlsStream<BoxIo>> {
     let mut stream = tls.connect(name, io).await?;
     match timeout(FIRST_BYTES_TIME_MAX, stream.fill_buf()).await {
@@ -276,7 +277,7 @@ async fn open(tls: &TlsConnector, name: ServerName<'static>, io: BoxIo) -> io::R
     }
 }
 
-/// Describes the usual failures of TLS in terms of what to change. Returns other errors unchanged.
+/// Rewrites common TLS errors as actionable messages. Returns other errors unchanged.
 pub fn explain(error: io::Error) -> io::Error {
     let tls = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     let why = match tls {

@@ -1,7 +1,7 @@
-//! Generates the Rust code of the protobuf files: `make proto`.
+//! Generates Rust code from the protobuf files. Run it with `make proto`.
 //!
-//! The generated code is committed, so a build needs neither `protoc` nor this program with its dependencies. A test
-//! compares the protobuf files with the checksum that is written here.
+//! The generated code is committed, so a build needs neither `protoc` nor this program and its dependencies. A test
+//! compares the protobuf files against the checksum that is written here.
 
 use std::{error::Error, fs, path::Path};
 
@@ -25,7 +25,7 @@ const PROTOS: [&str; 14] = [
     "quorate/v1/watch.proto",
 ];
 
-/// These files use the messages of the public ones.
+/// The prefix of the internal files, which import messages from the public ones.
 const INTERNAL: &str = "quorate/internal/";
 
 const PUBLIC_DIR: &str = "crates/client/src/pb/generated";
@@ -62,7 +62,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         fs::copy(out.join(&file), root.join(ETCD_DIR).join(&file))?;
     }
 
-    // For server reflection, and for the JSON gateway of the etcd API.
+    // The descriptors are used for server reflection and by the etcd API's JSON gateway.
     fs::write(root.join(PUBLIC_DIR).join("descriptors.bin"), public.encode_to_vec())?;
     fs::write(root.join(ETCD_DIR).join("descriptors.bin"), etcd.encode_to_vec())?;
 

@@ -8,8 +8,8 @@ use std::{
 
 /// Replaces the contents of the file at `path`, creating it if necessary.
 ///
-/// After a crash, the file has either its old or its new contents. The new contents first go to a
-/// temporary file, `path` with the extension `tmp`. It may remain after a crash.
+/// After a crash, the file has either its old or its new contents. The new contents are first written to a
+/// temporary file (`path` with the extension `tmp`), which a crash can leave behind.
 pub fn write(path: &Path, contents: &[u8]) -> io::Result<()> {
     let temporary = path.with_extension("tmp");
     let mut file = File::create(&temporary)?;
@@ -29,7 +29,7 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
     }
 }
 
-/// Syncs a directory, so that changes to the list of its files survive a power failure.
+/// Syncs a directory, so that changes to its entries survive a power failure.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }

@@ -1,12 +1,11 @@
 //! Waits for sled to release a database that was just closed.
 //!
-//! sled locks its file, and jobs of its thread pool can hold the lock for a moment after the `Db`
-//! was dropped. A database must be able to reopen immediately, and sled reports a held lock like
-//! any other I/O error.
+//! sled locks its file, and jobs in its thread pool can hold the lock for a moment after the `Db` is dropped.
+//! Reopening a database immediately has to work, but sled reports a held lock like any other I/O error.
 
 use std::{fs::File, io, path::Path, thread, time::Duration};
 
-/// The pause between two attempts to lock the file.
+/// The pause between attempts to lock the file.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 /// The number of attempts before [`wait`] gives up: 5 s in total.
 const ATTEMPTS_MAX: u32 = 1000;

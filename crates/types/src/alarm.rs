@@ -1,12 +1,12 @@
 use std::fmt;
 
-/// Forbids writes until an operator clears it. Alarms are part of the replicated state. Clients of the
-/// etcd API raise and clear them.
+/// A condition that blocks writes until an operator clears it. Alarms are part of the replicated state.
+/// Clients of the etcd API raise and clear them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
-    /// A member has no disk space. Puts and new leases are refused; reads and deletes still work.
+    /// A member is out of disk space. Puts and new leases are refused; reads and deletes still work.
     NoSpace,
-    /// A member has different data than the others. Every write is refused.
+    /// A member's data has diverged from the rest of the cluster. Every write is refused.
     Corrupt,
 }
 
@@ -22,7 +22,7 @@ impl Alarm {
         }
     }
 
-    /// The number of the alarm in the log and in the state. It never changes.
+    /// The stable number that identifies the alarm in the log and the state.
     pub fn number(self) -> u8 {
         match self {
             Alarm::NoSpace => 1,

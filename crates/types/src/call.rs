@@ -2,7 +2,7 @@ use std::time::Duration;
 
 use super::{Guard, SessionSeq};
 
-/// Options of a single call, accepted by an embedded node and by a client.
+/// Per-call options, accepted by both the embedded node and the client.
 #[derive(Clone, Debug, Default)]
 pub struct CallOptions {
     /// How long to wait for the answer, retries included. After that the call fails with

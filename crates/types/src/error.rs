@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::{Alarm, NodeId, Revision, work};
 
-/// The leader that a member names when it refuses a request.
+/// The current leader, as reported by a member that refuses a request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderHint {
     /// The leader's id.
@@ -15,9 +15,9 @@ pub struct LeaderHint {
     pub client_addr: String,
 }
 
-/// The error of every request, whether it goes to an embedded node or through a client.
+/// The error type for all requests, whether they go to an embedded node or through a client.
 ///
-/// Two questions decide what a caller can do: whether it is safe to repeat the request
+/// Two questions decide what a caller can do: whether it is safe to retry the request
 /// ([`retryable`](Error::retryable)), and whether a failed write may still take effect
 /// ([`maybe_committed`](Error::maybe_committed)).
 ///
@@ -62,32 +62,32 @@ pub enum Error {
         /// The member's newest revision.
         current: Revision,
     },
-    /// The lease does not exist, or has ended.
+    /// The lease never existed, has expired, or was revoked.
     #[error("lease {0} does not exist")]
     LeaseNotFound(u64),
     /// The requested lease id is taken. Choose another one, or pass 0 to let the cluster generate
     /// one.
     #[error("lease {0} already exists")]
     LeaseExists(u64),
-    /// The write keeps the value or the lease of a key that does not exist. Only clients of the etcd API
-    /// send such writes.
+    /// The write tried to preserve the value or lease of a key that does not exist. Only clients of the etcd
+    /// API send such writes.
     #[error("key {} does not exist", printable(.0))]
     KeyNotFound(Bytes),
-    /// An alarm forbids the write. Remove its cause, then clear it: `etcdctl alarm disarm`.
+    /// An alarm blocks the write. Remove its cause, then clear it: `etcdctl alarm disarm`.
     #[error("alarm {0} is raised")]
     Alarm(Alarm),
-    /// The session has ended, so this attempt did nothing. Open a new session.
+    /// The session has expired or was closed, so this attempt had no effect. Open a new session.
     ///
-    /// An earlier attempt of the same write may have been applied.
+    /// An earlier attempt at the same write may have been applied.
     #[error("session {0} has ended; nothing was done")]
     SessionExpired(u64),
     /// The session has already acknowledged the response to this write, so the retry is not
     /// applied.
     #[error("request {seq} was not applied: its session has acknowledged all below {acknowledged_below}")]
     SessionSeq {
-        /// The number of the request.
+        /// The request's sequence number.
         seq: u64,
-        /// The lowest number that the session has not acknowledged.
+        /// The lowest sequence number that the session has not acknowledged.
         acknowledged_below: u64,
     },
     /// A guard did not hold: the caller has lost its lock. The write was not applied. Stop the work
@@ -102,13 +102,13 @@ pub enum Error {
         /// too many other keys start with the lock's name.
         current_token: Revision,
     },
-    /// The request needs the leader, and this member is not the leader. Nothing was done.
+    /// Only the leader can serve the request, and this member is not the leader. The request had no effect.
     #[error("member is not the leader{}", leader_id(.leader))]
     NotLeader {
         /// The leader, if this member knows it.
         leader: Option<LeaderHint>,
     },
-    /// The route of the read does not allow this member. Ask another one.
+    /// The read's route excludes this member. Try another member.
     #[error("route {asked} is not served here: member {member} is {role}")]
     WrongRoute {
         /// The requested route.
@@ -120,24 +120,24 @@ pub enum Error {
         /// The leader, if this member knows it.
         leader: Option<LeaderHint>,
     },
-    /// No leader is known. Nothing was done. Try again.
+    /// No leader is known. The request had no effect and can be retried.
     #[error("no leader is known")]
     NoLeader,
-    /// The leader cannot reach a quorum. Nothing was done. Try again.
+    /// The leader cannot reach a quorum. The request had no effect and can be retried.
     #[error("the leader has no quorum")]
     NoQuorum,
-    /// The member has started but not yet recovered its state. Ask another member.
+    /// The member has started but not yet recovered its state. Try another member.
     #[error("member is not ready: {0}")]
     NotReady(String),
-    /// The member is shutting down. Nothing was done. Ask another member.
+    /// The member is shutting down. The request had no effect. Try another member.
     #[error("member is shutting down")]
     ShuttingDown,
-    /// The leader has no valid lease, which a read at [`Level::Lease`](crate::Level::Lease) needs.
-    /// Try again, or read at [`Level::LeaseOrIndex`](crate::Level::LeaseOrIndex).
+    /// The leader does not hold the valid lease that a read at [`Level::Lease`](crate::Level::Lease)
+    /// requires. Try again, or read at [`Level::LeaseOrIndex`](crate::Level::LeaseOrIndex).
     #[error("the leader's lease has expired")]
     LeaseExpired,
-    /// The member cannot prove that its data is as fresh as requested. Ask another member, or allow
-    /// a greater age.
+    /// The member cannot prove that its data is as fresh as requested. Try another member, or raise
+    /// `max_age`.
     #[error("too stale: this member can prove {}, the read allows {} ms", age(.have), .want.as_millis())]
     TooStale {
         /// The staleness bound that the member can prove, if any.
@@ -145,8 +145,8 @@ pub enum Error {
         /// The staleness that the read allows.
         want: Duration,
     },
-    /// The member did not reach the requested revision before the deadline. Ask another member, or
-    /// wait longer.
+    /// The member did not reach the requested revision before the deadline. Try another member, or wait
+    /// longer.
     #[error("revision {want} was not applied here within the deadline: this member is at {have}")]
     WaitTimeout {
         /// The member's newest revision.
@@ -162,11 +162,11 @@ pub enum Error {
         /// Whether the write may still be applied.
         maybe_committed: bool,
     },
-    /// The outcome of a write is unknown: it may have been applied, or may still be. Read the data
-    /// before you repeat the write.
+    /// The outcome of a write is unknown: it may have been applied, or may still be. Read the data before
+    /// retrying the write.
     #[error("the outcome of the write is unknown: {0}")]
     UnknownOutcome(String),
-    /// The member is overloaded. Nothing was done. Try again after a pause.
+    /// The member is overloaded. The request had no effect. Back off and retry.
     #[error("overloaded: {what} is at its limit of {limit}")]
     Overloaded {
         /// The name of the limit that was reached.
@@ -176,20 +176,20 @@ pub enum Error {
         /// How long to wait before the next attempt.
         retry_after: Duration,
     },
-    /// The disk of the leader, or of a member that the quorum needs, is nearly full. Nothing was
-    /// done. Reads, deletes and compaction still work.
+    /// The leader, or a member needed for the quorum, is nearly out of disk space. The request had no effect.
+    /// Reads, deletes and compaction still work.
     #[error("disk space is low on member {member}: {free} {unit} are free, {needed} are kept in reserve")]
     NoSpace {
         /// The member whose disk is nearly full.
         member: NodeId,
-        /// What is scarce: `bytes` or `inodes`.
+        /// The resource that is running low: `bytes` or `inodes`.
         unit: String,
-        /// The free amount.
+        /// The amount that is free.
         free: u64,
         /// The amount that must stay free for this write.
         needed: u64,
     },
-    /// The member has failed, and serves nothing until it is restarted.
+    /// The member has failed and serves no requests until it is restarted.
     #[error("member has stopped: {0}")]
     Stopped(String),
     /// No member could be reached, or the connection was lost before the answer arrived.
@@ -211,11 +211,11 @@ pub enum Error {
     /// The cluster has no member with this id.
     #[error("the cluster has no member {0}")]
     MemberNotFound(NodeId),
-    /// The change was not made: another membership change is in progress, too few members would be
-    /// able to continue, or a member runs a version that is too old for the request.
+    /// The change was not made: another membership change is in progress, too few members would remain
+    /// available, or a member runs a version that is too old for the request.
     #[error("nothing was changed: {0}")]
     ChangeRefused(String),
-    /// This member was removed from its cluster. Its id is never used again.
+    /// This member was removed from its cluster. Its id is never reused.
     #[error(
         "member {0} was removed from its cluster: to add this machine again, delete its data directory and start \
          it with --join"
@@ -224,18 +224,18 @@ pub enum Error {
 }
 
 impl Error {
-    /// The error of a request that had no effect before its deadline. `waiting_for` is a noun, such
-    /// as `a session`.
+    /// Creates the error for a request that timed out without taking effect. `waiting_for` is a noun phrase,
+    /// such as `a session`.
     pub fn deadline(waiting_for: impl Into<String>) -> Error {
         Error::Deadline { waiting_for: waiting_for.into(), maybe_committed: false }
     }
 
-    /// The error of a request that exceeds the limit called `what`.
+    /// Creates the error for a request that exceeds the limit called `what`.
     pub fn too_large(what: impl Into<String>, limit: usize, actual: usize) -> Error {
         Error::TooLarge { what: what.into(), limit: limit as u64, actual: actual as u64 }
     }
 
-    /// Whether the write that failed may have been applied, or may still be.
+    /// Whether the failed write may have been applied, or may still be.
     pub fn maybe_committed(&self) -> bool {
         match self {
             Error::UnknownOutcome(_) => true,
@@ -246,7 +246,7 @@ impl Error {
         }
     }
 
-    /// Whether the same request can be repeated safely, and may succeed then.
+    /// Whether a retry of the same request is safe and might succeed.
     pub fn retryable(&self) -> bool {
         match self {
             Error::NotLeader { .. }
@@ -303,8 +303,8 @@ impl Error {
     }
 }
 
-/// The message of [`Error::TooLarge`]. Some limits have their own sentence, which has the unit. The
-/// last one fits every name.
+/// Formats the message for [`Error::TooLarge`]. Known limits get specific wording that includes the unit; the
+/// rest use a generic fallback.
 fn excess(what: &str, limit: u64, actual: u64) -> String {
     let (subject, unit) = match what {
         "limits.key_bytes_max" => ("the key has", " bytes"),
@@ -322,10 +322,10 @@ fn excess(what: &str, limit: u64, actual: u64) -> String {
     format!("{subject} {actual}{unit}; the limit {what} is {limit}")
 }
 
-/// The length at which [`printable`] cuts a key.
+/// The length at which [`printable`] truncates a key.
 const PRINTABLE_BYTES_MAX: usize = 64;
 
-/// Formats a key for an error message: quoted, escaped, and cut after 64 bytes.
+/// Formats a key for an error message: quoted, escaped, and truncated to 64 bytes.
 pub fn printable(key: &[u8]) -> String {
     let ellipsis = if key.len() > PRINTABLE_BYTES_MAX { "…" } else { "" };
     format!("\"{}{ellipsis}\"", key[..key.len().min(PRINTABLE_BYTES_MAX)].escape_ascii())
@@ -364,7 +364,7 @@ fn warning(maybe_committed: bool) -> &'static str {
 mod tests {
     use super::*;
 
-    /// The names are those that all crates pass.
+    /// Covers the limit names used across the workspace.
     #[test]
     fn a_limit_of_any_name_has_a_sensible_message() {
         let message = |what: &str| Error::too_large(what, 64, 70).to_string();

@@ -1,4 +1,4 @@
-//! JSON in which every parser reads the same numbers.
+//! JSON encoding that keeps integers exact in every parser.
 //!
 //! jq, JavaScript and many others read numbers as doubles, which are exact only up to 2^53. Larger
 //! integers are therefore written as strings of digits, and accepted in that form.
@@ -11,8 +11,8 @@ use serde_json::ser::{Formatter, Serializer};
 /// The largest integer up to which a double represents every integer exactly.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
 
-/// Writes a value as JSON on one line, without a line break. Integers above 2^53 - 1 become
-/// strings. Maps must have strings as keys.
+/// Writes a value as JSON on one line, without a trailing newline. Integers above 2^53 - 1 become strings.
+/// Map keys must be strings.
 ///
 /// # Errors
 /// Fails if `out` returns an error.
@@ -59,7 +59,7 @@ impl<'de> Deserialize<'de> for Number {
     }
 }
 
-/// Reads a field of the type `u64`, `Option<u64>` or `Vec<u64>`, for serde's `deserialize_with`.
+/// Deserializes a field of type `u64`, `Option<u64>` or `Vec<u64>`, for serde's `deserialize_with`.
 ///
 /// # Errors
 /// Fails if the input is neither a number nor a string of digits.

@@ -48,7 +48,7 @@ impl KeyRange {
         KeyRange { start, end }
     }
 
-    /// All keys of the store.
+    /// All keys in the store.
     pub fn all() -> Self {
         KeyRange { start: Bytes::new(), end: None }
     }
@@ -92,22 +92,24 @@ pub struct KeyValue {
     pub value: Bytes,
     /// The revision that created the key. A key that is deleted and put again gets a new one.
     pub create_revision: Revision,
-    /// The revision of the last change.
+    /// The revision at which the key was last modified.
     pub mod_revision: Revision,
     /// The number of puts since the key was created: 1 for a new key.
     pub version: u64,
-    /// The lease that the key is attached to: the key is deleted when the lease ends. 0 means none.
+    /// The lease that the key is attached to, or 0 for none. The key is deleted when the lease expires or is
+    /// revoked.
     pub lease: LeaseId,
 }
 
 /// A request to set a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Put {
-    /// The key: not empty, and at most `Limits::key_bytes_max` bytes.
+    /// The key: non-empty and at most `Limits::key_bytes_max` bytes.
     pub key: Bytes,
     /// The value: at most `Limits::value_bytes_max` bytes. It may be empty.
     pub value: Bytes,
-    /// The lease to attach the key to: the key is deleted when the lease ends. 0 means none.
+    /// The lease to attach the key to, or 0 for none. The key is deleted when the lease expires or is
+    /// revoked.
     pub lease: LeaseId,
     /// Returns the pair that this put replaces.
     pub prev_kv: bool,
@@ -146,7 +148,7 @@ pub struct Range {
     /// The revision to read at. 0 reads the newest one and is the only value allowed in a
     /// transaction.
     pub revision: Revision,
-    /// The maximum number of pairs to return. 0 means that only the limits of the member apply
+    /// The maximum number of pairs to return. 0 means that only the member's limits apply
     /// (`Limits::range_pairs_max` and `Limits::range_bytes_max`).
     pub limit: u64,
     /// The sort order of the result.
@@ -168,7 +170,7 @@ pub struct Range {
 }
 
 impl Range {
-    /// Reads all pairs of `keys` at the newest revision, sorted by key.
+    /// Reads all pairs in `keys` at the newest revision, sorted by key.
     pub fn new(keys: KeyRange) -> Self {
         Range {
             keys,
@@ -185,7 +187,7 @@ impl Range {
         }
     }
 
-    /// Whether the request skips pairs because of their revisions.
+    /// Whether the request filters pairs by revision.
     pub fn has_revision_bounds(&self) -> bool {
         let bounds = [
             self.min_mod_revision,
@@ -290,7 +292,7 @@ impl Compare {
         Compare::one(key, Operator::Equal, CompareTarget::Value(value.into()))
     }
 
-    /// True if the last change of the key was at this revision.
+    /// True if the key was last modified at this revision.
     pub fn mod_revision(key: impl Into<Bytes>, revision: Revision) -> Self {
         Compare::one(key, Operator::Equal, CompareTarget::ModRevision(revision))
     }
@@ -300,7 +302,7 @@ impl Compare {
     }
 }
 
-/// An operation of a transaction. It sees the effects of the operations before it.
+/// An operation in a transaction. It sees the effects of the operations before it.
 ///
 /// ```
 /// # use quorate_types as quorate;
@@ -316,7 +318,7 @@ pub enum Op {
     Put(Put),
     /// Deletes keys.
     Delete(Delete),
-    /// Reads keys as they are at this point of the transaction.
+    /// Reads keys as they are at this point in the transaction.
     Range(Range),
     /// Runs a nested transaction.
     Txn(Txn),
@@ -360,10 +362,10 @@ pub struct DeleteResult {
     pub prev_kvs: Vec<KeyValue>,
 }
 
-/// The result of one operation of a transaction.
+/// The result of one operation in a transaction.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResult {
-    /// A put, with the pair that it replaced, if the request asked for it and the key existed.
+    /// A put. Carries the previous pair if it was requested and the key existed.
     Put(Option<KeyValue>),
     /// A delete.
     Delete(DeleteResult),

@@ -6,8 +6,7 @@ use bytes::Bytes;
 
 use super::{Header, KeyValue, LeaseId, Revision};
 
-/// A request for a lease, or for a session, which is a lease that also makes it safe to retry
-/// writes.
+/// A request for a lease or a session. A session is a lease that also makes writes safe to retry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
     /// The id of the lease. 0 lets the cluster generate one, which is required for a session.
@@ -67,7 +66,7 @@ pub struct LeaseInfo {
     pub key_count: u64,
     /// The attached keys, in order, if the request asked for them.
     pub keys: Vec<Bytes>,
-    /// Whether more keys follow the last one. Ask for the keys after it.
+    /// Whether the key list was truncated. To continue, request the keys after the last one.
     pub more: bool,
 }
 
@@ -76,8 +75,8 @@ pub struct LeaseInfo {
 pub struct LeaseSummary {
     /// The id of the lease.
     pub id: LeaseId,
-    /// The time to live that was granted. 0: the lease has ended, and its last keys are being
-    /// deleted.
+    /// The time to live that was granted. 0 means that the lease has expired or was revoked, and its
+    /// remaining keys are being deleted.
     pub ttl: Duration,
     /// Whether the lease is a session.
     pub session: bool,
@@ -105,7 +104,7 @@ pub const SESSION_RESPONSES_MAX: usize = 1024;
 pub struct SessionSeq {
     /// The id of the session.
     pub id: LeaseId,
-    /// The number of the request within the session. Positive, and used only once.
+    /// The request's sequence number within the session. Must be positive and unique.
     pub seq: u64,
     /// Acknowledges the responses to all requests below this number, which is at most `seq`. The
     /// store drops those responses and refuses retries of those requests.
@@ -114,10 +113,9 @@ pub struct SessionSeq {
 
 /// A condition that fences off a writer that has lost its lock.
 ///
-/// A write that carries a guard is refused with [`Error::LockLost`](crate::Error::LockLost) unless
-/// the key `owner_key` exists and was created at the revision `fencing_token`. The store checks
-/// this when it applies the write, so a holder that was paused past the end of its lease does no
-/// harm.
+/// A write that carries a guard is refused with [`Error::LockLost`](crate::Error::LockLost) unless the key
+/// `owner_key` exists and was created at the revision `fencing_token`. The store checks this when it applies
+/// the write, so a holder that was paused past the expiry of its lease does no harm.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Guard {
     /// The key that represents the holder in the lock's queue.
@@ -154,12 +152,11 @@ impl fmt::Display for LockMode {
 pub struct Acquire {
     /// The name of the lock: a key prefix without the trailing `/`.
     pub name: Bytes,
-    /// The lease that the lock is tied to: the lock is released when the lease ends.
+    /// The lease that the lock is tied to: the lock is released when the lease expires or is revoked.
     pub session: LeaseId,
     /// How many sessions can hold the lock at once.
     pub mode: LockMode,
-    /// A value that is shown when the lock is inspected. In an election, the value of the
-    /// candidate.
+    /// A value that is shown when the lock is inspected. In an election, this is the candidate's value.
     pub value: Bytes,
 }
 
@@ -185,7 +182,7 @@ impl Held {
 /// The progress of a lock request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockProgress {
-    /// The request waits in the lock's queue.
+    /// The request is waiting in the lock's queue.
     Queued {
         /// The key that represents the request in the queue.
         owner_key: Bytes,
@@ -199,8 +196,7 @@ pub enum LockProgress {
 /// An entry in a lock's queue: a session that holds the lock or waits for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockEntry {
-    /// The key of the entry, with its value. `lease` is the session, `create_revision` the fencing
-    /// token.
+    /// The entry's key and value. `lease` is the session, `create_revision` the fencing token.
     pub kv: KeyValue,
     /// The mode that the session asked for.
     pub mode: LockMode,
@@ -208,7 +204,7 @@ pub struct LockEntry {
     pub holds: bool,
 }
 
-/// The holders of a lock, and the sessions that wait for it.
+/// The holders and waiters of a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockState {
     /// The member that answered, and the revision of this state.

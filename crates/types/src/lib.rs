@@ -1,7 +1,6 @@
-//! The types that all crates of Quorate share: keys, revisions, consistency levels, limits and
-//! errors.
+//! Types shared by all Quorate crates: keys, revisions, consistency levels, limits and errors.
 //!
-//! They validate single values and perform no I/O.
+//! They validate individual values and perform no I/O.
 
 mod alarm;
 mod call;
@@ -42,9 +41,8 @@ pub use self::watch::{Watch, WatchEvent, WatchUpdate};
 
 /// A point in the store's history.
 ///
-/// The empty store is at revision 1. Every request that changes something adds 1, however many keys
-/// it writes. A revision is not an index of the Raft log, which also counts entries that change
-/// nothing.
+/// The empty store is at revision 1. Every request that changes something adds 1, however many keys it
+/// writes. A revision is not a Raft log index: the log also contains entries that change nothing.
 pub type Revision = u64;
 
 /// The id of a lease. 0 means "no lease".

@@ -2,12 +2,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of parts in one message: calls, operations, compares, guards and log entries.
-/// An empty one takes two bytes in the message, but 150 in memory.
+/// The maximum number of parts in one message: calls, operations, compares, guards and log entries. An empty
+/// part takes two bytes on the wire but 150 in memory.
 pub const MESSAGE_PARTS_MAX: usize = 32 << 10;
 
-/// The names in [`Error::TooLarge`](crate::Error::TooLarge) of the limits on the work of one write.
-/// These limits are fixed, because all members must make the same decision.
+/// The names that [`Error::TooLarge`](crate::Error::TooLarge) reports for the per-write work limits. These
+/// limits are fixed, because all members must make the same decision.
 pub mod work {
     /// Existing keys that the compares and reads of a transaction visit.
     pub const KEYS_VISITED: &str = "of keys visited by one write";
@@ -36,8 +36,8 @@ pub struct Limits {
     pub key_bytes_max: usize,
     /// The maximum size of a value. Default: 1.5 MiB, as in etcd.
     pub value_bytes_max: usize,
-    /// The maximum size of an encoded request. It is below the message size between members, so
-    /// that every log entry can be replicated. Default: 2 MiB.
+    /// The maximum size of an encoded request. It is below the message size limit between members, so that
+    /// every log entry can be replicated. Default: 2 MiB.
     pub request_bytes_max: usize,
     /// The maximum number of operations in a transaction, including compares and nested
     /// transactions. Default: 128.
@@ -51,17 +51,17 @@ pub struct Limits {
     /// The maximum size of the keys and values that a range read returns. A longer result is
     /// truncated and has `more` set. Default: 3 MiB.
     pub range_bytes_max: usize,
-    /// The maximum number of writes in progress on one member. The member lowers it while writes
-    /// take too long. Above it, writes fail with [`Error::Overloaded`](crate::Error::Overloaded),
-    /// unless their client has less than its fair share. Default: 4,096.
+    /// The maximum number of writes in flight on one member. The member lowers the limit while write latency
+    /// is high. Above the limit, writes fail with [`Error::Overloaded`](crate::Error::Overloaded), unless
+    /// their client is using less than its fair share. Default: 4,096.
     pub inflight_writes_max: usize,
-    /// The maximum number of reads in progress on one member, like
+    /// The maximum number of reads in flight on one member. Works like
     /// [`inflight_writes_max`](Limits::inflight_writes_max). Default: 8,192.
     pub inflight_reads_max: usize,
-    /// The maximum number of bytes that the calls of all clients hold on one member: requests that
-    /// are arriving or in progress, and answers that were not sent yet. Above it, new calls fail
-    /// with [`Error::Overloaded`](crate::Error::Overloaded), and stalled ones are ended. Default: a
-    /// quarter of the memory that the process may use, at most 128 MiB.
+    /// The maximum number of bytes that a member buffers across all client calls: requests that are arriving
+    /// or in progress, and answers that have not been sent yet. Above it, new calls fail with
+    /// [`Error::Overloaded`](crate::Error::Overloaded), and stalled ones are aborted. Default: a quarter of
+    /// the memory available to the process, capped at 128 MiB.
     pub client_bytes_max: Option<usize>,
     /// The maximum number of guards on one write. Default: 32.
     pub guards_max: usize,
@@ -84,7 +84,7 @@ pub struct Limits {
     /// The maximum number of watches on one member. Above it, new watches are cancelled. Default:
     /// 100,000.
     pub watches_max: usize,
-    /// The maximum number of permits of a lock. Default: 100,000.
+    /// The maximum number of permits per lock. Default: 100,000.
     pub lock_permits_max: u32,
 }
 
@@ -114,8 +114,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Checks that no limit is 0, which would refuse every request, and that the bounds on the time
-    /// to live of a lease are in order. The error names the field and its value.
+    /// Checks that no limit is 0, which would refuse every request, and that `lease_ttl_min` does not exceed
+    /// `lease_ttl_max`. The error names the field and its value.
     pub fn validate(&self) -> Result<(), String> {
         for (field, value) in [
             ("key_bytes_max", self.key_bytes_max),
@@ -160,8 +160,8 @@ impl Limits {
         Ok(())
     }
 
-    /// Returns the smallest valid [`client_bytes_max`](Limits::client_bytes_max). A connection may
-    /// hold half of it, which must be enough for the largest request and the largest range.
+    /// Returns the smallest valid [`client_bytes_max`](Limits::client_bytes_max). A connection can use half
+    /// of that budget, and this half must fit the largest request and the largest range.
     pub fn client_bytes_min(&self) -> usize {
         self.request_bytes_max.max(self.range_bytes_max).saturating_mul(4)
     }

@@ -22,7 +22,7 @@ pub struct LockKey {
 }
 
 impl LockKey {
-    /// Encodes the key as the store keeps it.
+    /// Encodes the key in its stored form.
     pub fn encode(&self) -> Bytes {
         let mode = match self.mode {
             LockMode::Exclusive => "x".to_owned(),
@@ -47,7 +47,7 @@ impl LockKey {
             _ => return None,
         };
         let decoded = LockKey { name: key.slice(..slash), session, mode };
-        // The parsers above also accept signs, capitals and leading zeros.
+        // The parsers above also accept signs, uppercase digits and leading zeros.
         (decoded.encode() == *key).then_some(decoded)
     }
 

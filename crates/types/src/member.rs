@@ -1,44 +1,45 @@
-//! Changes of the members of a cluster.
+//! Cluster membership changes.
 
 use crate::NodeId;
 
 /// A member to add to a cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewMember {
-    /// The address at which its peers reach it, `host:port`.
+    /// The `host:port` address that peers use to reach the member.
     pub peer_addr: String,
-    /// The address at which clients reach it, `host:port`. Empty if it does not serve clients.
+    /// The `host:port` address that clients use to reach the member. Empty if it does not serve clients.
     pub client_addr: String,
-    /// Whether it stays a read replica, without a vote. Any other new member gets a vote as soon as
-    /// it has caught up.
+    /// Whether the member remains a non-voting read replica. Otherwise it is promoted to voter once it has
+    /// caught up.
     pub is_replica: bool,
-    /// The member that leaves the cluster at the moment at which the new one gets its vote. 0: none.
+    /// The member to remove at the moment the new one becomes a voter, or 0 for none.
     pub replaces: NodeId,
 }
 
-/// A membership change, or a leader change.
+/// A membership change or a leadership transfer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     /// Adds a member, which then has to be started with `--join`. The cluster assigns its id.
     Add(NewMember),
-    /// Gives a read replica a vote.
+    /// Promotes a read replica to voter.
     Promote(NodeId),
-    /// Turns a voter into a read replica.
+    /// Demotes a voter to read replica.
     Demote(NodeId),
-    /// Removes a member. It stops, and its id is never used again.
+    /// Removes a member. It stops, and its id is never reused.
     Remove(NodeId),
-    /// Changes the addresses at which a member is reached.
+    /// Changes a member's addresses.
     Update {
-        /// The member.
+        /// The member to update.
         id: NodeId,
-        /// Its new peer address.
+        /// The new peer address.
         peer_addr: String,
-        /// Its new client address.
+        /// The new client address.
         client_addr: String,
     },
-    /// Makes a voter the leader. 0: the one with the longest log, other than the current leader.
+    /// Transfers leadership to a voter. 0 selects the voter with the longest log, other than the current
+    /// leader.
     Lead(NodeId),
-    /// Completes an upgrade: from now on, the log may contain what only this version and later ones can
-    /// read. All members must run it.
+    /// Finalizes an upgrade, after which the log can contain entries that older versions cannot read. All
+    /// members must be running this version.
     Upgrade,
 }

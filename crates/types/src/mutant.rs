@@ -1,8 +1,8 @@
 //! Known bugs that can be switched on, to prove that the simulator and the checker catch them.
 //!
-//! They need the feature `mutants`, which no release enables. Without it, `Mutant::is_on` is the
-//! constant `false`, and the compiler removes the bugs. `docs/mutants.md` says which real system
-//! had each bug, and `tests/sim/gallery.rs` lists them all.
+//! They require the `mutants` feature, which no release enables. Without it, `Mutant::is_on` is the constant
+//! `false`, and the compiler removes the bugs. `docs/mutants.md` says which real system had each bug, and
+//! `tests/sim/gallery.rs` lists them all.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
@@ -12,24 +12,24 @@ static CHOSEN: AtomicU8 = AtomicU8::new(0);
 /// A known bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
-    /// A restarted leader continues to lead in its old term, although it may have lost the unsynced
-    /// end of its log.
+    /// A restarted leader continues to lead in its old term, although it may have lost the unsynced tail of
+    /// its log.
     LeaderRestored,
-    /// A restarted voter votes immediately, although it may have promised a lease to the leader
-    /// before.
+    /// A restarted voter votes immediately, although it may have promised a lease to the leader before the
+    /// restart.
     VoteUnguarded,
     /// A follower acknowledges a snapshot before its log is durable up to the snapshot's position.
     SnapshotBeforeDurable,
     /// A member applies entries that its own log has not synced yet.
     ApplyBeforeDurable,
-    /// A restarted member forgets its committed position and serves reads from a state that is
-    /// older than what it showed before.
+    /// A restarted member forgets its committed position and serves reads from a state that is older than the
+    /// one it served before the restart.
     CommittedPositionForgotten,
     /// A leader serves a linearizable read without confirming its leadership with a quorum.
     ReadWithoutRound,
     /// A read joins a ReadIndex round that began before the read arrived.
     RoundShared,
-    /// A command of the previous leader ends a lease that the new leader has renewed.
+    /// A command from the previous leader expires a lease that the new leader has renewed.
     ExpiredByOldLeader,
     /// Snapshots omit the stored responses of sessions.
     SessionsForgotten,
@@ -56,7 +56,7 @@ pub enum Mutant {
     ExpiryOutcomeIgnored,
     /// A leader uses its lease for the full promised time, without a margin for clock drift.
     LeaseWithoutMargin,
-    /// A vote is sent before it is durable, so that a restarted member can vote twice in a term.
+    /// A vote is sent before it is durable, so a restarted member can vote twice in a term.
     VoteNotPersisted,
     /// The applied position is written separately, after the data.
     AppliedPositionSeparate,
@@ -74,14 +74,14 @@ pub enum Mutant {
     WatchRepeatsEvents,
     /// A follower serves linearizable reads from its local state, without asking the leader.
     StaleFollower,
-    /// A client retries a write of unknown outcome that does not belong to a session.
+    /// A client without a session retries a write whose outcome is unknown.
     RetriedWithoutSession,
     /// Compaction also removes versions that are visible at the oldest readable revision.
     CompactionTooFar,
     /// A leader treats one follower's read-index request as the acknowledgement of a quorum, in a
     /// cluster of any size.
     RequestCountsAsQuorum,
-    /// Quorums are counted among the founding members, although the members have changed since.
+    /// Quorums are counted among the founding members, although the membership has since changed.
     FoundersCounted,
     /// During joint consensus, the read shortcut counts a quorum only among the new voters.
     OldVotersIgnored,

@@ -4,7 +4,8 @@ use std::{fmt, str::FromStr, time::Duration};
 
 use super::{RangeResult, Revision};
 
-/// The id of a member: positive, chosen by the operator, and never reused for another member.
+/// The id of a member: positive, and never reused. The operator chooses the ids of the initial members; the
+/// cluster assigns the rest.
 pub type NodeId = u64;
 
 /// The id of a cluster: positive, and chosen at random when the cluster is created.
@@ -12,7 +13,7 @@ pub type ClusterId = u64;
 
 /// The consistency level of a read: which writes it is guaranteed to see.
 ///
-/// No level is weakened silently. If a member cannot give the guarantee, the read fails with an
+/// No level is ever silently weakened. If a member cannot provide the guarantee, the read fails with an
 /// error.
 ///
 /// ```
@@ -44,8 +45,8 @@ pub enum Level {
     /// The leader answers from its lease, without a round trip to a quorum. Without a valid lease,
     /// the read fails with [`LeaseExpired`](crate::Error::LeaseExpired).
     Lease,
-    /// Reads by [`Lease`](Level::Lease), and by [`Linearizable`](Level::Linearizable) if the lease
-    /// has expired. The evidence says which of the two it was.
+    /// Reads at [`Lease`](Level::Lease), and falls back to [`Linearizable`](Level::Linearizable) if the lease
+    /// has expired. The evidence reports which level was used.
     LeaseOrIndex,
     /// Returns the committed state of a member that believes it is the leader.
     ///
@@ -129,7 +130,7 @@ impl FromStr for Level {
 
 /// The members that may serve a read.
 ///
-/// Parses from `any`, `leader`, `follower` or the id of a member.
+/// Parses from `any`, `nearest`, `leader`, `follower` or the id of a member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Route {
     /// Any member.
@@ -201,7 +202,7 @@ pub enum Mechanism {
     LogEntry,
     /// The leader held a lease by its own clock (Ongaro's thesis, section 6.4.1).
     LeaderLease,
-    /// Nothing was confirmed: the member returned what it had applied.
+    /// Nothing was confirmed: the member returned its locally applied state.
     Local,
     /// The member had a staleness bound, measured on its own clock.
     StalenessBound,
@@ -227,7 +228,7 @@ pub enum MemberRole {
     Leader,
     /// Replicates the leader's log and has a vote.
     Follower,
-    /// Is running for leader.
+    /// Is campaigning in an election.
     Candidate,
     /// Replicates the leader's log without a vote.
     Learner,
@@ -257,7 +258,7 @@ pub struct Header {
     pub member_id: NodeId,
     /// The Raft term of that member.
     pub term: u64,
-    /// The revision of the returned data. For a write, the revision after it.
+    /// The revision of the returned data. For a write, this is the revision after the write.
     pub revision: Revision,
     /// The index of the last log entry that `revision` includes.
     pub applied_index: u64,
@@ -270,7 +271,8 @@ pub struct Header {
 pub struct Evidence {
     /// The level that the caller asked for.
     pub level_asked: Level,
-    /// The level that the read got. It differs only for [`Level::LeaseOrIndex`].
+    /// The level at which the read was served. It differs from `level_asked` only for
+    /// [`Level::LeaseOrIndex`].
     pub level_served: Level,
     /// The mechanism that established the level.
     pub mechanism: Mechanism,
@@ -278,16 +280,17 @@ pub struct Evidence {
     pub served_by: NodeId,
     /// The role of that member.
     pub role: MemberRole,
-    /// The leader, if that member knew one.
+    /// The leader, if that member knew of one.
     pub leader_id: Option<NodeId>,
     /// The log index that the member had to apply before it could answer. `None` for levels without
     /// one.
     pub read_index: Option<u64>,
-    /// The answer includes every write that was acknowledged at least this long before it. `None`
-    /// if the member could not prove any bound, or if the read named a revision.
+    /// The maximum staleness: the answer includes every write acknowledged at least this long before the
+    /// answer was produced. `None` if the member could not prove a bound, or if the read specified a
+    /// revision.
     pub staleness_bound: Option<Duration>,
-    /// The time since the member last heard from the leader. On the leader, since a quorum last
-    /// responded.
+    /// The time since the member last heard from the leader. On the leader, this is the time since a quorum
+    /// last responded.
     pub leader_contact_age: Option<Duration>,
     /// How long the read waited, by cause.
     pub waited: Waited,
@@ -322,7 +325,7 @@ pub struct WriteEvidence {
     pub log_index: u64,
     /// The term of the log entry.
     pub log_term: u64,
-    /// Whether an earlier attempt had already been applied, so that this is its stored response.
+    /// Whether an earlier attempt had already been applied, in which case this is its stored response.
     pub deduplicated: bool,
 }
 

@@ -16,13 +16,13 @@ pub struct Watch {
     pub no_delete: bool,
     /// Includes the previous key-value pair in each event, unless it has been compacted.
     pub prev_kv: bool,
-    /// Sends [`WatchUpdate::Progress`] when the watch has been idle for this long, at least 100 ms.
-    /// `None` sends it only on request.
+    /// Sends [`WatchUpdate::Progress`] when the watch has been idle for this long (minimum 100 ms). `None`
+    /// sends it only on request.
     pub progress_interval: Option<Duration>,
 }
 
 impl Watch {
-    /// Watches every change of `keys` from now on.
+    /// Watches every change to `keys` from now on.
     pub fn new(keys: KeyRange) -> Watch {
         Watch {
             keys,
@@ -35,7 +35,7 @@ impl Watch {
     }
 }
 
-/// A change of one key.
+/// A change to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchEvent {
     /// Whether the key was deleted. If so, `kv` has only its key and `mod_revision` set.
@@ -49,8 +49,7 @@ pub struct WatchEvent {
 /// An update from a watch. Revisions never decrease, and every event arrives exactly once.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchUpdate {
-    /// The watch has started. Events at or before `header.revision` follow only if `start_revision`
-    /// asked for them.
+    /// The watch has started. Only events after `header.revision` follow.
     Created(Header),
     /// All matching events of one revision, in order.
     Events {

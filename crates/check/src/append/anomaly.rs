@@ -10,8 +10,8 @@ use super::{
 };
 use crate::{Findings, verdict::Violation};
 
-/// Reports cycles: first those of data dependencies alone, then with the order of sessions, then
-/// with real time. Each component is reported once, by its simplest cycle.
+/// Reports cycles in three passes: data dependencies alone, then with session order, then with
+/// real-time order as well. Each component is reported once, by its simplest cycle.
 pub(super) fn check(lists: &Lists, graph: &Graph, findings: &mut Findings) {
     let mut reported = HashSet::new();
     for (order, extra) in [0, SESSION, SESSION | REALTIME].into_iter().enumerate() {
@@ -39,7 +39,8 @@ enum Class {
     G2,
 }
 
-/// Names of each class: with data dependencies alone, with sessions, and with real time.
+/// The names of each class: with data dependencies alone, with session order, and with real-time
+/// order.
 const NAMES: [[&str; 3]; 7] = [
     ["G0", "G0-process", "G0-realtime"],
     ["G1c", "G1c-process", "G1c-realtime"],
@@ -50,8 +51,8 @@ const NAMES: [[&str; 3]; 7] = [
     ["G2", "G2-process", "G2-realtime"],
 ];
 
-/// Returns the simplest cycle in a component: one of writes alone if possible, otherwise one with
-/// as few anti-dependencies ([`RW`]) as possible.
+/// Returns the simplest cycle in a component: a write-only cycle if possible, otherwise one with as
+/// few anti-dependencies ([`RW`]) as possible.
 fn simplest(graph: &Graph, extra: Kinds, within: &HashSet<usize>) -> Option<(Class, Vec<Edge>)> {
     for (class, kinds) in [(Class::G0, WW | extra), (Class::G1c, WW | WR | extra)] {
         for component in components(graph, kinds, Some(within)) {
@@ -88,7 +89,7 @@ fn class_by_rw(kinds: &[Kinds]) -> Class {
 fn violation(lists: &Lists, anomaly: &'static str, cycle: &[Edge]) -> Violation {
     let is_txn = |node: u32| (node as usize) < lists.txns.len();
     let index = |node: u32| lists.txns[node as usize].operation.index;
-    // Two edges that pass through the end of a list are one dependency.
+    // Two edges that pass through the end of a list count as one dependency.
     let mut dependencies: Vec<(u64, u64, Edge)> = vec![];
     for (edge, next) in cycle.iter().zip(cycle.iter().cycle().skip(1)) {
         if is_txn(edge.from) {

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet, VecDeque};
 
 use super::graph::{Edge, Graph, Kinds, LIST_END};
 
-/// Returns the strongly connected components with more than one node, considering only edges of
-/// some kinds and, if `within` is given, only these nodes.
+/// Returns the strongly connected components with more than one node. Only edges of the given
+/// `kinds` are followed. If `within` is set, the search is restricted to those nodes.
 pub(super) fn components(graph: &Graph, kinds: Kinds, within: Option<&HashSet<usize>>) -> Vec<Vec<usize>> {
     let all: Vec<usize> = match within {
         Some(nodes) => sorted(nodes),
@@ -104,8 +104,8 @@ impl Search<'_> {
     }
 }
 
-/// Returns the shortest path between two different nodes, using only edges of some kinds and nodes
-/// in `within`.
+/// Returns the shortest path between two different nodes, using only edges of the given `kinds` and
+/// nodes in `within`.
 pub(super) fn shortest_path(
     graph: &Graph,
     (from, to): (usize, usize),
@@ -143,7 +143,8 @@ fn path_to(by: &HashMap<usize, Edge>, from: usize, to: usize) -> Vec<Edge> {
 }
 
 /// Returns a short cycle that starts with an edge accepted by `first` and continues over edges of
-/// some kinds. The number of start edges is limited, so the cycle may not be the shortest.
+/// the given `kinds`. The number of start edges is limited, so the cycle is not necessarily the
+/// shortest.
 pub(super) fn shortest_cycle(
     graph: &Graph,
     first: impl Fn(&Edge) -> bool,
@@ -156,8 +157,8 @@ pub(super) fn shortest_cycle(
     let edges = edges.filter(|edge| first(edge) && within.contains(&(edge.to as usize)));
     let mut best: Option<Vec<Edge>> = None;
     for (tried, edge) in edges.enumerate() {
-        // A longer cycle is better than a long search. But finding none would give the anomaly a
-        // wrong name, so the search for the first cycle has a higher limit.
+        // Settle for a longer cycle to keep the search short. Finding no cycle at all would
+        // misclassify the anomaly, so the limit is higher until the first one is found.
         if tried >= TRIES && best.is_some() || tried >= tries_max {
             break;
         }
@@ -175,7 +176,7 @@ pub(super) fn shortest_cycle(
 
 /// Number of start edges that are tried once a cycle has been found.
 const TRIES: usize = 200;
-/// Number of nodes that may be visited in the search for the first cycle.
+/// Maximum number of nodes to visit while searching for the first cycle.
 const STEPS_MAX: usize = 20_000_000;
 
 /// Returns the nodes in ascending order, so that the result is deterministic.

@@ -1,4 +1,4 @@
-//! Finds anomalies that one or two reads show without a cycle.
+//! Finds anomalies that are evident from one or two reads, without searching for cycles.
 
 use std::collections::{HashMap, HashSet};
 
@@ -80,7 +80,7 @@ impl Direct<'_, '_> {
         }
     }
 
-    /// Reports reads that end in the middle of another transaction's appends.
+    /// Reports reads that saw only some of another transaction's appends.
     fn check_intermediate_reads(&mut self, key: &Key) {
         for read in &key.reads {
             let Some(last) = read.external().last() else { continue };

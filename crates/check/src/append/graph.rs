@@ -19,7 +19,7 @@ pub(super) const SESSION: Kinds = 8;
 pub(super) const REALTIME: Kinds = 16;
 /// Leads from the end of a list's observed elements to a transaction whose appends were never
 /// observed. This is not a dependency by itself: a transaction that points to the end of the list
-/// depends on everything to which the end points.
+/// depends on everything that the end points to.
 pub(super) const LIST_END: Kinds = 32;
 
 #[derive(Clone, Copy, Debug)]
@@ -69,8 +69,9 @@ impl Graph {
     }
 }
 
-/// Maximum number of direct edges between transactions that read a whole list and appended to it,
-/// unobserved. Two of them suffice to show a lost update.
+/// Maximum number of direct edges from a transaction that read a whole list, and whose own append
+/// to it was never observed, to other unobserved writers. Two such transactions suffice to show a
+/// lost update.
 const DIRECT_MAX: usize = 16;
 
 struct Build<'a, 'b> {
@@ -86,7 +87,8 @@ impl Build<'_, '_> {
 
     fn edge(&mut self, (from, to): (usize, usize), kind: Kinds, key: usize) {
         if from != to {
-            // Indices are smaller than the number of operations of a history that fits into memory.
+            // The casts do not truncate: indices are bounded by the size of a history that fits in
+            // memory.
             let edge = Edge { from: from as u32, to: to as u32, kind, key: key as u32 };
             self.edges.push(edge);
         }
@@ -133,7 +135,7 @@ impl Build<'_, '_> {
         }
     }
 
-    /// Returns the committed transactions whose appends to the list no read contains.
+    /// Returns the committed transactions whose appends to the list were never observed by a read.
     fn unobserved(&self, key: &Key, seen: &[usize]) -> Vec<usize> {
         let mut txns: Vec<usize> = key.writers.values().map(|writer| writer.txn).collect();
         let mut seen = seen.to_vec();
@@ -162,7 +164,7 @@ impl Build<'_, '_> {
         Some(end)
     }
 
-    /// Connects each transaction with its predecessor in the session. A transaction with an unknown
+    /// Connects each transaction to its predecessor in the session. A transaction with an unknown
     /// outcome has no successors, because it may take effect later.
     fn sessions(&mut self) {
         let mut last: HashMap<u64, usize> = HashMap::new();
@@ -181,8 +183,8 @@ impl Build<'_, '_> {
         }
     }
 
-    /// Connects each transaction with the latest ones that had ended when it began. Earlier ones
-    /// are connected through these.
+    /// Connects each transaction to the latest transactions that completed before it began. Earlier
+    /// ones are connected transitively.
     fn realtime(&mut self) {
         let lists = self.lists;
         let mut events: Vec<(u64, bool, usize)> = vec![];

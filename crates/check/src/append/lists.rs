@@ -14,8 +14,8 @@ pub(super) struct Txn<'a> {
 }
 
 impl Txn<'_> {
-    /// Returns whether real time and the order of its session constrain the transaction. They do
-    /// not if it is a read at a weaker level.
+    /// Returns whether the transaction is subject to real-time and session order. Reads at weaker
+    /// levels are exempt.
     pub fn is_strict(&self) -> bool {
         self.operation.level.is_none_or(Level::is_linearizable)
     }
@@ -65,7 +65,7 @@ pub(super) struct Key<'a> {
 }
 
 impl<'a> Key<'a> {
-    /// Returns the elements in order, as far as they were observed.
+    /// Returns the observed elements in order.
     pub fn order(&self) -> &'a [Text] {
         self.longest.map_or(&[], |at| self.reads[at].elements)
     }

@@ -1,15 +1,14 @@
 //! T3: finds anomalies in transactions over lists, as cycles of dependencies (Kingsbury and Alvaro,
 //! *Elle: Inferring Isolation Anomalies from Experimental Observations*, VLDB 2020). The anomalies
-//! have the names of Adya (*Weak Consistency*, 1999).
+//! are named as in Adya (*Weak Consistency*, 1999).
 //!
 //! Lists only grow and their elements are unique, so a read of a list shows the order of all
-//! appends before it. The longest read of each list therefore determines which transaction wrote
-//! what another one read, and which one it missed. An anomaly is a cycle of these dependencies,
-//! possibly together with the order of sessions and of real time. The analysis takes nearly linear
-//! time.
+//! appends before it. The longest read of each list therefore determines which writers each
+//! transaction saw and which it missed. An anomaly is a cycle of these dependencies, possibly
+//! together with session order and real-time order. The analysis takes nearly linear time.
 //!
 //! - [`lists`]: transactions, and the writer of each element;
-//! - [`direct`]: anomalies that one or two reads show without a cycle: `G1a` (a read of an aborted
+//! - [`direct`]: anomalies that are evident from one or two reads: `G1a` (a read of an aborted
 //!   transaction), `G1b` (a read of an intermediate state), `internal`, `duplicate-elements`,
 //!   `phantom`, `incompatible-order`, `lost-update`;
 //! - [`graph`]: dependencies between transactions;
@@ -17,7 +16,7 @@
 //! - [`anomaly`]: names and explanations of cycles.
 //!
 //! A transaction with an unknown outcome counts as committed if a read contains one of its
-//! elements. Otherwise it is ignored. Lists that are also changed by other operations than appends
+//! elements. Otherwise it is ignored. Lists that are also changed by operations other than appends
 //! are left out. So are lists to which an element was appended twice; they make the verdict
 //! *unknown*.
 

@@ -137,7 +137,8 @@ fn serial(rng: &mut StdRng, txns: u64) -> History {
     let mut history = History::default();
     for index in 0..txns {
         let at = 100 * (index + 2);
-        // Overlaps with neighbouring transactions, but not with those of the same process.
+        // The transaction overlaps with neighbouring transactions, but not with those of the same
+        // process.
         let (call, ret) = (at - rng.random_range(0..190_u64), at + rng.random_range(0..190_u64));
         let outcome = match rng.random_range(0..10) {
             0 => Outcome::Unknown(text("x")),

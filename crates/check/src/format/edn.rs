@@ -1,10 +1,10 @@
 //! A reader for EDN (extensible data notation).
 //!
-//! Published EDN readers report positions only for syntax errors, and read from a string. This one
-//! also keeps the position of each value, for errors about its meaning, and reads a stream form by
-//! form. Numbers that are not 64-bit integers are kept as text. Of what Clojure prints beyond EDN, it
-//! reads namespaced maps (`#:a{…}`), patterns (`#"…"`) and variables (`#'…`) as tagged values. Metadata
-//! is refused.
+//! Existing EDN readers report positions only for syntax errors, and read from a string. This one also
+//! keeps the position of each value, so that semantic errors can point to it, and reads a stream form
+//! by form. Numbers that are not 64-bit integers are kept as text. Some Clojure syntax outside EDN is
+//! read as tagged values: namespaced maps (`#:a{…}`), regexes (`#"…"`) and vars (`#'…`). Metadata is
+//! rejected.
 
 use std::{
     collections::HashSet,
@@ -58,7 +58,7 @@ impl Node {
         pairs.iter().find(is).map(|(_, value)| value)
     }
 
-    /// Returns the name of a keyword, or a string.
+    /// Returns the name of a keyword, or the contents of a string.
     pub fn name(&self) -> Result<&str, Malformed> {
         match &self.edn {
             Edn::Keyword(name) | Edn::Text(name) => Ok(name),
@@ -84,7 +84,7 @@ pub(super) struct Reader<R> {
     column: usize,
     /// Size of the current form so far.
     bytes: usize,
-    /// Whether a `#` has been consumed that belongs to the next value.
+    /// Whether the leading `#` of the next value has already been consumed.
     hash: bool,
 }
 
@@ -344,7 +344,7 @@ impl<R: BufRead> Reader<R> {
     }
 }
 
-/// Converts a number. `N` marks an integer of any size.
+/// Converts a number. The suffix `N` marks an arbitrary-precision integer.
 fn number(word: &str) -> Edn {
     let digits = word.strip_suffix('N').unwrap_or(word);
     digits.parse().map_or_else(|_| Edn::Number(digits.to_owned()), Edn::Int)

@@ -1,4 +1,4 @@
-//! File formats of histories: Quorate's JSON lines ([`jsonl`]) and Jepsen's EDN ([`jepsen`]).
+//! History file formats: Quorate's JSON lines ([`jsonl`]) and Jepsen's EDN ([`jepsen`]).
 //!
 //! Files are read in one pass. Equal strings share memory, so a million operations take a few
 //! hundred megabytes. Errors name the line, the column, and what was expected. A history that
@@ -30,11 +30,11 @@ pub enum Format {
     Edn,
 }
 
-/// Maximum size of a JSON line or an EDN form, in bytes. Anything longer is not part of a history,
-/// and would only fill the memory.
+/// Maximum size of a JSON line or an EDN form, in bytes. The limit prevents malformed input from
+/// exhausting memory.
 pub const ROW_BYTES_MAX: usize = 16 << 20;
 
-/// Reads a history. Without a format, its first bytes decide.
+/// Reads a history. If `format` is `None`, it is detected from the first bytes.
 ///
 /// # Errors
 /// Fails if the input cannot be read, or is not a valid history.
@@ -46,10 +46,10 @@ pub fn read(input: impl BufRead, format: impl Into<Option<Format>>) -> Result<Hi
     }
 }
 
-/// Reason why a history could not be read.
+/// An error from reading a history.
 #[derive(Debug)]
 pub enum ReadError {
-    /// The input returned an error.
+    /// Reading the input failed.
     Io(io::Error),
     /// The input is not a valid history.
     Malformed(Malformed),

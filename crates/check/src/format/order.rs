@@ -1,4 +1,4 @@
-//! Sorts the rows of a history, and refuses histories that contradict themselves.
+//! Sorts the rows of a history and rejects histories that contradict themselves.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,4 @@
-//! Recognizes the form of a file by its first bytes.
+//! Detects a file's format from its first bytes.
 
 use std::io::{BufRead, Read};
 
@@ -7,10 +7,10 @@ use super::{Format, Malformed, ReadError};
 /// Number of bytes that are examined.
 const START_BYTES: u64 = 1 << 12;
 
-/// The mark with which some editors begin a file in UTF-8.
+/// The byte order mark that some editors write at the start of a UTF-8 file.
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
-/// First bytes of files that are no text in UTF-8, what they are, and what to do.
+/// Magic numbers of files that are not UTF-8 text, each with a description and a remedy.
 const OTHERS: [(&[u8], &str, &str); 7] = [
     (b"\x1f\x8b", "a gzip archive", "decompress it first"),
     (b"\x28\xb5\x2f\xfd", "a zstd archive", "decompress it first"),
@@ -24,7 +24,7 @@ const OTHERS: [(&[u8], &str, &str); 7] = [
 /// Returns the format of the input, and the input without its byte order mark.
 ///
 /// # Errors
-/// Fails if the input cannot be read, or is no text in UTF-8.
+/// Fails if the input cannot be read or is not UTF-8 text.
 pub(super) fn recognize(mut input: impl BufRead) -> Result<(Format, impl BufRead), ReadError> {
     let mut start = Vec::new();
     input.by_ref().take(START_BYTES).read_to_end(&mut start)?;
@@ -39,7 +39,7 @@ pub(super) fn recognize(mut input: impl BufRead) -> Result<(Format, impl BufRead
     Ok((format, std::io::Cursor::new(start).chain(input)))
 }
 
-/// Returns the format of a text. JSON lines begin with an object, whose keys are strings.
+/// Detects the format of `text`. A JSON Lines file begins with an object whose keys are strings.
 fn format_of(text: &[u8]) -> Format {
     let object = text.trim_ascii_start().strip_prefix(b"{");
     match object.is_some_and(|object| object.trim_ascii_start().starts_with(b"\"")) {

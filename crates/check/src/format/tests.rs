@@ -138,7 +138,7 @@ fn refused(line: &str) -> String {
     read(file.as_bytes(), Format::Jsonl).expect_err(line).to_string()
 }
 
-/// A valid row, for modification.
+/// A valid row that the tests modify.
 const ROW: &str =
     r#"{"index":1,"process":1,"call":5,"ret":9,"outcome":"ok","f":"write","key":"k","value":"v"}"#;
 

@@ -1,4 +1,4 @@
-//! Interning of strings.
+//! String interning.
 
 use std::collections::HashSet;
 

@@ -23,8 +23,8 @@ pub struct Fault {
     /// End of the fault; `None` if it lasted until the end of the history.
     #[serde(deserialize_with = "number", default, skip_serializing_if = "Option::is_none")]
     pub to: Option<Nanos>,
-    /// Whether the fault was observed to take effect: a process was gone, bytes were held back, the
-    /// disk refused a write.
+    /// Whether the fault was observed to take effect: for example, a process died, traffic was
+    /// blocked, or the disk refused a write.
     #[serde(default)]
     pub landed: bool,
     /// An assumption that the fault breaks. Violations of guarantees that rely on it are excused
@@ -69,9 +69,9 @@ pub enum FaultKind {
     Transfer,
     /// Old revisions were compacted.
     Compact,
-    /// Clients tried to use up what a member needs.
+    /// Clients tried to exhaust a member's resources.
     Hostile,
-    /// Members got or lost their votes.
+    /// Members were promoted to voters or demoted.
     Members,
 }
 

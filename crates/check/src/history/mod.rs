@@ -1,4 +1,4 @@
-//! Recorded histories: the requests of clients and the answers that they received.
+//! Recorded histories: client requests and the answers they received.
 //!
 //! All times are in nanoseconds since the start of the history, on the recorder's monotonic clock.
 //! Keys and values are strings. Written values should be unique: that makes a history cheap to
@@ -28,13 +28,13 @@ pub type Text = std::sync::Arc<str>;
 /// A recorded run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// Conditions of the run.
+    /// Metadata about the run.
     pub about: About,
-    /// Operations in order of call.
+    /// Operations in call order.
     pub operations: Vec<Operation>,
     /// Messages received on watches, in order of arrival.
     pub deliveries: Vec<Delivery>,
-    /// Injected faults, in order of their start.
+    /// Injected faults, ordered by start time.
     pub faults: Vec<Fault>,
     /// Observed leaders, in chronological order.
     pub leaders: Vec<Leadership>,
@@ -42,7 +42,7 @@ pub struct History {
     pub finals: Vec<FinalState>,
 }
 
-/// Conditions of a run. This is the first line of a history file. All fields are optional; checks
+/// Metadata about a run. This is the first line of a history file. All fields are optional; checks
 /// that need a missing field are skipped.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -55,16 +55,16 @@ pub struct About {
     /// Command that recorded the history.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub command: String,
-    /// Wall-clock time of the start, in RFC 3339.
+    /// Wall-clock start time, in RFC 3339 format.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub started: String,
-    /// Seed of all random choices.
+    /// Seed for all random choices.
     #[serde(deserialize_with = "number", skip_serializing_if = "Option::is_none")]
     pub seed: Option<u64>,
     /// Number of members.
     #[serde(deserialize_with = "number", skip_serializing_if = "Option::is_none")]
     pub nodes: Option<u64>,
-    /// Maximum difference of clock rates that leases tolerate, as a fraction: 0.02 is 2 %.
+    /// Maximum difference in clock rates that leases tolerate, as a fraction: 0.02 is 2 %.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_bound: Option<f64>,
     /// Whether the history contains every change since the store was empty, so that each revision

@@ -1,4 +1,4 @@
-//! Operations of clients.
+//! Client operations.
 
 use quorate_types::{Level, Mechanism, MemberRole, NodeId, Revision};
 
@@ -20,8 +20,8 @@ pub struct Operation {
     pub part: Option<Text>,
     /// Time of the request.
     pub call: Nanos,
-    /// Time of the answer, or at which the client gave up. An operation with an unknown outcome may
-    /// take effect later.
+    /// Time at which the answer arrived or the client gave up. An operation with an unknown outcome
+    /// may take effect later.
     pub ret: Nanos,
     /// The request and, if it was answered, the result.
     pub action: Action,
@@ -37,11 +37,12 @@ pub struct Operation {
 /// Outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// Applied and answered.
+    /// The operation was applied and answered.
     Ok,
-    /// Certainly not applied, for this reason.
+    /// The operation was definitely not applied. Contains the reason.
     Fail(Text),
-    /// Unknown, for this reason. The operation may have been applied, may still be, or never.
+    /// The operation may have been applied, may be applied later, or may never be. Contains the
+    /// reason.
     Unknown(Text),
 }
 
@@ -58,13 +59,13 @@ pub struct Seen {
     pub applied: u64,
     /// Role of the member that served the read.
     pub role: Option<MemberRole>,
-    /// How the member established the level.
+    /// The mechanism that the member used to provide the level.
     pub mechanism: Option<Mechanism>,
     /// Level at which the read was served.
     pub served: Option<Level>,
     /// Staleness bound that the member could prove.
     pub staleness_bound: Option<Nanos>,
-    /// Whether the answer to a write was stored by an earlier attempt.
+    /// Whether the write was deduplicated and returned the stored answer of an earlier attempt.
     pub stored: bool,
 }
 
@@ -107,7 +108,7 @@ pub enum Action {
     Range {
         /// The prefix.
         prefix: Text,
-        /// Keys and values in order of key.
+        /// Keys and values in key order.
         found: Option<Vec<(Text, Found)>>,
     },
     /// Runs all steps atomically if all conditions hold, otherwise none.
@@ -125,7 +126,7 @@ pub enum Action {
         lock: Text,
         /// Fencing token. It increases with every holder.
         token: Option<u64>,
-        /// Time until which the holder may assume that it holds the lock, without a renewal.
+        /// Time until which the holder may assume that it holds the lock without renewing it.
         sure_until: Option<Nanos>,
     },
     /// Renews a lock by keeping its lease alive.
@@ -137,7 +138,7 @@ pub enum Action {
         /// New time until which the holder may assume that it holds the lock.
         sure_until: Option<Nanos>,
     },
-    /// Releases a lock. From the call on, the client no longer assumes that it holds it.
+    /// Releases a lock. The client stops relying on the lock as soon as it makes the call.
     Release {
         /// Name of the lock.
         lock: Text,
@@ -168,7 +169,7 @@ pub enum Action {
     KeepAlive {
         /// Id of the lease.
         lease: u64,
-        /// New time to live; `Some(0)` if the lease has ended.
+        /// New time to live; `Some(0)` if the lease has expired or been revoked.
         ttl: Option<Nanos>,
     },
     /// Revokes a lease and deletes its keys.
@@ -227,8 +228,8 @@ pub enum Step {
     Write(Text, Text),
     /// Reads a list. A missing key is an empty list.
     List(Text, Option<Vec<Text>>),
-    /// Appends an element to a list. Elements are unique in their list. The store holds a list as
-    /// its elements, separated by spaces.
+    /// Appends an element to a list. Elements are unique in their list. The store represents a list
+    /// as space-separated elements.
     Append(Text, Text),
 }
 

@@ -1,6 +1,6 @@
 //! Keys attached to leases, and when they were observed to exist or to be gone.
 //!
-//! Only keys that nothing but their lease can have deleted are considered.
+//! A key is considered only if nothing but its lease could have deleted it.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -15,7 +15,7 @@ use crate::history::{Action, DeliveryKind, History, Nanos, Operation, Outcome, S
 #[derive(Clone)]
 pub(super) struct Missing<'a> {
     pub key: &'a str,
-    /// Latest time at which the key was deleted.
+    /// Upper bound on the time at which the key was deleted.
     pub at: Nanos,
     /// Index of the read that did not find the key; `None` if a watch delivered the deletion.
     pub operation: Option<u64>,

@@ -1,16 +1,16 @@
-//! T4, leases: a lease ends neither early nor late, and its keys are deleted in one revision.
+//! T4, leases: a lease expires neither early nor late, and its keys are deleted in one revision.
 //!
-//! **Not early.** An acknowledged keep-alive extends the lease from its arrival, which is not
-//! before its call. Until call + TTL, the lease must not be observed to be gone unless it was
-//! revoked. Evidence of its end is a keep-alive that reports it, a read at a later revision that
-//! misses one of the lease's keys, or a watch that delivers their deletion. Only keys that nothing
-//! but the lease can have deleted count.
+//! **Not early.** An acknowledged keep-alive extends the lease from the time it arrives, which is
+//! no earlier than its call. The lease must therefore not expire before call + TTL, though it can
+//! be revoked. Expiry is observed when a keep-alive reports it, when a read at a later revision
+//! misses one of the lease's keys, or when a watch delivers their deletion. A key counts only if
+//! nothing but the lease could have deleted it.
 //!
-//! **Not late.** A leader that has seen all keep-alives ends the lease on time. A new leader waits
-//! for a full TTL after its election. This guarantee is therefore tested only while the answers
-//! show a single term, without faults, and if no keep-alive has an unknown outcome. In that case, a
-//! linearizable read must not find a key of the lease later than [`LATE_MAX`] after the last answer
-//! + TTL.
+//! **Not late.** A leader that has seen all keep-alives expires the lease on time. A new leader
+//! waits for a full TTL after its election. This guarantee is therefore tested only if the answers
+//! show a single term, there are no faults, and no keep-alive has an unknown outcome. In that case,
+//! a linearizable read must not find a key of the lease more than [`LATE_MAX`] after the last
+//! answer + TTL.
 
 mod keys;
 
@@ -23,8 +23,8 @@ use super::{
     promises::{Broken, Promises},
 };
 
-/// Tolerance for the end of a lease, in nanoseconds. The leader looks for expired leases twice a
-/// second, and ending one takes a log entry. The rest is for busy machines.
+/// How late a lease may expire, in nanoseconds. The leader looks for expired leases twice a second,
+/// and expiring one requires a log entry. The rest is slack for busy machines.
 pub const LATE_MAX: Nanos = 5_000_000_000;
 
 pub fn check(history: &History, findings: &mut Findings) {
@@ -63,14 +63,14 @@ fn lease_of(action: &Action) -> Option<u64> {
     }
 }
 
-/// The operations on one lease, in order of call.
+/// The operations on one lease, in call order.
 #[derive(Default)]
 struct Lease<'a> {
     /// Number of grants with this id.
     grants: u64,
     /// The grant and the keep-alives that extended the lease, each with its TTL.
     extended: Vec<(&'a Operation, Nanos)>,
-    /// Keep-alives that reported the end of the lease.
+    /// Keep-alives that reported the lease as gone.
     ended: Vec<&'a Operation>,
     /// Time of the first attempt to revoke the lease, whatever its outcome.
     revoked: Option<Nanos>,
@@ -110,11 +110,11 @@ impl Check<'_, '_, '_> {
     /// is fast but within its bound.
     fn shortest(&self, ttl: Nanos) -> Nanos {
         let bound = self.history.about.clock_bound.unwrap_or(0.0).clamp(0.0, 1.0);
-        // The bound is between 0 and 1, and a TTL has fewer bits than the fraction of an f64.
+        // The bound is between 0 and 1, and a TTL fits in the mantissa of an f64.
         ttl - ((ttl as f64) * bound) as Nanos
     }
 
-    /// Checks that the lease was not observed to be gone before its time.
+    /// Checks that the lease did not expire before its TTL had elapsed.
     fn not_early(&mut self) {
         let mut gone: Vec<(Nanos, Vec<u64>, String)> = vec![];
         for operation in &self.lease.ended {
@@ -139,7 +139,7 @@ impl Check<'_, '_, '_> {
         self.promises.broken("not-early", broken);
     }
 
-    /// Checks that the lease was not extended after its end.
+    /// Checks that the lease was not extended after it was reported as gone.
     fn not_revived(&mut self) {
         let ended = self.lease.ended.iter().min_by_key(|operation| operation.ret);
         let Some(ended) = ended else { return };
@@ -156,8 +156,8 @@ impl Check<'_, '_, '_> {
         }
     }
 
-    /// Checks that the keys of the lease were deleted soon after its time, if no fault could delay
-    /// that.
+    /// Checks that the lease's keys were deleted soon after its TTL elapsed, unless a fault could
+    /// have delayed the deletion.
     fn not_late(&mut self) {
         let Some((last, ttl)) =
             self.lease.extended.iter().max_by_key(|(by, ttl)| by.ret.saturating_add(*ttl))

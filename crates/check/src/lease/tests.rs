@@ -1,4 +1,4 @@
-//! Tests leases that end early, late or in parts, or are extended after their end.
+//! Tests leases that expire early, late or non-atomically, or that are extended after expiring.
 
 use super::*;
 use crate::format::{self, Format};

@@ -4,8 +4,8 @@
 //! highest revision in any answer returned before `t`. A read that was called at `t` and returned
 //! revision `s` is linearizable if `s >= A(t)`, stale by at most Δ if `s >= A(t - Δ)`, and so on.
 //! The session guarantees are those of Terry et al. (1994). Every guarantee is counted at every
-//! level, to show what a level delivers. Only violations of guarantees that the level gives affect
-//! the verdict.
+//! level, to show what a level delivers. A violation affects the verdict only if the level promises
+//! that guarantee.
 
 mod promise;
 mod session;
@@ -40,8 +40,7 @@ pub fn check(index: &Index<'_>, replay: &Replay, findings: &mut Findings) {
     findings.tier(TIER).checked = reads as u64;
 }
 
-/// Records reads whose levels promise something that only revisions can show, but whose answers
-/// contain none.
+/// Marks the tier as undecided if reads at weak levels lack the revisions needed to check them.
 pub fn check_unmeasured(history: &History, findings: &mut Findings) {
     let is_weak = |read: &&Operation| !promise::linearizable(read) && effect::is_read(read);
     let count = history.operations.iter().filter(is_weak).filter(|read| read.revision() == 0).count();
@@ -69,12 +68,12 @@ struct Judge<'a, 'b> {
     findings: &'b mut Findings,
 }
 
-/// A violation of a guarantee, whether or not the level gives it.
+/// A violation of a guarantee, whether or not the level promises it.
 struct Breach<'a> {
     /// The level under which it is counted.
     level: &'static str,
     guarantee: &'static str,
-    /// Name of the anomaly if the level gives the guarantee.
+    /// Name of the anomaly if the level promises the guarantee.
     anomaly: &'static str,
     operation: &'a Operation,
     why: String,
@@ -96,8 +95,8 @@ impl<'a> Judge<'a, '_> {
         counts
     }
 
-    /// Counts a violation. It affects the verdict if the level gives the guarantee and no fault
-    /// broke an assumption of it.
+    /// Counts a violation. It affects the verdict if the level promises the guarantee and no fault
+    /// broke the assumptions behind it.
     fn breach(&mut self, breach: Breach<'a>, promised: bool) {
         let Breach { level, guarantee, anomaly, operation, why, others, missed } = breach;
         let assumption =
@@ -195,8 +194,8 @@ fn check_read<'a>(judge: &mut Judge<'a, '_>, read: &'a Operation, recency: Recen
     judge.breach(Breach { level, guarantee, anomaly, operation: read, why, others, missed }, promised);
 }
 
-/// Counts reads whose answers contradict the state at their revision. The replay has found and
-/// reported them.
+/// Counts reads whose answers contradict the state at their revision. The replay has already found
+/// and reported them.
 fn count_prefixes(judge: &mut Judge<'_, '_>) {
     let operations = &judge.index.history.operations;
     operations.iter().filter(|operation| is_measured(operation)).for_each(|read| {

@@ -45,7 +45,7 @@ pub fn stretched(span: Nanos, history: &History) -> Nanos {
 }
 
 /// Returns the staleness bound in the read's answer, in nanoseconds. Answers round it up to
-/// milliseconds; histories of other programs may round it down, so one millisecond is added.
+/// milliseconds; histories recorded by other tools may round it down, so one millisecond is added.
 pub fn stated(read: &Operation, history: &History) -> Option<Nanos> {
     let bound = read.seen.and_then(|seen| seen.staleness_bound)?;
     Some(stretched(bound.saturating_add(1_000_000), history))

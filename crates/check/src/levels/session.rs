@@ -65,7 +65,8 @@ fn check_read<'a>(
     let Some((revision, by)) = known else { return };
     let promised = promise::session(read, revision);
     if !promised && matches!(read.level, Some(Level::Session { .. })) {
-        // The read requested a lower revision than its session knew, so it does not test the level.
+        // The read requested a lower revision than its session had seen, so it does not test the
+        // level.
         return;
     }
     let level = level(read);

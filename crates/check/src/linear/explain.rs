@@ -1,4 +1,4 @@
-//! Names and explains the violation that a few operations show.
+//! Names and explains the violation in a counterexample.
 
 use super::op::{Op, Slot, ValueId, Values};
 use crate::index::{Index, Key};
@@ -38,13 +38,15 @@ impl Explainer<'_> {
         self.index.name(self.keys[slot as usize])
     }
 
-    /// Returns the key of a value. The value of a missing key is the key itself.
+    /// Returns the key that a value belongs to, and whether the value means that the key is
+    /// missing.
     fn key_of(&self, value: ValueId) -> (Slot, bool) {
         let slot = self.values.slot(value);
         (slot, value == slot)
     }
 
-    /// Returns whether the operation writes the value. It may do so if it appends to the list.
+    /// Returns whether the operation could have written the value. Any append to the same list
+    /// counts.
     fn writes(&self, op: &Op<'_>, value: ValueId) -> bool {
         let slot = self.values.slot(value);
         let mut found = op.update.appends(&|own| own == slot);
@@ -52,7 +54,8 @@ impl Explainer<'_> {
         found
     }
 
-    /// Returns the other value that the operation sets the key of `value` to.
+    /// Returns the value that the operation writes to the key of `value`, if it differs from
+    /// `value`.
     fn replacement(&self, op: &Op<'_>, value: ValueId) -> Option<ValueId> {
         let mut found = None;
         op.update.values(&mut |own| {
@@ -63,7 +66,7 @@ impl Explainer<'_> {
         found
     }
 
-    /// The value was never written.
+    /// Detects a read of a value that was never written.
     fn phantom(&self, read: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let (slot, is_absent) = self.key_of(value);
         let is_written = self.ops.iter().any(|op| op.at != read.at && self.writes(op, value));
@@ -72,7 +75,7 @@ impl Explainer<'_> {
         (!is_absent && !is_written).then(|| ("phantom-read", why()))
     }
 
-    /// The value was written only after the read.
+    /// Detects a read that returned before the value was written.
     fn future(&self, read: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let (slot, is_absent) = self.key_of(value);
         if is_absent || self.ops.iter().any(|op| self.writes(op, value) && op.call <= read.ret) {
@@ -82,7 +85,8 @@ impl Explainer<'_> {
         Some(("future-read", format!("{value} of {key:?} was read before its write began")))
     }
 
-    /// The value had been replaced before the read began, and was not restored.
+    /// Detects a read of a value that had been overwritten before the read began and was not
+    /// restored.
     fn stale(&self, read: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let writers = || self.ops.iter().filter(|op| self.writes(op, value) && op.at != read.at);
         let newer = self.ops.iter().filter_map(|op| {
@@ -104,7 +108,7 @@ impl Explainer<'_> {
         Some((if read.is_pure() { "stale-read" } else { "lost-update" }, why))
     }
 
-    /// Two operations replaced the same value, which was written once.
+    /// Detects two operations that both replaced a value that was written only once.
     fn lost_update(&self, op: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let replaces = |op: &Op<'_>| {
             !op.is_open() && required(op).contains(&value) && self.replacement(op, value).is_some()

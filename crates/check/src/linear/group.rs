@@ -1,4 +1,4 @@
-//! Finds keys that must be judged together, because transactions or range reads use several of them.
+//! Finds keys that must be checked together, because transactions or range reads span them.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use crate::{
     index::{Index, Key},
 };
 
-/// Returns the groups of keys that are used together and that no other part of the checker judges.
+/// Returns the groups of keys that are used together and that no other part of the checker covers.
 ///
-/// There are none if answers contain revisions: tier T1 then judges all keys together. Groups of
-/// lists are left to tier T3, and groups of keys that are written once to [`Elements`].
+/// There are none if answers contain revisions: tier T1 then checks all keys together. Groups of
+/// lists are left to tier T3, and groups of write-once keys to [`Elements`].
 pub fn groups(index: &Index<'_>, elements: &Elements<'_, '_>) -> Vec<Vec<Key>> {
     if index.first > 0 {
         return vec![];
@@ -45,7 +45,7 @@ pub fn groups(index: &Index<'_>, elements: &Elements<'_, '_>) -> Vec<Vec<Key>> {
 
 /// A partition of all keys.
 struct DisjointSets {
-    /// For each key, another one of its set, or itself if it represents the set.
+    /// The parent of each key. The representative of a set is its own parent.
     parents: Vec<Key>,
 }
 

@@ -63,7 +63,7 @@ pub fn check(index: &Index<'_>, options: &Options, findings: &mut Findings) {
     let deadline = Instant::now() + options.deadline;
     let keys = (0..index.len() as Key).filter(|key| index.is_known(*key) && !elements.has(*key));
     check_groups(index, keys.map(|key| vec![key]).collect(), (options, deadline), findings);
-    // Groups are checked only if no single key is violated, because a violation of one key is
+    // Groups are checked only if no single key shows a violation, because single-key violations are
     // easier to explain.
     if findings.tier(TIER).violations == 0 {
         check_groups(index, group::groups(index, &elements), (options, deadline), findings);
@@ -78,7 +78,7 @@ fn check_groups(
     findings: &mut Findings,
 ) {
     let mut projections = project::project(index, groups);
-    // Starts with the longest histories, so that the threads finish at about the same time.
+    // Start with the longest histories, so that the threads finish at about the same time.
     projections.sort_by_key(|projection| std::cmp::Reverse(projection.ops.len()));
     findings.tier(TIER).checked += projections.len() as u64;
     let mut unknown = Vec::new();
@@ -116,7 +116,7 @@ struct Pool<'a, 'b> {
     threads: usize,
     projections: Vec<Mutex<Option<Projection<'a>>>>,
     next: AtomicUsize,
-    /// The deadline of the searches. It becomes earlier once a violation has been found.
+    /// The deadline for all searches. It is brought forward once a violation has been found.
     deadline: Mutex<Instant>,
 }
 
@@ -193,8 +193,8 @@ impl<'a, 'b> Pool<'a, 'b> {
         if !self.index.has_past() {
             return initial;
         }
-        // Only reads before the end of the first write can show the initial value. The initial
-        // value of a list is what precedes the elements that the history appends.
+        // Only reads that begin before the first write returns can show the initial value. The
+        // initial value of a list is what precedes the elements that the history appends.
         let replaces = ops.iter().filter(|op| matches!(op.update, Update::Set(_)));
         let until = replaces.map(|op| op.ret).min().unwrap_or(op::NEVER);
         let mut added: HashSet<Element<'_>> = HashSet::new();

@@ -22,7 +22,7 @@ pub enum Answer<'a> {
     Unknown(&'static str),
 }
 
-/// Searches for a valid order. `calls` must be sorted by time, without those that failed.
+/// Searches for a valid order. `calls` must be sorted by time and must exclude failed calls.
 pub fn search<'a>(calls: &[&'a Operation], options: &Options) -> Answer<'a> {
     let mut values = Values::new(vec![false]);
     let held = values.of_text(0, "held");

@@ -12,13 +12,13 @@ pub type Slot = u32;
 /// empty list, is the key's [`Slot`].
 pub type ValueId = u32;
 
-/// The value of a missing key, if the projection has only this key.
+/// The value of a missing key in a single-key projection.
 pub const ABSENT: ValueId = 0;
 
 /// The return time of an open operation.
 pub const NEVER: Nanos = Nanos::MAX;
 
-/// An element of a key's value. A plain value is its only element.
+/// An element of a key's value. A plain value consists of a single element.
 pub type Element<'a> = (Slot, &'a str);
 
 #[derive(Clone, Debug, PartialEq)]
@@ -26,8 +26,8 @@ pub struct Op<'a> {
     /// Position of the operation in the history.
     pub at: u32,
     pub call: Nanos,
-    /// Latest time at which the operation can have taken effect. [`NEVER`] if it may not have taken
-    /// effect at all.
+    /// Latest time at which the operation could have taken effect. [`NEVER`] if it may not have
+    /// taken effect at all.
     pub ret: Nanos,
     /// Position of another operation whose answer proves that this one took effect.
     pub shown_by: Option<u32>,
@@ -39,7 +39,7 @@ pub struct Op<'a> {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Precondition {
     Any,
-    /// The key of this value has this value.
+    /// The key currently holds this value. The value's id identifies the key.
     Is(ValueId),
     Exists(Slot),
     /// Never holds: the operation contradicts itself.
@@ -53,7 +53,7 @@ pub enum Precondition {
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Update<'a> {
     Keep,
-    /// The key of this value gets this value.
+    /// Sets the key to this value. The value's id identifies the key.
     Set(ValueId),
     Append(Slot, Vec<&'a str>),
     /// Changes to different keys.
@@ -88,7 +88,7 @@ impl Precondition {
         }
     }
 
-    /// Returns whether the precondition only requires certain values. If this is true of all
+    /// Returns whether the precondition consists only of equality tests. If this is true of all
     /// operations, an open write whose value no operation requires can be left out of any order.
     pub fn is_positive(&self) -> bool {
         match self {
@@ -141,7 +141,7 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// Returns whether the update appends to a list for whose key `of` returns true.
+    /// Returns whether the update appends to a list whose key satisfies the predicate `of`.
     pub fn appends(&self, of: &impl Fn(Slot) -> bool) -> bool {
         match self {
             Update::Keep | Update::Set(_) => false,
@@ -150,7 +150,7 @@ impl<'a> Update<'a> {
         }
     }
 
-    /// Adds an update of another key.
+    /// Combines this update with an update to another key.
     pub fn and(self, other: Update<'a>) -> Update<'a> {
         match (self, other) {
             (Update::Keep, update) | (update, Update::Keep) => update,

@@ -2,7 +2,7 @@
 //!
 //! Linearizability is local (Herlihy and Wing, 1990): a history is linearizable if and only if its
 //! projection onto each object is. If every operation uses only one key, each key is an object. Keys
-//! that transactions use together are one object ([`group`](super::group)).
+//! that transactions use together form one object ([`group`](super::group)).
 
 use super::op::{NEVER, Op, Precondition, Slot, Update, Values};
 use crate::{
@@ -11,10 +11,10 @@ use crate::{
     index::{Index, Key},
 };
 
-/// The operations on some keys.
+/// The operations on a group of keys.
 pub struct Projection<'a> {
     pub keys: Vec<Key>,
-    /// The operations, in order of call.
+    /// The operations, in call order.
     pub ops: Vec<Op<'a>>,
     pub values: Values<'a>,
 }
@@ -115,7 +115,7 @@ impl<'a> Projector<'a, '_> {
         }
     }
 
-    /// Adds what an operation on several keys does to one of them.
+    /// Adds the part of a multi-key operation that concerns `key`.
     fn join(
         &mut self,
         op: &Op<'a>,
@@ -164,7 +164,7 @@ impl<'a> Projector<'a, '_> {
     }
 
     /// Adds a transaction whose conditions did not hold. The answer does not say which one failed,
-    /// so it proves something only if all conditions are about keys of the same projection.
+    /// so it proves something only if all conditions refer to keys in the same projection.
     fn refusal(&mut self, op: Op<'a>, when: &'a [Condition]) {
         let places = when.iter().map(|condition| self.places[self.index.key(&condition.key) as usize]);
         let Some(places) = places.collect::<Option<Vec<(usize, Slot)>>>() else { return };

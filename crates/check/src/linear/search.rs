@@ -2,12 +2,12 @@
 //! answer.
 //!
 //! This is the search of Wing and Gong (1993) over a doubly linked list of calls and returns. Like
-//! Lowe (2017), it remembers the configurations that it has visited. Three rules reduce the search:
+//! Lowe (2017), it remembers the configurations that it has visited. Three rules prune the search:
 //!
-//! - An operation that changes nothing takes effect as soon as it can: moving it forward never
+//! - An operation that changes nothing takes effect as soon as it can: moving it earlier never
 //!   invalidates an order.
-//! - Of several equal open operations ([`Op::is_open`]), the one that was called first is taken
-//!   first.
+//! - Of several equal open operations ([`Op::is_open`]), the one that was called first is
+//!   linearized first.
 //! - A value is not replaced while an answer still requires it and no remaining operation can
 //!   restore it.
 
@@ -38,7 +38,7 @@ pub enum Answer {
 /// Number of steps between two checks of the clock.
 const STEPS_PER_LOOK: u32 = 1 << 12;
 
-/// Searches for a valid order, given the initial state. The operations must be in order of call.
+/// Searches for a valid order, given the initial state. The operations must be in call order.
 pub fn search<'a>(ops: &[Op<'a>], values: &mut Values<'a>, initial: StateId, limits: Limits) -> Answer {
     Search::new(ops, values, initial, limits).run()
 }
@@ -54,7 +54,7 @@ struct Link {
     is_return: bool,
 }
 
-/// An operation that has been taken.
+/// A stack frame for an operation that has been linearized.
 struct Frame {
     op: u32,
     /// The state before the operation.
@@ -150,7 +150,7 @@ impl<'a, 'b> Search<'a, 'b> {
         late.then_some("the time limit was reached")
     }
 
-    /// Takes all operations that change nothing and can take effect now.
+    /// Linearizes all read-only operations that can take effect now.
     fn take_pure(&mut self) {
         let mut at = self.head;
         while let Some(link) = self.links.get(at as usize).copied()
@@ -168,7 +168,8 @@ impl<'a, 'b> Search<'a, 'b> {
         }
     }
 
-    /// Takes the first operation, starting at `at`, that leads to a configuration not yet visited.
+    /// Linearizes the first operation, starting at `at`, that leads to a configuration not yet
+    /// visited.
     fn advance(&mut self, mut at: u32) -> bool {
         while let Some(link) = self.links.get(at as usize).copied() {
             if link.is_return {
@@ -269,7 +270,7 @@ impl<'a, 'b> Search<'a, 'b> {
     }
 }
 
-/// For each value, the number of remaining operations that require it, and of those that write it.
+/// For each value, the number of remaining operations that require it and the number that write it.
 struct Remaining {
     readers: Vec<i64>,
     writers: Vec<i64>,
@@ -300,8 +301,8 @@ impl Remaining {
         op.update.values(&mut |value| add(&mut self.writers, value));
     }
 
-    /// Returns whether an answer other than that of `op` requires the value, and no remaining
-    /// operation can restore it.
+    /// Returns whether an operation other than `op` requires the value, and no remaining operation
+    /// can restore it.
     fn need(&self, value: ValueId, op: &Op<'_>) -> bool {
         let mut own = 0;
         op.precondition.values(&mut |needed| own += i64::from(needed == value && !op.is_open()));

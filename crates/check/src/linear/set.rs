@@ -1,7 +1,7 @@
 //! Checks keys that are written once and then only read, such as the elements of a set.
 //!
-//! Such keys need no search: a key appears once, and then stays. A read that finds some of them and not
-//! others takes effect after the writes of the former and before those of the latter. An order
+//! Such keys need no search: a key appears once and never disappears. A read that finds some of them
+//! and not others takes effect after the writes of the former and before those of the latter. An order
 //! exists if and only if each read can take effect during its call and, of any two reads, one found
 //! every key that the other found. The check takes `O(n log n)` time, even if each read returns many
 //! keys.
@@ -27,7 +27,7 @@ struct Element<'a> {
     since: Nanos,
     /// The operation that proves this: the write itself, or a read.
     proof: &'a Operation,
-    /// Latest call time of the reads that found the key.
+    /// Latest call time among the reads that found the key.
     last_seen: Nanos,
 }
 
@@ -46,7 +46,7 @@ impl<'a> Element<'a> {
         }
     }
 
-    /// Adds another write of the key. Returns `None` if it has another value.
+    /// Adds another write of the key. Returns `None` if it writes a different value.
     fn and(self, other: Element<'a>) -> Option<Element<'a>> {
         let writer = if other.writer.call < self.writer.call { other.writer } else { self.writer };
         let first = if other.since < self.since { other } else { self };
@@ -178,7 +178,7 @@ impl<'a, 'b> Elements<'a, 'b> {
         }
     }
 
-    /// Describes a read that did not find a key which existed before its call.
+    /// Describes a read that did not find a key that existed before its call.
     fn missing_key(&self, key: Key, element: &Element<'_>, read: &Operation) -> Violation {
         let ms = (read.call - element.since) as f64 / 1e6;
         let (anomaly, later) = match element.last_seen > read.call {
@@ -190,7 +190,8 @@ impl<'a, 'b> Elements<'a, 'b> {
         violation(anomaly, why, read, &[element.writer, element.proof])
     }
 
-    /// Describes a read that found a key, but not one which existed before that key was written.
+    /// Describes a read that found the key `later` but missed `key`, which existed before `later` was
+    /// written.
     fn missing_predecessor(&self, key: Key, later: Key, read: &Operation) -> Violation {
         let (element, writer) = (&self.by_key[&key], self.by_key[&later].writer);
         let ms = (writer.call - element.since) as f64 / 1e6;
@@ -202,7 +203,7 @@ impl<'a, 'b> Elements<'a, 'b> {
         violation("causal-reverse", why, read, &[element.writer, element.proof, writer])
     }
 
-    /// Reports pairs of range reads that each found a key which the other one missed.
+    /// Reports pairs of range reads in which each read found a key that the other missed.
     fn check_order(&self, ranges: &mut [Range<'a>], findings: &mut Findings) {
         ranges.sort_by_key(|range| range.keys.len());
         for pair in ranges.windows(2) {
@@ -235,7 +236,7 @@ impl<'a, 'b> Elements<'a, 'b> {
     }
 }
 
-/// A range read, and which of the keys it found.
+/// A range read and the write-once keys that it found.
 struct Range<'a> {
     read: &'a Operation,
     /// The keys in ascending order.
@@ -243,7 +244,7 @@ struct Range<'a> {
 }
 
 impl Range<'_> {
-    /// Returns a key that this read found, and `other` did not.
+    /// Returns a key that this read found and `other` did not.
     fn only(&self, other: &Range<'_>) -> Option<Key> {
         let mut rest = other.keys.iter().peekable();
         self.keys.iter().copied().find(|key| {
@@ -272,7 +273,7 @@ fn future_read(key: &Text, element: &Element<'_>, read: &Operation) -> Violation
     )
 }
 
-/// Creates a violation by a read, with the other operations that prove it.
+/// Creates a violation for a read, with the other operations that prove it.
 fn violation(anomaly: &'static str, why: String, read: &Operation, others: &[&Operation]) -> Violation {
     let mut operations: Vec<u64> = [read].iter().chain(others).map(|operation| operation.index).collect();
     operations.dedup();

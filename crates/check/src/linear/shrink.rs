@@ -1,7 +1,7 @@
 //! Reduces the operations of a projection to a small set that still has no valid order.
 //!
-//! Removing an operation must not create a violation, so only two kinds may go: operations that
-//! change nothing; and writes whose value no remaining operation requires, if all remaining
+//! Removing an operation must not create a violation, so only two kinds can be removed: read-only
+//! operations, and writes whose value no remaining operation requires, provided that all remaining
 //! preconditions are positive ([`Precondition::is_positive`]). A valid order of the whole history
 //! would remain valid without them.
 
@@ -22,7 +22,7 @@ const SHRINK_MAX: Duration = Duration::from_secs(3);
 
 /// Operations that have no valid order.
 pub struct Counterexample<'a, 'b> {
-    /// The operations, in order of call.
+    /// The operations, in call order.
     pub ops: Vec<Op<'a>>,
     pub values: &'b mut Values<'a>,
     /// The possible initial states.
@@ -45,14 +45,14 @@ impl<'a> Counterexample<'a, '_> {
         }
     }
 
-    /// Cuts the history at the earliest return, from `from` on, at which it no longer has a valid
-    /// order.
+    /// Truncates the history to the shortest prefix that has no valid order and ends at or after
+    /// `from`.
     fn cut(&mut self, from: Nanos) {
         let all = self.ops.clone();
         let mut ends: Vec<Nanos> =
             all.iter().map(|op| op.ret).filter(|ret| (from..NEVER).contains(ret)).collect();
         ends.sort_unstable();
-        // The first return is the most likely one.
+        // Try the first return first, since it is the most likely cut point.
         let (mut low, mut guess, mut high) = (0, 0, ends.len());
         while low < high && Instant::now() < self.limits.deadline {
             if self.accept(prefix(&all, ends[guess])) {
@@ -64,7 +64,7 @@ impl<'a> Counterexample<'a, '_> {
         }
     }
 
-    /// Removes the preconditions of writes that are not positive, if the violation remains. Weaker
+    /// Drops non-positive preconditions from writes, provided that the violation remains. Weaker
     /// preconditions cannot create a violation, and they allow more operations to be removed.
     fn weaken(&mut self) {
         let mut ops = self.ops.clone();
@@ -90,7 +90,7 @@ impl<'a> Counterexample<'a, '_> {
         }
     }
 
-    /// Returns the operations without those in the range that may be removed.
+    /// Returns the operations that remain after dropping the removable ones in `range`.
     fn without(&self, range: std::ops::Range<usize>, of: impl Fn(&Op<'_>) -> bool) -> Vec<Op<'a>> {
         let mut removed: Vec<bool> =
             self.ops.iter().enumerate().map(|(at, op)| range.contains(&at) && of(op)).collect();
@@ -132,7 +132,7 @@ impl<'a> Counterexample<'a, '_> {
         is_needed
     }
 
-    /// Replaces the operations by `ops`, if those have no valid order either.
+    /// Replaces the operations with `ops` if `ops` has no valid order either.
     fn accept(&mut self, ops: Vec<Op<'a>>) -> bool {
         let limits = self.limits;
         let is_violation = self

@@ -1,9 +1,9 @@
-//! The values that several keys have at the same time.
+//! Search states, each of which assigns a value to every key.
 
 use std::collections::HashMap;
 
-/// Id of a state: of the values of all keys in a projection. Equal states have equal ids. If there
-/// is only one key, its state is the id of its value.
+/// Identifies a state, that is, the values of all keys in a projection. Equal states have equal
+/// ids. If there is only one key, its state is the id of its value.
 pub type StateId = u32;
 
 /// The states that a search has reached.
@@ -19,7 +19,7 @@ pub struct States {
     ids: HashMap<(u32, u32), u32>,
 }
 
-/// Approximate memory of a tree, including its share of a hash map that is half full.
+/// Approximate size of a tree, including its share of a hash map that is half full.
 const TREE_BYTES: usize = size_of::<(u32, u32)>() + 2 * (size_of::<((u32, u32), u32)>() + 1);
 
 impl States {

@@ -8,10 +8,10 @@ use super::{
 };
 use crate::history::Nanos;
 
-/// Simplifies open operations, which may take effect at any later time or never. Sets an end for
-/// those whose values were observed, and removes those that cannot affect the result.
+/// Simplifies open operations, which may take effect at any later time or never. Sets a return time
+/// for those whose values were observed, and removes those that cannot affect the result.
 ///
-/// If an answer contains a value that only one operation can have written, that operation took
+/// If an answer contains a value that only one operation could have written, that operation took
 /// effect before the answer. If no answer contains the value of an open operation, and all
 /// preconditions are positive (`Precondition::is_positive`), no other operation depends on it.
 /// Every valid order then stays valid without it, so it can be removed.
@@ -49,8 +49,8 @@ pub fn tighten<'a>(ops: &mut Vec<Op<'a>>, values: &Values<'a>, initial: &[StateI
     ops.iter_mut().for_each(|op| op.ret = op.ret.max(op.call));
 }
 
-/// Returns, for each observed element, the end and the position of the first operation whose answer
-/// contains it.
+/// Returns, for each observed element, the return time and position of the first operation whose
+/// answer contains it.
 fn observed<'a>(ops: &[Op<'a>], values: &Values<'a>) -> HashMap<Element<'a>, (Nanos, u32)> {
     let mut needed: HashMap<ValueId, (Nanos, u32)> = HashMap::new();
     for op in ops {

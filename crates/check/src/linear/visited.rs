@@ -57,7 +57,7 @@ fn mix(mut x: u64) -> u64 {
     x ^ (x >> 31)
 }
 
-/// Uses a key, which is already a hash, as its own hash.
+/// A pass-through hasher for keys that are already hashes.
 #[derive(Default)]
 struct IdentityHasher(u64);
 
@@ -91,8 +91,8 @@ struct Entry {
     start: u64,
 }
 
-/// Approximate memory of an entry without its words, including its share of a hash map that is half
-/// full.
+/// Approximate size of an entry apart from its words, including its share of a hash map that is
+/// half full.
 const ENTRY_BYTES: usize = size_of::<Entry>() + 2 * (size_of::<(u64, u32)>() + 1);
 
 impl Visited {

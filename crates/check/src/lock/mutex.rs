@@ -1,4 +1,4 @@
-//! Locks without tokens and leases, such as that of Jepsen. They are held until they are released.
+//! Locks without tokens or leases, such as Jepsen's mutex. They are held until they are released.
 
 use crate::{
     history::{Action, Operation, Outcome},
@@ -7,7 +7,7 @@ use crate::{
     promises::{Broken, Promises, TIER},
 };
 
-/// Returns whether none of the calls of a lock has a token or an end of its lease.
+/// Returns whether none of a lock's calls carries a token or a lease deadline.
 pub fn is_mutex(calls: &[&Operation]) -> bool {
     calls.iter().all(|call| {
         matches!(
@@ -17,8 +17,8 @@ pub fn is_mutex(calls: &[&Operation]) -> bool {
     })
 }
 
-/// Checks that the lock was acquired only while it was free, and released only while it was held.
-/// A release that failed was not done.
+/// Checks that the lock was acquired only while it was free, and released only while it was held. A
+/// failed release has no effect.
 pub fn check(name: &str, mut calls: Vec<&Operation>, options: &Options, promises: &mut Promises) {
     calls.retain(|call| !matches!(call.outcome, Outcome::Fail(_)));
     promises.checked("mutual-exclusion", calls.iter().filter(|call| call.is_ok()).count() as u64);

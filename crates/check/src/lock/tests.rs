@@ -99,7 +99,7 @@ fn guarded_writes_are_applied_only_with_the_current_token() {
     assert_eq!(names(&history(&over)), [""; 0]);
 }
 
-/// Parses calls of a lock without tokens: `+0` is an acquisition by process 0, `-0` its release,
+/// Parses calls to a lock without tokens: `+0` is an acquisition by process 0, `-0` its release,
 /// `!-0` a release that failed, and `?-0` one with an unknown outcome.
 fn mutex(calls: &str) -> History {
     let mut rows = String::new();

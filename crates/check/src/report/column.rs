@@ -5,8 +5,9 @@ use serde::{Serialize, Serializer, ser::SerializeMap};
 /// Digits for numbers below 64. None of them needs to be escaped in JSON or HTML.
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
-/// One field of many rows. JSON holds the shortest of three forms: a string with one digit per
-/// number, the differences between neighbours as `{"d": […]}`, or the numbers themselves.
+/// The values of one field across many rows. It is serialized in the shortest of three forms: a
+/// string with one digit per number, the differences between neighbours as `{"d": […]}`, or the
+/// numbers themselves.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Column {
     /// Numbers below 64, one digit each.

@@ -10,14 +10,14 @@ use crate::{
     history::{Fault, FaultKind, Nanos, Operation, Outcome},
 };
 
-/// Minimum duration of a fault, in nanoseconds. Killing a leader takes an instant, but its effects
+/// Minimum duration of a fault, in nanoseconds. Killing a leader is instantaneous, but its effects
 /// last longer.
 pub const PHASE_MIN: Nanos = 1_000_000_000;
 
 /// A comparison of all classes of operations.
 #[derive(Debug, Serialize)]
 pub struct Comparison {
-    /// Parts of the run: without faults, and with faults of each kind.
+    /// The phases of the run: one without faults, and one for each kind of fault.
     pub phases: Vec<Phase>,
     /// Measurements for each class in [`CLASSES`].
     pub costs: Vec<Cost>,
@@ -45,7 +45,7 @@ pub struct Cost {
     pub unknown: u64,
     /// Median latency of answered operations, in milliseconds.
     pub p50_ms: Option<f64>,
-    /// 99th percentile of their latency.
+    /// 99th percentile latency of answered operations, in milliseconds.
     pub p99_ms: Option<f64>,
     /// For each phase: the number of operations that overlap it, and how many of them were
     /// answered.
@@ -187,8 +187,7 @@ fn stale(found: Vec<(Nanos, u64, u64)>) -> Option<Stale> {
     })
 }
 
-/// Returns a percentile: the smallest value that is not exceeded by `percent` % of the sorted
-/// values.
+/// Returns the nearest-rank percentile of the sorted values.
 pub fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
     let rank = (sorted.len() * percent).div_ceil(100);
     sorted.get(rank.saturating_sub(1)).copied()

@@ -43,7 +43,7 @@ pub struct Page<'a> {
 pub struct Counts {
     pub operations: usize,
     pub ok: usize,
-    /// Operations that were certainly not applied.
+    /// Operations that were definitely not applied.
     pub failed: usize,
     /// Operations with an unknown outcome.
     pub unknown: usize,
@@ -64,7 +64,7 @@ struct Named<'a> {
     meaning: &'static str,
 }
 
-/// A row of the table of levels.
+/// A row in the table of levels.
 #[derive(Debug, Serialize)]
 struct LevelRow<'a> {
     name: &'a str,
@@ -106,7 +106,7 @@ struct FaultRow<'a> {
     meaning: &'static str,
     what: &'a str,
     nodes: &'a [u64],
-    /// Microseconds.
+    /// Start time, in microseconds.
     from: u64,
     to: Option<u64>,
     landed: bool,
@@ -141,7 +141,7 @@ impl<'a> Page<'a> {
     }
 }
 
-/// Returns the guarantees of reads and writes that were tested at any level.
+/// Returns the read and write guarantees that were tested at any level.
 fn guarantees(findings: &Findings) -> Vec<&'static str> {
     let at_levels = all_counts(findings).filter(|(level, name, _)| glossary::promise(level, name).is_none());
     let names: BTreeSet<&'static str> = at_levels.map(|(_, name, _)| name).collect();
@@ -249,7 +249,7 @@ fn times(count: u64) -> String {
     }
 }
 
-/// Formats a number with commas between thousands.
+/// Formats a number with commas as thousands separators.
 pub fn grouped(number: u64) -> String {
     let digits = number.to_string();
     let mut text = String::new();

@@ -4,8 +4,8 @@ use quorate_types::Level;
 
 use crate::history::{Action, FaultKind, Operation};
 
-/// Classes of operations, with an explanation of each: the levels of reads from strong to weak,
-/// then writes, then locks and leases.
+/// Classes of operations, with an explanation of each: the read levels from strong to weak, then
+/// writes, then locks and leases.
 pub const CLASSES: [(&str, &str); 10] = [
     ("linearizable", "Sees every write that was acknowledged before the read began. Relies on no clock."),
     ("log", "As linearizable, but sends a marker through the log. It serves as the baseline for costs."),
@@ -89,8 +89,8 @@ const PROMISES: [(&str, &str, &str); 18] = [
     ("locks", "held-while-sure", "A client does not lose a lock before its lease can expire."),
 ];
 
-/// Returns the display position and the explanation of a guarantee of watches, leases or locks.
-/// Returns `None` for the guarantees of levels.
+/// Returns the display position and explanation of a watch, lease or lock guarantee. Returns `None`
+/// for the guarantees of consistency levels.
 pub fn promise(subject: &str, name: &str) -> Option<(usize, &'static str)> {
     let position = PROMISES.iter().position(|(of, known, _)| (*of, *known) == (subject, name))?;
     Some((position, PROMISES[position].2))

@@ -61,7 +61,7 @@ pub fn save(history: &History, findings: &Findings, path: &Path) -> io::Result<(
     file.flush()
 }
 
-/// Writes the report of a history and its findings.
+/// Writes the report for a history and its findings.
 pub fn write(history: &History, findings: &Findings, out: &mut impl Write) -> io::Result<()> {
     write!(out, "{HEAD}{STYLE}</style>\n</head>\n{BODY}")?;
     out.write_all(b"<script type=\"application/json\" id=\"data\">")?;

@@ -16,7 +16,7 @@ pub struct Row {
     /// Number of the first session.
     pub session: u64,
     pub sessions: usize,
-    /// Class of most operations in the row.
+    /// The most common operation class in the row.
     pub class: usize,
     /// Number of lanes, which is the maximum number of overlapping operations.
     pub lanes: usize,

@@ -58,7 +58,8 @@ fn fault(kind: FaultKind, (from, to): (u64, u64)) -> Fault {
     Fault { kind, what: String::new(), nodes: vec![], from: from * MS, to, landed: true, breaks: None }
 }
 
-/// Writes sample pages to look at: `cargo test report::tests::sample_pages -- --ignored`.
+/// Writes sample pages for manual inspection:
+/// `cargo test report::tests::sample_pages -- --ignored`.
 #[test]
 #[ignore = "writes files to look at"]
 fn sample_pages() {

@@ -170,7 +170,7 @@ fn event(event: &Event) -> String {
     }
 }
 
-/// Shortens a string to a number of characters, if it is longer.
+/// Truncates a string to the given number of characters.
 pub fn clip(text: String, characters: usize) -> String {
     match text.char_indices().nth(characters) {
         None => text,

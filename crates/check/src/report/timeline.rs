@@ -1,4 +1,4 @@
-//! The data of the timeline: operations, messages on watches, and periods in which locks were held.
+//! Timeline data: operations, watch messages, and periods in which locks were held.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -15,8 +15,8 @@ use crate::{
     history::{Action, Delivery, DeliveryKind, Nanos, Operation, Outcome},
 };
 
-/// Number of operations to draw. From a longer history, the timeline shows all operations that
-/// findings refer to, and an even selection of the others.
+/// Number of operations to draw. For a longer history, the timeline shows all operations that
+/// findings refer to, and an evenly spaced sample of the others.
 const OPERATIONS_MAX: usize = 150_000;
 /// Number of messages to draw. Openings and cancellations of watches are always drawn.
 const DELIVERIES_MAX: usize = 50_000;
@@ -26,17 +26,17 @@ const HOLDS_MAX: usize = 20_000;
 const DETAIL_MAX: usize = 300;
 /// Maximum length in a long history, for operations that no finding refers to.
 const DETAIL_MAX_LONG: usize = 60;
-/// Number of operations from which on a history is long.
+/// A history with at least this many operations counts as long.
 const LONG: usize = 20_000;
 
-/// All data of the timeline. Times are in microseconds.
+/// The data needed to draw the timeline. Times are in microseconds.
 #[derive(Debug, Serialize)]
 pub struct Timeline {
     /// End of the last operation or event.
     pub end: u64,
     /// Rows of sessions. Short sessions share a row.
     pub rows: Vec<Row>,
-    /// The drawn operations, in order of call.
+    /// The drawn operations, in call order.
     pub operations: Operations,
     pub total: usize,
     /// Id and prefix of each watch.
@@ -112,10 +112,10 @@ pub struct Hold {
     process: u64,
     /// Index of the acquisition.
     operation: u64,
-    /// Time of the answer to the acquisition, in microseconds.
+    /// Time at which the client received the grant, in microseconds.
     from: u64,
-    /// Time at which the client released the lock or could no longer be sure to hold it; `None` if
-    /// unknown.
+    /// Time at which the client released the lock or could no longer be sure that it held it;
+    /// `None` if unknown.
     to: Option<u64>,
 }
 
@@ -165,8 +165,8 @@ fn named(findings: &Findings) -> HashSet<u64> {
     findings.violations.iter().flat_map(|violation| &violation.operations).chain(worst).copied().collect()
 }
 
-/// Returns all items that must be kept, and an even selection of the others, so that about `max`
-/// remain.
+/// Returns all items that must be kept, and an evenly spaced sample of the others, so that about
+/// `max` remain.
 fn thinned<T>(all: &[T], max: usize, keep: impl Fn(&T) -> bool) -> Vec<&T> {
     let step = all.len().div_ceil(max).max(1);
     all.iter().enumerate().filter(|(at, one)| at % step == 0 || keep(one)).map(|(_, one)| one).collect()

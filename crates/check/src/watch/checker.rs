@@ -19,8 +19,8 @@ pub(super) struct WatchChecker<'a, 'b, 'c> {
     known: &'b KnownChanges<'a>,
     promises: &'b mut Promises<'c>,
     prefix: &'a str,
-    /// The first revision that the watch must deliver. If it was opened without one, it is known
-    /// only after the first message.
+    /// The first revision that the watch must deliver. If the watch was opened without a start
+    /// revision, this is known only after the first message.
     start: Option<Revision>,
     last: Revision,
     /// Revision up to which the watch has reported progress.
@@ -30,7 +30,7 @@ pub(super) struct WatchChecker<'a, 'b, 'c> {
     compacted: bool,
     delivered: HashSet<(Revision, &'a str)>,
     keys: HashMap<&'a str, &'a Event>,
-    /// Contradictions to earlier events. They are reported only if no event is missing, since a
+    /// Inconsistencies with earlier events. They are reported only if no event is missing, since a
     /// missing event would explain them.
     contradictions: Vec<(&'static str, Broken)>,
     is_broken: bool,

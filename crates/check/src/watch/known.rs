@@ -50,7 +50,7 @@ impl<'a> KnownChanges<'a> {
                 watch: Some(delivery.watch),
             }));
         }
-        // Sorts operations before watches, so that merged changes name the operation.
+        // Sort operations before watches, so that merged changes name the operation.
         changes.sort_by_key(|change| (change.revision, change.key, change.watch));
         promises.checked("consistent", changes.len() as u64);
         let mut kept: Vec<Change> = Vec::with_capacity(changes.len());
@@ -92,7 +92,7 @@ fn merge<'a>(last: &mut Change<'a>, change: Change<'a>, promises: &mut Promises)
     last.value = last.value.or(change.value);
 }
 
-/// Returns the changes that the operation certainly made.
+/// Returns the changes that the operation definitely made.
 fn changes_of(operation: &Operation) -> Vec<Change<'_>> {
     if !operation.is_ok() || operation.revision() == 0 {
         return vec![];

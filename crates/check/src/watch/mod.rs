@@ -1,5 +1,5 @@
-//! T4, watches: each event is delivered exactly once, in order of revision, and each revision
-//! completely.
+//! T4, watches: events are delivered exactly once and in revision order, and each revision is
+//! delivered in full.
 //!
 //! The guarantees are those that etcd's robustness tests check for its watches (`tests/robustness`
 //! in its repository): filterable, ordered, unique, atomic, reliable, resumable, bookmarkable,
@@ -7,8 +7,8 @@
 //! compacted event, and delivers nothing after it was cancelled.
 //!
 //! Each watch is checked as a whole, across all its resumptions. It is compared with the known
-//! changes: those that any watch delivered, and those in acknowledged writes. A missing event is
-//! not noticed if nothing else shows it.
+//! changes: those that any watch delivered, and those in acknowledged writes. A missing event goes
+//! undetected if neither source contains it.
 
 mod checker;
 mod known;

@@ -1,4 +1,4 @@
-//! Tests each guarantee of watches, kept and violated.
+//! Tests each watch guarantee with both valid and invalid histories.
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
@@ -117,8 +117,8 @@ fn versions_and_previous_values_follow_from_the_events_before() {
     assert_eq!(anomalies(&second), [""; 0]);
 }
 
-/// Generates complete, ordered watches of random changes, with one event per message. They are
-/// resumed now and then.
+/// Generates complete, ordered watches of random changes, with one event per message. The watches
+/// are occasionally resumed.
 fn whole(rng: &mut StdRng) -> History {
     let mut past = vec![];
     let mut versions = [0_u64; 4];

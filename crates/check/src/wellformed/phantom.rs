@@ -1,7 +1,7 @@
 //! Checks the origin of every value that was observed.
 //!
-//! Some operation must have written the value. It must not have failed, and its call must precede
-//! the end of the read. An operation with an unknown outcome may be the writer.
+//! Some operation must have written the value. That operation must not have failed, and its call
+//! must precede the end of the read. An operation with an unknown outcome may be the writer.
 
 use std::collections::HashMap;
 
@@ -18,7 +18,7 @@ use crate::{
 /// The operations that may have written a value.
 #[derive(Clone, Copy, Default)]
 struct Origin {
-    /// Call and index of the earliest operation that wrote the value or may have.
+    /// Call time and index of the earliest operation that could have written the value.
     possible: Option<(Nanos, u64)>,
     /// An operation that would have written the value, but failed.
     failed: Option<u64>,
@@ -134,7 +134,7 @@ fn judge(index: &Index<'_>, observation: Observation<'_>, origin: Origin) -> Opt
 }
 
 /// Returns whether the value may predate the history. Values without a revision, such as those from
-/// comparisons, may do so whenever the store may have contained data.
+/// comparisons, may predate it unless the store is known to have started empty.
 fn may_predate_history(index: &Index<'_>, observation: Observation<'_>) -> bool {
     match observation.mod_revision {
         0 => index.has_past(),

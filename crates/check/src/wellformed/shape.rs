@@ -1,4 +1,4 @@
-//! Checks whether a recorder can have written the history.
+//! Checks that the history is one that a correct recorder could have written.
 
 use std::collections::{HashMap, HashSet};
 
@@ -95,7 +95,7 @@ fn repeated_key(action: &Action) -> Option<&Text> {
     found.windows(2).find(|pair| pair[0].0 == pair[1].0).map(|pair| &pair[0].0)
 }
 
-/// Reports processes that made a request before their last one had ended.
+/// Reports processes that made a request before their previous one had completed.
 fn one_at_a_time(history: &History, findings: &mut Findings) {
     let mut order: Vec<&Operation> = history.operations.iter().collect();
     order.sort_by_key(|operation| (operation.call, operation.ret));

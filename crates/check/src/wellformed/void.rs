@@ -1,8 +1,9 @@
-//! Finds histories that prove nothing, such as that of a cluster which never answered.
+//! Finds histories that prove nothing, such as one from a cluster that never answered.
 
 use crate::history::{Action, Delivery, DeliveryKind, History, Operation, Step};
 
-/// Returns why no answer in the history can contradict another one. Returns `None` if one can.
+/// Returns why the history is void, meaning that none of its answers could contradict another.
+/// Returns `None` otherwise.
 pub fn reason(history: &History) -> Option<&'static str> {
     let has_events = |delivery: &Delivery| matches!(delivery.kind, DeliveryKind::Events(_));
     if history.deliveries.iter().any(has_events) {
@@ -23,7 +24,7 @@ pub fn reason(history: &History) -> Option<&'static str> {
     is_blind.then_some("no read succeeded, so nothing shows whether the store kept the writes")
 }
 
-/// Returns whether the answer says more than that the request was executed.
+/// Returns whether the answer carries more than an acknowledgement.
 fn has_result(action: &Action) -> bool {
     match action {
         Action::Write { .. } | Action::Delete { .. } | Action::Attach { .. } => false,

@@ -1,10 +1,10 @@
 //! Checks revisions without a known writer.
 //!
-//! If the history contains every change, such a revision was created by a write with an unknown
-//! outcome, which was called before any answer contained a later revision. A greedy assignment
-//! decides whether enough such writes exist: sort both and give each revision the earliest
-//! remaining call. Whether an assignment also explains the answers is decided by trying all of
-//! them, if they are few.
+//! If the history contains every change, such a revision was created by a write that has an unknown
+//! outcome and was called before any answer contained a later revision. A greedy assignment decides
+//! whether enough such writes exist: sort the revisions and the calls, and give each revision the
+//! earliest remaining call. If there are few enough possible assignments, all of them are tried to
+//! see whether one also explains the answers.
 
 use quorate_types::Revision;
 
@@ -21,14 +21,14 @@ use crate::{
 
 /// Maximum number of assignments to try. Each replays the history.
 const TRIES_MAX: usize = 5_000;
-/// Maximum number of operations to replay in all tries together.
+/// Maximum number of operations to replay across all attempts.
 const REPLAYED_MAX: usize = 2_000_000;
 /// Maximum number of revisions without a writer for which assignments are tried.
 const GAPS_MAX: usize = 32;
 /// Maximum number of steps in the search for assignments.
 const STEPS_MAX: usize = 20_000;
 
-/// Reports revisions that no write can have created.
+/// Reports revisions that no write could have created.
 pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findings) {
     if !index.history.about.complete || order.has_leases || order.gaps.is_empty() {
         return;
@@ -77,7 +77,7 @@ struct Search<'a, 'b> {
     index: &'b Index<'a>,
     order: &'b RevisionOrder<'a>,
     gaps: Vec<(Revision, Nanos)>,
-    /// The writers of the first gaps, by position in the history.
+    /// The writers chosen so far, by position in the history.
     chosen: Vec<u32>,
     tries: usize,
     steps: usize,
@@ -124,8 +124,8 @@ impl Search<'_, '_> {
         })
     }
 
-    /// Returns whether the history is free of violations if the chosen writes created the gaps, and
-    /// the others took no effect.
+    /// Returns whether the history is free of violations, assuming that the chosen writes fill the
+    /// gaps and the others had no effect.
     fn holds(&self) -> bool {
         let answered = |at: &u32| self.index.history.operations[*at as usize].is_ok();
         if self.order.unobserved.iter().any(|at| answered(at) && !self.chosen.contains(at)) {

@@ -1,11 +1,12 @@
 //! T1: checks the history against the revisions in its answers.
 //!
-//! Every answer contains its revision, so the order that explains the history need not be searched
-//! for. It is the order by revision, with the write that created a revision before the reads of it.
-//! The tier replays all writes in this order, compares every answer with the replayed state, and
-//! checks that no operation comes before one that had ended when it was called. If both hold, the
-//! order is a linearization as defined by Herlihy and Wing (1990), or a strict serialization if
-//! transactions involve several keys. Otherwise the store or its revisions are wrong.
+//! Every answer contains its revision, so there is no need to search for an order that explains the
+//! history. Operations are sorted by revision, and the write that created a revision precedes the
+//! reads that observed it. The tier replays all writes in this order, compares every answer with
+//! the replayed state, and checks that no operation comes before one that completed before it was
+//! called. If both hold, the order is a linearization as defined by Herlihy and Wing (1990), or a
+//! strict serialization if transactions involve several keys. Otherwise the store or its revisions
+//! are wrong.
 //!
 //! A write with an unknown outcome belongs to the revision at which its value was observed. Writes
 //! that were never observed may have created revisions without a known writer (gaps). Around a gap,
@@ -31,7 +32,7 @@ pub const TIER: &str = "t1";
 pub struct Replay {
     /// For each key, the revisions that changed it, in ascending order.
     pub changes: Vec<Vec<Revision>>,
-    /// All changes, in order of revision.
+    /// All changes, in revision order.
     pub log: Vec<ReplayedChange>,
     /// Operations whose answers contradict the state at their revision, by position in the history,
     /// with an explanation.

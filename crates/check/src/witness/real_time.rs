@@ -1,7 +1,7 @@
-//! Checks whether the order by revision respects real time.
+//! Checks whether revision order respects real time.
 //!
-//! No operation may come after one that was called after its end. When walking through the order,
-//! it suffices to remember the latest call so far.
+//! An operation must precede every operation that was called after it returned. To check this in
+//! one pass, it suffices to track the latest call time so far.
 
 use super::{
     TIER,
@@ -28,8 +28,9 @@ impl Latest {
     }
 }
 
-/// Reports operations that come after one that was called after their end. Reads at levels that do
-/// not promise real time need only come after writes that had been called.
+/// Reports operations that are ordered after an operation that began only after they returned.
+/// Reads at levels without a real-time guarantee are compared only with writes: they must not
+/// observe a write that had not yet been called.
 pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findings) {
     let (mut all, mut writes) = (Latest::default(), Latest::default());
     let mut blamed = None;

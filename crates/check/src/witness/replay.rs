@@ -1,4 +1,4 @@
-//! Applies all changes in order of revision, and compares every answer with the state.
+//! Applies all changes in revision order, and compares every answer with the state.
 
 use quorate_types::Revision;
 
@@ -183,7 +183,7 @@ impl<'a> Replayer<'a, '_> {
         let may_have_changed = self.may_have_changed(key, origin.revision);
         let state = &mut self.states[key as usize];
         let known = state.known && !may_have_changed;
-        // Leaves a placeholder, because `State::set` must see that the key exists.
+        // Leave a placeholder, because `State::set` must see that the key exists.
         let before = state.value.as_mut().map(|value| std::mem::replace(value, Value::Text("")));
         let mut value = before.unwrap_or(Value::List(vec![]));
         value.push(element);
@@ -236,8 +236,8 @@ impl<'a> Replayer<'a, '_> {
         self.check_key_claim(current, self.index.key(key), claim);
     }
 
-    /// Compares a claim with the state of the key. A claim that only an unobserved write or the end
-    /// of a lease can explain replaces the state.
+    /// Compares a claim with the state of the key. A claim that only an unobserved write or a lease
+    /// expiry or revocation can explain replaces the state.
     fn check_key_claim(&mut self, current: Current<'a>, key: Key, claim: Claim<'a>) {
         if !self.index.is_known(key) {
             return;
@@ -300,7 +300,7 @@ impl<'a> Replayer<'a, '_> {
         };
     }
 
-    /// Returns whether an unobserved write or the end of a lease can explain the claim.
+    /// Returns whether an unobserved write or a lease expiry or revocation can explain the claim.
     fn is_explained(&self, key: Key, claim: Claim<'_>, sees: Revision) -> bool {
         let state = &self.states[key as usize];
         let is_absence = matches!(claim, Claim::Absent | Claim::List([]));
@@ -324,7 +324,7 @@ impl<'a> Replayer<'a, '_> {
         self.has_unobserved_write(key, gap, fits)
     }
 
-    /// Returns whether an unobserved write may have made a fitting change in the gap.
+    /// Returns whether an unobserved write may have made a change in the gap that satisfies `fits`.
     fn has_unobserved_write(
         &self,
         key: Key,
@@ -403,7 +403,8 @@ impl<'a> Replayer<'a, '_> {
         self.report(current, "wrong-version", why, &[state.created, state.modified]);
     }
 
-    /// Reports a violation by the current operation, together with the writers of some revisions.
+    /// Reports a violation by the current operation, together with the writers of the given
+    /// revisions.
     fn report(&mut self, current: Current<'a>, anomaly: &'static str, why: String, revisions: &[Revision]) {
         let operations = &self.index.history.operations;
         let mut witness = vec![current.operation.index];

@@ -18,10 +18,10 @@ use crate::{
 pub struct RevisionOrder<'a> {
     /// Operations by revision, writes first.
     pub entries: Vec<Entry>,
-    /// Observed changes without a known writer, in order of revision.
+    /// Observed changes without a known writer, in revision order.
     pub unattributed: Vec<(Revision, Key, Option<&'a str>)>,
-    /// Writes that may have been applied but were not observed, by position in the history, in
-    /// order of call.
+    /// Writes that may have been applied but were not observed, by position in the history, in call
+    /// order.
     pub unobserved: Vec<u32>,
     /// Unobserved writes of each key.
     pub unobserved_by_key: HashMap<Key, Vec<u32>>,
@@ -38,8 +38,8 @@ pub struct Gap {
     pub from: Revision,
     /// Last revision, inclusive.
     pub to: Revision,
-    /// End of the first operation whose answer contains the last revision or a later one. The
-    /// writers were called before.
+    /// Return time of the first operation whose answer contains the last revision or a later one.
+    /// The gap's writers must have been called by then.
     pub deadline: Nanos,
 }
 
@@ -211,7 +211,7 @@ fn acknowledged_writers(index: &Index<'_>) -> Writers {
     }
     for operation in operations.iter().filter(|operation| operation.is_ok() && operation.revision() > 0) {
         // Revoking a lease without keys creates no revision; the answer may then contain another
-        // operation's.
+        // operation's revision.
         match &operation.action {
             Action::Acquire { token: Some(token), .. } => {
                 writers.positions.entry(*token).or_insert(None);
@@ -235,8 +235,8 @@ struct Attribution<'a, 'b> {
 type ObservedChange<'a> = (Key, &'a str, Revision);
 
 impl<'a> Attribution<'a, '_> {
-    /// Returns the observed changes at revisions that no answer claims, each with a position of a
-    /// read that observed it. Changes observed only by watches have none.
+    /// Returns the observed changes at revisions that no answer claims, each with the position of a
+    /// read that observed it. Changes observed only by watches have no position.
     fn observed_changes(&mut self) -> HashMap<ObservedChange<'a>, Option<u32>> {
         let mut changes = HashMap::new();
         let index = self.index;
@@ -263,7 +263,7 @@ impl<'a> Attribution<'a, '_> {
         changes
     }
 
-    /// Assigns each change to its writer, if exactly one operation can have made it. The others
+    /// Assigns each change to its writer, if exactly one operation could have made it. The others
     /// stay unattributed.
     fn assign_writers(&mut self, changes: HashMap<ObservedChange<'a>, Option<u32>>) {
         let mut writers: HashMap<(Key, &str), Vec<u32>> =

@@ -16,7 +16,7 @@ pub struct State<'a> {
     pub modified: Revision,
     /// Revision at which the key was created.
     pub created: Revision,
-    /// Number of changes since then.
+    /// Number of changes since the key was created.
     pub version: u64,
     /// Last revision at which an answer or a write confirmed this state.
     pub confirmed: Revision,
@@ -75,7 +75,7 @@ impl<'a> State<'a> {
         State { counted: true, known: true, ..State::default() }
     }
 
-    /// Sets the key at a revision. One revision may set a key several times, which counts as one
+    /// Sets the key at a revision. One revision can set a key several times, which counts as one
     /// change.
     pub fn set(&mut self, value: Value<'a>, revision: Revision) {
         if self.value.is_none() && self.known {
@@ -124,8 +124,8 @@ pub enum Claim<'a> {
 }
 
 impl Claim<'_> {
-    /// Returns whether value and revision match the state. Create revision and version are compared
-    /// separately.
+    /// Returns whether the value and revision match the state. The create revision and version are
+    /// compared separately.
     pub fn holds(&self, state: &State<'_>) -> bool {
         match (self, &state.value) {
             (Claim::Absent, value) => value.is_none(),

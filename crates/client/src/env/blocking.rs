@@ -11,9 +11,9 @@ use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 
 use super::simulation::is_simulated;
 
-/// Runs `work` on a thread where it may block. It starts immediately and runs to its end, even if
-/// the returned future is dropped. In a simulation, `work` runs before this function returns, and
-/// takes no simulated time.
+/// Runs `work` on a thread where it may block. It starts immediately and runs to completion, even if the
+/// returned future is dropped. In a simulation, `work` runs before this function returns, and takes no
+/// simulated time.
 pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     if is_simulated() {
         let done = catch_unwind(AssertUnwindSafe(work));
@@ -22,12 +22,12 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
     Either::Left(spawn_blocking(work).map_err(|error| BlockingError(error.to_string())))
 }
 
-/// A future for the result of [`blocking`] work. It runs on another thread or, in a simulation, is
-/// done.
+/// A future for the result of [`blocking`] work. The work runs on another thread; in a simulation, the future
+/// is ready immediately.
 pub type Blocking<T> =
     Either<MapErr<JoinHandle<T>, fn(JoinError) -> BlockingError>, Ready<Result<T, BlockingError>>>;
 
-/// The work panicked, or the runtime stopped before it was done.
+/// The work panicked, or the runtime shut down before the work finished.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct BlockingError(String);

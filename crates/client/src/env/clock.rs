@@ -1,4 +1,4 @@
-//! Monotonic time on one machine, and its time of day.
+//! A machine's monotonic time and wall-clock time.
 
 use std::{ops::Add, time::Duration};
 
@@ -6,17 +6,17 @@ use rustix::time::{ClockId, clock_gettime};
 
 use super::skew::process_time;
 
-/// A point in time on one machine's clock. Moments of different machines cannot be compared.
+/// A point in time on one machine's clock. Moments from different machines cannot be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment(Duration);
 
 impl Moment {
-    /// Creates the moment this long after the clock's origin.
+    /// Creates the moment that lies `since` after the clock's origin.
     pub fn from_origin(since: Duration) -> Moment {
         Moment(since)
     }
 
-    /// The time that passed since `earlier`. Zero if `earlier` is in the future.
+    /// The time elapsed since `earlier`. Zero if `earlier` is in the future.
     pub fn since(self, earlier: Moment) -> Duration {
         self.0.saturating_sub(earlier.0)
     }
@@ -30,7 +30,7 @@ impl Add<Duration> for Moment {
     }
 }
 
-/// A monotonic clock, and the time of day.
+/// A source of monotonic time and wall-clock time.
 pub trait Clock: Send + Sync + 'static {
     /// The current time. It includes the time during which the machine was suspended.
     fn now(&self) -> Moment;
@@ -39,15 +39,14 @@ pub trait Clock: Send + Sync + 'static {
     /// include it, so a leader that sees it grow must not trust its lease.
     fn suspended(&self) -> Duration;
 
-    /// The time of day, since 1970. It can jump in both directions. By default, the clock's origin is
-    /// 1970.
+    /// The wall-clock time since the Unix epoch. It can jump in either direction. The default implementation
+    /// treats the clock's origin as the epoch.
     fn since_1970(&self) -> Duration {
         self.now().since(Moment::from_origin(Duration::ZERO))
     }
 }
 
-/// The machine's clock: `CLOCK_BOOTTIME`. Its difference to `CLOCK_MONOTONIC` is the suspended
-/// time.
+/// The machine's clock: `CLOCK_BOOTTIME`. Its offset from `CLOCK_MONOTONIC` is the time spent suspended.
 pub struct SystemClock;
 
 impl SystemClock {
@@ -63,8 +62,8 @@ impl Clock for SystemClock {
     }
 
     fn suspended(&self) -> Duration {
-        // Monotonic first: if time passes between the two calls, the difference is too large, never
-        // too small.
+        // Read the monotonic clock first: if time passes between the two calls, the difference is too large,
+        // never too small.
         let monotonic = SystemClock::read(ClockId::Monotonic);
         SystemClock::read(ClockId::Boottime).saturating_sub(monotonic)
     }

@@ -1,7 +1,7 @@
 //! The environment: clock, network and randomness. The rest of the code gets them from an [`Env`],
 //! so that the simulator can replace them and control time, faults and every random choice.
 //!
-//! Disk access is not part of it: the log and the storage engine have their own traits.
+//! Disk access is not included: the log and the storage engine have their own traits.
 
 mod blocking;
 mod clock;
@@ -31,7 +31,7 @@ impl Env {
         Env::new(Arc::new(SystemClock), Arc::new(Tcp), Arc::new(random))
     }
 
-    /// Combines custom parts.
+    /// Builds an environment from a custom clock, network and random number source.
     pub fn new(clock: Arc<dyn Clock>, net: Arc<dyn Net>, random: Arc<dyn Fn() -> u64 + Send + Sync>) -> Env {
         Env { clock, net, random }
     }
@@ -41,7 +41,7 @@ impl Env {
         self.clock.now()
     }
 
-    /// The clock, for its [`Clock::suspended`] time.
+    /// The clock, which also reports the [`Clock::suspended`] time.
     pub fn clock(&self) -> &dyn Clock {
         &*self.clock
     }

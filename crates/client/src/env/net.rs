@@ -29,9 +29,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// A connection.
 ///
-/// It deliberately reports that it lacks vectored writes, so that the HTTP/2 library collects the
-/// small frames of many calls in one buffer. With vectored writes it needs 1.7 system calls per
-/// answer instead of 0.2 (measured with 256 clients on 16 connections).
+/// It deliberately reports that it lacks vectored writes, so that the HTTP/2 library collects the small
+/// frames of many calls in one buffer. With vectored writes the library makes 1.7 system calls per answer
+/// instead of 0.2 (measured with 256 clients on 16 connections).
 pub struct BoxIo(Box<dyn Io>);
 
 impl BoxIo {
@@ -85,13 +85,13 @@ pub type Incoming = Pin<Box<dyn Stream<Item = io::Result<BoxIo>> + Send>>;
 
 /// A listening socket.
 pub struct Listener {
-    /// The bound address. If port 0 was requested, it has the port that the system chose.
+    /// The bound address. If port 0 was requested, this contains the port that the system chose.
     pub addr: SocketAddr,
     /// The accepted connections.
     pub incoming: Incoming,
 }
 
-/// Connects and listens.
+/// A network that can open and accept connections.
 pub trait Net: Send + Sync + 'static {
     /// Returns the addresses of `host:port`, in order of preference.
     fn resolve(&self, addr: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
@@ -104,17 +104,17 @@ pub trait Net: Send + Sync + 'static {
     /// Listens on `host:port`.
     fn listen(&self, addr: String) -> BoxFuture<'static, io::Result<Listener>>;
 
-    /// The HTTP/2 keepalive interval. A silent connection gets a ping after this time, and is
-    /// closed if there is no answer within the same time again. Default: 2 s.
+    /// The HTTP/2 keepalive interval. A connection that has been silent this long is pinged, and closed if no
+    /// reply arrives within another interval. Default: 2 s.
     fn keepalive(&self) -> Duration {
         KEEPALIVE
     }
 }
 
 impl dyn Net {
-    /// Connects to the first of these addresses that accepts, and returns its position. An attempt
-    /// that fails, or takes longer than a quarter of a second, starts the next one (RFC 8305,
-    /// "Happy Eyeballs").
+    /// Connects to the first of these addresses that accepts, and returns its position. The next attempt
+    /// starts when the previous one fails or takes longer than a quarter of a second (RFC 8305, "Happy
+    /// Eyeballs").
     ///
     /// # Errors
     /// Returns the last error if no address accepts.
@@ -139,8 +139,8 @@ impl dyn Net {
         }
     }
 
-    /// Configures an endpoint to detect dead connections by keepalive pings while calls are in
-    /// flight. The calls on a dead connection fail.
+    /// Configures an endpoint to detect dead connections with keepalive pings while calls are in flight. The
+    /// calls on a dead connection fail.
     pub fn with_keepalive(&self, endpoint: Endpoint) -> Endpoint {
         let endpoint = endpoint
             .http2_keep_alive_interval(self.keepalive())
@@ -148,14 +148,14 @@ impl dyn Net {
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
         // The HTTP/2 library measures this duration by the real clock, which would make simulations
-        // differ.
+        // nondeterministic.
         match is_simulated() {
             true => endpoint.http2_reset_stream_duration(RESET_STREAMS_KEPT),
             false => endpoint,
         }
     }
 
-    /// Creates a channel to `addr`. It connects on first use, and again after the connection broke.
+    /// Creates a channel to `addr`. It connects on first use and reconnects if the connection breaks.
     ///
     /// # Errors
     /// Fails if `addr` does not have the form `host:port`.
@@ -175,7 +175,7 @@ impl dyn Net {
     }
 }
 
-/// Limits one attempt to connect to another member.
+/// The timeout for one attempt to connect to another member.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long an address may take to accept a connection before the next one is tried as well.
@@ -186,11 +186,11 @@ const ADDRESSES_MAX: usize = 16;
 
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
-/// What the other side may send on one stream, and on the whole connection, before it is read.
+/// The HTTP/2 flow-control windows: how many unread bytes the peer can send per stream and per connection.
 ///
-/// The HTTP/2 library closes a connection if too many small frames wait to be read. It allows as
-/// many as fit into half of the connection's window, at 256 bytes each. With these windows, a watch
-/// with a slow reader stays below that: its smallest events take 60 bytes.
+/// The HTTP/2 library closes a connection if too many small frames are waiting to be read. It allows as many
+/// as fit into half of the connection's window, at 256 bytes each. With these windows, a watch with a slow
+/// reader stays below that: its smallest events take 60 bytes.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 

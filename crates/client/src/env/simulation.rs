@@ -1,6 +1,5 @@
-//! Control over randomness and threads where no [`Env`](super::Env) can be passed, such as inside
-//! libraries. A simulation runs on a single thread, which is marked. Other threads are not
-//! affected.
+//! Control over randomness and threads where no [`Env`](super::Env) can be passed, such as inside libraries.
+//! A simulation runs on a single thread, identified by a thread-local seed. Other threads are not affected.
 
 use std::cell::Cell;
 

@@ -1,10 +1,9 @@
-//! Clock skew for tests: the clocks of this process run faster, slower or ahead of the machine's.
-//! `quorate torture` uses it to show which guarantees hold while clocks differ, and which fail once
-//! they differ by more than leases allow.
+//! Clock skew for tests: the clocks of this process run fast, run slow, or jump ahead relative to the
+//! machine's. `quorate torture` uses it to show which guarantees hold while clocks differ, and which fail
+//! once they differ by more than leases allow.
 //!
-//! The skew affects Raft's clock and timers and [`super::SystemClock`], like a machine with a
-//! faulty oscillator. Request deadlines and retry pauses keep the real time, because no guarantee
-//! depends on them.
+//! The skew affects Raft's clock and timers and [`super::SystemClock`], like a machine with a faulty
+//! oscillator. Request deadlines and retry pauses use real time, because no guarantee depends on them.
 
 use std::{
     fs,
@@ -25,7 +24,7 @@ fn skew() -> Option<MutexGuard<'static, Skew>> {
     SKEW.get().map(Mutex::lock)
 }
 
-/// How the time of this process differs from the machine's.
+/// How this process's clock deviates from the machine's.
 struct Skew {
     rate: f64,
     /// The sum of all jumps.
@@ -33,7 +32,7 @@ struct Skew {
     /// Nanoseconds by which the process was ahead at `since`.
     lead: i64,
     since: Instant,
-    /// The latest time returned by [`process_time`], which must not go back.
+    /// The latest time returned by [`process_time`], which must not go backwards.
     latest: Duration,
 }
 
@@ -44,8 +43,8 @@ impl Skew {
     }
 }
 
-/// Converts the time of the machine's clock, returned by `read`, to the time of this process. It
-/// never goes back.
+/// Converts the machine time returned by `read` to this process's skewed time. The result never goes
+/// backwards.
 pub(super) fn process_time(read: impl FnOnce() -> Duration) -> Duration {
     let Some(mut skew) = skew() else { return read() };
     let lead = skew.lead_at(Instant::now());
@@ -66,8 +65,7 @@ fn set(rate: f64, jumped: Duration) {
     *skew = Skew { rate, jumped, lead, since: now, latest: skew.latest };
 }
 
-/// Converts an instant of tokio's clock to the time of this process. The order of instants is
-/// preserved.
+/// Converts a tokio instant to this process's skewed time. The order of instants is preserved.
 pub fn skewed(moment: tokio::time::Instant) -> tokio::time::Instant {
     let Some(skew) = skew() else { return moment };
     match skew.lead_at(moment.into_std()) {
@@ -76,7 +74,7 @@ pub fn skewed(moment: tokio::time::Instant) -> tokio::time::Instant {
     }
 }
 
-/// Converts a duration in the time of this process to one of the machine's, for timers.
+/// Converts a duration from this process's skewed time to machine time, for use in timers.
 pub fn to_machine_time(time: Duration) -> Duration {
     skew().map_or(time, |skew| time.div_f64(skew.rate))
 }
@@ -88,8 +86,8 @@ pub const CLOCK_VARIABLE: &str = "QUORATE_TEST_CLOCK";
 /// How often the file is read.
 const READ_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Skews the clocks of this process as a file says, and follows its changes until the process ends.
-/// The file contains `RATE JUMPED_MS`: `0.5 0` halves the speed, and `1 3000` jumps three seconds
+/// Skews the clocks of this process as specified in a file, which is polled for changes until the process
+/// exits. The file contains `RATE JUMPED_MS`: `0.5 0` halves the speed, and `1 3000` jumps three seconds
 /// ahead. A missing or malformed file changes nothing.
 pub fn follow_clock_file(path: PathBuf) {
     thread::spawn(move || {
@@ -112,7 +110,7 @@ pub fn follow_clock_file(path: PathBuf) {
     });
 }
 
-/// Valid rates. A clock that stands still would stop its timers forever.
+/// Valid rates. On a stopped clock, timers would never fire.
 const RATES: RangeInclusive<f64> = 0.05..=100.0;
 
 fn parse(text: &str) -> Option<(f64, Duration)> {

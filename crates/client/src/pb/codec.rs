@@ -1,8 +1,8 @@
-//! The codec of the generated clients and servers. It refuses a message with too many parts before
-//! it decodes it.
+//! The codec for the generated clients and servers. It refuses a message with too many parts before decoding
+//! it.
 //!
-//! An empty operation has two bytes on the wire and 150 in memory. Without this check, a request of
-//! 1.5 MiB would take 100 MiB and occupy its thread for 50 ms, only to be refused.
+//! An empty operation takes two bytes on the wire and 150 in memory. Without this check, a request of 1.5 MiB
+//! would take 100 MiB and occupy its thread for 50 ms, only to be refused.
 
 use std::{any::TypeId, marker::PhantomData};
 
@@ -29,7 +29,7 @@ const DEPTH_MAX: usize = 100;
 /// The fields through which the parts of a message are reached.
 pub struct Shape(pub &'static [Field]);
 
-/// A field that holds a part, or several.
+/// A field that holds one or more parts.
 pub struct Field {
     number: u32,
     is_repeated: bool,
@@ -51,7 +51,7 @@ impl Field {
 /// A message without parts.
 pub static LEAF: Shape = Shape(&[]);
 static WRITE_OPTIONS: Shape = Shape(&[Field::many(2, &LEAF)]);
-/// A request with `write_options`, which have the same number in all requests.
+/// A request with a `write_options` field, which has the same field number in every request.
 static WRITE: Shape = Shape(&[Field::one(15, &WRITE_OPTIONS)]);
 static OP: Shape = Shape(&[Field::one(1, &WRITE), Field::one(2, &WRITE), Field::one(4, &TXN)]);
 static TXN: Shape = Shape(&[Field::many(1, &LEAF), Field::many(2, &OP), Field::many(3, &OP)]);
@@ -59,7 +59,7 @@ static TXN_REQUEST: Shape = Shape(&[Field::one(1, &TXN), Field::one(15, &WRITE_O
 static CALL: Shape = Shape(&[Field::one(5, &WRITE), Field::one(6, &WRITE), Field::one(7, &TXN_REQUEST)]);
 static PIPELINE: Shape = Shape(&[Field::many(1, &CALL)]);
 
-/// Knows which messages have parts.
+/// Maps message types to their shapes.
 pub trait Shapes: Send + 'static {
     /// Returns the shape of the message type `M`, or `None` if it has no parts.
     fn of<M: 'static>() -> Option<&'static Shape>;
@@ -135,7 +135,7 @@ impl<U: Message + Default + 'static, S: Shapes> Decoder for CheckedDecoder<U, S>
 /// Checks the number of parts of an encoded message.
 ///
 /// # Errors
-/// `TooLarge` if there are more than the limit.
+/// `TooLarge` if the count exceeds the limit.
 pub fn check(message: &[u8], shape: &Shape) -> Result<(), Error> {
     if message.len() < CHECKED_BYTES_MIN {
         return Ok(());
@@ -145,8 +145,8 @@ pub fn check(message: &[u8], shape: &Shape) -> Result<(), Error> {
     if parts <= PARTS_MAX { Ok(()) } else { Err(Error::too_large("of a message", PARTS_MAX, parts)) }
 }
 
-/// Adds the parts of a message to `parts`. Stops above the limit, and where the message is invalid:
-/// the decoder will say why. Returns `None` if it stopped.
+/// Adds the number of parts in a message to `parts`. Stops early and returns `None` if the limit is exceeded
+/// or the message is malformed; the decoder reports the latter.
 fn count(mut message: &[u8], shape: &Shape, depth: usize, parts: &mut usize) -> Option<()> {
     while !message.is_empty() {
         let (number, wire_type) = decode_key(&mut message).ok()?;
@@ -179,7 +179,7 @@ mod tests {
         v1::Txn { then_ops: vec![v1::Op::default(); ops], ..v1::Txn::default() }
     }
 
-    /// The number of parts in the error. `None` if the message may be decoded.
+    /// Returns the part count reported in the error, or `None` if the message passes the check.
     fn excess<M: Message + 'static>(message: &M) -> Option<u64> {
         let shape = PublicShapes::of::<M>().expect("a message with parts");
         match check(&message.encode_to_vec(), shape) {
@@ -216,7 +216,7 @@ mod tests {
     fn values_and_invalid_messages_are_left_to_the_decoder() {
         let value = v1::PutRequest { value: vec![0x12; 1 << 20].into(), ..v1::PutRequest::default() };
         assert_eq!(excess(&value), None);
-        // A transaction in a transaction, for as long as the message lasts.
+        // Transactions nested all the way to the end of the message.
         let endless: Vec<u8> = [0x0a, 0xff, 0xff, 0x03].repeat(100_000);
         assert_eq!(check(&endless, &TXN_REQUEST), Ok(()));
         assert_eq!(check(&[0xff; 100], &TXN_REQUEST), Ok(()));

@@ -1,5 +1,4 @@
-//! Backoff for the reads and watches of locks and elections, which outlast a cluster without a
-//! leader.
+//! Backoff that lets the reads and watches behind locks and elections ride out periods without a leader.
 
 use std::{future::Future, time::Duration};
 
@@ -13,8 +12,8 @@ pub(super) const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause, unless an overloaded member asks for more.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// Repeats a read, or the start of a watch, until it succeeds or fails permanently. The number of
-/// attempts is unlimited: callers bound the time by dropping the future.
+/// Retries a read, or the start of a watch, until it succeeds or fails permanently. The number of attempts is
+/// unlimited: callers bound the time by dropping the future.
 pub(super) async fn retry<A: Api, T, F>(api: &A, attempt: impl Fn() -> F) -> Result<T, Error>
 where
     F: Future<Output = Result<T, Error>>,
@@ -28,7 +27,7 @@ where
     }
 }
 
-/// Exponential backoff. Replace it with a default one after a success.
+/// Exponential backoff. Reset it to the default after a success.
 #[derive(Default)]
 pub(super) struct Backoff {
     failures: u32,
@@ -58,8 +57,8 @@ impl Backoff {
     }
 }
 
-/// Whether the same read or watch may succeed later. A member that stops is a temporary error only
-/// for callers that fail over to another member.
+/// Whether the same read or watch may succeed later. A member shutdown is a temporary error only for callers
+/// that fail over to another member.
 fn is_temporary(error: &Error, fails_over: bool) -> bool {
     match error {
         Error::NoLeader

@@ -17,14 +17,13 @@ use super::{
 };
 use crate::api::{Api, WatchStream};
 
-/// The leader of an election, then every change. The stream ends after the first error.
+/// A stream that yields the current leader of an election, then every change. It ends after the first error.
 pub type LeaderStream = Pin<Box<dyn Stream<Item = Result<ElectionLeader, Error>> + Send>>;
 
 /// Changes the leader's value.
 ///
 /// # Errors
-/// `LockLost` if the leadership with this token has ended; `Invalid` if the key is not one of an
-/// election.
+/// `LockLost` if the leadership with this token has ended; `Invalid` if the key is not an election key.
 pub async fn proclaim<A: Api>(
     api: &A,
     leader: Guard,
@@ -41,7 +40,7 @@ pub async fn proclaim<A: Api>(
 /// Reads the current leader of an election.
 ///
 /// # Errors
-/// `Invalid` for an empty name; those of a linearizable read.
+/// `Invalid` for an empty name; any error from a linearizable read.
 pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<ElectionLeader, Error> {
     lock::check_name(name)?;
     let query = Query { values: true, entries_max: Some(1), ..Query::new(name) };
@@ -57,8 +56,8 @@ pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Resu
 /// Keeps the values of all candidates in memory. Resumes a watch that breaks.
 ///
 /// # Errors
-/// `Invalid` for an empty name. `Compacted` and `FutureRevision` concern `after` and may also end
-/// the stream: call again with `after` = 0.
+/// `Invalid` for an empty name. `Compacted` and `FutureRevision` refer to `after` and may also end the
+/// stream: call again with `after` = 0.
 pub async fn observe<A: Api>(
     api: &A,
     name: &Bytes,
@@ -89,14 +88,14 @@ struct Observer<A: Api> {
     /// The last revision that `candidates` includes.
     seen: Revision,
     candidates: BTreeMap<Bytes, KeyValue>,
-    /// The leader that the stream returned last.
+    /// The leader most recently yielded by the stream.
     reported: Option<KeyValue>,
     /// Used when the watch fails.
     backoff: Backoff,
 }
 
 impl<A: Api> Observer<A> {
-    /// Waits for the next change. Opens the stream of `updates` if there is none.
+    /// Waits for the next change. Opens the `updates` stream if necessary.
     async fn next(&mut self, updates: &mut Option<WatchStream>) -> Result<ElectionLeader, Error> {
         loop {
             let stream = match updates {

@@ -1,5 +1,5 @@
-//! The high-level API of locks and elections: [`Recipes`] acquires, and [`LockGuard`] and
-//! [`Leadership`] release when dropped.
+//! The high-level API for locks and elections: [`Recipes`] acquires, and [`LockGuard`] and [`Leadership`]
+//! release when dropped.
 
 use std::{
     future::{Future, pending},
@@ -24,7 +24,7 @@ use crate::api::{Api, AsyncResult};
 pub struct LockOptions {
     /// The name of the lock or election. Must not be empty.
     pub name: Bytes,
-    /// Who can hold the lock at the same time. Ignored by elections, which are exclusive.
+    /// How many sessions can hold the lock at the same time. Ignored by elections, which are exclusive.
     pub mode: LockMode,
     /// The time to live of the lease. If the holder dies, others wait this long. Default: 10 s.
     pub ttl: Duration,
@@ -36,7 +36,7 @@ pub struct LockOptions {
 }
 
 impl LockOptions {
-    /// Options for an exclusive lock with a lease of 10 s, without a limit on waiting.
+    /// Options for an exclusive lock with a 10 s lease and no wait timeout.
     pub fn new(name: impl Into<Bytes>) -> LockOptions {
         LockOptions {
             name: name.into(),
@@ -53,8 +53,8 @@ pub trait Recipes: Api {
     /// Acquires a lock and keeps its lease alive. Dropping the future leaves the queue.
     ///
     /// # Errors
-    /// `Deadline` if the lock is not granted within `options.wait`; those of [`lock::acquire`] and
-    /// of granting a lease.
+    /// `Deadline` if the lock is not granted within `options.wait`; any error from [`lock::acquire`] or from
+    /// granting a lease.
     fn lock_with(&self, options: LockOptions) -> impl AsyncResult<LockGuard<Self>> {
         self.lock_until(options, pending(), |_| {})
     }
@@ -117,8 +117,8 @@ pub trait Recipes: Api {
         }
     }
 
-    /// Campaigns in an election and returns once this process leads. [`Leadership::proclaim`]
-    /// changes the published value later.
+    /// Campaigns in an election and returns once this process is the leader. [`Leadership::proclaim`] changes
+    /// the published value later.
     ///
     /// # Errors
     /// The same as for [`Recipes::lock_with`].
@@ -171,9 +171,9 @@ async fn granted<A: Api>(
 
 /// A lock that was granted. Dropping it releases the lock in the background.
 ///
-/// The lock is held until its lease ends. The process can be paused at any moment, so even right
-/// after [`LockGuard::is_held`] returned true the lock may be lost. Protect writes to the store
-/// with [`LockGuard::guard`], and other resources with the fencing token: see docs/locks.md.
+/// The lock is held until its lease expires or is revoked. The process can be paused at any moment, so even
+/// right after [`LockGuard::is_held`] returns true, the lock may be lost. Protect writes to the store with
+/// [`LockGuard::guard`], and other resources with the fencing token: see docs/locks.md.
 pub struct LockGuard<A: Api> {
     lease: KeptLease<A>,
     held: Held,
@@ -195,7 +195,7 @@ impl<A: Api> LockGuard<A> {
         &self.held.owner_key
     }
 
-    /// A guard for [`CallOptions::guards`]: a write with it fails once the lock is lost.
+    /// A guard for [`CallOptions::guards`]: a write that carries it fails once the lock is lost.
     pub fn guard(&self) -> Guard {
         self.held.guard()
     }
@@ -225,16 +225,17 @@ impl<A: Api> LockGuard<A> {
         self.lease.remaining()
     }
 
-    /// A token that is cancelled when the lock is lost, released or dropped. On loss, that is
-    /// before another client can acquire the lock, unless this process or its machine is paused.
+    /// A token that is cancelled when the lock is lost, released or dropped. If the lock is lost,
+    /// cancellation happens before another client can acquire the lock, unless this process or its machine is
+    /// paused.
     pub fn lost(&self) -> CancellationToken {
         self.lease.lost()
     }
 
-    /// Releases the lock and ends its lease in one write.
+    /// Releases the lock and revokes its lease in one write.
     ///
     /// # Errors
-    /// `LockLost` if the lock was lost before. If the write fails otherwise, the lease is revoked
+    /// `LockLost` if the lock was already lost. If the write fails for any other reason, the lease is revoked
     /// in the background.
     pub async fn release(mut self) -> Result<(), Error> {
         let options = CallOptions { guards: vec![self.guard()], ..CallOptions::default() };
@@ -257,7 +258,7 @@ pub struct Leadership<A: Api> {
     guard: LockGuard<A>,
 }
 
-/// A leadership has the methods of the lock that it is based on.
+/// Exposes the methods of the underlying lock.
 impl<A: Api> Deref for Leadership<A> {
     type Target = LockGuard<A>;
 
@@ -276,7 +277,7 @@ impl<A: Api> Leadership<A> {
         election::proclaim(api, self.guard.guard(), value.into(), CallOptions::default()).await.map(drop)
     }
 
-    /// Gives up the leadership. The next candidate leads.
+    /// Resigns, so that the next candidate becomes the leader.
     ///
     /// # Errors
     /// The same as for [`LockGuard::release`].

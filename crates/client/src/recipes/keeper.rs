@@ -1,10 +1,10 @@
 //! A lease that is kept alive in the background, and the deadline after which its holder must not
 //! trust it.
 //!
-//! The server counts the time to live from a moment after the keep-alive was sent. The holder
-//! counts it from *before* the keep-alive was sent, and subtracts a margin for clock drift, so its
-//! deadline passes first. It uses `CLOCK_BOOTTIME`: a process that was stopped, or a machine that
-//! was suspended, notices immediately that it is late.
+//! The server counts the time to live from a moment after the keep-alive was sent. The holder counts it from
+//! *before* the keep-alive was sent, and subtracts a margin for clock drift, so its deadline passes first. It
+//! uses `CLOCK_BOOTTIME`: a process that was stopped, or a machine that was suspended, notices immediately
+//! that the deadline has passed.
 //!
 //! The deadline tells a holder when to stop, but cannot stop it: the process may be paused between
 //! checking the clock and acting. Guards close that gap.
@@ -18,8 +18,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{api::Api, env::Moment};
 
-/// The safety margin is the time to live divided by this: 5 %, for clocks that run at different
-/// rates.
+/// The safety margin is the time to live divided by this: 5%, to allow for clock drift.
 const MARGIN_DIVISOR: u32 = 20;
 /// The smallest safety margin. It covers the time between checking the clock and acting.
 const MARGIN_MIN: Duration = Duration::from_millis(50);
@@ -30,7 +29,7 @@ const CHECKS_PER_TTL: u32 = 40;
 /// The longest time between two clock checks.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
-/// Attempts to revoke an unused lease. If all fail, it expires.
+/// The number of attempts to revoke an unused lease. If all fail, the lease is left to expire.
 const REVOKE_ATTEMPTS: u32 = 3;
 
 /// A lease that is kept alive until it is dropped. Dropping it revokes the lease in the background.
@@ -50,9 +49,9 @@ struct Shared<A: Api> {
     lease: LeaseId,
     ttl: Duration,
     state: Mutex<State>,
-    /// Cancelled when the deadline passes while the lease is held, or when the lease ends.
+    /// Cancelled when the deadline passes while the lease is held, or when the lease expires or is revoked.
     lost: CancellationToken,
-    /// Cancelled when the cluster reports that the lease has ended.
+    /// Cancelled when the cluster reports that the lease no longer exists.
     ended: CancellationToken,
 }
 
@@ -67,8 +66,8 @@ impl<A: Api> KeptLease<A> {
     /// Grants a lease and keeps it alive.
     ///
     /// # Errors
-    /// `Invalid` if `ttl` is not between `limits.lease_ttl_min` and `limits.lease_ttl_max`; those
-    /// of a write.
+    /// `Invalid` if `ttl` is not between `limits.lease_ttl_min` and `limits.lease_ttl_max`; any error from a
+    /// write.
     pub async fn grant(api: &A, ttl: Duration, options: CallOptions) -> Result<KeptLease<A>, Error> {
         let sent = api.env().now();
         let answer = api.grant(Grant { id: 0, ttl, session: false }, options).await?;
@@ -105,8 +104,8 @@ impl<A: Api> KeptLease<A> {
     /// when its deadline passes.
     ///
     /// # Errors
-    /// `LeaseNotFound` if the lease has ended. If the deadline has already passed, also any error
-    /// of the keep-alive that is then sent.
+    /// `LeaseNotFound` if the lease no longer exists. If the deadline has already passed, a keep-alive is
+    /// sent first, and any error from it is returned.
     pub async fn hold(&self) -> Result<(), Error> {
         if self.remaining().is_zero() {
             self.shared.keep_alive(self.ttl()).await?;
@@ -125,13 +124,13 @@ impl<A: Api> KeptLease<A> {
         !self.remaining().is_zero()
     }
 
-    /// A token that is cancelled when the lease is lost. That is before the server can expire it,
+    /// A token that is cancelled when the lease is lost. This happens before the server can expire the lease,
     /// unless this process or its machine is paused.
     pub fn lost(&self) -> CancellationToken {
         self.shared.lost.clone()
     }
 
-    /// Resolves when the cluster reports that the lease has ended.
+    /// Resolves when the cluster reports that the lease no longer exists.
     pub async fn ended(&self) {
         self.shared.ended.cancelled().await;
     }

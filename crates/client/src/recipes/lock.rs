@@ -1,15 +1,15 @@
 //! Locks. Each holder and each waiter has a key in the lock's queue, attached to the lease of its
 //! session.
 //!
-//! The create revision of that key is the fencing token: later entries of the queue have larger
-//! ones. A session has at most one entry per lock. Tasks that share a session therefore share the
-//! entry, and one that gives up or releases does so for all of them.
+//! The create revision of that key is the fencing token: later entries in the queue have larger ones. A
+//! session has at most one entry per lock. Tasks that share a session therefore share the entry, and one that
+//! gives up or releases does so for all of them.
 //!
-//! A waiter watches its own key and the one that blocks it, starting right after the revision at
-//! which it read the queue, so it misses no deletion. Among exclusive waiters one deletion wakes
-//! one waiter (no thundering herd), which then reads the queue again: only the entries just ahead
-//! of its own, so a hand-over costs the same in a queue of any length. As a consequence, a waiter
-//! learns its position only when it reads the queue, not each time an entry far ahead leaves.
+//! A waiter watches its own key and the one that blocks it, starting right after the revision at which it
+//! read the queue, so it misses no deletion. Among exclusive waiters one deletion wakes one waiter (no
+//! thundering herd), which then reads the queue again. It reads only the entries just ahead of its own, so a
+//! handover costs the same in a queue of any length. As a consequence, a waiter learns its position only when
+//! it reads the queue, not each time an entry far ahead leaves.
 
 use std::future::Future;
 
@@ -34,36 +34,37 @@ use super::{
 };
 use crate::api::{Api, WatchStream};
 
-/// What [`Error::Deadline`] names if the lock was not granted in time.
+/// The value of `waiting_for` in [`Error::Deadline`] when the lock is not granted in time.
 pub const THE_LOCK: &str = "the lock";
 
 /// A partitioned member cannot notify its watchers, so waiters also poll. A waiter multiplies this
 /// interval by its position in the queue + 1, so the next in line notices soon and the others cost
 /// little.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The longest time between two polls. A waiter does not notice when it moves up in the queue, so
-/// its interval would stay long.
+/// The longest time between two polls. A waiter does not notice when it moves up in the queue, so without a
+/// cap its interval would stay long.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// The number of entries that a waiter reads. It reads the whole queue only if none of them blocks
-/// it, which is rare: all would have to be shared holders, or more permits than these.
+/// The number of entries that a waiter reads. It reads the whole queue only if none of them blocks it, which
+/// is rare: they would all have to be shared holders, or the lock would need more permits than this number.
 const NEWEST_ENTRIES: u64 = 64;
 
-/// Attempts to delete an abandoned entry. If all fail, it is deleted when its session ends.
+/// The number of attempts to delete an abandoned entry. If all fail, the entry is deleted along with its
+/// session.
 const DELETE_ATTEMPTS: u32 = 5;
 
-/// Entries that [`inspect`] returns at most.
+/// The maximum number of entries that [`inspect`] returns.
 const INSPECT_ENTRIES_MAX: usize = 10_000;
-/// Bytes of values after which [`inspect`] stops reading.
+/// The total size of values, in bytes, at which [`inspect`] stops reading.
 const INSPECT_BYTES_MAX: usize = 2 << 20;
 
-/// Enters the queue of a lock. If the session is in the queue already, its entry is reused and gets
-/// the value of this call.
+/// Joins a lock's queue. If the session is already queued, its entry is reused and updated with the new
+/// value.
 ///
 /// # Errors
-/// `Invalid` for an empty name, a session of 0, 0 permits, or an entry of the session with another
-/// mode; `TooLarge` for more permits than `limits.lock_permits_max` or a name that makes the key
-/// too long; `LeaseNotFound` if the session does not exist; those of a write.
+/// `Invalid` for an empty name, a session of 0, 0 permits, or a session that is already queued in another
+/// mode; `TooLarge` for more permits than `limits.lock_permits_max` or a name that makes the key too long;
+/// `LeaseNotFound` if the session does not exist; any error from a write.
 pub async fn acquire<A: Api>(api: &A, acquire: Acquire, options: CallOptions) -> Result<Waiter<A>, Error> {
     check(&acquire, api.lock_permits_max())?;
     Waiter::enqueue(api, acquire, options).await
@@ -80,7 +81,7 @@ pub async fn try_acquire<A: Api>(
 ) -> Result<(Header, Option<Held>), Error> {
     check(&acquire, api.lock_permits_max())?;
     let queue = match queue::read(api, &Query::new(&acquire.name), options.clone()).await {
-        // The caller needs the length of the longest key, which is that of the entry.
+        // Report the length of the entry's key, which is the longest key that the lock uses.
         Err(error @ Error::TooLarge { .. }) => {
             return Err(own_entry(api, &acquire, options).await.err().unwrap_or(error));
         }
@@ -101,11 +102,11 @@ pub async fn try_acquire<A: Api>(
     Ok((header, None))
 }
 
-/// Releases a lock, or leaves its queue, if the session still has this very entry.
+/// Releases a lock, or leaves its queue, if the session still has this exact entry.
 ///
 /// # Errors
-/// `LockLost` if the entry is gone (nothing is deleted then); `Invalid` if the key is not one of a
-/// lock.
+/// `LockLost` if the entry is gone (in which case nothing is deleted); `Invalid` if the key is not a lock
+/// key.
 pub async fn release<A: Api>(
     api: &A,
     guard: Guard,
@@ -122,7 +123,7 @@ pub async fn release<A: Api>(
 /// about 2 MiB, only the first ones are returned.
 ///
 /// # Errors
-/// `Invalid` for an empty name; those of a linearizable read.
+/// `Invalid` for an empty name; any error from a linearizable read.
 pub async fn inspect<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<LockState, Error> {
     check_name(name)?;
     let (entries_max, value_bytes_max) = (Some(INSPECT_ENTRIES_MAX), Some(INSPECT_BYTES_MAX));
@@ -133,7 +134,7 @@ pub async fn inspect<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Res
     Ok(LockState { header, entries: queue::mark_holders(entries), more })
 }
 
-/// The session in the key of a queue entry.
+/// Extracts the session from a queue entry's key.
 pub(super) fn session_of(owner_key: &Bytes) -> Result<u64, Error> {
     let key = LockKey::decode(owner_key);
     key.map(|key| key.session)
@@ -168,8 +169,7 @@ fn check_mode(entry: &Entry, acquire: &Acquire) -> Result<(), Error> {
     )))
 }
 
-/// An entry in a lock's queue that is not granted yet. Dropping it deletes the entry in the
-/// background.
+/// An entry in a lock's queue that has not been granted yet. Dropping it deletes the entry in the background.
 pub struct Waiter<A: Api> {
     api: A,
     acquire: Acquire,
@@ -177,23 +177,23 @@ pub struct Waiter<A: Api> {
     /// The create revision of the entry: its fencing token. 0 until the entry is known to exist.
     token: Revision,
     state: State,
-    /// The watches on the blocker, until it is deleted.
+    /// The watches that wait for the blocker to be deleted.
     wait: Option<Wait>,
-    /// The position that [`Waiter::next`] returned last.
+    /// The position most recently returned by [`Waiter::next`].
     reported: Option<u64>,
     /// Used when watches fail.
     backoff: Backoff,
     runtime: Handle,
 }
 
-/// Decides what is deleted if the waiter is dropped.
+/// Determines what is deleted if the waiter is dropped.
 enum State {
     /// The entry was requested when the store was at this revision. It may exist.
     Requested { after: Revision },
-    /// The session already had an entry. Another task of the session may hold the lock with it, so
-    /// it is kept.
+    /// The session already had an entry. Another task that shares the session may hold the lock with it, so
+    /// the entry is kept.
     Reused,
-    /// The entry waits, or is new.
+    /// The entry is waiting in the queue or has just been created.
     Queued,
     /// The lock is granted, or the entry is gone.
     Done,
@@ -268,7 +268,7 @@ impl<A: Api> Waiter<A> {
         Ok(answer.result.succeeded.then_some(answer.header.revision))
     }
 
-    /// Gives a reused entry the value of this call.
+    /// Updates a reused entry with the newly requested value.
     async fn update_value(&mut self, entry: KeyValue, mut options: CallOptions) -> Result<(), Error> {
         if entry.value == self.acquire.value {
             return Ok(());
@@ -279,13 +279,13 @@ impl<A: Api> Waiter<A> {
         self.api.put_with(put, options).await.map(drop)
     }
 
-    /// Waits for progress: first the position in the queue, then each change of it that the waiter
-    /// notices, and finally the grant. Retries while the cluster cannot answer. Cancel-safe: the
-    /// future can be dropped and requested again.
+    /// Waits for progress: first the position in the queue, then each change of position that the waiter
+    /// notices, and finally the grant. Retries while the cluster is unavailable. Cancel-safe: the future can
+    /// be dropped and the method called again.
     ///
     /// # Errors
-    /// `LeaseNotFound` as soon as the session ends; `LockLost` if the entry is deleted while the
-    /// session lives.
+    /// `LeaseNotFound` as soon as the session expires or is closed; `LockLost` if the entry is deleted while
+    /// the session is still alive.
     pub async fn next(&mut self) -> Result<LockProgress, Error> {
         let next = self.progress().await;
         if let Err(Error::LeaseNotFound(_) | Error::LockLost { .. }) = &next {
@@ -328,8 +328,8 @@ impl<A: Api> Waiter<A> {
         })
     }
 
-    /// Leaves the queue. Returns once the entry is deleted. If the cluster does not answer, the
-    /// entry is deleted when its session ends.
+    /// Leaves the queue. Returns once the entry is deleted. If the cluster does not answer, the entry is
+    /// deleted along with its session.
     pub async fn give_up(mut self) {
         if let Some(deletion) = self.deletion() {
             self.state = State::Done;
@@ -342,8 +342,7 @@ impl<A: Api> Waiter<A> {
         Held { owner_key: self.key.clone(), fencing_token: self.token, header }
     }
 
-    /// Reads the queue up to the waiter's entry: the part just ahead of it, or all if that part does
-    /// not block the waiter.
+    /// Reads the entries just ahead of the waiter. If none of them blocks it, reads all entries ahead of it.
     async fn standing(&mut self) -> Result<Standing, Error> {
         let all = Query { created_until: self.token, ..Query::new(&self.acquire.name) };
         let newest = Query { newest: Some(NEWEST_ENTRIES), ..all.clone() };
@@ -403,8 +402,8 @@ impl<A: Api> Waiter<A> {
         }
     }
 
-    /// Deletes the entry, if it is this waiter's to delete. The condition protects an entry that
-    /// another task of the session created with the same key.
+    /// Deletes the entry, if it is this waiter's to delete. The condition protects an entry that another task
+    /// in the same session created with the same key.
     fn deletion(&self) -> Option<impl Future<Output = ()> + Send + 'static> {
         let keys = KeyRange::key(self.key.clone());
         let is_own = match self.state {
@@ -448,9 +447,9 @@ struct Wait {
     own_key: Bytes,
     own_deletion: WatchStream,
     name: Bytes,
-    /// Deletions to wait for. Deletions of entries queued later count too, so the waiter may wake
-    /// too early and read the queue for nothing. To tell them apart, it would have to remember
-    /// every entry ahead.
+    /// The number of deletions to wait for. Deletions of entries queued later count too, so the waiter may
+    /// wake too early and read the queue needlessly. To tell them apart, it would have to remember every
+    /// entry ahead.
     deletions_left: usize,
     deletions: WatchStream,
     poll_at: Instant,
@@ -481,7 +480,7 @@ impl Wait {
         }
     }
 
-    /// Counts the keys that are entries of this lock's queue.
+    /// Counts the keys that are entries in this lock's queue.
     fn count(&self, keys: &[Bytes]) -> usize {
         keys.iter().filter(|key| LockKey::decode(key).is_some_and(|key| key.name == self.name)).count()
     }

@@ -5,10 +5,10 @@
 //!   leases.
 //! - `keeper`: leases that are kept alive in the background.
 //! - `guard`: the high-level API ([`Recipes`]).
-//! - `backoff`: retries while the cluster cannot answer.
+//! - `backoff`: retries while the cluster is unavailable.
 //!
-//! Locks use only keys, leases and guards of the store, so any client can implement them. Safety
-//! rests on the guards, which the store checks, and never on another machine's clock.
+//! Locks use only the store's keys, leases and guards, so any client can implement them. Safety rests on the
+//! guards, which the store checks, and never on another machine's clock.
 
 mod backoff;
 pub mod election;

@@ -62,7 +62,7 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    /// Decodes an entry of the lock `name`. `None` if the key is not one.
+    /// Decodes an entry of the lock `name`. `None` if the key is not such an entry.
     pub fn decode(name: &[u8], kv: KeyValue) -> Option<Entry> {
         let key = LockKey::decode(&kv.key).filter(|key| key.name == name)?;
         Some(Entry { session: key.session, mode: key.mode, kv })
@@ -72,7 +72,7 @@ impl Entry {
 /// A queue at one revision.
 #[derive(Clone, Debug)]
 pub(super) struct Queue {
-    /// The header of the first answer. Its `revision` is the queue's.
+    /// The header of the first answer. Its `revision` is the revision at which the queue was read.
     pub header: Header,
     /// Ordered by create revision.
     pub entries: Vec<Entry>,
@@ -154,8 +154,8 @@ pub(super) enum Blocker {
     Count(usize),
 }
 
-/// Finds what blocks an entry with this mode. `None` if it holds the lock. An entry that blocks it
-/// among the newest entries `ahead` also blocks it in the whole queue.
+/// Finds what blocks an entry with this mode, or returns `None` if the entry holds the lock. `ahead` can be
+/// just the newest entries: a blocker among them is also a blocker in the whole queue.
 pub(super) fn blocker(mode: LockMode, ahead: &[Entry]) -> Option<Blocker> {
     let last_except = |is_compatible: fn(&LockMode) -> bool| {
         let last = ahead.iter().rev().find(|entry| !is_compatible(&entry.mode))?;
@@ -175,8 +175,8 @@ pub(super) fn blocker(mode: LockMode, ahead: &[Entry]) -> Option<Blocker> {
     }
 }
 
-/// Marks the entries that hold the lock. All holders have the kind of the first entry, so one pass
-/// suffices.
+/// Marks the entries that hold the lock. All holders have the same kind of mode as the first entry, so one
+/// pass suffices.
 pub(super) fn mark_holders(entries: Vec<Entry>) -> Vec<LockEntry> {
     let kind = |mode: LockMode| std::mem::discriminant(&mode);
     let first = entries.first().map(|entry| kind(entry.mode));

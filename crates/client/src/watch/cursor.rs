@@ -1,5 +1,4 @@
-//! The position of a watch in the history of the store. It decides what the caller has not received
-//! yet.
+//! Tracks a watch's position in the store's history, to determine which events the caller has yet to receive.
 
 use quorate_types::{Error, Revision, Watch, WatchEvent, WatchUpdate, mutant::Mutant};
 
@@ -8,14 +7,14 @@ use crate::pb::{
     v1,
 };
 
-/// How far a watch has come. It survives the loss of a member.
+/// The position of a watch. It is preserved across failovers.
 #[derive(Debug)]
 pub(super) struct Cursor {
-    /// Whether the caller received `Created`.
+    /// Whether the caller has received `Created`.
     pub created: bool,
     /// The next revision to deliver. 0 until the first member has reported its current revision.
     pub next: Revision,
-    /// Events of revision `next`, which arrives in several responses.
+    /// The events received so far for revision `next`, if it is split across several responses.
     partial: Vec<WatchEvent>,
     wants_progress: bool,
 }
@@ -30,7 +29,7 @@ impl Cursor {
         }
     }
 
-    /// The start revision for the next member.
+    /// The revision from which to start the watch on the next member.
     pub fn start_revision(&mut self) -> Revision {
         if self.created && Mutant::WatchRepeatsEvents.is_on() {
             self.next = self.next.saturating_sub(1).max(1);
@@ -59,14 +58,14 @@ impl Cursor {
         let header = answer::header(response.header).map_err(malformed)?;
         let revision = header.revision;
         if response.created {
-            // A new watch starts after the current revision of its first member. Later members
-            // change nothing.
+            // A new watch starts after the current revision of its first member. A resumed watch keeps its
+            // position.
             self.next = self.next.max(revision + u64::from(self.next == 0));
             let is_first = !std::mem::replace(&mut self.created, true);
             return Ok(is_first.then_some(WatchUpdate::Created(header)));
         }
         if response.progress {
-            // The last revision may be reported again: it shows that the watch is alive.
+            // Reporting the last revision again is allowed, because it shows that the watch is alive.
             let is_current = revision + 1 >= self.next;
             self.next = self.next.max(revision + 1);
             return Ok((is_current && self.wants_progress).then_some(WatchUpdate::Progress(header)));

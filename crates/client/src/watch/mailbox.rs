@@ -15,7 +15,7 @@ const RESPONSES_MAX: usize = 256;
 /// The maximum size of all queued responses, in bytes.
 const BYTES_MAX: usize = 1 << 20;
 
-/// Why a watch receives nothing more from its member.
+/// The reason a watch stopped receiving responses from its member.
 #[derive(Clone, Debug)]
 pub enum Interruption {
     /// The caller reads too slowly, and the mailbox is full.
@@ -30,13 +30,13 @@ pub enum Interruption {
 struct Queue {
     responses: VecDeque<(v1::WatchResponse, usize)>,
     bytes: usize,
-    /// The last response was not the end of its revision.
+    /// Whether the last response was a fragment, with more of its revision to follow.
     is_partial: bool,
     interruption: Option<Interruption>,
 }
 
-/// The queue of one watch. If it is full, the watch is cancelled at the member, and resumed when
-/// the caller has read the queued responses. A slow caller therefore does not block other watches.
+/// The response queue for one watch. When it fills up, the watch is cancelled on the member, then resumed
+/// once the caller has drained the queue. A slow caller therefore does not block other watches.
 #[derive(Default)]
 pub struct Mailbox {
     queue: Mutex<Queue>,
@@ -63,13 +63,14 @@ impl Mailbox {
         accepted
     }
 
-    /// Ends the queue. Responses that are queued already can still be read.
+    /// Closes the queue. Responses that are already queued can still be read.
     pub fn close(&self, interruption: Interruption) {
         self.queue.lock().interruption.get_or_insert(interruption);
         self.changed.notify_one();
     }
 
-    /// Waits for the next response. After the last one, returns why there are no more.
+    /// Waits for the next response. Once the queue is closed and drained, returns the cause of the
+    /// interruption.
     pub async fn pop(&self) -> Result<v1::WatchResponse, Interruption> {
         loop {
             {

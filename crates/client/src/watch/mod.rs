@@ -1,14 +1,14 @@
-//! [`WatchApi`] over gRPC. A watch survives the loss of members.
+//! [`WatchApi`] over gRPC. Watches survive member failures.
 //!
-//! All watches of a client share one stream to one member, so a thousand watches are one call on
-//! one connection. If the stream is lost, each watch resumes on the stream to another member:
+//! All watches of a client share one stream to one member, so a thousand watches are one call on one
+//! connection. If the stream is lost, each watch resumes on a new stream to another member:
 //!
-//! - Its `cursor` knows the next revision to deliver, so there are no gaps and no duplicates. A
-//!   revision that arrived only in part is requested again.
-//! - Each watch has a bounded `mailbox`, so a slow reader does not block other watches. If the
-//!   mailbox is full, the watch is cancelled, and resumed when the reader has caught up.
-//! - A silent member is asked for progress. The stream moves to another member if there is no
-//!   answer, or if the member has lost contact with the cluster.
+//! - Its `cursor` tracks the next revision to deliver, so there are no gaps and no duplicates. A partially
+//!   received revision is requested again.
+//! - Each watch has a bounded `mailbox`, so a slow reader does not block other watches. If the mailbox is
+//!   full, the watch is cancelled, then resumed once the reader has caught up.
+//! - A silent member is sent a progress request. The stream moves to another member if there is no answer, or
+//!   if the member has lost contact with the cluster.
 //!
 //! A watch that cannot start within the client's timeout fails. Once it has started, it retries
 //! temporary errors forever.
@@ -34,8 +34,8 @@ use crate::{
     pb::v1,
 };
 
-/// The progress interval of watches whose caller requests none. It keeps the cursor ahead of
-/// compaction even if the watched keys rarely change.
+/// The progress interval used when the caller does not set one. It keeps the cursor ahead of compaction even
+/// if the watched keys rarely change.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 impl WatchApi for Client {
@@ -45,7 +45,7 @@ impl WatchApi for Client {
     }
 }
 
-/// A watch that resumes on another member when it loses one.
+/// A watch that resumes on another member if the current one fails.
 struct ResumingWatch {
     client: Client,
     watch: Watch,
@@ -98,7 +98,7 @@ impl ResumingWatch {
         self.client.watch_stream().await?.subscribe(create).await
     }
 
-    /// Drops the subscription, and pauses unless it can be resumed immediately.
+    /// Drops the subscription and backs off, unless the watch can resume immediately.
     async fn handle(&mut self, interruption: Interruption) -> Result<(), Error> {
         self.cursor.discard_partial();
         let subscription = self.subscription.take();
@@ -115,7 +115,7 @@ impl ResumingWatch {
         }
     }
 
-    /// Pauses before the next attempt, or fails if there must be none.
+    /// Backs off before the next attempt, or returns the error if the watch must not be retried.
     async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
         let least = match retry::decide(Kind::Read, &error) {
             Retry::Never => return Err(error),

@@ -1,4 +1,4 @@
-//! The stream to one member that all watches of a client share.
+//! The stream to a single member, shared by all of a client's watches.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,23 +27,23 @@ use crate::{
 /// The maximum number of requests that are queued for the member. New watches wait for a slot.
 const REQUESTS_MAX: usize = 64;
 
-/// How long a member may be silent before it is asked for progress.
+/// How long a member may be silent before it is sent a progress request.
 const SILENCE_MAX: Duration = Duration::from_secs(2);
 
-/// Unanswered progress requests after which the stream is given up.
+/// The number of unanswered progress requests after which the stream is abandoned.
 const PROGRESS_REQUESTS_MAX: u32 = 2;
 
-/// How long a new stream is kept even if its member has lost contact with the cluster. If all
-/// members have lost contact, this keeps the watches from moving in circles.
+/// How long a new stream is kept even if its member has lost contact with the cluster. If all members have
+/// lost contact, this keeps the watches from constantly hopping between them.
 const ISOLATED_MEMBER_KEPT_FOR: Duration = Duration::from_secs(5);
 
-/// A stream without watches is closed after this many times [`SILENCE_MAX`].
+/// A stream without watches is closed after this many [`SILENCE_MAX`] intervals.
 const IDLE_INTERVALS_MAX: u32 = 5;
 
-/// How long a failure to open a stream counts for all watches, so that they do not all try.
+/// How long a failure to open a stream is cached, so that the other watches do not each repeat the attempt.
 const FAILURE_SHARED_FOR: Duration = Duration::from_millis(20);
 
-/// The last stream that a client has opened, or when and why that failed.
+/// The client's most recently opened stream, or the time and cause of the failure to open it.
 pub(crate) type SharedStream = Option<Result<Arc<MemberStream>, (Instant, Error)>>;
 
 /// A stream to one member.
@@ -58,7 +58,7 @@ pub(crate) struct MemberStream {
 struct Watches {
     mailboxes: BTreeMap<u64, Arc<Mailbox>>,
     last_id: u64,
-    /// Why the stream has ended, once it has.
+    /// The error that closed the stream, or `None` while it is open.
     ended: Option<Error>,
 }
 
@@ -143,7 +143,7 @@ impl MemberStream {
     /// Starts a watch.
     ///
     /// # Errors
-    /// Fails if the stream has ended.
+    /// Fails if the stream is closed.
     pub async fn subscribe(self: Arc<Self>, create: v1::WatchCreate) -> Result<Subscription, Error> {
         let mailbox = Arc::new(Mailbox::default());
         let id = {
@@ -164,8 +164,8 @@ impl MemberStream {
         Ok(subscription)
     }
 
-    /// Delivers a response to its watch. If the mailbox is full or gone, the watch is cancelled at
-    /// the member.
+    /// Delivers a response to its watch. If the mailbox is full or gone, the watch is cancelled on the
+    /// member.
     ///
     /// # Errors
     /// `WrongCluster`; `NotReady` if the member has lost contact with the cluster and sends no
@@ -217,14 +217,14 @@ impl MemberStream {
         Ok(true)
     }
 
-    /// Cancels a watch at the member. If the queue is full, the next response of the watch triggers
-    /// another attempt.
+    /// Cancels a watch on the member. If the queue is full, the next response for the watch triggers another
+    /// attempt.
     fn cancel(&self, id: u64) {
         let cancel = watch_request::Request::Cancel(v1::WatchCancel { watch_id: id });
         let _ = self.requests.try_send(v1::WatchRequest { request: Some(cancel) });
     }
 
-    /// Ends the stream for all its watches.
+    /// Closes the stream for all its watches.
     fn end(&self, error: &Error) {
         let mailboxes = {
             let mut watches = self.watches.lock();
@@ -239,7 +239,7 @@ impl MemberStream {
     }
 }
 
-/// One watch on a stream. Dropping it cancels the watch at the member.
+/// One watch on a stream. Dropping it cancels the watch on the member.
 pub(crate) struct Subscription {
     stream: Arc<MemberStream>,
     id: u64,

@@ -5,13 +5,13 @@ use quorate_types::KeyRange;
 
 use super::options::{Data, Distribution};
 
-/// All keys of a benchmark begin with this.
+/// The prefix of all benchmark keys.
 const PREFIX: &str = "bench/";
 
 /// The exponent of the Zipf distribution, as in YCSB.
 const THETA: f64 = 0.99;
 
-/// Values are slices of a random pool, which is longer than a value by this number of bytes.
+/// Values are slices of a pool of random bytes. The pool is this many bytes longer than a value.
 const POOL_BYTES: usize = 64 << 10;
 
 /// A small, fast random number generator (SplitMix64, Steele et al. 2014).
@@ -28,18 +28,18 @@ impl Random {
         scramble(self.0)
     }
 
-    /// Returns a uniform number below `bound`, which must not be 0.
+    /// Returns a uniformly distributed number below `bound`, which must not be 0.
     pub fn below(&mut self, bound: u64) -> u64 {
         ((u128::from(self.next()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// Returns a uniform number in 0..1.
+    /// Returns a uniformly distributed number in 0..1.
     pub fn fraction(&mut self) -> f64 {
         (self.next() >> 11) as f64 / (1u64 << 53) as f64
     }
 }
 
-/// Maps each number to a different one that looks random.
+/// Applies a pseudorandom permutation to a number.
 fn scramble(number: u64) -> u64 {
     let number = (number ^ (number >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let number = (number ^ (number >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
@@ -101,34 +101,33 @@ impl Keys {
     /// Draws a key.
     pub fn draw_key(&self, random: &mut Random) -> Bytes {
         match &self.zipf {
-            // Scrambling spreads the frequent keys over the key space.
+            // Scrambling spreads the hot keys over the key space.
             Some(zipf) => key(scramble(zipf.rank(random.fraction())) % self.count),
             None => key(random.below(self.count)),
         }
     }
 
-    /// Draws a value. It is random, so that it does not compress, and shares the memory of the
-    /// pool.
+    /// Draws a value. Values are random, and hence incompressible, and share the pool's memory.
     pub fn draw_value(&self, random: &mut Random) -> Bytes {
         let start = random.below(POOL_BYTES as u64) as usize;
         self.pool.slice(start..start + self.value_bytes)
     }
 
-    /// The range of all keys of this run. Excludes keys that a run with more keys has left.
+    /// Returns the key range of this run. It excludes keys left behind by a larger run.
     pub fn all(&self) -> KeyRange {
         let last = KeyRange::key(key(self.count - 1));
         KeyRange::interval(key(0), last.end)
     }
 
-    /// Returns `count` consecutive keys with values, from key `first` on. Wraps around after the
-    /// last key.
+    /// Returns `count` consecutive keys with values, starting at key `first`. Wraps around after
+    /// the last key.
     pub fn batch(&self, first: u64, count: u64, random: &mut Random) -> Vec<(Bytes, Bytes)> {
         let numbers = (0..count.min(self.count)).map(|step| (first + step) % self.count);
         numbers.map(|number| (key(number), self.draw_value(random))).collect()
     }
 }
 
-/// Returns the key with a number below 10^8. Keys have the same order as their numbers.
+/// Returns the key for `number`, which must be below 10^8. Keys sort in numeric order.
 fn key(number: u64) -> Bytes {
     Bytes::from(format!("{PREFIX}{number:08}"))
 }

@@ -1,5 +1,5 @@
-//! Measures the resource usage of processes, from `/proc`. Values that cannot be read are `None`,
-//! which includes all on other systems than Linux.
+//! Reads the resource usage of processes from `/proc`. Values that cannot be read are `None`, as is
+//! always the case on systems other than Linux.
 
 use std::{fs, time::Duration};
 
@@ -10,7 +10,7 @@ use rustix::{
 
 use super::BenchError;
 
-/// Measures this process and some servers.
+/// Measures this process and the given server processes.
 pub(super) struct Meter {
     pids: Vec<u32>,
 }
@@ -23,9 +23,9 @@ pub(super) struct Sample {
     pub server_cpu: Option<Duration>,
     /// User and system time of this process.
     pub own_cpu: Duration,
-    /// Bytes that the servers have written to disks.
+    /// Bytes that the servers have written to disk.
     pub written_bytes: Option<u64>,
-    /// Flushes of all disks of this machine, by any process.
+    /// Disk flushes on this machine, across all disks and processes.
     pub flushes: Option<u64>,
     /// Resident memory of each server in bytes.
     pub resident: Vec<u64>,
@@ -55,7 +55,8 @@ impl Meter {
         }
     }
 
-    /// Returns the sum over all servers. `None` if there are none, or one value cannot be read.
+    /// Returns the sum over all servers. `None` if there are no servers or any value cannot be
+    /// read.
     fn sum<T: std::iter::Sum>(&self, value: impl Fn(u32) -> Option<T>) -> Option<T> {
         self.pids.first()?;
         self.pids.iter().map(|pid| value(*pid)).sum()
@@ -67,9 +68,9 @@ fn cpu_time(pid: u32) -> Option<Duration> {
     Some(Duration::from_secs_f64(ticks as f64 / clock_ticks_per_second() as f64))
 }
 
-/// Returns the sum of the fields 14 (user time) and 15 (system time) of `/proc/PID/stat`. The
-/// program's name in field 2 may contain spaces and brackets, so the fields are counted from its
-/// closing bracket.
+/// Returns the sum of fields 14 (user time) and 15 (system time) of `/proc/PID/stat`. The command
+/// name in field 2 may contain spaces and parentheses, so the fields are counted from its closing
+/// parenthesis.
 fn cpu_ticks(stat: &str) -> Option<u64> {
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
     let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);

@@ -1,10 +1,11 @@
 //! Measures a cluster under load: `quorate bench`.
 //!
 //! A run connects, writes the keys that the workload reads, and starts the clients. It counts the
-//! operations that start within the measured time. In a closed loop, each client starts an
-//! operation when its last one has ended. In an open loop ([`Load::rate`]), operations are due at
-//! fixed times, and their latency is measured from then, so that it includes the time that they
-//! waited for a slow server. The number of clients limits the concurrent operations in both.
+//! operations that start within the measurement window. In a closed loop, each client starts an
+//! operation when its previous one completes. In an open loop ([`Load::rate`]), operations are due
+//! at fixed times, and their latency is measured from the due time, so that it includes time spent
+//! waiting for a slow server. In both modes, the number of clients limits the number of operations
+//! in flight.
 //!
 //! - `options`: what to measure.
 //! - `run`: the phases.
@@ -13,14 +14,14 @@
 //!   Quorate or etcd.
 //! - `keys`: the choice of keys and values.
 //! - `pace`: when operations start.
-//! - `threads`: the threads of the clients.
+//! - `threads`: the client threads.
 //! - `recorder`: latencies and errors.
 //! - `meter`: CPU time, memory and disk writes of the processes.
 //! - `report`, `page`: the results as JSON and HTML.
 //! - `noop`: a server without a store, to measure the cost of the transport.
 //!
 //! The clients have their own threads, so that the caller's runtime does not influence the result.
-//! Failed operations do not end a run. They are counted by kind.
+//! Failed operations do not abort a run. They are counted by kind.
 
 mod connection;
 mod keys;
@@ -58,7 +59,7 @@ pub enum BenchError {
     Io {
         /// The operation, such as "cannot listen".
         what: String,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// The cluster did not answer.
@@ -73,12 +74,12 @@ pub enum BenchError {
 }
 
 impl BenchError {
-    /// Whether the options are the cause.
+    /// Returns whether the error was caused by invalid options.
     pub fn is_usage(&self) -> bool {
         matches!(self, BenchError::Invalid(_) | BenchError::Call(Error::Invalid(_)))
     }
 
-    /// Returns a function for `map_err` that adds what was attempted.
+    /// Returns a function for `map_err` that adds the attempted operation as context.
     fn io(what: &str) -> impl FnOnce(io::Error) -> BenchError {
         let what = what.to_owned();
         move |source| BenchError::Io { what, source }

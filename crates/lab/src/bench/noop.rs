@@ -1,6 +1,6 @@
 //! A server without a store: it implements the same service over the same transport, and its
-//! answers have the same size. Measuring it shows what gRPC costs, and so the limit for any server
-//! of this API.
+//! answers have the same size. Measuring it shows the overhead of gRPC, which bounds the
+//! performance of any server for this API.
 
 use std::{
     env,
@@ -30,7 +30,7 @@ use tonic::{Request, Response, Status, Streaming, transport::Server};
 
 use super::BenchError;
 
-/// Runs the server until standard input ends. Calls `on_listening` with its address.
+/// Runs the server until standard input is closed. Calls `on_listening` with its address.
 ///
 /// # Errors
 /// Fails if no port is free, or the listener fails.
@@ -51,18 +51,18 @@ pub async fn serve_noop(value_bytes: usize, on_listening: impl FnOnce(SocketAddr
     }
 }
 
-/// The server in a child process, so that its CPU time can be measured separately. Dropping it
-/// kills the process.
+/// The no-op server, running in a child process, so that its CPU time can be measured separately.
+/// Dropping it kills the process.
 pub struct NoopServer {
     process: Child,
     address: String,
 }
 
 impl NoopServer {
-    /// Starts `quorate noop-server` and waits until it listens.
+    /// Starts `quorate noop-server` and waits until it is listening.
     ///
     /// # Errors
-    /// Fails if the process cannot be started, or ends before it listens.
+    /// Fails if the process cannot be started or exits before it starts listening.
     pub fn start(value_bytes: usize) -> Result<NoopServer, BenchError> {
         let program = env::current_exe().map_err(BenchError::io("cannot find this program"))?;
         let started = Command::new(program)

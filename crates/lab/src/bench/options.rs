@@ -1,4 +1,4 @@
-//! The options of a run.
+//! Benchmark options.
 
 use std::{fmt, time::Duration};
 
@@ -59,7 +59,7 @@ impl Workload {
         self.is_read() || self == Workload::Txn
     }
 
-    /// Whether the drivers `plain` and `etcd` support the workload.
+    /// Whether the `plain` and `etcd` drivers support the workload.
     fn is_plain(self) -> bool {
         !matches!(self, Workload::Lock | Workload::Watch | Workload::Scan | Workload::Lease)
     }
@@ -103,7 +103,7 @@ pub enum Driver {
     Rust,
     /// The Rust client with exactly-once sessions and retries, as applications use it.
     Retrying,
-    /// Plain gRPC calls, directly on HTTP/2.
+    /// Plain gRPC calls, directly over HTTP/2.
     Plain,
     /// Plain gRPC calls to an etcd cluster.
     Etcd,
@@ -126,17 +126,17 @@ impl Driver {
 pub struct Load {
     /// The number of concurrent operations.
     pub clients: u32,
-    /// The number of HTTP/2 connections that the clients share, at most one for each client.
+    /// The number of HTTP/2 connections that the clients share, at most one per client.
     pub connections: u32,
-    /// The number of threads for the clients.
+    /// The number of client threads.
     pub threads: usize,
     /// The duration of the measurement.
     pub duration: Duration,
     /// The warm-up time before the measurement.
     pub warmup: Duration,
-    /// The target rate of all clients together, in operations per second. `None` for a closed loop.
+    /// The target rate across all clients, in operations per second. `None` for a closed loop.
     pub rate: Option<u32>,
-    /// The time limit of an operation.
+    /// The timeout for each operation.
     pub timeout: Duration,
 }
 
@@ -154,18 +154,18 @@ pub struct Data {
     pub loaded: bool,
 }
 
-/// The options of a run.
+/// The options for a run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The operations of the clients.
+    /// The operations that the clients perform.
     pub workload: Workload,
     /// How operations reach the servers.
     pub driver: Driver,
     /// Whether operations share streams (`Kv.Pipeline`) instead of being separate calls.
     pub pipeline: bool,
-    /// The addresses of the members, `host:port` each.
+    /// The members' addresses, as `host:port`.
     pub endpoints: Vec<String>,
-    /// The files for TLS, which needs the Rust client. `None` for connections without it.
+    /// The TLS files, or `None` for plaintext connections. TLS requires the Rust client.
     pub tls: Option<TlsFiles>,
     /// The amount of load.
     pub load: Load,
@@ -173,18 +173,18 @@ pub struct Options {
     pub data: Data,
     /// The level and route of reads.
     pub consistency: Consistency,
-    /// The process ids of servers on this machine, to measure their resource usage.
+    /// The process ids of servers on this machine whose resource usage is measured.
     pub server_pids: Vec<u32>,
 }
 
-/// Maximum number of puts in a transaction of a bulk load.
+/// Maximum number of puts per bulk-load transaction.
 const BATCH_PUTS_MAX: usize = 100;
-/// Maximum total size of the values in a transaction of a bulk load, well below a member's request
+/// Maximum total size of the values in a bulk-load transaction, well below a member's request
 /// limit.
 const BATCH_BYTES_MAX: usize = 256 << 10;
 
 impl Data {
-    /// The number of puts in one transaction of a bulk load.
+    /// The number of puts per bulk-load transaction.
     pub(super) fn batch_puts(&self) -> u64 {
         (BATCH_BYTES_MAX / self.value_bytes.max(1)).clamp(1, BATCH_PUTS_MAX) as u64
     }

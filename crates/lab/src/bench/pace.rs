@@ -11,7 +11,7 @@ use std::{
 
 use tokio::sync::Semaphore;
 
-/// The times of a run. Operations count if they start between `measure_from` and `end`.
+/// The time window of a run. Operations count if they start between `measure_from` and `end`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Window {
     pub start: Instant,
@@ -27,13 +27,13 @@ impl Window {
         Window { start, measure_from: start + warmup, end: start + warmup + duration }
     }
 
-    /// Whether an operation with this start counts.
+    /// Whether an operation that starts at `start` is measured.
     pub fn measures(&self, start: Instant) -> bool {
         self.measure_from <= start && start < self.end
     }
 }
 
-/// Tells clients when to start their operations. Clones share the schedule.
+/// Schedules the clients' operations. Clones share the schedule.
 #[derive(Clone)]
 pub(super) struct Pace {
     window: Window,
@@ -43,17 +43,18 @@ pub(super) struct Pace {
 /// Operations that are due at fixed intervals, whether or not a client is free.
 struct OpenLoop {
     interval: Duration,
-    /// A permit for each operation that is due and not started.
+    /// A permit for each operation that is due but has not started.
     due: Semaphore,
     started: AtomicU64,
     released: AtomicU64,
 }
 
-/// The shortest pause of the scheduler. At higher rates, several operations become due at once.
+/// The scheduler's minimum sleep time. At higher rates, several operations become due at once.
 const TICK_MIN: Duration = Duration::from_micros(100);
 
 impl Pace {
-    /// Creates an open loop with `rate` operations per second, or a closed loop without a rate.
+    /// Creates an open loop with `rate` operations per second, or a closed loop if `rate` is
+    /// `None`.
     pub fn new(window: Window, rate: Option<u32>) -> Pace {
         let open_loop = rate.map(|rate| {
             let open_loop = Arc::new(OpenLoop {
@@ -63,8 +64,8 @@ impl Pace {
                 released: AtomicU64::new(0),
             });
             let scheduler = open_loop.clone();
-            // Tokio's timers have a resolution of a millisecond, which would count as latency. So
-            // the schedule has its own thread.
+            // The scheduler has its own thread, because Tokio's timers have millisecond resolution
+            // and the error would be counted as latency.
             thread::spawn(move || scheduler.release_until_end(window));
             open_loop
         });

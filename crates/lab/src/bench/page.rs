@@ -1,5 +1,5 @@
-//! The HTML page of a run: a table of the results, and a chart of latency by percentile. One file
-//! without scripts.
+//! The HTML report for a run: a results table and a chart of latency by percentile. It is a single
+//! file with no scripts.
 
 use std::fmt::Write;
 
@@ -14,10 +14,10 @@ const WIDTH: f64 = 760.0;
 const HEIGHT: f64 = 320.0;
 /// Space for labels on the left and below.
 const MARGIN: f64 = 65.0;
-/// The number of steps on the horizontal axis: 90 %, 99 %, 99.9 % and so on. Each leaves out 90 %
+/// The number of steps on the horizontal axis: 90 %, 99 %, 99.9 % and so on. Each step covers 90 %
 /// of the remaining operations.
 const NINES: f64 = 5.0;
-/// The number of points of a curve.
+/// The number of points per curve.
 const POINTS: u32 = 120;
 
 const STYLE: &str = "body{font:14px system-ui,sans-serif;max-width:60em;margin:2em auto;padding:0 1em;\
@@ -26,7 +26,7 @@ table{border-collapse:collapse}td,th{text-align:right;padding:.2em .8em;border-b
 th:first-child,td:first-child{text-align:left}svg{width:100%;height:auto}\
 @media(prefers-color-scheme:dark){body{background:#181818;color:#ddd}td,th{border-color:#444}}";
 
-/// Returns the page of one run, or of two runs and their ratio.
+/// Renders the page for one run, or for two runs and their ratio.
 pub fn page(title: &str, runs: &[(&str, &Report)], ratio: Option<&Ratio>) -> String {
     let mut page = String::from("<!doctype html><html lang=\"en\"><meta charset=\"utf-8\">");
     let title = escaped(title);

@@ -1,4 +1,4 @@
-//! Records latencies and errors, in shards so that clients rarely wait for a lock.
+//! Records latencies and errors. The recorder is sharded to reduce lock contention.
 
 use std::{
     collections::BTreeMap,
@@ -35,7 +35,7 @@ pub struct LiveStats {
     pub measuring: bool,
     /// Successful operations per second since the last report.
     pub ops_per_s: f64,
-    /// The 99th percentile of their latencies in milliseconds.
+    /// The 99th percentile latency since the last report, in milliseconds.
     pub p99_ms: f64,
     /// Failed operations since the clients started.
     pub errors: u64,
@@ -45,7 +45,7 @@ pub struct LiveStats {
 pub(super) type Errors = BTreeMap<&'static str, u64>;
 
 struct Shard {
-    /// Latencies and errors within the measured time.
+    /// Latencies and errors within the measurement window.
     latencies: Latencies,
     errors: Errors,
     /// Latencies since the last progress report.
@@ -66,8 +66,8 @@ impl Recorder {
         Recorder { window, shards: (0..SHARDS).map(|_| Mutex::new(shard())).collect() }
     }
 
-    /// Records an operation that ends now. `start` decides whether it counts towards the measured
-    /// time.
+    /// Records an operation that has just completed. `start` determines whether it falls within the
+    /// measurement window.
     pub fn record(&self, client: usize, start: Instant, result: Result<(), ErrorKind>) {
         let nanos = u64::try_from(start.elapsed().as_nanos()).unwrap_or(u64::MAX);
         let is_measured = self.window.measures(start);
@@ -108,7 +108,7 @@ impl Recorder {
         }
     }
 
-    /// Returns the latencies and errors within the measured time.
+    /// Returns the latencies and errors within the measurement window.
     pub fn total(&self) -> (Latencies, Errors) {
         let (mut total, mut errors) = (latencies(), Errors::new());
         for shard in &self.shards {

@@ -1,4 +1,4 @@
-//! The report of a run. Scripts rely on the names, types and meaning of its JSON fields.
+//! The report for a run. Scripts rely on the names, types and meanings of its JSON fields.
 
 use serde::Serialize;
 
@@ -9,8 +9,8 @@ use super::{
     workload::Shared,
 };
 
-/// The results of a run. Values per operation count only operations that succeeded within the
-/// measured time.
+/// The results of a run. Per-operation values count only operations that succeeded within the
+/// measurement window.
 #[derive(Clone, Debug, Serialize)]
 pub struct Report {
     /// The workload.
@@ -37,8 +37,8 @@ pub struct Report {
     pub route: Option<String>,
     /// Operations due per second. `null` for a closed loop.
     pub rate: Option<u32>,
-    /// Successful operations. For `watch` the received events, for `lock` the hand-overs, for
-    /// `bulk` the transactions.
+    /// Successful operations: events received for `watch`, handovers for `lock`, and transactions
+    /// for `bulk`.
     pub ops: u64,
     /// Successful operations per second.
     pub ops_per_s: f64,
@@ -46,15 +46,16 @@ pub struct Report {
     pub keys_per_op: u64,
     /// Failed operations by kind of error.
     pub errors: Errors,
-    /// Operations that were due but had not started at the end. `null` for a closed loop.
+    /// Operations that were due but had not started by the end of the run. `null` for a closed
+    /// loop.
     pub behind: Option<u64>,
     /// The median latency in milliseconds. All latencies are `null` if no operation succeeded.
     pub p50_ms: Option<f64>,
-    /// The 95th percentile of the latencies.
+    /// The 95th percentile latency.
     pub p95_ms: Option<f64>,
-    /// The 99th percentile of the latencies.
+    /// The 99th percentile latency.
     pub p99_ms: Option<f64>,
-    /// The 99.9th percentile of the latencies.
+    /// The 99.9th percentile latency.
     pub p999_ms: Option<f64>,
     /// The highest latency.
     pub max_ms: Option<f64>,
@@ -64,12 +65,12 @@ pub struct Report {
     pub client_cpu_us_per_op: Option<f64>,
     /// Resident memory of each server at the end, in the order of `--server-pids`.
     pub server_rss_bytes: Vec<u64>,
-    /// Bytes that the servers wrote to disks per operation. `null` if `/proc` does not show it.
+    /// Bytes that the servers wrote to disk per operation. `null` if `/proc` does not report it.
     pub server_write_bytes_per_op: Option<f64>,
-    /// Flushes of all disks of this machine per operation, by any process. `null` if `/proc` does
-    /// not show it.
+    /// Disk flushes per operation, across all disks and processes on this machine. `null` if
+    /// `/proc` does not report them.
     pub disk_flushes_per_op: Option<f64>,
-    /// All latencies, for the page.
+    /// All latencies, for the HTML report.
     #[serde(skip)]
     pub(super) latencies: Latencies,
 }
@@ -83,7 +84,7 @@ pub struct Ratio {
     pub server_cpu: Option<f64>,
     /// Median latency.
     pub p50: Option<f64>,
-    /// 99th percentile of the latencies.
+    /// 99th percentile latency.
     pub p99: Option<f64>,
 }
 

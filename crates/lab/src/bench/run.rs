@@ -18,7 +18,7 @@ use super::{
     workload::{self, Shared},
 };
 
-/// How often the progress is reported.
+/// How often progress is reported.
 const TICK: Duration = Duration::from_secs(1);
 
 /// Executes a run and calls `on_progress` once per second.
@@ -61,12 +61,12 @@ async fn measure(
     let before = meter.sample();
     report_until(shared.window.end, &shared, &on_progress).await;
     let usage = Usage { before, after: meter.sample() };
-    // Operations in progress count too, because the slowest ones matter most for the latencies.
+    // Wait for operations in flight, because the slowest ones determine the tail latency.
     threads.finish(shared.options.load.timeout + TICK).await;
     Ok(Report::new(&shared, &usage))
 }
 
-/// The resources used before and after the measured time.
+/// Resource usage at the start and end of the measurement window.
 pub(super) struct Usage {
     pub before: Sample,
     pub after: Sample,

@@ -1,9 +1,9 @@
-//! The threads of the clients.
+//! The threads that run the clients.
 //!
 //! Each thread has its own single-threaded runtime, and all clients of a connection run on one
-//! thread. So a connection never wakes a task on another thread, and requests that are made at the
-//! same time are sent together. Compared with a shared runtime, this saves a third of the CPU time
-//! that a call costs the client (measured).
+//! thread. A connection therefore never wakes a task on another thread, and requests that are made
+//! at the same time are sent together. Compared with a shared runtime, this was measured to save a
+//! third of the client's CPU time per call.
 
 use std::{future::Future, thread, time::Duration};
 
@@ -16,7 +16,7 @@ use tokio::{
 
 use super::BenchError;
 
-/// Threads and their clients. Dropping it ends them.
+/// A pool of threads and the clients running on them. Dropping the pool stops both.
 pub(super) struct Threads {
     threads: Vec<Thread>,
     clients: JoinSet<()>,
@@ -24,7 +24,7 @@ pub(super) struct Threads {
 
 struct Thread {
     runtime: Handle,
-    /// The thread ends when this is dropped.
+    /// The thread exits when this is dropped.
     _stop: oneshot::Sender<()>,
 }
 
@@ -55,7 +55,7 @@ impl Threads {
         self.clients.spawn_on(client, &runtime);
     }
 
-    /// Waits until all clients have ended, and aborts them after `limit`.
+    /// Waits up to `limit` for the clients to finish, then aborts any that remain.
     pub async fn finish(&mut self, limit: Duration) {
         let all = async { while self.clients.join_next().await.is_some() {} };
         let _ = timeout(limit, all).await;

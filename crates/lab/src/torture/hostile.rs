@@ -1,4 +1,4 @@
-//! Hostile clients. They take connections, memory and permits of a member, and give nothing back.
+//! Hostile clients that try to exhaust a member's connections, memory and permits.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -19,19 +19,19 @@ use tokio::{
     time::{sleep, timeout},
 };
 
-/// Why an attack was interrupted. The member may have closed the connection, or be down.
+/// Why an attack was interrupted. The member may have closed the connection or may be down.
 type Interrupted = Box<dyn std::error::Error + Send + Sync>;
 
 /// Prefix of the keys that hostile clients read. Their values are large.
 pub const BLOBS: &str = "hostile/";
 
-/// Connections that send nothing, for each port.
+/// The number of connections per port that send nothing.
 pub const SILENT_CONNECTIONS: usize = 200;
 
-/// Calls of each kind that one connection leaves half sent or unread.
+/// The number of calls of each kind that one connection leaves half sent or unread.
 const STUCK_CALLS: usize = 40;
 
-/// Clients that read everything, again and again.
+/// The number of clients that repeatedly read all the large values.
 const GREEDY_CLIENTS: usize = 4;
 
 /// How long a client leaves its calls stuck before it opens new ones.
@@ -40,7 +40,7 @@ const STUCK_TIME: Duration = Duration::from_secs(2);
 /// Pause before an attack is repeated.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Attacks a member in all ways at once, until the future is dropped.
+/// Runs all attacks against a member concurrently until the future is dropped.
 pub async fn attack(client_addr: &str, peer_addr: &str) -> Infallible {
     let mut attacks: Vec<BoxFuture<'_, Infallible>> = vec![
         repeat(|| stay_silent(client_addr)).boxed(),
@@ -53,7 +53,7 @@ pub async fn attack(client_addr: &str, peer_addr: &str) -> Infallible {
     select_all(attacks).await.0
 }
 
-/// Repeats an attack. Its failures do not matter: the member may be down, or defend itself.
+/// Repeats an attack. Failures are ignored, since the member may be down or defending itself.
 async fn repeat<F: Future<Output = Result<(), Interrupted>>>(attack: impl Fn() -> F) -> Infallible {
     loop {
         let _ = attack().await;
@@ -68,7 +68,7 @@ async fn stay_silent(addr: &str) -> Result<(), Interrupted> {
     Ok(())
 }
 
-/// Sends large messages without their last bytes.
+/// Sends large messages but withholds their last bytes.
 async fn send_half(addr: &str) -> Result<(), Interrupted> {
     let client = RawClient::connect(addr, 65_535).await?;
     let value = Bytes::from(vec![0; 1 << 20]);
@@ -86,7 +86,7 @@ async fn send_half(addr: &str) -> Result<(), Interrupted> {
     Ok(())
 }
 
-/// Asks for large answers, and does not read them.
+/// Requests large answers and never reads them.
 async fn read_nothing(addr: &str) -> Result<(), Interrupted> {
     let client = RawClient::connect(addr, 0).await?;
     let range = range_of_blobs();
@@ -146,14 +146,14 @@ fn scan_of_blobs() -> v1::ScanRequest {
     v1::ScanRequest { keys: blobs(), ..Default::default() }
 }
 
-/// An HTTP/2 connection without the manners of a gRPC client.
+/// A raw HTTP/2 connection that is free to violate gRPC conventions.
 pub struct RawClient {
     requests: SendRequest<Bytes>,
 }
 
 impl RawClient {
-    /// Connects to a member. `window` is the number of bytes that the member may send of each
-    /// answer before the client has read some.
+    /// Connects to a member. `window` is the per-stream flow-control window: the number of unread
+    /// bytes that the member may send for each answer.
     ///
     /// # Errors
     /// Fails if the member does not accept the connection.
@@ -166,7 +166,7 @@ impl RawClient {
         Ok(RawClient { requests })
     }
 
-    /// Begins a call, such as `Kv/Put`, and leaves its request open.
+    /// Begins a call, such as `Kv/Put`, and leaves its request stream open.
     ///
     /// # Errors
     /// Fails if the connection is closed.
@@ -176,7 +176,7 @@ impl RawClient {
         Ok(self.requests.clone().ready().await?.send_request(request, false)?)
     }
 
-    /// Calls a method with one message. The answer waits until the client reads it.
+    /// Calls a method with one message. Reading the answer is left to the caller.
     ///
     /// # Errors
     /// Fails if the connection is closed.
@@ -187,7 +187,7 @@ impl RawClient {
     }
 }
 
-/// Encodes a message as gRPC sends it.
+/// Encodes a message with gRPC framing.
 pub fn framed(message: &impl Message) -> Bytes {
     let message = message.encode_to_vec();
     [&[0], &(message.len() as u32).to_be_bytes()[..], &message].concat().into()

@@ -3,7 +3,7 @@
 //! A run has four phases:
 //!
 //! 1. Faults: clients run their workloads while faults are injected, several at a time.
-//! 2. Healing: all faults end, and the clients continue for a moment.
+//! 2. Healing: all faults end, and the clients continue briefly.
 //! 3. Convergence: all members must become ready and reach the same revision before a deadline. The
 //!    run then records the hash of each member's state and reads every key once more.
 //! 4. Checking: [`quorate_check`] checks the recorded history, as `quorate check` does.
@@ -12,17 +12,17 @@
 //!
 //! - `cluster`: the processes, the network between them, and their disks.
 //! - `nemesis`: the faults, and when they happen.
-//! - `hostile`: clients that take all they can get.
+//! - `hostile`: clients that try to exhaust a member's resources.
 //! - `workload`: the clients.
-//! - `monitor`: status requests to each member, past the faulty network.
+//! - `monitor`: status requests to each member, bypassing the faulty network.
 //! - `recorder`: the history, with one clock for all clients.
 //! - `run`: the phases.
 //! - `summary`: the verdict and the counts.
 //!
-//! The seed determines the plan of a run, but not its timing. To repeat a failure exactly, use the
-//! simulator (docs/testing.md). The history keeps unknown outcomes as unknown: only the client's
-//! exactly-once sessions retry writes, and a write that may have been applied never counts as
-//! failed.
+//! The seed determines the plan of a run, but not its timing. To reproduce a failure exactly, use
+//! the simulator (docs/testing.md). The history keeps unknown outcomes as unknown: only the
+//! client's exactly-once sessions retry writes, and a write that may have been applied never counts
+//! as failed.
 
 pub mod cluster;
 pub mod hostile;
@@ -45,35 +45,35 @@ pub use self::{
 use quorate_client::TlsFiles;
 use quorate_types::Error;
 
-/// The largest difference between two clock rates that the members' leases allow for. Equals the
-/// default of `serve`.
+/// The largest difference between two clock rates that the members' leases allow for. This matches
+/// the `serve` default.
 const CLOCK_BOUND: f64 = 0.05;
 
-/// The options of a run.
+/// The options for a run.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// The program whose subcommand `serve` runs a member.
+    /// The binary whose `serve` subcommand runs a member.
     pub program: PathBuf,
     /// The number of members to start: 3 or 5.
     pub nodes: u64,
     /// Client addresses of an existing cluster. If there are any, the run starts no members and
     /// injects no faults.
     pub endpoints: Vec<String>,
-    /// The files for TLS with an existing cluster.
+    /// The TLS files for connecting to an existing cluster.
     pub client_tls: Option<TlsFiles>,
-    /// Whether the members that the run starts use mutual TLS, with certificates of its own.
+    /// Whether the members started by the run use mutual TLS. The run generates the certificates.
     pub with_tls: bool,
-    /// How long the clients work under faults.
+    /// How long the clients run under faults.
     pub duration: Duration,
-    /// The seed of all random choices.
+    /// The seed for all random choices.
     pub seed: u64,
     /// The kinds of faults to draw from.
     pub nemeses: Vec<Nemesis>,
     /// A fixed sequence of faults that replaces the random one.
     pub script: Option<Script>,
-    /// The workloads of the clients.
+    /// The client workloads.
     pub parts: Vec<Part>,
-    /// The target rate of all clients together, in operations per second.
+    /// The target rate across all clients, in operations per second.
     pub rate: u32,
     /// The directory for the history, the report and the members' logs. Must be empty or not exist.
     pub out: PathBuf,
@@ -89,7 +89,7 @@ pub enum TortureError {
     Io {
         /// The operation, such as "cannot create the history".
         what: String,
-        /// The error of the operating system.
+        /// The underlying I/O error.
         source: io::Error,
     },
     /// A member did not become ready.
@@ -105,7 +105,7 @@ pub enum TortureError {
     /// The options are invalid.
     #[error("{0}")]
     Invalid(String),
-    /// A task of the run panicked.
+    /// A task panicked during the run.
     #[error("{0}")]
     Broken(String),
     /// The cluster did not answer.
@@ -114,7 +114,7 @@ pub enum TortureError {
 }
 
 impl TortureError {
-    /// Returns a function for `map_err` that adds what was attempted.
+    /// Returns a function for `map_err` that adds the attempted operation as context.
     fn io(what: &str) -> impl FnOnce(io::Error) -> TortureError {
         let what = what.to_owned();
         move |source| TortureError::Io { what, source }

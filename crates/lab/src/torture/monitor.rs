@@ -9,14 +9,14 @@ use quorate_client::{Client, ClientBuilder, TlsFiles, pb::v1::StatusResponse};
 use quorate_types::{CallOptions, Error, NodeId, Revision};
 use tokio::time::{Instant, sleep};
 
-/// Timeout for the status of a member that runs already.
+/// Timeout for a status request to a member of an existing cluster.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
-/// Timeout for the status of a member that may be down.
+/// Timeout for a status request to a member that may be down.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for hashing a member's whole state.
 const HASH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client that asks each member for its own status.
+/// A client that queries each member's status directly.
 #[derive(Clone)]
 pub struct Monitor {
     client: Client,
@@ -33,7 +33,7 @@ impl Monitor {
         Ok(Monitor { client, members })
     }
 
-    /// Creates a monitor for an existing cluster. Asks the members for their ids.
+    /// Creates a monitor for an existing cluster by querying the members for their ids.
     ///
     /// # Errors
     /// Fails if a member does not answer.
@@ -52,12 +52,12 @@ impl Monitor {
         self.members.keys().copied().collect()
     }
 
-    /// The client, for other calls.
+    /// Returns the underlying client.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
-    /// Asks a member for its status.
+    /// Fetches a member's status.
     ///
     /// # Errors
     /// Fails if the member does not answer within half a second.
@@ -75,9 +75,9 @@ impl Monitor {
         terms.max_by_key(|(_, term)| *term)
     }
 
-    /// Waits until all members are ready and have caught up with the member that was ahead at
-    /// first. Returns the revision that all have reached. Clients may continue to write during this
-    /// time.
+    /// Waits until all members are ready and have caught up with the member that was initially
+    /// furthest ahead. Returns the revision that all have reached. Clients may continue to write
+    /// during this time.
     ///
     /// # Errors
     /// Fails after `limit`, with a description of what is missing.

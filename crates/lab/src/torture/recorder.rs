@@ -30,12 +30,12 @@ pub struct Recorder {
 struct Inner {
     history: History,
     file: HistoryFile,
-    /// The first write error. After it, the file is not written anymore.
+    /// The first write error. Once it is set, nothing more is written to the file.
     file_error: Option<io::Error>,
     live: LiveStats,
 }
 
-/// The number of warnings to keep. Later ones are usually repetitions.
+/// The number of warnings to keep. Later ones are usually repeats.
 const WARNINGS_MAX: usize = 20;
 
 /// Counts that are available while a run is in progress.
@@ -43,7 +43,7 @@ const WARNINGS_MAX: usize = 20;
 pub struct LiveStats {
     /// Successful operations.
     pub ok: u64,
-    /// Operations that failed without an effect.
+    /// Operations that failed and had no effect.
     pub failed: u64,
     /// Operations whose outcome is unknown.
     pub unknown: u64,
@@ -56,11 +56,11 @@ pub struct LiveStats {
     pub landed: u64,
     /// Members that exited on their own.
     pub crashes: Vec<String>,
-    /// Problems of the run itself, such as a fault that could not be injected.
+    /// Problems with the run itself, such as a fault that could not be injected.
     pub warnings: Vec<String>,
     /// The latest leader and its term.
     pub leader: Option<(u64, u64)>,
-    /// The highest memory use of a member that was observed, in MiB.
+    /// The highest memory use observed on any member, in MiB.
     pub peak_mib: u64,
 }
 
@@ -83,7 +83,7 @@ impl Recorder {
         })
     }
 
-    /// The time since the run started, in the unit of histories.
+    /// The time since the run started, as a history timestamp.
     pub fn now(&self) -> Nanos {
         nanos(self.start.elapsed())
     }
@@ -108,8 +108,8 @@ impl Recorder {
         self.acknowledged.load(Ordering::SeqCst)
     }
 
-    /// Records an operation that has ended. `acknowledged` is the value of
-    /// [`Recorder::acknowledged`] before the call.
+    /// Records a completed operation. `acknowledged` is the value of [`Recorder::acknowledged`]
+    /// before the call.
     pub fn operation(&self, operation: Operation, acknowledged: Revision) {
         if operation.is_ok() {
             self.acknowledged.fetch_max(operation.revision(), Ordering::SeqCst);
@@ -167,7 +167,7 @@ impl Recorder {
         self.inner.lock().live.crashes.push(description);
     }
 
-    /// Reports a problem of the run itself. The summary shows it.
+    /// Reports a problem with the run itself, to be shown in the summary.
     pub fn warn(&self, warning: String) {
         let mut inner = self.inner.lock();
         if inner.live.warnings.len() < WARNINGS_MAX {
@@ -180,8 +180,7 @@ impl Recorder {
         self.inner.lock().live.clone()
     }
 
-    /// Completes the file and returns the history, in the order in which the file would be read
-    /// back.
+    /// Flushes the file and returns the history, in the order in which the file would be read back.
     ///
     /// # Errors
     /// Fails if any part of the file could not be written.

@@ -32,9 +32,9 @@ use super::{
 pub enum Phase {
     /// The members are starting.
     Starting,
-    /// Clients work while faults are injected.
+    /// Clients run while faults are injected.
     Faults,
-    /// All faults have ended, and clients continue to work.
+    /// All faults have ended, and clients keep running.
     Healing,
     /// The members are catching up with each other.
     Converging,
@@ -42,7 +42,7 @@ pub enum Phase {
     Checking,
 }
 
-/// How often the leader is recorded and the progress is reported.
+/// How often the leader is recorded and progress is reported.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// How long clients continue after all faults have ended.
@@ -51,10 +51,11 @@ const HEALING_TIME: Duration = Duration::from_secs(3);
 /// Time limit for the members to reach the same revision.
 const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The number of read replicas if the members change. They get votes at times.
+/// The number of read replicas in runs with membership changes. They are occasionally promoted to
+/// voters.
 const REPLICAS: u64 = 2;
 
-/// More flags of `serve`. They make snapshots and log purges frequent, allow for small disks, and
+/// Extra flags for `serve`. They make snapshots and log purges frequent, allow for small disks, and
 /// limit the memory that clients can use.
 const SERVE_FLAGS: [&str; 8] = [
     "--snapshot-log-bytes",
@@ -71,8 +72,8 @@ const SERVE_FLAGS: [&str; 8] = [
 /// `report.html`, `summary.json` and the log of each member (`node-N/log`) to the output directory.
 ///
 /// # Errors
-/// Fails if the run cannot start, or its files cannot be written. Misbehaviour of the cluster is
-/// not an error: the verdict of the summary shows it.
+/// Fails if the run cannot start, or its files cannot be written. A misbehaving cluster is not an
+/// error: it is reported in the summary's verdict.
 pub async fn run(
     options: &Options,
     on_progress: impl Fn(Phase, &LiveStats) + Send,
@@ -107,22 +108,23 @@ pub enum Convergence {
     /// All members reached the same revision. Their hashes and a final read of every key are in the
     /// history.
     Converged,
-    /// The members did not reach the same revision in time, for this reason. That is a violation.
+    /// The members did not reach the same revision in time, which is a violation. Contains the
+    /// reason.
     Diverged(String),
-    /// A hash or a final read is missing, for this reason.
+    /// A hash or a final read is missing. Contains the reason.
     Unverified(String),
 }
 
-/// The cluster of a run.
+/// The cluster under test.
 struct Testbed {
-    /// `None` for an existing cluster, which gets no faults.
+    /// `None` for an existing cluster, where no faults are injected.
     cluster: Option<SharedCluster>,
     monitor: Monitor,
     /// The client addresses.
     endpoints: Vec<String>,
-    /// The files of the clients. `None` for connections without TLS.
+    /// The clients' TLS files, or `None` for plaintext connections.
     tls: Option<TlsFiles>,
-    /// A random part of every key, so that runs on the same cluster do not share keys.
+    /// A random tag in every key, so that runs on the same cluster do not share keys.
     tag: String,
 }
 
@@ -166,7 +168,7 @@ impl Testbed {
         }
     }
 
-    /// Runs the phases [`Phase::Faults`] and [`Phase::Healing`].
+    /// Runs the [`Phase::Faults`] and [`Phase::Healing`] phases.
     async fn inject_faults(
         &self,
         options: &Options,
@@ -204,7 +206,7 @@ impl Testbed {
         join_all(tasks).await
     }
 
-    /// Runs the phase [`Phase::Converging`].
+    /// Runs the [`Phase::Converging`] phase.
     async fn converge(&self, options: &Options, recorder: &Arc<Recorder>) -> Convergence {
         let revision = match self.monitor.wait_converged(CONVERGENCE_TIMEOUT).await {
             Ok(revision) => revision,
@@ -225,7 +227,7 @@ impl Testbed {
     }
 }
 
-/// Waits for all tasks. A panic makes the run useless, because the history is incomplete.
+/// Waits for all tasks. A panic invalidates the run, because the history is incomplete.
 async fn join_all(mut tasks: JoinSet<()>) -> Result<(), TortureError> {
     while let Some(ended) = tasks.join_next().await {
         ended.map_err(panicked)?;
@@ -269,7 +271,7 @@ fn about(options: &Options, nodes: usize) -> About {
     }
 }
 
-/// Reports the progress until the run is `end` old.
+/// Reports progress until the run's elapsed time reaches `end`.
 async fn report_until(end: Duration, recorder: &Recorder, on_progress: impl Fn(&LiveStats)) {
     while recorder.elapsed() < end {
         on_progress(&recorder.live());

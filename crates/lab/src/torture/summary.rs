@@ -41,12 +41,12 @@ pub struct LevelCounts {
     pub ok: u64,
     /// Reads without an answer.
     pub failed: u64,
-    /// Reads that missed a change which was acknowledged before they started.
+    /// Reads that missed a change acknowledged before they started.
     pub stale: u64,
     /// Violations of the level's guarantees.
     pub violations: u64,
-    /// Violations that are excused, because a fault broke an assumption of the guarantee on
-    /// purpose.
+    /// Violations that are excused because a fault deliberately broke an assumption behind the
+    /// guarantee.
     pub excused: u64,
 }
 
@@ -55,10 +55,10 @@ pub struct LevelCounts {
 pub struct Summary {
     /// The verdict.
     pub verdict: Outcome,
-    /// Why the verdict is not `ok`, and the warnings of the run.
+    /// Why the verdict is not `ok`, and any warnings from the run.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reasons: Vec<String>,
-    /// The seed of all random choices.
+    /// The seed for all random choices.
     pub seed: u64,
     /// The number of operations.
     pub operations: u64,
@@ -72,27 +72,26 @@ pub struct Summary {
     pub faults_by_kind: BTreeMap<&'static str, (u64, u64)>,
     /// Violated guarantees.
     pub violations: u64,
-    /// Assumptions that faults broke on purpose.
+    /// Assumptions that faults deliberately broke.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]
     pub assumptions: BTreeSet<String>,
     /// Reads by level.
     pub levels: BTreeMap<&'static str, LevelCounts>,
-    /// Acknowledged increments that are missing from the counter which is written without a guard:
-    /// the cost of a lock without fencing. `None` if the workload did not run.
+    /// Acknowledged increments that are missing from the unguarded counter: the cost of a lock
+    /// without fencing. `None` if the workload did not run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_without_fencing: Option<u64>,
-    /// Acknowledged increments that are missing from the counter which is written with a guard. Any
-    /// is a violation.
+    /// Acknowledged increments that are missing from the guarded counter. Each one is a violation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lost_with_fencing: Option<u64>,
-    /// What hostile clients cost the others. `None` if there were none.
+    /// The impact of hostile clients on other clients. `None` if there were no attacks.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub hostile: Option<HostileImpact>,
     /// The directory with the history, the report and the logs.
     pub out: PathBuf,
 }
 
-/// A run with a lower rate of successful operations is void.
+/// A run with fewer successful operations per second than this is void.
 const OPERATIONS_PER_SECOND_MIN: u64 = 5;
 
 impl Summary {
@@ -167,7 +166,7 @@ impl Summary {
     }
 }
 
-/// Returns why the run proves nothing. Empty if it does.
+/// Returns the reasons why the run is void, if any.
 fn void_reasons(options: &Options, history: &History, live: &LiveStats) -> Vec<String> {
     let mut reasons = Vec::new();
     let ok_min = options.duration.as_secs() * OPERATIONS_PER_SECOND_MIN;

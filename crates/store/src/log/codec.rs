@@ -46,7 +46,7 @@ pub(super) fn encode_pack(records: &[Record]) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Decodes the entries of a pack. Their payloads share its memory.
+/// Decodes the entries of a pack. Their payloads share the pack's buffer.
 pub(super) fn decode_pack(bytes: Bytes) -> io::Result<Vec<Record>> {
     let mut reader = Reader::new(bytes);
     let crc = reader.u32()?;
@@ -63,7 +63,7 @@ pub(super) fn decode_pack(bytes: Bytes) -> io::Result<Vec<Record>> {
 /// Encodes the length of a payload.
 ///
 /// # Errors
-/// `InvalidInput`: the payload has 4 GiB or more.
+/// `InvalidInput`: the payload is 4 GiB or larger.
 pub(super) fn length(payload: &[u8]) -> io::Result<[u8; 4]> {
     let too_long = |_| io::Error::new(io::ErrorKind::InvalidInput, "an entry is larger than 4 GiB");
     u32::try_from(payload.len()).map(u32::to_be_bytes).map_err(too_long)

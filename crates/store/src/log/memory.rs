@@ -1,5 +1,5 @@
-//! A log in memory with the crash semantics of a disk: changes are readable immediately, but
-//! survive a crash only after a sync.
+//! An in-memory log with the crash semantics of a disk: changes are readable immediately, but survive a crash
+//! only after a sync.
 //!
 //! It serves `--log-store memory`, tests, and the simulator. The simulator owns the [`Disk`] of
 //! each member, decides through the [`Queue`] when a sync completes, and crashes members.
@@ -25,11 +25,11 @@ pub struct Disk {
 pub struct Image {
     pub state: LogState,
     pub entries: BTreeMap<u64, Record>,
-    /// The way in which every write fails. A log that has failed must be reopened.
+    /// If set, every write fails in this way. A log that has failed must be reopened.
     pub failure: Option<Failure>,
 }
 
-/// The way in which a simulated disk fails. Every write reports an error.
+/// The failure mode of a simulated disk. Every write reports an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Failure {
     /// The data is lost.
@@ -53,7 +53,7 @@ impl Disk {
     /// Opens the log on this disk. Only one log can be open at a time.
     ///
     /// Changes become durable only when the caller pumps the queue. It must do so before
-    /// [`super::QUEUE_BYTES_MAX`] are queued: then the next append blocks.
+    /// [`super::QUEUE_BYTES_MAX`] are queued, or the next append blocks.
     pub fn open(&self) -> (Arc<dyn RaftLog>, Arc<Queue>) {
         let queue = self.queue();
         (Arc::new(QueuedLog::pumped(Arc::clone(&queue))), queue)

@@ -14,9 +14,9 @@
 //!                           (wal.rs, sled_store.rs or memory.rs)
 //! ```
 //!
-//! The first error of a backend is final: every later call returns it. In particular, a failed sync
-//! is never retried, because the kernel may have dropped the pages that it could not write (Rebello
-//! et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020).
+//! The first backend error is fatal: every later call returns it. In particular, a failed sync is never
+//! retried, because the kernel may have dropped the pages that it could not write (Rebello et al., "Can
+//! Applications Recover from fsync Failures?", USENIX ATC 2020).
 
 mod codec;
 mod memory;
@@ -40,8 +40,8 @@ pub use self::{
 
 /// The member that a log belongs to.
 ///
-/// The log itself stores its owner, because a member that started on another member's log would
-/// take over its votes.
+/// The log itself stores its owner, because a member that started on another member's log would inherit that
+/// member's votes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Owner {
     pub cluster_id: u64,
@@ -72,7 +72,7 @@ pub struct Vote {
     pub committed: bool,
 }
 
-/// The state of a log except its entries.
+/// The state of a log, excluding its entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogState {
     pub vote: Option<Vote>,
@@ -86,9 +86,9 @@ pub struct LogState {
 
 /// A callback that reports durability.
 ///
-/// It is called exactly once, from any thread: with `Ok` when everything submitted before it is
-/// durable, or with an error, which is final for the log. If the method that takes the callback
-/// fails, the callback gets that error too.
+/// It is called exactly once, from any thread: with `Ok` when everything submitted before it is durable, or
+/// with an error, which is fatal to the log. If the method that takes the callback fails, the callback gets
+/// that error too.
 pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send + 'static>;
 
 /// A durable Raft log.
@@ -106,8 +106,8 @@ pub trait RaftLog: Send + Sync + 'static {
     /// call blocks while more than [`QUEUE_BYTES_MAX`] are queued for the disk.
     fn append(&self, records: Vec<Record>, done: Completion) -> io::Result<()>;
 
-    /// Replaces the vote. Refuses a vote of an earlier term, and an uncommitted vote after a
-    /// committed one of the same term.
+    /// Replaces the vote. Refuses a vote from an earlier term, and an uncommitted vote after a committed one
+    /// in the same term.
     fn save_vote(&self, vote: Vote, done: Completion) -> io::Result<()>;
 
     /// Records a committed position. It is written with the next group, without a separate sync. A
@@ -119,8 +119,8 @@ pub trait RaftLog: Send + Sync + 'static {
 
     /// Removes the entries up to and including `upto`.
     ///
-    /// After a snapshot was installed, `upto` may be beyond the last entry. That entry may even
-    /// have a later term, in which case it was never committed.
+    /// After a snapshot is installed, `upto` may be beyond the last entry. That entry may even have a later
+    /// term, in which case it was never committed.
     fn purge(&self, upto: LogId) -> io::Result<()>;
 
     /// Reports when everything submitted so far is durable.
@@ -128,28 +128,28 @@ pub trait RaftLog: Send + Sync + 'static {
 
     /// Reads the entries of `range` in order, up to the last one that exists.
     ///
-    /// Stops once `bytes_max` of payload are read, but returns at least one entry if there is any.
+    /// Stops once `bytes_max` of payload have been read, but returns at least one entry if there is any.
     ///
     /// # Errors
     /// `NotFound`: the range begins with purged entries. `InvalidData`: an entry is missing or
     /// damaged.
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Record>>;
 
-    /// The size on disk in bytes, without preallocated space.
+    /// The size on disk in bytes, excluding preallocated space.
     fn size(&self) -> u64;
 
-    /// Writes and syncs everything that is queued, then closes the log. Later calls fail, except
-    /// `close`, which then does nothing.
+    /// Writes and syncs everything that is queued, then closes the log. Later calls fail, except for further
+    /// calls to `close`, which are no-ops.
     fn close(&self) -> io::Result<()>;
 }
 
 /// The maximum size of all payloads that are queued for the disk.
 ///
-/// At the limit, the next append blocks, and so does openraft's core. A slow disk therefore slows
-/// the leader down, and admission control reacts, instead of the queue filling the memory.
+/// At the limit, the next append blocks, and so does openraft's core. A slow disk therefore applies
+/// backpressure to the leader and triggers admission control, rather than letting the queue exhaust memory.
 pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 
-/// A change of the log.
+/// A change to the log.
 #[derive(Clone, Debug)]
 enum Op {
     Append(Vec<Record>),
@@ -184,16 +184,16 @@ impl LogState {
 trait Backend: Send + Sync + 'static {
     /// Applies the operations in order. They are readable and durable when this returns.
     ///
-    /// Every error and every panic is final: the queue sends no more operations.
+    /// Any error or panic is fatal: the queue sends no more operations.
     fn commit(&self, ops: &[Op]) -> io::Result<()>;
 
-    /// Reads entry `index`, which exists, with the entries around it that are stored together.
+    /// Reads entry `index`, which must exist, along with any adjacent entries stored with it.
     fn read(&self, index: u64) -> io::Result<Vec<Record>>;
 
     /// The size on disk in bytes.
     fn size(&self) -> u64;
 
-    /// Closes the files. Everything has been committed before.
+    /// Closes the files. Everything has already been committed.
     fn close(&self) -> io::Result<()>;
 }
 
@@ -205,12 +205,12 @@ fn check_owner(found: Owner, expected: Owner) -> io::Result<()> {
     }
 }
 
-/// The error of every call after [`RaftLog::close`].
+/// The error returned by every call after [`RaftLog::close`].
 fn closed() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, "the log is closed")
 }
 
-/// An error for stored data that is not what was written.
+/// Creates the error for corrupt data on disk.
 fn damaged(text: String) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }

@@ -1,4 +1,4 @@
-//! Opening the log of a data directory.
+//! Opens the log in a data directory.
 //!
 //! The directory records which kind of log it holds. Otherwise a member that is configured for
 //! another kind would start on an empty log and forget its votes.
@@ -19,7 +19,7 @@ use super::{Disk, Owner, RaftLog, damaged, sled_store, wal};
 use crate::atomic_file;
 
 const KIND_FILE: &str = "KIND";
-/// The temporary file that remains if the process dies while it writes `KIND`.
+/// The temporary file that remains if the process dies while writing `KIND`.
 const KIND_FILE_TEMPORARY: &str = "KIND.tmp";
 
 /// The implementation of a log.
@@ -28,7 +28,7 @@ const KIND_FILE_TEMPORARY: &str = "KIND.tmp";
 pub enum Kind {
     Wal,
     Sled,
-    /// A log in memory. It does not survive the process.
+    /// An in-memory log. It is lost when the process exits.
     Memory,
 }
 
@@ -55,7 +55,7 @@ pub enum OpenError {
     /// and a new id.
     #[error("{dir} holds a {found} log, not {asked}: the kind is fixed when the directory is created")]
     WrongKind { dir: PathBuf, found: Kind, asked: Kind },
-    /// The directory holds other files.
+    /// The directory contains unrelated files.
     #[error("{dir} is not empty and has no KIND file: not a log directory, or a damaged one")]
     Foreign { dir: PathBuf },
     /// The log is damaged, in use, or cannot be read.
@@ -64,7 +64,7 @@ pub enum OpenError {
 }
 
 impl OpenError {
-    /// Whether the log is damaged, so that entries which this member acknowledged may be missing.
+    /// Whether the log is damaged, in which case entries that this member acknowledged may be missing.
     pub fn is_damage(&self) -> bool {
         match self {
             OpenError::Log { source, .. } => source.kind() == io::ErrorKind::InvalidData,
@@ -97,8 +97,8 @@ pub fn open(kind: Kind, dir: &Path, owner: Owner) -> Result<Arc<dyn RaftLog>, Op
     Ok(Arc::new(opened.map_err(log_error)?))
 }
 
-/// Returns the kind of log that `dir` holds, or `None` if it holds other files. An empty directory
-/// becomes one of the `asked` kind.
+/// Returns the kind of log that `dir` holds, or `None` if it holds unrelated files. An empty directory is
+/// initialized as the `asked` kind.
 fn kind_of(dir: &Path, asked: Kind) -> io::Result<Option<Kind>> {
     create_dir(dir)?;
     match fs::read_to_string(dir.join(KIND_FILE)) {

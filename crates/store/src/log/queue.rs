@@ -1,13 +1,13 @@
 //! The queue in front of every log store: group commit (Gawlick and Kinkade, 1985).
 //!
-//! A call is checked against the [`View`], which it changes, and adds an operation to the queue.
-//! [`Queue::pump`] commits everything that is queued to the backend as one group, and then calls
-//! the completions in order, while the next group builds up. A writer thread calls it, or a
-//! simulator that decides when a sync completes.
+//! Each call is checked against the [`View`], applied to it, and queued as an operation. [`Queue::pump`]
+//! commits everything that is queued to the backend as one group, and then calls the completions in order,
+//! while the next group builds up. `pump` is driven by a writer thread, or by a simulator that decides when a
+//! sync completes.
 //!
-//! The first failure ends the log: everything queued and every later call gets the same error. A
-//! panic of the backend counts as a failure, since sled answers some damage with one. Otherwise
-//! completions would never be called, and a member that cannot write would seem alive.
+//! The first failure is fatal: everything queued and every later call gets the same error. A panic in the
+//! backend counts as a failure, since sled panics on some kinds of corruption. Otherwise completions would
+//! never be called, and a member that cannot write would seem alive.
 
 use std::{
     collections::VecDeque,
@@ -26,13 +26,14 @@ use super::{
     view::{ReadPlan, View},
 };
 
-/// A backend, and the operations that wait for it. A simulator decides when they reach its disk.
+/// A backend and the operations queued for it. In a simulation, the simulator decides when they reach the
+/// disk.
 pub struct Queue {
     backend: Box<dyn Backend>,
     inner: Mutex<Inner>,
-    /// Signalled when there is work for the writer, or when the log ends.
+    /// Signalled when there is work for the writer, or when the log closes or fails.
     work: Condvar,
-    /// Signalled when queued bytes have been written, or when the log ends.
+    /// Signalled when queued bytes have been written, or when the log closes or fails.
     space: Condvar,
 }
 
@@ -78,16 +79,15 @@ impl End {
 }
 
 impl Queue {
-    /// Creates the queue of a backend that holds `state`. `first` is the index of the first entry,
-    /// if any.
+    /// Creates the queue for a backend that holds `state`. `first` is the index of the first entry, if any.
     pub(super) fn new(backend: Box<dyn Backend>, state: LogState, first: Option<u64>) -> Arc<Self> {
         let view = View::new(state, first);
         let inner = Inner { view, items: VecDeque::new(), bytes: 0, queued: 0, taken: 0, end: None };
         Arc::new(Queue { backend, inner: Mutex::new(inner), work: Condvar::new(), space: Condvar::new() })
     }
 
-    /// The size of each operation that waits for the disk, as [`Self::crash`] counts it: the number of
-    /// entries of an append, and 1 for every other operation.
+    /// The size of each queued operation, as [`Self::crash`] counts it: the number of entries for an append,
+    /// and 1 for every other operation.
     pub fn queued_sizes(&self) -> Vec<usize> {
         let size = |item: &Item| match item {
             Item::Op(Op::Append(records)) => Some(records.len()),
@@ -97,7 +97,7 @@ impl Queue {
         self.inner.lock().items.iter().filter_map(size).collect()
     }
 
-    /// Blocks until there is something to commit. Returns false when the log has ended and the
+    /// Blocks until there is something to commit. Returns false when the log has closed or failed and the
     /// queue is empty.
     fn wait_for_work(&self) -> bool {
         let mut inner = self.inner.lock();
@@ -108,7 +108,7 @@ impl Queue {
     /// Commits the first `ops_max` queued operations as one group, then calls the completions that
     /// follow them. Must not be called by two threads at the same time.
     ///
-    /// To simulate a slow sync, pass the number of operations that were queued when it began.
+    /// To simulate a slow sync, pass the number of operations that were queued when the sync began.
     pub fn pump(&self, ops_max: usize) {
         let (group, failure) = {
             let mut inner = self.inner.lock();
@@ -116,7 +116,7 @@ impl Queue {
         };
         let result = match failure {
             Some(end) => Err(end.error()),
-            // Only completions: everything before them is on disk.
+            // The group contains only completions, so everything before them is already on disk.
             None if group.ops.is_empty() => Ok(()),
             None => catch_panic(|| self.backend.commit(&group.ops)),
         };
@@ -127,7 +127,7 @@ impl Queue {
                 done(result);
                 Ok(())
             });
-            // Without this, the writer would end, and later calls would wait forever.
+            // Fail the log. An uncaught panic would kill the writer, and later calls would wait forever.
             if let Err(error) = called {
                 outcome = Err(self.inner.lock().fail(&error));
             }
@@ -148,9 +148,9 @@ impl Queue {
         }
     }
 
-    /// Simulates a power failure after which only the first `keep` queued changes are on the disk,
-    /// counting each entry of an append. The completions and all later calls fail. Open the disk
-    /// again afterwards.
+    /// Simulates a power failure after which only the first `keep` queued changes are on the disk, counting
+    /// each appended entry as one change. The completions and all later calls fail. Reopen the disk
+    /// afterwards.
     pub fn crash(&self, keep: usize) -> io::Result<()> {
         let (group, end) = {
             let mut inner = self.inner.lock();
@@ -200,8 +200,7 @@ impl Queue {
         if inner.view.removals() == removals {
             return result;
         }
-        // Entries were truncated or purged during the read. Repeat it with the lock held, which
-        // blocks changes.
+        // Entries were truncated or purged during the read. Retry with the lock held, which blocks changes.
         let plan = inner.plan(range)?;
         self.fetch(plan, bytes_max)
     }
@@ -241,7 +240,7 @@ impl Inner {
         self.end.clone().filter(|end| matches!(end, End::Failed(..)))
     }
 
-    /// Ends the log with `error`, unless it has failed before. Returns the first failure.
+    /// Marks the log as failed with `error`, unless it has already failed. Returns the first failure.
     fn fail(&mut self, error: &io::Error) -> End {
         let first = self.failure();
         let end = first.unwrap_or_else(|| End::Failed(error.kind(), error.to_string().into()));
@@ -269,8 +268,7 @@ impl Inner {
 
     fn enqueue(&mut self, op: Op) {
         self.bytes += payload_bytes(&op);
-        // A newer committed position replaces a queued one, so that they do not pile up without
-        // appends.
+        // A newer committed position replaces a queued one, so that positions do not pile up between appends.
         if let (Op::Committed(_), Some(Item::Op(last @ Op::Committed(_)))) = (&op, self.items.back_mut()) {
             self.view.apply(self.queued, &op);
             *last = op;
@@ -299,8 +297,8 @@ impl Inner {
     }
 }
 
-/// Calls a backend and turns a panic into an error. The backend is in an unknown state afterwards,
-/// so a caller that writes must treat the error as final.
+/// Calls a backend and turns a panic into an error. The backend is in an unknown state afterwards, so a
+/// caller that writes must treat the error as fatal.
 fn catch_panic<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
         Err(io::Error::other(format!("the log store panicked: {}", panic_text(&*panic))))
@@ -330,7 +328,7 @@ pub(super) struct QueuedLog {
 }
 
 impl QueuedLog {
-    /// Creates a log with a writer thread, which ends when the log has ended and the queue is
+    /// Creates a log with a writer thread, which exits once the log has closed or failed and the queue is
     /// empty.
     pub fn threaded(queue: Arc<Queue>) -> io::Result<Self> {
         let worker = Arc::clone(&queue);
@@ -348,14 +346,14 @@ impl QueuedLog {
         QueuedLog { queue, writer: Mutex::new(None) }
     }
 
-    /// Waits until the writer thread has ended. Without one, commits what is queued.
+    /// Waits for the writer thread to exit. If there is no writer thread, commits the queued operations
+    /// directly.
     fn drain(&self) {
         let writer = self.writer.lock().take();
         match writer {
-            // A completion dropped the last handle on the writer thread itself, which ends after
-            // this call.
+            // A completion dropped the last handle on the writer thread itself, which exits after this call.
             Some(writer) if writer.thread().id() == thread::current().id() => {}
-            // The log has already failed if a completion has panicked.
+            // The result can be ignored: if a completion panicked, the log has already failed.
             Some(writer) => drop(writer.join()),
             None => {
                 if self.queue.wait_for_work() {
@@ -409,7 +407,7 @@ impl RaftLog for QueuedLog {
             if let Some(end) = &inner.end {
                 return if let End::Failed(..) = end { Err(end.error()) } else { Ok(()) };
             }
-            // A completion at the end makes the writer commit a group, whatever is queued.
+            // A trailing completion forces the writer to commit, even if only a committed position is queued.
             inner.items.push_back(Item::Done(Box::new(|_| ())));
             inner.end = Some(End::Closed);
         }

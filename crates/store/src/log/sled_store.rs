@@ -1,11 +1,10 @@
 //! The Raft log in a sled database (`--log-store sled`). It is slower than `wal` and kept for
 //! comparison.
 //!
-//! Durability: sled's `flush` only starts the write-back (`sync_file_range` on Linux), so it is
-//! followed by a `sync_data` on our own handle of sled's file. sled moves a page that is larger
-//! than a quarter of a segment to a separate file in `blobs/`, which it never syncs. Segments are
-//! therefore large, and values are cut into chunks so that a page of up to about 27 chunks stays
-//! below that size.
+//! Durability: sled's `flush` only starts the write-back (`sync_file_range` on Linux), so it is followed by a
+//! `sync_data` on our own handle to sled's file. sled moves a page that is larger than a quarter of a segment
+//! to a separate file in `blobs/`, which it never syncs. Segments are therefore large, and values are split
+//! into chunks so that a page of up to about 27 chunks stays below that size.
 //!
 //! sled's cost is per record, so the entries of a group are packed into one value.
 //!
@@ -17,7 +16,7 @@
 //! ```
 //!
 //! The packs of a log are consecutive. A purge deletes those that it covers completely. The file never
-//! shrinks, because sled cannot do that.
+//! shrinks, because sled does not support shrinking it.
 
 use std::{
     fs::File,
@@ -39,19 +38,19 @@ use super::{
 };
 use crate::sled_lock;
 
-/// The size of sled's segments. A quarter of it is the maximum size of a page: 27 chunks take less
-/// than half.
+/// The size of sled's segments. A page must fit in a quarter of a segment; 27 chunks take less than half of
+/// that.
 const SEGMENT_BYTES: usize = 8 << 20;
 /// The maximum size of a chunk.
 const CHUNK_BYTES: usize = 32 << 10;
-/// The maximum size of a pack with several entries. It fits into one chunk, so that reading a
-/// single entry decodes little.
+/// The maximum size of a pack with several entries. It fits into one chunk, so that reading a single entry
+/// stays cheap.
 const PACK_BYTES: usize = 31 << 10;
 /// The size of sled's page cache. It is small, because the layer above caches recent entries.
 const CACHE_BYTES: u64 = 16 << 20;
 
-/// Opens the log of `owner` in the existing directory `dir`. sled answers some damage with a panic,
-/// which becomes an error.
+/// Opens the log of `owner` in the existing directory `dir`. sled panics on some kinds of corruption; such a
+/// panic is returned as an error.
 pub(super) fn open(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
     let opened = catch_unwind(AssertUnwindSafe(|| open_store(dir, owner)));
     opened.unwrap_or_else(|panic| Err(damaged(format!("sled panicked: {}", panic_text(&*panic)))))
@@ -60,7 +59,7 @@ pub(super) fn open(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
 fn open_store(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
     let db = open_db(dir)?;
     let file = File::open(dir.join("db"))?;
-    // The last writes of a killed process may only be in the kernel's memory.
+    // The last writes of a killed process may exist only in the page cache.
     db.flush().map_err(io_error)?;
     file.sync_data()?;
     let watermark = Watermark::open(dir)?;
@@ -82,9 +81,9 @@ fn open_db(dir: &Path) -> io::Result<sled::Db> {
 }
 
 struct SledStore {
-    /// Locked by readers, and exclusively while a pack is replaced. `None` after `close`.
+    /// Read-locked for reads, and write-locked while a pack is replaced. `None` after `close`.
     db: RwLock<Option<sled::Db>>,
-    /// Our own handle of sled's file, for syncing.
+    /// Our own handle to sled's file, for syncing.
     file: File,
     watermark: Watermark,
     written: Mutex<Written>,
@@ -98,7 +97,7 @@ struct Written {
     groups: u64,
 }
 
-/// Reads what the database holds, and checks that no entry is missing. Also returns the index of the
+/// Reads the log's state from the database and checks that no entry is missing. Also returns the index of the
 /// first entry that is not purged, if any.
 fn recover(db: &sled::Db) -> io::Result<(Written, Option<u64>)> {
     let purged = get(db, b"p", Reader::log_id)?;
@@ -132,7 +131,7 @@ impl SledStore {
     /// Removes the entries from `next` on: shortens the pack that contains `next`, and deletes the
     /// packs after it.
     fn truncate(&self, db: &sled::Db, next: u64) -> io::Result<()> {
-        // No reader may see a pack while its chunks are replaced.
+        // No reader may see a pack while its chunks are being replaced.
         let _exclusive = self.db.write();
         let first = pack_of(db, next)?;
         let mut kept = if first < next { read_pack(db, first)? } else { Vec::new() };
@@ -209,21 +208,21 @@ fn key(first: u64, chunk: u16) -> [u8; 11] {
     key
 }
 
-/// Decodes the first entry of a pack from the key of a chunk.
+/// Decodes the index of a pack's first entry from a chunk key.
 fn first_entry(key: &[u8]) -> io::Result<u64> {
     let wrong = || damaged(format!("key {key:?} is not the key of an entry"));
     let (first, _chunk) = key.get(1..).and_then(<[u8]>::split_first_chunk).ok_or_else(wrong)?;
     Ok(u64::from_be_bytes(*first))
 }
 
-/// Finds the pack that contains entry `index`, and returns its first entry. If there is none, this is
-/// `index`.
+/// Returns the first index of the pack that contains entry `index`, or `index` itself if there is no such
+/// pack.
 fn pack_of(db: &sled::Db, index: u64) -> io::Result<u64> {
     let found = db.range(key(0, 0)..=key(index, u16::MAX)).keys().next_back();
     found.map_or(Ok(index), |key| first_entry(&key.map_err(io_error)?))
 }
 
-/// Adds a pack to a batch, unless it is empty.
+/// Adds a pack to a batch, unless the pack is empty.
 fn put_pack(batch: &mut sled::Batch, records: &[Record]) -> io::Result<()> {
     let Some(first) = records.first() else { return Ok(()) };
     for (number, chunk) in codec::encode_pack(records)?.chunks(CHUNK_BYTES).enumerate() {

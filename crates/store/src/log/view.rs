@@ -1,7 +1,7 @@
 //! The log as readers see it: as if every call had already reached the disk.
 //!
-//! Every call is checked here, so that the backends need no checks and refuse the same things. This
-//! module has no locks and no I/O.
+//! Every call is checked here, so that the backends need no checks and all reject the same calls. This module
+//! has no locks and no I/O.
 
 use std::{collections::VecDeque, io, ops::Range};
 
@@ -18,16 +18,16 @@ pub(super) struct View {
     /// Entries that the backend may not have yet, each with the number of the operation that
     /// appends it.
     pending: VecDeque<(u64, Record)>,
-    /// The number of truncations and purges. A read that overlaps with one is repeated.
+    /// The number of truncations and purges. A read that overlaps with one is retried.
     removals: u64,
 }
 
-/// The locations of the entries of a range.
+/// Where to find the entries in a range.
 #[derive(Debug, Default)]
 pub(super) struct ReadPlan {
     /// The indexes to read from the backend.
     pub stored: Range<u64>,
-    /// The entries after them.
+    /// The entries that follow `stored` and are still queued.
     pub pending: Vec<Record>,
 }
 

@@ -10,8 +10,8 @@
 //! SYNCED                     how far the log was synced (see `watermark`)
 //! ```
 //!
-//! A segment begins with the state of the log at that point. It is removed, oldest first, once a
-//! durable purge covers all of its entries. The module `recover` tells a torn write from damage.
+//! A segment begins with the state of the log at that point. It is removed, oldest first, once a durable
+//! purge covers all of its entries. The `recover` module distinguishes a torn write from damage.
 //!
 //! Segments are never reused, because a stale frame could not be distinguished from a torn one.
 //! `docs/adr/0011-write-ahead-log.md` explains why Quorate does not use an existing crate.
@@ -54,8 +54,7 @@ pub(super) const SIZES: Sizes = Sizes { first: 1 << 20, max: 16 << 20 };
 /// whole frame.
 const FRAME_BYTES_MAX: usize = 256 << 10;
 
-/// The number of bytes of closed frames at which they are written, even before their group is
-/// complete.
+/// Closed frames are written out once they total this many bytes, even if their group is incomplete.
 const WRITE_BYTES: usize = 1 << 20;
 
 const LOCK_FILE: &str = "LOCK";
@@ -312,7 +311,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Starts to create the next segment if the current one is half full.
+    /// Starts creating the next segment if the current one is half full.
     fn prepare_next(&mut self) {
         if self.next.is_some() || self.current.free() > self.current.size / 2 {
             return;

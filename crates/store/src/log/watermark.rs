@@ -1,10 +1,9 @@
 //! A small file beside the log that records how far the log was synced.
 //!
-//! After a crash a log normally ends in zeros, so a log that has lost its newest records looks like
-//! one that never had them. The watermark tells the two apart. It is written after each sync and
-//! before any completion fires, so it is never ahead of an intact log. It is not synced itself. It
-//! survives the death of the process, but may be outdated after a power failure, and then detects
-//! fewer losses.
+//! After a crash a log normally ends in zeros, so a log that has lost its newest records looks like one that
+//! never had them. The watermark tells the two apart. It is written after each sync and before any completion
+//! fires, so it is never ahead of an intact log. It is not synced itself. It survives a process crash, but
+//! can be stale after a power failure, in which case it detects fewer losses.
 
 use std::{
     fs::File,
@@ -18,7 +17,7 @@ use quorate_types::LogId;
 
 use super::{codec, damaged};
 
-/// The name of the file, in the directory of the log.
+/// The file's name within the log directory.
 pub(super) const FILE: &str = "SYNCED";
 
 /// The size of the file: `records:u64 term:u64 index:u64 crc32:u32`, big endian. It fits into one
@@ -40,7 +39,7 @@ pub(super) struct Watermark {
     file: File,
     /// The contents when the file was opened. `None` if it was new or unreadable.
     found: Option<Synced>,
-    /// Whether a write has failed and was logged.
+    /// Whether a write failure has already been logged.
     failed: AtomicBool,
 }
 
@@ -71,8 +70,8 @@ impl Watermark {
         }
     }
 
-    /// Records a sync. A failure does no harm, because an outdated watermark only detects fewer
-    /// losses, so just the first one is logged.
+    /// Records a sync. Only the first write failure is logged: failures are harmless, because a stale
+    /// watermark merely detects fewer losses.
     pub fn raise(&self, synced: Synced) {
         if let Err(error) = self.file.write_all_at(&encode(synced), 0)
             && !self.failed.swap(true, Ordering::Relaxed)
@@ -89,7 +88,7 @@ fn display(last: Option<LogId>) -> String {
 fn encode(synced: Synced) -> [u8; BYTES] {
     let mut bytes = [0; BYTES];
     bytes[..8].copy_from_slice(&synced.records.to_be_bytes());
-    // No entry has index `u64::MAX`, so it stands for an empty log.
+    // No entry has index `u64::MAX`, so that value stands for an empty log.
     let last = synced.last.unwrap_or(LogId { term: 0, index: u64::MAX });
     bytes[8..24].copy_from_slice(&codec::log_id(last));
     let crc = crc32fast::hash(&bytes[..24]);

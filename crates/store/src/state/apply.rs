@@ -1,9 +1,9 @@
 //! Executes one command on a batch: session deduplication first, then guards, then the operation.
 //!
-//! The size of an answer is bounded by constants, not by the configuration, because all members
-//! must give the same answer even if they are configured differently. A range inside a transaction
-//! is truncated and says `more`. Previous pairs (`prev_kv`) cannot be truncated without returning a
-//! wrong answer, so a command that asks for too many of them is refused.
+//! The size of an answer is bounded by constants, not by the configuration, because all members must give the
+//! same answer even if they are configured differently. A range inside a transaction is truncated and has
+//! `more` set. Previous pairs (`prev_kv`) cannot be truncated without returning a wrong answer, so a command
+//! that asks for too many of them is refused.
 
 use std::time::Duration;
 
@@ -32,11 +32,11 @@ pub(super) const ANSWER_BYTES_MAX: usize = 3 << 20;
 /// Allowance for a pair's metadata in an answer.
 const PAIR_OVERHEAD_BYTES: usize = 64;
 
-/// Keys scanned to find the current holder of a lost lock, which takes about 100 µs. The limit
-/// affects the answer, so it must be the same on all members.
+/// The maximum number of keys scanned to find the current holder of a lost lock. The scan takes about 100 µs.
+/// The limit affects the answer, so it must be the same on all members.
 const QUEUE_KEYS_MAX: usize = 1024;
 
-/// Ends the execution of a command early.
+/// The reason a command's execution was aborted.
 pub(super) enum Abort {
     /// The command is refused. Its changes are rolled back.
     Refused(Refusal),
@@ -56,7 +56,7 @@ impl From<Refusal> for Abort {
     }
 }
 
-/// Applies the command of the log entry `at`.
+/// Applies the command in log entry `at`.
 pub(super) fn apply(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Applied, Corruption> {
     let Some(request) = &command.session else { return apply_new(batch, at, command) };
     match batch.leases.look_up(request) {
@@ -92,9 +92,9 @@ fn applied(batch: &ApplyBatch, at: LogId, outcome: Outcome) -> Applied {
     Applied { log_index: at.index, log_term: at.term, revision, outcome, deduplicated: false }
 }
 
-/// Stores the response in the request's session. A refusal because of a limit is not stored, so
-/// that the client can retry the request under the same sequence number. If the command ended its
-/// own session, this has no effect.
+/// Stores the response in the request's session. A refusal caused by a limit is not stored, so that the
+/// client can retry the request under the same sequence number. If the command closed its own session, this
+/// has no effect.
 fn store_response(batch: &mut ApplyBatch, request: &SessionSeq, applied: &Applied) {
     if matches!(applied.outcome, Outcome::Refused(Refusal::TooMany { .. })) {
         return;
@@ -106,7 +106,7 @@ fn store_response(batch: &mut ApplyBatch, request: &SessionSeq, applied: &Applie
     batch.push_lease_op(LeaseOp::Respond { session, seq, response: applied.encode() });
 }
 
-/// A guard holds if its key exists and was created at the revision that is the fencing token.
+/// A guard holds if its key exists and its create revision equals the fencing token.
 fn check_guards(batch: &ApplyBatch, guards: &[Guard]) -> Result<(), Abort> {
     for Guard { owner_key, fencing_token } in guards.iter().filter(|_| !Mutant::GuardIgnored.is_on()) {
         let create = batch.find(owner_key).map(|found| found.meta.create);
@@ -131,7 +131,7 @@ fn current_token(batch: &ApplyBatch, key: &Bytes) -> Option<Revision> {
     Some(found.iter().filter(|(key, _)| in_queue(key)).map(|(_, meta)| meta.create).min().unwrap_or(0))
 }
 
-/// A command in execution. All its changes belong to one revision.
+/// A command being executed. All its changes belong to one revision.
 pub(super) struct Execution<'a> {
     pub(super) batch: &'a mut ApplyBatch,
     /// The number of keys changed so far.
@@ -168,7 +168,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Refuses what a raised alarm forbids. The members' own commands are always allowed.
+    /// Refuses operations that a raised alarm blocks. Markers, lease expiries and alarm changes are always
+    /// allowed.
     fn check_alarms(&self, op: &Operation) -> Result<(), Refusal> {
         let refuse = |alarm, forbidden: bool| match forbidden && self.batch.leases.is_raised(alarm) {
             true => Err(Refusal::Alarm(alarm)),
@@ -242,8 +243,8 @@ impl Execution<'_> {
         Ok(Outcome::Revoke(Revoked { deleted: self.end_lease(record)? }))
     }
 
-    /// Ends leases, or deletes the next keys of ending ones. Has no effect if the leader has
-    /// changed since it counted the leases down, because a new leader restarts all countdowns.
+    /// Expires leases, or deletes the next batch of keys from leases that are already ending. Has no effect
+    /// if the leader has changed since the expiry was detected, because a new leader restarts all countdowns.
     fn expire(&mut self, at: LogId, expire: &Expire) -> Result<Outcome, Abort> {
         if expire.term != at.term && !Mutant::ExpiredByOldLeader.is_on() {
             return Ok(Outcome::Expire { leases: 0, deleted: 0 });
@@ -258,20 +259,20 @@ impl Execution<'_> {
         Ok(Outcome::Expire { leases, deleted })
     }
 
-    /// Returns a lease that has expired. Returns `None` if it has ended in the meantime, or if its
-    /// id now belongs to a new lease.
+    /// Looks up an expired lease. Returns `None` if it has since been removed, or if its id now belongs to a
+    /// new lease.
     fn expired_lease(&self, expired: &ExpiredLease) -> Option<LeaseRecord> {
         let record = self.batch.leases.record(expired.lease)?;
-        // 0 means unknown: older versions did not store the index. Members may differ in which
-        // leases that affects, so an unknown index on either side must match.
+        // 0 means unknown: older versions did not store the index. The affected leases can differ between
+        // members, so an unknown index on either side must count as a match.
         let (expected, granted_at) = (expired.granted_at, record.granted_at);
         (expected == 0 || granted_at == 0 || expected == granted_at).then_some(record)
     }
 
-    /// Ends a lease and deletes its keys. Returns the number of deleted keys.
+    /// Removes a lease and deletes its keys. Returns the number of deleted keys.
     ///
-    /// If the lease has more keys than the command may delete, it remains as an ending one: no
-    /// request can use it, and the leader proposes to delete the next keys.
+    /// If the lease has more keys than the command may delete, it stays in the table, marked as ending: no
+    /// request can use it, and the leader proposes further commands to delete the remaining keys.
     fn end_lease(&mut self, record: LeaseRecord) -> Result<u64, Abort> {
         let (lease, limit) = (record.lease, self.budget.deletes_left());
         let mut keys = self.batch.keys_of_lease(lease, limit + 1);
@@ -287,8 +288,8 @@ impl Execution<'_> {
         Ok(deleted)
     }
 
-    /// Iterates over the keys of a range that exist at a revision, within the budget. 0 is the newest one,
-    /// with the earlier changes of this command.
+    /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0
+    /// means the newest, including this command's earlier changes.
     pub(super) fn visit<'a>(
         &'a self,
         keys: &'a KeyRange,
@@ -301,7 +302,7 @@ impl Execution<'_> {
         })
     }
 
-    /// Reads a record, within the budget.
+    /// Reads a record and charges it to the budget.
     pub(super) fn read(&self, reader: &mut RecordReader, found: &FoundKey) -> Result<Record, Abort> {
         let record = self.batch.record(reader, found)?;
         self.budget.read(&record)?;
@@ -332,16 +333,15 @@ impl Execution<'_> {
         Err(Abort::Refused(Refusal::AnswerTooLarge { limit: ANSWER_BYTES_MAX as u64, actual: actual as u64 }))
     }
 
-    /// Deducts a pair from the answer's budget. Returns false, and deducts nothing, if it does not
-    /// fit.
+    /// Deducts a pair from the answer's budget. Returns false, and deducts nothing, if the pair does not fit.
     fn reserve(&mut self, pair: &KeyValue) -> bool {
         let left = self.answer_budget.checked_sub(answer_bytes(pair));
         self.answer_budget = left.unwrap_or(self.answer_budget);
         left.is_some()
     }
 
-    /// Moves the compact revision. [`super::Compactor`] removes the records later. Compacting to
-    /// the current compact revision again is allowed.
+    /// Advances the compact revision. [`super::Compactor`] removes the records later. Compacting to the
+    /// current compact revision again is allowed.
     fn compact(&mut self, requested: Revision) -> Result<Outcome, Abort> {
         let head = &mut self.batch.head;
         let (current, compacted) = (head.revision, head.compact_revision);

@@ -1,7 +1,7 @@
-//! The apply batch: uncommitted changes of consecutive log entries, on top of the committed state.
+//! The apply batch: uncommitted changes from consecutive log entries, on top of the committed state.
 //!
-//! Apply reads only through the batch, so an entry sees the effects of all earlier ones, committed
-//! or not. The division of the log into batches therefore changes no answer.
+//! Apply reads only through the batch, so an entry sees the effects of all earlier ones, committed or not.
+//! Batch boundaries therefore never affect an answer.
 
 use std::{collections::BTreeMap, iter, ops::Bound, sync::Arc};
 
@@ -27,10 +27,10 @@ pub struct ApplyBatch {
     pub(super) membership: Option<Membership>,
     /// The new records, in order.
     pub(super) changes: Vec<Record>,
-    /// The changes of each key, as indexes into `changes`, in order.
+    /// The changes to each key, as indexes into `changes`, in order.
     by_key: BTreeMap<Bytes, Vec<usize>>,
-    /// The keys in `by_key` that are attached to a lease. Makes expiring a lease O(its keys)
-    /// instead of O(batch): a member that catches up can expire many leases in one batch.
+    /// The keys in `by_key` that are attached to a lease. Makes expiring a lease O(its keys) instead of
+    /// O(batch): a member that is catching up can expire many leases in one batch.
     leased: LeasedKeys,
     /// The lease table after the batch.
     pub(super) leases: Leases,
@@ -109,7 +109,7 @@ impl ApplyBatch {
         }
     }
 
-    /// Adds a change of a key.
+    /// Adds a change to a key.
     pub(super) fn push(&mut self, record: Record) {
         let changes = self.by_key.entry(record.key.clone()).or_default();
         let old_lease = changes.last().map_or(0, |change| self.changes[*change].meta.lease);
@@ -123,7 +123,7 @@ impl ApplyBatch {
         self.lease_ops.push(op);
     }
 
-    /// Returns the first keys attached to a lease, in order and at most `limit`.
+    /// Returns the first `limit` keys attached to a lease, in order.
     pub(super) fn keys_of_lease(&self, lease: LeaseId, limit: usize) -> Vec<Bytes> {
         let published = self.core.published.read();
         let committed = published.index.leased.keys(lease).filter(|key| !self.by_key.contains_key(key));
@@ -175,7 +175,7 @@ impl ApplyBatch {
                 let Some((key, changes)) = next else {
                     return committed.next().map(|found| found.map_err(unexpected));
                 };
-                // The batch has changed this key, so its committed version does not count.
+                // The batch has changed this key, so its committed version is shadowed.
                 committed
                     .next_if(|committed| committed.as_ref().is_ok_and(|committed| committed.key == *key));
                 if let Some(found) = self.found(key, changes) {
@@ -185,7 +185,7 @@ impl ApplyBatch {
         })
     }
 
-    /// Returns the existing keys of a range, unordered, or `None` if it has more than `limit` keys.
+    /// Returns the existing keys in a range, unordered, or `None` if it has more than `limit` keys.
     ///
     /// A deleted key counts until its deletion is compacted, even if this member has already
     /// removed the record. This bounds the work, and all members reach the limit at the same point.

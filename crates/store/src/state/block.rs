@@ -1,17 +1,17 @@
 //! Records, and the blocks that the engine stores them in.
 //!
-//! A record is one change of one key. The engine has a fixed cost per pair, so records are packed
-//! into blocks. A block holds records in order of id, and its own id is that of its first record.
-//! To find a record, read the last block whose id is at or below the record's.
+//! A record is one change to one key. The engine has a fixed cost per pair, so records are packed into
+//! blocks. A block holds records in order of id, and its own id is that of its first record. To find a
+//! record, read the last block whose id is at or below the record's.
 //!
 //! ```text
 //! block   version:u8=1 crc32:u32le record*
 //! record  flags:u8 main:varint sub:varint key
 //!         unless flags = 1 (tombstone): age:varint version:varint lease:varint value
 //! ```
-//! `main` is stored as the difference to the previous record's, and 0 for the first record. `age`
-//! is `main - create`. The checksum is verified on every read. Decoded keys and values are slices
-//! of the block, not copies.
+//! `main` is stored as the delta from the previous record's, and 0 for the first record. `age` is
+//! `main - create`. The checksum is verified on every read. Decoded keys and values are slices of the block,
+//! not copies.
 
 use std::ops::Range;
 
@@ -26,9 +26,9 @@ use crate::storage::{Batch, Engine, Key, Pair};
 
 /// Target size of a block. A larger record gets its own block.
 ///
-/// 4 KiB holds about 15 records of 256 bytes. Up to 17 blocks share a page of sled, which is read as a
-/// whole, and sled keeps several hundred pages in memory however small its cache is. Larger blocks make
-/// writes only slightly cheaper. A block must also stay below a quarter of sled's segment size.
+/// 4 KiB holds about 15 records of 256 bytes. Up to 17 blocks share a sled page, which is read as a whole,
+/// and sled keeps several hundred pages in memory however small its cache is. Larger blocks make writes only
+/// slightly cheaper. A block must also stay below a quarter of sled's segment size.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
 const BLOCK_VERSION: u8 = 1;
@@ -53,8 +53,7 @@ impl RecordId {
     }
 }
 
-/// A record without its key and value: what the index keeps in memory. The layout is flat to fit in
-/// 40 bytes.
+/// A record without its key and value, as kept in the in-memory index. The layout is flat to fit in 40 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordMeta {
     pub main: Revision,
@@ -87,7 +86,7 @@ impl RecordMeta {
     }
 }
 
-/// One change of one key.
+/// One change to one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub meta: RecordMeta,
@@ -116,7 +115,7 @@ pub(super) struct Block {
 }
 
 impl Block {
-    /// Verifies version and checksum, and that the block is not empty.
+    /// Verifies the version and checksum, and that the block is not empty.
     pub fn open(id: RecordId, bytes: Bytes) -> Result<Block, Corruption> {
         let (_, body) = codec::open(&bytes, BLOCK_VERSION).map_err(|why| damaged(id, why))?;
         if body.is_empty() {
@@ -153,7 +152,7 @@ impl Block {
         Record { meta: raw.meta, key: self.bytes.slice(raw.key), value: self.bytes.slice(raw.value) }
     }
 
-    /// Decodes the records in order. Stop at the first error.
+    /// Decodes the records in order. The caller must stop at the first error.
     fn raw_records(&self) -> impl Iterator<Item = Result<RawRecord, Corruption>> {
         let mut input = Input::resume(&self.bytes, codec::ENVELOPE_BYTES);
         let mut previous = None;
@@ -221,7 +220,7 @@ struct OpenBlock {
 }
 
 impl Packer {
-    /// Creates a packer of blocks of at most `block_bytes`. A larger record gets its own block.
+    /// Creates a packer that produces blocks of at most `block_bytes`. A larger record gets its own block.
     pub fn new(block_bytes: usize) -> Packer {
         Packer { block_bytes, open: None, full: Vec::new() }
     }
@@ -239,7 +238,7 @@ impl Packer {
         open.last = id;
     }
 
-    /// Ends the current block. The next record starts a new one.
+    /// Closes the current block. The next record starts a new one.
     pub fn close(&mut self) {
         if let Some(OpenBlock { id, buffer, .. }) = self.open.take() {
             self.full.push(Block { id, bytes: codec::seal(buffer, BLOCK_VERSION) });
@@ -251,14 +250,14 @@ impl Packer {
         std::mem::take(&mut self.full)
     }
 
-    /// Ends the current block and returns all that were not taken yet.
+    /// Closes the current block and returns all blocks not yet taken.
     pub fn finish(mut self) -> Vec<Block> {
         self.close();
         self.full
     }
 }
 
-/// Reads the blocks with ids from `from` on and with engine keys below `to`, in order.
+/// Reads blocks in order, from id `from` up to but excluding the engine key `to`.
 pub(super) fn scan(
     engine: &dyn Engine,
     from: RecordId,

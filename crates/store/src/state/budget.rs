@@ -1,8 +1,8 @@
 //! Bounds the work of one command.
 //!
-//! All other writes wait while a command is applied, on every member, and again whenever a member
-//! replays its log. A command beyond these limits is refused. The limits are constants and count
-//! only what is the same on all members, so that all of them refuse the same commands.
+//! All other writes wait while a command is applied, on every member, and again whenever a member replays its
+//! log. A command that exceeds these limits is refused. The limits are constants and count only what is the
+//! same on all members, so that all of them refuse the same commands.
 
 use std::cell::Cell;
 
@@ -14,18 +14,19 @@ use super::{
     core::{Core, Walk},
 };
 
-/// Existing keys that the ranges of one command may visit: those of compares, and those of ranges
-/// that a transaction reads. Takes about 25 ms.
+/// The maximum number of existing keys that one command's compares and range reads can visit. Visiting this
+/// many takes about 25 ms.
 pub const KEYS_VISITED_MAX: u64 = 100_000;
 
-/// Keys that one command may delete. A lease with more keys loses them in steps. Takes about 30 ms.
+/// The maximum number of keys that one command can delete. Deleting this many takes about 30 ms. A lease with
+/// more keys has them deleted in steps.
 pub const KEYS_DELETED_MAX: u64 = 10_000;
 
-/// Bytes of keys and values that one command may read. Each record counts with at least
+/// The maximum number of key and value bytes that one command can read. Each record counts as at least
 /// `RECORD_BYTES_MIN`.
 pub const BYTES_READ_MAX: u64 = 8 << 20;
 
-/// The minimum that a record counts, because the engine reads and checks its whole block.
+/// The minimum charge for a record, because the engine reads and checks its whole block.
 const RECORD_BYTES_MIN: u64 = 1 << 10;
 
 /// The work that one command has done so far.
@@ -65,9 +66,8 @@ fn spend(spent: &Cell<u64>, amount: u64, what: &str, limit: u64) -> Result<(), R
     if actual <= limit { Ok(()) } else { Err(Refusal::TooMuchWork { what: what.to_owned(), limit, actual }) }
 }
 
-/// Checks whether a command is certain to be refused, so that it does not enter the log. Apply
-/// decides about the rest: what depends on a compare, on a value, or on an earlier delete of the
-/// command.
+/// Checks whether a command is certain to be refused, so that it can be kept out of the log. Work that
+/// depends on a compare, a value, or an earlier delete in the same command is checked during apply.
 pub(super) fn check_certain_work(core: &Core, op: &Operation) -> Result<(), Refusal> {
     let budget = Budget::default();
     let ops = match op {

@@ -1,10 +1,10 @@
 //! A cache of the newest records of recently used keys. Most reads ask for such a record. The cache
 //! finds it by hash and saves one walk through the index and another through the engine.
 //!
-//! A cached record is always the newest change of its key in the index, because both are updated
-//! under the same lock. The cache is set-associative and bounded both in records and in bytes. A
-//! key belongs to one set; when that is full, its records are evicted in turn. The cache is never
-//! iterated, so no answer depends on the hash function.
+//! A cached record is always the newest change to its key in the index, because both are updated under the
+//! same lock. The cache is set-associative and bounded both in records and in bytes. A key belongs to one
+//! set; a full set evicts its records round-robin. The cache is never iterated, so no answer depends on the
+//! hash function.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -23,7 +23,8 @@ const RECORD_BYTES_MAX: usize = BYTES_MAX / 64;
 
 /// Records per set, chosen so that a set fits in one CPU cache line.
 const WAYS: usize = 4;
-/// A power of two. Unless records are tiny, [`BYTES_MAX`] is reached before all sets are full.
+/// The number of sets, a power of two. Unless records are tiny, [`BYTES_MAX`] is reached before all sets are
+/// full.
 const SETS: usize = 1 << 15;
 
 pub(super) struct RecordCache {
@@ -36,7 +37,7 @@ pub(super) struct RecordCache {
 #[derive(Default)]
 #[repr(align(64))]
 struct Set {
-    /// Parts of the keys' hashes. They avoid most comparisons with other keys.
+    /// Partial key hashes, which avoid most full key comparisons.
     tags: [u32; WAYS],
     records: [Option<Box<CachedRecord>>; WAYS],
     /// The way that was evicted last.
@@ -84,8 +85,8 @@ impl RecordCache {
         Some(Record { meta: *meta, key: buffer.slice(..key.len()), value: buffer.slice(key.len()..) })
     }
 
-    /// Updates the cache after a change of a key. `copy` is the result of [`RecordCache::copy`];
-    /// `None` removes the key. `slot` is where the index holds the key's history.
+    /// Updates the cache after a change to a key. `copy` is the result of [`RecordCache::copy`]; `None`
+    /// removes the key. `slot` is where the index holds the key's history.
     pub fn set(&mut self, key: &[u8], copy: Option<Record>, slot: Slot) {
         let (at, tag) = locate(key);
         let set = &mut self.sets[at];
@@ -104,7 +105,7 @@ impl RecordCache {
         }
     }
 
-    /// Evicts the next set in turn, unless it is `except`, which was just filled.
+    /// Evicts the next set in round-robin order, unless it is `except`, which was just filled.
     fn evict_next_set(&mut self, except: usize) {
         self.last_evicted = (self.last_evicted + 1) % SETS;
         if self.last_evicted != except {

@@ -32,8 +32,7 @@ pub(super) fn seal(mut buffer: Vec<u8>, version: u8) -> Bytes {
     buffer.into()
 }
 
-/// Verifies an envelope of any version from 1 to `newest`, and returns its version and a reader of
-/// its body.
+/// Verifies an envelope of any version from 1 to `newest`, and returns its version and a reader for its body.
 pub(super) fn open(sealed: &Bytes, newest: u8) -> Result<(u8, Input<'_>), Malformed> {
     let mut input = Input::new(sealed);
     let version = input.u8()?;
@@ -47,14 +46,14 @@ pub(super) fn open(sealed: &Bytes, newest: u8) -> Result<(u8, Input<'_>), Malfor
     Ok((version, input))
 }
 
-/// Computes the CRC-32 of several parts as if they were one.
+/// Computes the CRC-32 of the concatenated parts.
 pub(super) fn crc32<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     parts.into_iter().for_each(|part| hasher.update(part));
     hasher.finalize()
 }
 
-/// Returns the checksum that the envelope's header states.
+/// Returns the checksum stored in the envelope's header.
 pub(super) fn checksum_of(sealed: &[u8]) -> u32 {
     sealed[1..].first_chunk().map_or(0, |bytes| u32::from_le_bytes(*bytes))
 }
@@ -74,7 +73,7 @@ pub(super) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Appends an optional log id: a byte that says whether it is present, then term and index.
+/// Appends an optional log id: a presence byte, then the term and index.
 pub(super) fn put_log_id(out: &mut Vec<u8>, id: Option<LogId>) {
     out.push(u8::from(id.is_some()));
     if let Some(id) = id {

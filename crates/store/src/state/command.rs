@@ -23,7 +23,7 @@ pub struct Command {
 }
 
 impl From<Operation> for Command {
-    /// Creates a command without request id, session or guards.
+    /// Creates a command without a request id, session or guards.
     fn from(op: Operation) -> Command {
         Command { request_id: String::new(), session: None, guards: Vec::new(), op }
     }
@@ -35,13 +35,12 @@ pub enum Operation {
     Delete(Delete),
     Txn(Txn),
     Compact(Revision),
-    /// Change nothing. Reads of level `log` put this entry into the log and wait until it is
-    /// applied.
+    /// A no-op. Reads at level `log` append this entry to the log and wait until it is applied.
     Marker,
     Grant(GrantLease),
     Revoke(LeaseId),
     Expire(Expire),
-    /// Record the leader's time, in milliseconds since 1970, for the newest revision.
+    /// Records the leader's time, in milliseconds since the Unix epoch, for the newest revision.
     Time {
         unix_ms: u64,
     },
@@ -60,8 +59,8 @@ impl Operation {
         }
     }
 
-    /// Whether the operation contains a range of keys. Such an operation is bounded, but can take
-    /// much longer than one that names its keys.
+    /// Whether the operation contains a range of keys. Such an operation is bounded, but can take much longer
+    /// than one that names individual keys.
     pub fn has_ranges(&self) -> bool {
         match self {
             Operation::Delete(delete) => is_range(&delete.keys),
@@ -106,7 +105,7 @@ pub struct GrantLease {
     /// The maximum number of leases, sessions included.
     pub leases_max: u64,
     pub sessions_max: u64,
-    /// The lowest id to generate. Log entries of older versions have 0, which stands for 2^62.
+    /// The lowest id to generate. Log entries written by older versions have 0, which stands for 2^62.
     pub generated_id_min: LeaseId,
 }
 
@@ -118,13 +117,13 @@ pub struct SetAlarm {
     pub raised: bool,
 }
 
-/// Leases whose time has run out, as measured by the leader of `term`.
+/// Leases that have expired, as measured by the leader of `term`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Expire {
-    /// The leases to end. Those that no longer exist are skipped.
+    /// The leases to expire. Those that no longer exist are skipped.
     pub leases: Vec<ExpiredLease>,
-    /// The command has no effect in a log entry of another term: a new leader restarts all
-    /// countdowns.
+    /// The proposer's term. The command has no effect if its log entry has a different term, because a new
+    /// leader restarts all countdowns.
     pub term: u64,
 }
 
@@ -144,7 +143,7 @@ pub struct Applied {
     /// The store's revision after the command.
     pub revision: Revision,
     pub outcome: Outcome,
-    /// Whether this is the stored response to an earlier attempt of the same request.
+    /// Whether this is the stored response to an earlier attempt at the same request.
     pub deduplicated: bool,
 }
 
@@ -158,13 +157,13 @@ pub enum Outcome {
     /// The branch that was executed, and the results of its operations.
     Txn(TxnResult),
     Compact,
-    /// Nothing has changed that a client can read: the answer to a marker and to a time.
+    /// The answer to a marker or a recorded time. Neither changes anything that a client can read.
     Marker,
     Grant(Granted),
     Revoke(Revoked),
     SetAlarm,
     Expire {
-        /// The number of leases that ended or lost some of their keys.
+        /// The number of leases that were removed or had some of their keys deleted.
         leases: u64,
         /// The number of keys deleted with them.
         deleted: u64,
@@ -186,9 +185,9 @@ pub enum Refusal {
     },
     LeaseNotFound(LeaseId),
     LeaseExists(LeaseId),
-    /// A put keeps the value or the lease of a key that does not exist.
+    /// A put tried to preserve the value or lease of a key that does not exist.
     KeyNotFound(Bytes),
-    /// An alarm forbids the command.
+    /// An alarm blocks the command.
     Alarm(Alarm),
     TooMany {
         what: String,
@@ -228,7 +227,8 @@ pub enum Refusal {
     },
 }
 
-/// Suggested wait after a limit was reached. Another client's lease has to end first.
+/// The suggested backoff after a limit is reached. A retry cannot succeed until another client's lease
+/// expires or is revoked.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 impl From<Refusal> for Error {

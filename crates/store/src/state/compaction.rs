@@ -1,19 +1,18 @@
-//! Removes records that no readable revision shows.
+//! Removes records that are not visible at any readable revision.
 //!
-//! The command `Compact(r)` only moves the compact revision; from then on, reads below it are
-//! refused. [`Compactor::step`] removes the superseded records later, a few blocks at a time, on
-//! any thread and at any pace. No answer and no state hash depends on its progress.
+//! The command `Compact(r)` only advances the compact revision; from then on, reads below it are refused.
+//! [`Compactor::step`] removes the superseded records later, a few blocks at a time, on any thread and at any
+//! pace. Neither answers nor state hashes depend on its progress.
 //!
 //! A step runs concurrently with apply and with reads. That is correct because:
 //! - Its target is a revision that has been applied. Later commands only add records above it, so
 //!   whether a record at or below it is superseded never changes.
 //! - It rewrites only blocks that begin at or below the target, and apply only adds blocks above
 //!   it. Their engine batches have no keys in common.
-//! - It replaces a block in one engine batch. A lookup finds the remaining records before and
-//!   after.
-//! - It holds the lock on the index for one block at a time, and the lock on the progress for the
-//!   whole step. A snapshot is therefore pinned only between two steps, and steps do nothing while
-//!   one is pinned.
+//! - It replaces a block in one engine batch. A lookup finds the remaining records both before and after the
+//!   replacement.
+//! - It holds the index lock for one block at a time, and the progress lock for the whole step. A snapshot is
+//!   therefore pinned only between two steps, and steps do nothing while one is pinned.
 //!
 //! A step also merges small neighbouring blocks. It stores its progress, so compaction resumes
 //! after a restart.
@@ -36,7 +35,7 @@ use crate::storage::{Batch, Engine, Key};
 /// Version 1 had no digest of removed records.
 const PROGRESS_VERSION: u8 = 2;
 
-/// Keys compacted in the index per acquisition of its lock.
+/// The number of keys compacted each time the index lock is taken.
 const INDEX_CHUNK_KEYS: usize = 256;
 
 /// The progress of physical compaction.
@@ -46,9 +45,9 @@ pub(super) struct Progress {
     target: Revision,
     /// Where the next step starts; `None` if the pass is complete.
     next: Option<RecordId>,
-    /// All records ever removed.
+    /// The digest of all records ever removed.
     pub removed: SetDigest,
-    /// The number of pinned snapshots. Compaction pauses unless it is 0.
+    /// The number of pinned snapshots. Compaction pauses while it is nonzero.
     pub pins: usize,
 }
 
@@ -90,8 +89,8 @@ impl Progress {
         batch.put(Key::Compaction.encode(), codec::seal(out, PROGRESS_VERSION));
     }
 
-    /// Returns where the next step starts, or `None` if there is nothing to compact. Begins a new
-    /// pass if the last one is complete and the compact revision has moved since.
+    /// Returns where the next step starts, or `None` if there is nothing to compact. Begins a new pass if the
+    /// last one is complete and the compact revision has since advanced.
     fn start(&mut self, compact_revision: Revision) -> Option<RecordId> {
         if self.next.is_none() && self.target < compact_revision {
             self.target = compact_revision;
@@ -106,14 +105,14 @@ impl Progress {
 pub enum Step {
     /// The current pass is not complete.
     More,
-    /// The compact revision has moved since the pass began, so another pass must follow. Speed up:
-    /// compaction must reclaim records as fast as clients write them.
+    /// The compact revision has advanced since the pass began, so another pass must follow. The caller should
+    /// speed up: compaction must reclaim records as fast as clients write them.
     Lagging,
     /// Everything is compacted up to the compact revision.
     Idle,
     /// A snapshot is being written. Try again later.
     Paused,
-    /// A scan holds the records that remain. See [`Compactor::break_holds`].
+    /// A scan has a hold on the remaining records. See [`Compactor::break_holds`].
     Held,
 }
 
@@ -124,8 +123,7 @@ pub struct Compactor {
 }
 
 impl Compactor {
-    /// Reads about `bytes` of blocks, at least one, and rewrites those that hold superseded
-    /// records.
+    /// Reads about `bytes` of blocks (at least one block) and rewrites those that hold superseded records.
     pub fn step(&self, bytes: usize) -> Result<Step, Corruption> {
         let core = self.shared.core();
         let mut progress = core.progress.lock();
@@ -162,7 +160,7 @@ impl Compactor {
         })
     }
 
-    /// Ends the holds on compacted revisions. Their scans fail at the next page.
+    /// Breaks the holds on compacted revisions. Their scans fail at the next page.
     pub fn break_holds(&self) {
         let core = self.shared.core();
         let mut published = core.published.write();
@@ -181,8 +179,7 @@ struct Rewrite<'a> {
 }
 
 impl Rewrite<'_> {
-    /// Rewrites blocks from `from` on. Returns where the next step starts; `None` at the end of the
-    /// pass.
+    /// Rewrites blocks starting at `from`. Returns where the next step starts; `None` at the end of the pass.
     fn run(&mut self, from: RecordId, bytes: usize) -> Result<Option<RecordId>, Corruption> {
         let mut seen = 0;
         let mut next = None;
@@ -207,7 +204,7 @@ impl Rewrite<'_> {
             let keeps = |record: &Record| published.index.keeps(&record.key, record.meta.id(), self.target);
             records.into_iter().partition(keeps)
         };
-        // Keep a block that is at least half full and loses nothing. Merge smaller ones.
+        // Keep a block that is at least half full and has no records to drop. Merge smaller ones.
         if dropped.is_empty() && block.bytes.len() >= BLOCK_BYTES / 2 {
             self.packer.close();
             return Ok(());

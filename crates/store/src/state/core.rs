@@ -1,10 +1,10 @@
-//! The state that the single writer shares with all readers: the engine, and the index and the head
-//! under one lock.
+//! The state that the single writer shares with all readers: the engine, plus the index and head under one
+//! lock.
 //!
-//! Readers hold the lock only briefly. [`Walk`] resolves keys in chunks at a fixed revision, and
-//! records are read without the lock. This is consistent for two reasons: records never change, and
-//! compaction removes only records that no readable revision shows. A reader whose revision is
-//! compacted in the meantime notices this and returns [`ReadError::Compacted`].
+//! Readers hold the lock only briefly. [`Walk`] resolves keys in chunks at a fixed revision, and records are
+//! read without the lock. This is consistent for two reasons: records never change, and compaction removes
+//! only records that are not visible at any readable revision. A reader whose revision is compacted in the
+//! meantime notices this and returns [`ReadError::Compacted`].
 
 use std::{sync::Arc, vec};
 
@@ -27,7 +27,8 @@ use super::{
 };
 use crate::storage::{Engine, Key};
 
-/// Keys of the index visited per acquisition of the lock, which takes about 100 µs at most.
+/// The number of index keys visited each time the lock is taken. This holds the lock for about 100 µs at
+/// most.
 const CHUNK_KEYS: usize = 1024;
 
 /// The committed state in memory. A commit changes all of it under one lock.
@@ -40,7 +41,7 @@ pub(super) struct Published {
     pub membership: Option<Membership>,
     pub leases: Leases,
     pub times: RevisionTimes,
-    /// All records ever added to the engine.
+    /// The digest of all records ever added to the engine.
     pub added: SetDigest,
     pub holds: Holds,
 }
@@ -63,7 +64,7 @@ impl Published {
         }
     }
 
-    /// Resolves a requested revision (0: the newest), and returns it with the view.
+    /// Resolves a requested revision (0 means the newest), and returns it with the view.
     pub fn resolve(&self, requested: Revision) -> Result<(Revision, View), ReadError> {
         let view = self.view();
         if requested > view.revision {
@@ -105,18 +106,18 @@ pub(super) struct KeyVersion {
     newest: bool,
 }
 
-/// One state. When a snapshot replaces it, it lives until its last reader drops it.
+/// One instance of the state. After a snapshot replaces it, it stays alive until its last reader drops it.
 pub(super) struct Core {
     pub engine: Arc<dyn Engine>,
     pub published: RwLock<Published>,
-    /// The progress of compaction. While it is locked, no compaction step runs and no snapshot is
+    /// The progress of compaction. While it is locked, no compaction step runs and no new snapshot can be
     /// pinned.
     pub progress: Mutex<Progress>,
 }
 
 impl Core {
-    /// Loads the state from the engine, and the lease journal for its writer. Scans all records to
-    /// build the index.
+    /// Loads the state from the engine, along with the lease journal that the writer appends to. Scans all
+    /// records to build the index.
     pub fn open(engine: Arc<dyn Engine>) -> Result<(Core, Journal), Corruption> {
         let (head, content) = Head::load(&*engine)?;
         let membership = head::load_membership(&*engine)?;
@@ -155,9 +156,8 @@ impl Core {
         Ok(published.index.at(key, revision).map(|meta| KeyVersion { meta, record: None, newest }))
     }
 
-    /// Reads the record of a version that [`Core::find`] returned for `revision`. The newest record
-    /// of a key is added to the cache, unless the lock is taken: a read should not wait just to
-    /// fill the cache.
+    /// Reads the record of a version that [`Core::find`] returned for `revision`. The newest record of a key
+    /// is added to the cache, unless the lock is contended: a read should not wait just to fill the cache.
     pub fn load(&self, version: KeyVersion, revision: Revision) -> Result<Record, ReadError> {
         let KeyVersion { meta, record, newest } = version;
         if let Some(record) = record {
@@ -250,7 +250,7 @@ impl<'a> Walk<'a> {
         Walk { core, keys, revision, after, chunk: Vec::new().into_iter(), done: false, uses_holds: false }
     }
 
-    /// Continues after a compaction for as long as the revision is held.
+    /// Lets the walk continue after a compaction for as long as the revision is held.
     pub fn while_held(self) -> Self {
         Walk { uses_holds: true, ..self }
     }

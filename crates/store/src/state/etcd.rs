@@ -1,8 +1,8 @@
-//! Transactions by the rules of etcd, for the clients of its API.
+//! Transactions with etcd's semantics, for clients of the etcd API.
 //!
 //! They differ from Quorate's own transactions:
 //! - All compares, nested ones included, are evaluated before the first write.
-//! - A read can name an old revision, and counts all keys of its range. If its pairs do not fit into the
+//! - A read can specify an old revision, and counts all keys in its range. If its pairs do not fit into the
 //!   answer, the transaction is refused.
 //! - A put can keep the value or the lease of an existing key.
 //! - A range may be empty.
@@ -20,11 +20,11 @@ use super::{
     validate,
 };
 
-/// The compares, the operations if they hold, and the other operations. Each list may have
+/// The number of lists in a transaction: the compares and the two branches. Each can have
 /// `limits.txn_ops_max` elements.
 const LISTS: usize = 3;
 
-/// A transaction by the rules of etcd.
+/// A transaction with etcd's semantics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EtcdTxn {
     pub compares: Vec<Compare>,
@@ -40,7 +40,7 @@ pub enum EtcdOp {
     Txn(EtcdTxn),
 }
 
-/// A put that can keep a part of the existing pair.
+/// A put that can preserve part of the existing pair.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EtcdPut {
     pub put: Put,
@@ -50,12 +50,12 @@ pub struct EtcdPut {
     pub keep_lease: bool,
 }
 
-/// A range read by the rules of etcd.
+/// A range read with etcd's semantics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EtcdRange {
     pub range: Range,
-    /// Sorts only the first `limit + 1` keys. This is what etcd does if a request names what to sort by, but
-    /// not the order.
+    /// Sorts only the first `limit + 1` keys. This is what etcd does if a request specifies a sort target but
+    /// no sort order.
     pub sorts_page: bool,
 }
 
@@ -70,7 +70,7 @@ impl EtcdRange {
         Range { limit: range.limit.saturating_add(1), sort_by: SortBy::Key, keys_only, ..range }
     }
 
-    /// Makes the answer from what was read.
+    /// Builds the answer from the result of the read.
     pub fn answer(&self, mut read: RangeResult) -> RangeResult {
         if !self.sorts_page {
             return read;
@@ -140,7 +140,7 @@ impl EtcdTxn {
     }
 }
 
-/// Validates the sizes. The API has checked the rest by etcd's rules.
+/// Validates the sizes. The API layer has already checked everything else against etcd's rules.
 pub(super) fn check_sizes(txn: &EtcdTxn, limits: &Limits) -> Result<(), Error> {
     validate::within("limits.txn_ops_max", limits.txn_ops_max.saturating_mul(LISTS), txn.count(1, limits)?)?;
     txn.validate_sizes(limits)
@@ -211,7 +211,7 @@ impl Execution<'_> {
         Ok(result)
     }
 
-    /// Checks that a revision can be read. The one that this command creates cannot be named.
+    /// Checks that a revision can be read. A command cannot request the revision that it is creating.
     fn check_revision(&self, requested: Revision) -> Result<(), Refusal> {
         let (current, compacted) = (self.batch.head.revision, self.batch.head.compact_revision);
         if requested > current {

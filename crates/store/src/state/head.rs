@@ -1,4 +1,4 @@
-//! The engine's metadata: the head, which says what has been applied, and the membership.
+//! The engine's metadata: the head, which records what has been applied, and the membership.
 
 use bytes::Bytes;
 use quorate_types::{FIRST_REVISION, LogId, Revision};
@@ -14,7 +14,7 @@ use crate::storage::{Batch, Engine, Key};
 const HEAD_VERSION: u8 = 2;
 const MEMBERSHIP_VERSION: u8 = 1;
 
-/// The progress of the state. Written with every commit.
+/// The state's applied position and revisions. Written with every commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Head {
     pub applied: Option<LogId>,
@@ -28,19 +28,19 @@ impl Default for Head {
     }
 }
 
-/// Digests of what the engine should hold. They are stored with the head and compared when the
-/// state is opened, because a power failure can remove data from the middle of the engine's file.
+/// Digests of the engine's expected contents. They are stored with the head and compared when the state is
+/// opened, because a power failure can remove data from the middle of the engine's file.
 #[derive(Clone, Copy, Default)]
 pub(super) struct ContentDigest {
-    /// All records ever added. Compaction counts those that it removed.
+    /// The digest of all records ever added. Compaction separately tracks the ones it has removed.
     pub added: SetDigest,
     /// The checksum of the last segment of the lease journal; 0 if the journal is empty.
     pub journal: u32,
 }
 
 impl Head {
-    /// Reads the head; an empty engine has the default one. The digest is `None` if an older
-    /// version of the program wrote the head.
+    /// Reads the head; an empty engine has the default one. The digest is `None` if an older version wrote
+    /// the head.
     pub fn load(engine: &dyn Engine) -> Result<(Head, Option<ContentDigest>), Corruption> {
         match engine.get(&Key::Head.encode())? {
             Some(sealed) => Head::decode(&sealed).map_err(|why| Corruption::damaged("head", why)),

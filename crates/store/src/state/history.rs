@@ -9,10 +9,10 @@ use super::{
 };
 use crate::storage::Key;
 
-/// Events of consecutive revisions.
+/// Events from consecutive revisions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HistoryPage {
-    /// All events of the revisions below `next`, in order.
+    /// All events from the revisions that were read, up to but excluding `next`, in order.
     pub events: Vec<Event>,
     /// The first revision that was not read. Above the view's revision if everything was read.
     pub next: Revision,
@@ -29,9 +29,9 @@ pub struct HistoryBounds {
     pub event_bytes_max: usize,
 }
 
-/// Reads the events of `keys` from revision `from` on, until a bound is reached.
+/// Reads the events for `keys`, starting at revision `from`, until a bound is reached.
 ///
-/// Compaction moves records between blocks, so its lock is held during the whole read.
+/// Compaction moves records between blocks, so the compaction lock is held for the whole read.
 pub(super) fn read(
     core: &Core,
     keys: &KeyRange,

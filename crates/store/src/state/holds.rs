@@ -1,7 +1,7 @@
-//! Revisions that running scans still read.
+//! Holds that protect the revisions being read by running scans.
 //!
-//! A hold only delays the removal of records on this member. The compact revision moves as the log
-//! says, and commands and new reads never look at holds.
+//! A hold only delays the removal of records on this member. The compact revision still advances with the
+//! log, and commands and new reads never look at holds.
 
 use std::{
     collections::BTreeMap,
@@ -10,8 +10,8 @@ use std::{
 
 use quorate_types::Revision;
 
-/// Keeps a revision readable for [`StateReader::scan_page`](super::StateReader::scan_page) until it is
-/// dropped. It ends early if a snapshot replaces the state, or the compactor breaks it.
+/// Keeps a revision readable for [`StateReader::scan_page`](super::StateReader::scan_page) until the hold is
+/// dropped. The hold is released early if a snapshot replaces the state or the compactor breaks it.
 #[derive(Debug)]
 pub struct Hold {
     _holders: Arc<()>,

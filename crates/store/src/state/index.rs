@@ -1,14 +1,13 @@
-//! The in-memory index of all keys and their histories. Opening the state builds it from the
-//! records.
+//! The in-memory index of all keys and their histories. It is built from the records when the state is
+//! opened.
 //!
-//! The index holds everything but the values, so counts, revision filters, most compares and the
-//! bookkeeping of a put need no record. A key with a single change, the usual case, costs about 64
-//! bytes plus the key.
+//! The index holds everything but the values, so counts, revision filters, most compares and the bookkeeping
+//! of a put never need to read a record. A key with a single change, the usual case, costs about 64 bytes
+//! plus the key.
 //!
-//! Histories are stored in a slab next to the tree of keys. Walking the tree is the most expensive
-//! part of a put, because of cache misses; a [`Hint`] skips it. The slot of a removed key is
-//! reused, so the size of the slab follows the highest number of keys that ever existed at once, at
-//! 40 bytes each.
+//! Histories are stored in a slab next to the tree of keys. Walking the tree is the most expensive part of a
+//! put, because of cache misses; a [`Hint`] skips it. The slot of a removed key is reused, so the size of the
+//! slab tracks the peak number of keys, at 40 bytes each.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -43,7 +42,7 @@ struct HistorySlab {
     free: Vec<Slot>,
 }
 
-/// Slots per chunk, which then takes 160 KiB.
+/// The number of slots per chunk. A chunk takes 160 KiB.
 const CHUNK_SLOTS: usize = 4096;
 
 impl HistorySlab {
@@ -113,7 +112,8 @@ impl LeasedKeys {
         self.keys_after(lease, b"")
     }
 
-    /// Iterates over the keys of a lease above the key `after`, in order. No key is empty.
+    /// Iterates in order over a lease's keys that sort after `after`. Keys are never empty, so an empty
+    /// `after` selects them all.
     pub fn keys_after(&self, lease: LeaseId, after: &[u8]) -> impl Iterator<Item = Bytes> {
         let range = (Bound::Excluded(after), Bound::Unbounded);
         let keys = self.by_lease.get(&lease).into_iter();
@@ -159,7 +159,7 @@ impl Index {
         self.keys.len() as u64
     }
 
-    /// Adds the newest change of a key. Returns the slot of its history.
+    /// Adds the newest change to a key. Returns the slot of its history.
     pub fn insert(&mut self, key: &[u8], change: RecordMeta, hint: Option<Hint>) -> Slot {
         let known = hint.filter(|hint| self.is_valid(hint)).map(|hint| hint.slot);
         let known = known.or_else(|| self.slot(key));
@@ -210,20 +210,19 @@ impl Index {
         self.histories.get(self.slot(key)?)
     }
 
-    /// Returns the newest change of a key, or `None` if the key does not exist.
+    /// Returns the newest change to a key, or `None` if the key does not exist.
     pub fn newest(&self, key: &[u8]) -> Option<RecordMeta> {
         self.histories.get(*self.keys.get(key)?)?.newest()
     }
 
-    /// Returns the change of a key that is visible at a revision, or `None` if the key did not
-    /// exist then.
+    /// Returns the change to a key that is visible at a revision, or `None` if the key did not exist then.
     pub fn at(&self, key: &[u8], revision: Revision) -> Option<RecordMeta> {
         self.history(key)?.at(revision).filter(|change| !change.tombstone)
     }
 
-    /// Iterates over the keys of a range, starting after the key `after`. Each comes with the last
-    /// change at or below `revision`, if there is one, which may be a tombstone. With
-    /// `Deleted::Skip`, the iterator visits only keys that exist at the newest revision.
+    /// Iterates over the keys of a range, starting after the key `after`. Each key comes with its last change
+    /// at or below `revision`, if any. That change can be a tombstone. With `Deleted::Skip`, the iterator
+    /// visits only keys that exist at the newest revision.
     pub fn range<'a>(
         &'a self,
         keys: &'a KeyRange,

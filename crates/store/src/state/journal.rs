@@ -4,14 +4,14 @@
 //! journal  segments in order of number, starting from an empty table
 //! segment  20 number:u64be -> envelope, checksum:u32le of the previous segment, operation*
 //! ```
-//! Each commit appends its operations to the last segment and rewrites it, until it is full. A
-//! commit therefore usually writes a single engine pair, however many leases and responses it
-//! changes. When the journal has grown to twice the size of the table, the table is written as a
-//! new journal, and the old segments are deleted in the same engine batch.
+//! Each commit appends its operations to the last segment and rewrites that segment, until the segment is
+//! full. A commit therefore usually writes a single engine pair, however many leases and responses it
+//! changes. When the journal has grown to twice the size of the table, the table is written as a new journal,
+//! and the old segments are deleted in the same engine batch.
 //!
-//! After a power failure the engine may lack a segment in the middle, or hold an old version of it.
-//! Therefore each segment starts with the checksum of the previous one (0 for the first), and the
-//! head stores that of the last.
+//! After a power failure the engine may lack a segment in the middle, or hold an old version of it. Therefore
+//! each segment starts with the checksum of the previous one (0 for the first), and the head stores the
+//! checksum of the last segment.
 
 use bytes::Bytes;
 
@@ -75,7 +75,7 @@ impl Journal {
         Ok((journal, leases))
     }
 
-    /// Appends the operations of a commit. `leases` is the table after them.
+    /// Appends the operations of a commit. `leases` is the table after they are applied.
     pub fn commit(&mut self, ops: &[LeaseOp], leases: &Leases, batch: &mut Batch) {
         if ops.is_empty() {
             return;
@@ -87,7 +87,7 @@ impl Journal {
         self.put_tail(batch);
     }
 
-    /// Replaces the journal by a new one that holds just the table.
+    /// Replaces the journal with a new one that holds just the table.
     pub fn rewrite(&mut self, leases: &Leases, batch: &mut Batch) {
         let old = self.first..=self.last;
         old.for_each(|number| batch.delete(Key::Leases { number }.encode()));

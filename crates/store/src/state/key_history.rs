@@ -1,4 +1,4 @@
-//! The changes of one key, as the index keeps them in memory.
+//! The changes to one key, as the index keeps them in memory.
 //!
 //! Most changes only replace the value, so their metadata follows from the change before them. Such
 //! changes are stored in *runs*, at about 9 bytes each instead of 40.
@@ -7,10 +7,10 @@ use quorate_types::Revision;
 
 use super::block::RecordMeta;
 
-/// The number of changes after the first one in a run. A run then takes 64 bytes.
+/// The maximum number of changes after the first in a run, chosen so that a run takes 64 bytes.
 const LATER_MAX: usize = 6;
 
-/// The changes of one key, in order. Never empty.
+/// The changes to one key, in order. Never empty.
 #[derive(Clone, Debug)]
 pub(super) enum KeyHistory {
     One(RecordMeta),
@@ -72,7 +72,7 @@ impl KeyHistory {
         if let KeyHistory::Many(runs) = self
             && runs.last_mut().and_then(|run| run.push(change)).is_none()
         {
-            // A vector would grow from one run to four, and most keys never need them.
+            // Grow manually: `Vec` would jump from one run to four, which most keys never need.
             if runs.len() == runs.capacity() {
                 runs.reserve_exact(runs.len().div_ceil(2));
             }
@@ -80,7 +80,7 @@ impl KeyHistory {
         }
     }
 
-    /// Returns the last change at or below a revision, which may be a tombstone.
+    /// Returns the last change at or below a revision. The change can be a tombstone.
     pub fn at(&self, revision: Revision) -> Option<RecordMeta> {
         let is_visible = |change: &RecordMeta| change.main <= revision;
         match self {
@@ -98,7 +98,7 @@ impl KeyHistory {
     pub fn compacted(self, revision: Revision) -> Option<KeyHistory> {
         let visible = self.at(revision).filter(|last| !last.tombstone || last.main == revision);
         let stays = |change: &RecordMeta| change.main > revision || Some(*change) == visible;
-        // Compaction asks once for each dropped record, and only the first call has work to do.
+        // Compaction calls this once for each dropped record, and only the first call has work to do.
         if self.changes().next().as_ref().is_some_and(stays) {
             return Some(self);
         }

@@ -1,14 +1,13 @@
-//! The replicated table of leases and exactly-once sessions. It has no deadlines: only the leader
-//! counts leases down, and it proposes a command that ends them.
+//! The replicated table of leases and exactly-once sessions. It has no deadlines: only the leader tracks each
+//! lease's remaining time, and it proposes a command to expire the lease.
 //!
 //! A session is a lease that also stores the responses to its requests, by sequence number, until
 //! the client acknowledges them. A retry gets the stored response and is not applied again.
 //!
-//! The table is a persistent data structure: a clone costs one pointer, and later changes do not
-//! affect it. A batch therefore changes a clone, which a refusal discards, and a snapshot keeps
-//! one.
+//! The table is a persistent data structure: a clone costs one pointer, and later changes do not affect it. A
+//! batch therefore modifies a clone, which is discarded on refusal, and a snapshot keeps a clone of its own.
 //!
-//! The keys attached to a lease are not stored here but in the index.
+//! The keys attached to a lease are stored in the index, not here.
 
 use std::ops::Range;
 
@@ -23,22 +22,22 @@ use super::{
     command::{GrantLease, SetAlarm},
 };
 
-/// Bytes of responses at which a session accepts no more requests. The last response may exceed the
-/// limit.
+/// The total size of stored responses at which a session stops accepting requests. The last response may
+/// exceed the limit.
 const SESSION_BYTES_MAX: u64 = 8 << 20;
 
-/// Bytes of responses of all sessions together; they are in memory on every member. At this limit,
-/// sessions that store more than [`SESSION_BYTES_RESERVED`] accept no more requests. The others
-/// still do, so a few sessions with large responses cannot block the rest.
+/// The limit on stored response bytes across all sessions, which every member keeps in memory. At this limit,
+/// sessions that store more than [`SESSION_BYTES_RESERVED`] stop accepting requests. The others are
+/// unaffected, so a few sessions with large responses cannot block the rest.
 const ALL_SESSIONS_BYTES_MAX: u64 = 256 << 20;
 
-/// Bytes of responses that a session may store regardless of the other sessions.
+/// The number of response bytes that a session can store regardless of the other sessions.
 const SESSION_BYTES_RESERVED: u64 = 16 << 10;
 
 /// Approximate memory that a response takes in addition to its own bytes.
 const RESPONSE_OVERHEAD_BYTES: u64 = 128;
 
-/// A grant as older versions wrote it, without the index of its log entry. Never written now.
+/// A grant as older versions wrote it, without the index of its log entry. No longer written.
 const KIND_GRANT_V1: u8 = 1;
 const KIND_END: u8 = 2;
 const KIND_ACKNOWLEDGE: u8 = 3;
@@ -46,11 +45,11 @@ const KIND_RESPOND: u8 = 4;
 const KIND_GRANT: u8 = 5;
 const KIND_ALARM: u8 = 6;
 
-/// Alarms that can be raised at the same time. A cluster has far fewer members.
+/// The maximum number of alarms that can be raised at the same time. A cluster has far fewer members.
 const ALARMS_MAX: u64 = 256;
 
-/// The ids that the state machine generates: numbers that JavaScript and other readers of JSON
-/// represent exactly. A client must not choose one of them; the proposer checks that.
+/// The ids that the state machine generates: numbers that JavaScript and other JSON parsers represent
+/// exactly. A client must not choose one of them; the proposer checks that.
 pub const GENERATED_IDS: Range<LeaseId> = 1 << 52..1 << 53;
 /// The lowest id that older versions generated.
 const GENERATED_ID_MIN_V1: LeaseId = GENERATED_IDS_V1.start;
@@ -61,8 +60,8 @@ pub const GENERATED_IDS_V1: Range<LeaseId> = 1 << 62..(1 << 62) + (1 << 52);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseRecord {
     pub lease: LeaseId,
-    /// Time to live without a keep-alive. 0 means that the lease has ended, but has had too many
-    /// keys to delete them all at once: see [`LeaseRecord::is_ending`].
+    /// Time to live without a keep-alive. 0 means that the lease expired or was revoked, but had too many
+    /// keys to delete at once: see [`LeaseRecord::is_ending`].
     pub ttl_ms: u64,
     pub session: bool,
     /// The index of the log entry that granted the lease; 0 if unknown.
@@ -76,7 +75,7 @@ impl LeaseRecord {
         self.ttl_ms == 0
     }
 
-    /// This lease as an ending one, which stores no responses.
+    /// Returns this lease marked as ending. An ending lease stores no responses.
     pub(super) fn ending(self) -> LeaseRecord {
         LeaseRecord { ttl_ms: 0, session: false, ..self }
     }
@@ -86,7 +85,7 @@ impl LeaseRecord {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum LeaseOp {
     Grant(LeaseRecord),
-    /// Ends a lease and discards its responses.
+    /// Removes a lease and discards its responses.
     End {
         lease: LeaseId,
     },
@@ -101,7 +100,8 @@ pub(super) enum LeaseOp {
         seq: u64,
         response: Bytes,
     },
-    /// Raises or clears an alarm. It is part of this table because it is no key and has no revision either.
+    /// Raises or clears an alarm. Alarms live in this table because, like leases, they are not keys and have
+    /// no revision.
     SetAlarm(SetAlarm),
 }
 
@@ -170,7 +170,7 @@ impl Leases {
         self.by_id.size()
     }
 
-    /// Returns a lease that can be used.
+    /// Returns a lease, unless it is ending.
     pub fn get(&self, lease: LeaseId) -> Option<LeaseRecord> {
         self.record(lease).filter(|record| !record.is_ending())
     }
@@ -185,8 +185,8 @@ impl Leases {
         self.by_id.range(after.saturating_add(1)..).map(|(id, lease)| lease.record(*id))
     }
 
-    /// Generates an id from `min` on for the lease granted by the log entry at `index`. Generated
-    /// ids are never reused, so a late request of an ended session cannot affect a new session.
+    /// Generates an id of at least `min` for the lease granted by the log entry at `index`. Generated ids are
+    /// never reused, so a late request from a closed session cannot affect a new session.
     pub fn generate_id(&self, min: LeaseId, index: u64) -> LeaseId {
         let min = if min == 0 { GENERATED_ID_MIN_V1 } else { min };
         let mut id = min.saturating_add(index);
@@ -206,7 +206,7 @@ impl Leases {
         self.alarms().any(|(raised, _)| raised == alarm)
     }
 
-    /// Checks that there is room for another alarm.
+    /// Checks that raising another alarm would not exceed the limit.
     pub fn check_alarm(&self, set: &SetAlarm) -> Result<(), Refusal> {
         let alarms = if set.raised { self.alarms.size() as u64 } else { 0 };
         check_below("raised alarms", ALARMS_MAX, alarms)
@@ -448,8 +448,8 @@ mod tests {
         assert_eq!(leases.generate_id(min, 7), id + 1);
     }
 
-    /// Journals and snapshots of older versions must stay readable. If this test fails, the format
-    /// was broken.
+    /// Journals and snapshots from older versions must stay readable. If this test fails, a change has broken
+    /// compatibility.
     #[test]
     fn operations_of_older_versions_decode() {
         let grant =

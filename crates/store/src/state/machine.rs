@@ -32,19 +32,20 @@ impl SharedCore {
 /// The changes that a commit made visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Committed {
-    /// Changes of keys, in order of revision.
+    /// Key changes, in revision order.
     pub events: Vec<Event>,
-    /// Changes of leases, in log order.
+    /// Lease changes, in log order.
     pub leases: Vec<LeaseChange>,
 }
 
-/// A lease was granted or ended.
+/// The grant or removal of a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseChange {
     /// The lease was granted, or is now ending.
     Granted {
         lease: LeaseId,
-        /// Time to live without a keep-alive. 0: the lease is ending, and the next step is due.
+        /// Time to live without a keep-alive. 0 means that the lease is ending and its next batch of keys is
+        /// due for deletion.
         ttl_ms: u64,
         /// The index of the log entry that granted the lease.
         granted_at: u64,
@@ -71,7 +72,7 @@ pub struct RetiredState {
     _core: Arc<Core>,
 }
 
-/// The replicated state machine. A member has one, and only it changes the state.
+/// The replicated state machine. Each member has one, which is the sole writer of the state.
 pub struct StateMachine {
     shared: Arc<SharedCore>,
     journal: Journal,
@@ -147,8 +148,8 @@ impl StateMachine {
         Ok(())
     }
 
-    /// Writes a batch to the engine atomically, then shows all of it to readers at one instant. Do
-    /// not use the machine after an error.
+    /// Writes a batch to the engine atomically, then makes all of it visible to readers at once. Do not use
+    /// the machine after an error.
     pub fn commit(&mut self, batch: ApplyBatch) -> Result<Committed, Corruption> {
         let core = self.shared.core();
         let Published { head: old, mut added, .. } = *core.published.read();
@@ -196,8 +197,8 @@ impl StateMachine {
         PinnedSnapshot::new(self.shared.core())
     }
 
-    /// Replaces the state by one loaded from a snapshot. New reads see it immediately; reads in
-    /// progress finish on the old state.
+    /// Replaces the state with one loaded from a snapshot. New reads see it immediately; reads in progress
+    /// finish on the old state.
     pub fn replace(&mut self, new: StateMachine) -> RetiredState {
         self.journal = new.journal;
         let mut core = self.shared.core.write();

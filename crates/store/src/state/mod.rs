@@ -1,14 +1,13 @@
-//! The replicated state machine: a multi-version key-value store. It is synchronous and
-//! deterministic. It has no clock, and its only I/O is that of its storage engine.
+//! The replicated state machine: a multi-version key-value store. It is synchronous and deterministic. It has
+//! no clock, and its only I/O goes through its storage engine.
 //!
 //! # Model
 //!
-//! The state is a function of the log. One [`StateMachine`] applies every log entry in order. A
-//! command that changes keys creates one [`Revision`](quorate_types::Revision), regardless of how
-//! many keys it changes. Each change of a key is a *record*. It is identified by its revision
-//! (`main`) and its position within that revision (`sub`), and it is immutable. The history of a
-//! key is the list of its records; at revision r, the key has the value of its last record at or
-//! below r.
+//! The state is a function of the log. One [`StateMachine`] applies every log entry in order. A command that
+//! changes keys creates one [`Revision`](quorate_types::Revision), regardless of how many keys it changes.
+//! Each change to a key is a *record*. It is identified by its revision (`main`) and its position within that
+//! revision (`sub`), and it is immutable. The history of a key is the list of its records; at revision r, the
+//! key has the value of its last record at or below r.
 //!
 //! ```text
 //!   engine   blocks of records by (main, sub) · journal of leases and sessions
@@ -22,24 +21,23 @@
 //! # Writes
 //!
 //! [`StateMachine::begin`] starts an [`ApplyBatch`], which overlays the committed state.
-//! [`StateMachine::apply`] executes one command on the batch and reads only through it. A retry
-//! within a session returns the stored response. Otherwise the command's fencing guards are checked
-//! and its operation is executed. [`StateMachine::commit`] writes all changes in **one** engine
-//! batch and then shows them to readers at **one** instant. How the log is divided into batches
-//! changes no answer and no hash.
+//! [`StateMachine::apply`] executes one command on the batch and reads only through it. A retry within a
+//! session returns the stored response. Otherwise the command's fencing guards are checked and its operation
+//! is executed. [`StateMachine::commit`] writes all changes in **one** engine batch and then makes them
+//! visible to readers at **one** instant. How the log is divided into batches affects neither answers nor
+//! hashes.
 //!
 //! # Reads
 //!
-//! A [`StateReader`] fixes a revision, resolves keys in the index in short steps, and reads records
-//! without holding a lock. Records do not change during a read. Compaction can remove them, and
-//! then the read fails with [`ReadError::Compacted`]. The [`View`] returned with an answer is of
-//! the instant at which the revision was fixed.
+//! A [`StateReader`] picks a revision, resolves keys in the index in short steps, and reads records without
+//! holding a lock. Records do not change during a read. Compaction can remove them, in which case the read
+//! fails with [`ReadError::Compacted`]. The [`View`] returned with an answer reflects the instant at which
+//! the revision was picked.
 //!
 //! # Refusals and corruption
 //!
-//! A [`Refusal`] is a normal answer: it is deterministic, and nothing was changed. A [`Corruption`]
-//! means that this member's state cannot continue: the engine failed, data is damaged, or the log
-//! has a gap.
+//! A [`Refusal`] is a normal answer: it is deterministic, and nothing was changed. A [`Corruption`] means
+//! that this member's state is unusable: the engine failed, data is damaged, or the log has a gap.
 //!
 //! # Bounded work
 //!
@@ -50,9 +48,9 @@
 //!
 //! - Durability: an acknowledged write is in the logs of a quorum. The engine may lose its most
 //!   recent writes, or everything; see [`storage`](crate::storage).
-//! - Time: the leader counts leases down and proposes a command that ends them. The command has no
-//!   effect if the leader has changed since. It also proposes its time while clients write, so that a
-//!   backup can be restored to a point in time.
+//! - Time: the leader tracks lease deadlines and proposes a command to expire the leases. The command has no
+//!   effect if the leader has changed since. While clients are writing, the leader also proposes its
+//!   wall-clock time, so that a backup can be restored to a point in time.
 //! - Configured limits: members may be configured differently and must still agree.
 //! - Watches: [`StateMachine::commit`] returns events and does not keep them. They can be read
 //!   again from the history.

@@ -1,7 +1,7 @@
 //! Filtering, sorting and limiting keys, for reads and for ranges inside a transaction.
 //!
-//! Keys are offered one at a time, in key order. A heap holds at most `limit` candidates for the
-//! answer, so memory is bounded by the size of the answer and not by that of the range.
+//! Keys are processed one at a time, in key order. A heap holds at most `limit` candidates for the answer, so
+//! memory is bounded by the size of the answer and not by that of the range.
 
 use std::{cmp::Ordering, collections::BinaryHeap};
 
@@ -17,11 +17,11 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AnswerLimits {
     pub pairs: usize,
-    /// Bytes of keys and values. A larger first pair is still returned.
+    /// The maximum bytes of keys and values. The first pair is returned even if it is larger.
     pub bytes: usize,
 }
 
-/// Returns whether a key passes the range's filters on revisions.
+/// Returns whether a key passes the range's revision filters.
 pub(super) fn matches(range: &Range, meta: &RecordMeta) -> bool {
     let within = |revision, min, max| revision >= min && (max == 0 || revision <= max);
     within(meta.main, range.min_mod_revision, range.max_mod_revision)
@@ -68,7 +68,7 @@ pub(super) fn select<E>(
     Ok(RangeResult { kvs, count, more })
 }
 
-/// Reads the pairs of the answer, up to `bytes_max` and at least one.
+/// Reads the pairs of the answer, up to `bytes_max`, but always at least one pair.
 fn pairs<E>(
     candidates: Vec<Candidate>,
     keys_only: bool,

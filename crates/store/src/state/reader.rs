@@ -20,11 +20,11 @@ use super::{
     times::RevisionTimes,
 };
 
-/// How often a read of the newest revision is retried when that revision is compacted during the
-/// read.
+/// How many times a read of the newest revision is retried when that revision is compacted during the read.
 const RETRIES_MAX: usize = 3;
 
-/// Keys whose records are hashed in one pass over the blocks. A pass takes about 10 MB of memory.
+/// The number of keys whose records are hashed in one pass over the blocks. A pass takes about 10 MB of
+/// memory.
 const HASH_KEYS: usize = 1 << 18;
 
 /// Maximum number of keys in a [`LeaseKeys`]. They are copied under the lock that apply needs.
@@ -36,7 +36,7 @@ const LEASE_KEYS_BYTES_MAX: usize = 3 << 20;
 /// The overhead of a key in an answer.
 const KEY_OVERHEAD_BYTES: usize = 8;
 
-/// Some of the keys attached to a lease.
+/// One page of the keys attached to a lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaseKeys {
     /// The keys, in order.
@@ -57,12 +57,11 @@ pub struct StateReader {
 pub struct PageQuery<'a> {
     /// The range of the whole scan.
     pub keys: &'a KeyRange,
-    /// The revision to read; 0 is the newest. For the following pages, use [`Page::revision`] of
-    /// the first.
+    /// The revision to read; 0 is the newest. For later pages, use the [`Page::revision`] of the first.
     pub revision: Revision,
     /// Start after this key: [`Page::next`] of the previous page.
     pub after: Option<Bytes>,
-    /// Maximum bytes of keys and values. A larger first pair is still returned.
+    /// Maximum bytes of keys and values. The first pair is returned even if it is larger.
     pub bytes_max: usize,
     pub keys_only: bool,
 }
@@ -83,7 +82,7 @@ pub struct Page {
 /// A hash of all pairs that exist at a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionHash {
-    /// The hash, an xxh3-128.
+    /// The xxh3-128 hash.
     pub hash: u128,
     pub revision: Revision,
     /// The number of keys that exist at that revision.
@@ -114,8 +113,8 @@ impl StateReader {
         self.shared.core().engine.size()
     }
 
-    /// Returns the size of a snapshot of the state, in bytes. The engine's files can be much
-    /// larger: they keep what was deleted or replaced. Slow, because it reads the whole state.
+    /// Returns the size of a snapshot of the state, in bytes. The engine's files can be much larger: they
+    /// retain deleted and overwritten data. Slow, because it reads the whole state.
     pub fn snapshot_size(&self) -> Result<u64, SnapshotError> {
         PinnedSnapshot::new(self.shared.core()).write(&mut io::sink())
     }
@@ -126,9 +125,8 @@ impl StateReader {
         budget::check_certain_work(&self.shared.core(), op)
     }
 
-    /// Reads a range. Pairs beyond `limits` are counted but not returned. The view is of the
-    /// instant at which the revision was fixed. Check the request with [`super::validate_range`]
-    /// first.
+    /// Reads a range. Pairs beyond `limits` are counted but not returned. The view reflects the instant at
+    /// which the revision was picked. Check the request with [`super::validate_range`] first.
     pub fn range(&self, range: &Range, limits: &Limits) -> Result<(RangeResult, View), ReadError> {
         let limits = AnswerLimits { pairs: limits.range_pairs_max, bytes: limits.range_bytes_max };
         self.at(range.revision, |core, revision, view| {
@@ -144,8 +142,8 @@ impl StateReader {
         })
     }
 
-    /// Protects a revision (0: the newest) from compaction, for the pages of a scan. Returns the view at the
-    /// same instant.
+    /// Protects a revision (0 means the newest) from compaction for the duration of a scan. Returns the view
+    /// at the same instant.
     pub fn hold(&self, requested: Revision) -> Result<(Hold, View), ReadError> {
         let core = self.shared.core();
         let mut published = core.published.write();
@@ -163,8 +161,8 @@ impl StateReader {
         self.at(query.revision, |core, revision, view| page(core, query, revision, view))
     }
 
-    /// Hashes all pairs that exist at a revision (0: the newest). The hash is the same on all
-    /// members that have applied the revision, regardless of their compaction progress.
+    /// Hashes all pairs that exist at a revision (0 means the newest). The hash is the same on all members
+    /// that have applied the revision, regardless of their compaction progress.
     pub fn hash(&self, revision: Revision) -> Result<RevisionHash, ReadError> {
         self.at(revision, |core, revision, view| {
             let (hash, keys) = hash(core, revision)?;
@@ -172,8 +170,8 @@ impl StateReader {
         })
     }
 
-    /// Reads the events of `keys` from revision `from` on, until a bound is reached. Reads at least
-    /// one revision, if there is one. Slow.
+    /// Reads the events for `keys`, starting at revision `from`, until a bound is reached. Reads at least one
+    /// revision, if there is one. Slow.
     ///
     /// # Errors
     /// Returns [`ReadError::Compacted`] if `from` is below the compact revision.
@@ -191,15 +189,14 @@ impl StateReader {
         self.shared.core().published.read().leases.get(lease)
     }
 
-    /// Returns up to `limit` leases with ids above `after`, in order of id. They include ending
-    /// ones.
+    /// Returns up to `limit` leases with ids above `after`, in id order, including leases that are ending.
     pub fn leases(&self, after: LeaseId, limit: usize) -> (Vec<LeaseRecord>, View) {
         let core = self.shared.core();
         let published = core.published.read();
         (published.leases.after(after).take(limit).collect(), published.view())
     }
 
-    /// Returns the memory that the stored responses of all sessions take, in bytes.
+    /// Returns the memory used by all sessions' stored responses, in bytes.
     pub fn session_bytes(&self) -> u64 {
         self.shared.core().published.read().leases.response_bytes
     }
@@ -218,8 +215,7 @@ impl StateReader {
         self.shared.core().published.read().index.leased.count(lease)
     }
 
-    /// Returns the keys attached to a lease above the key `after`, in order, as many as fit into
-    /// one answer.
+    /// Returns a lease's keys that sort after `after`, in order, up to as many as fit in one answer.
     pub fn keys_of_lease(&self, lease: LeaseId, after: &[u8]) -> LeaseKeys {
         let core = self.shared.core();
         let published = core.published.read();
@@ -254,8 +250,8 @@ impl StateReader {
         (hasher.digest128(), view)
     }
 
-    /// Runs a read at a revision (0: the newest). Retries if the newest revision is compacted in
-    /// the meantime.
+    /// Runs a read at a revision (0 means the newest). Retries if the newest revision is compacted in the
+    /// meantime.
     fn at<T>(
         &self,
         requested: Revision,

@@ -1,4 +1,4 @@
-//! The encoding of responses, for sessions that store them and for followers that forwarded a
+//! The encoding of responses, used to store them in sessions and to return them to followers that forwarded a
 //! write.
 //!
 //! ```text
@@ -15,8 +15,7 @@ use super::{
     codec::{Input, Malformed, put_bytes, put_varint},
 };
 
-/// Maximum nesting of transaction results. The codec of the log refuses transactions that nest as
-/// deeply.
+/// Maximum nesting of transaction results. The log codec refuses transactions that nest this deeply.
 const DEPTH_MAX: usize = 64;
 
 const UNKNOWN: Malformed = Malformed("unknown kind in a stored response");

@@ -1,4 +1,4 @@
-//! Helpers for the unit tests of the state.
+//! Helpers for the state machine's unit tests.
 
 use quorate_types::{LogId, Put, Revision};
 

@@ -1,8 +1,7 @@
-//! Records when the store had reached a revision, so that a backup can be restored to a point in time.
+//! Records when the store reached a given revision, so that a backup can be restored to a point in time.
 //!
-//! The state machine has no clock. While clients write, the leader proposes its time every few seconds, and
-//! the state machine stores it with the newest revision
-//! (`docs/adr/0018-recorded-times.md`).
+//! The state machine has no clock. While clients are writing, the leader proposes its wall-clock time every
+//! few seconds, and the state machine stores it with the newest revision (`docs/adr/0018-recorded-times.md`).
 
 use std::sync::Arc;
 
@@ -24,11 +23,11 @@ const TIMES_MAX: usize = 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionTime {
     pub revision: Revision,
-    /// Milliseconds since 1970, on the clock of the member that led.
+    /// Milliseconds since the Unix epoch, by the clock of the leader at the time.
     pub unix_ms: u64,
 }
 
-/// The recorded times, with both revisions and times in ascending order. Clones share the memory.
+/// The recorded times, with both revisions and times in ascending order. Clones share one allocation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RevisionTimes(Arc<Vec<RevisionTime>>);
 

@@ -21,7 +21,7 @@ impl Execution<'_> {
         Ok(TxnResult { succeeded, results })
     }
 
-    /// Whether all compares hold. Evaluates none after the first that fails.
+    /// Whether all compares hold. Stops at the first that fails.
     pub(super) fn all_hold(&self, compares: &[Compare]) -> Result<bool, Abort> {
         for compare in compares {
             if !self.holds(compare)? {
@@ -40,8 +40,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Evaluates a compare. It must hold for every existing key of its range. If there is none, it
-    /// must hold for a key that does not exist.
+    /// Evaluates a compare. It must hold for every existing key in its range. If there is none, it must hold
+    /// for a key that does not exist.
     fn holds(&self, compare: &Compare) -> Result<bool, Abort> {
         let mut reader = self.batch.record_reader();
         let mut keys = self.visit(&compare.keys, 0).peekable();
@@ -56,8 +56,8 @@ impl Execution<'_> {
         Ok(true)
     }
 
-    /// Orders the stored property of a key relative to the operand. Returns `None` when comparing
-    /// the value of a key that does not exist, and then no compare holds.
+    /// Orders the stored property of a key relative to the operand. Returns `None` when comparing the value
+    /// of a key that does not exist, in which case no compare holds.
     fn order(
         &self,
         reader: &mut RecordReader,

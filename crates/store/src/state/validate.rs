@@ -114,13 +114,13 @@ fn check_not_empty(keys: &KeyRange) -> Result<(), Error> {
     if keys.is_empty() { invalid("range is empty: its end is not above its start") } else { Ok(()) }
 }
 
-/// Validates the sizes of the keys in a range, which may be empty.
+/// Validates the sizes of a range's bounds. An empty range is allowed.
 pub(super) fn key_sizes(keys: &KeyRange, limits: &Limits) -> Result<(), Error> {
     if let Some(key) = keys.single() {
         return validate_key(key, limits);
     }
     within("limits.key_bytes_max", limits.key_bytes_max, keys.start.len())?;
-    // The end is exclusive, so the end after the longest key has one more byte.
+    // The end is exclusive, so it can be one byte longer than the longest key.
     let end = keys.end.as_ref().map_or(0, |end| end.len());
     if end > limits.key_bytes_max + 1 {
         within("limits.key_bytes_max", limits.key_bytes_max, end)
@@ -153,7 +153,7 @@ fn validate_compare(compare: &Compare, limits: &Limits) -> Result<(), Error> {
     compare_sizes(compare, limits)
 }
 
-/// Validates the sizes in a compare, whose range may be empty.
+/// Validates the sizes in a compare. An empty range is allowed.
 pub(super) fn compare_sizes(compare: &Compare, limits: &Limits) -> Result<(), Error> {
     key_sizes(&compare.keys, limits)?;
     match &compare.target {

@@ -20,7 +20,7 @@ pub struct View {
     pub keys: u64,
 }
 
-/// One change of one key. A revision may have several.
+/// One change to one key. A revision may have several.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
     /// Whether the key was deleted. If so, only `key` and `mod_revision` of the pair are set.
@@ -36,8 +36,8 @@ impl Event {
     }
 }
 
-/// The state cannot continue: its data is damaged, its engine failed, or its caller broke the
-/// protocol. The member must stop.
+/// The state is unusable: its data is damaged, its engine failed, or its caller broke the protocol. The
+/// member must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Corruption {
     /// Stored data is damaged or missing.
@@ -53,7 +53,7 @@ pub enum Corruption {
     StaleBatch {
         /// The last log entry applied before the batch.
         begun: Option<LogId>,
-        /// The last log entry applied now.
+        /// The last log entry applied at the time of the commit.
         applied: Option<LogId>,
     },
 }

@@ -1,4 +1,4 @@
-//! The generations of the state's engine. One of them is current.
+//! Manages the generations of the storage engine. One of them is current.
 //!
 //! ```text
 //! state/CURRENT            names the current generation
@@ -40,12 +40,12 @@ pub struct FreshGeneration {
     generation: u64,
 }
 
-/// Keeps the generations of an engine.
+/// Manages the generations of an engine.
 ///
-/// Only one process can use them at a time. The methods can wait for the disk.
+/// Only one process can use them at a time. The methods can block on disk I/O.
 pub trait Generations: Send + Sync + 'static {
-    /// Opens the current generation, or creates an empty one. Call this once, at the start, because
-    /// it also removes the remains of a crash.
+    /// Opens the current generation, or creates an empty one. Call this once, at startup, because it also
+    /// cleans up after a crash.
     ///
     /// After an error, call [`Generations::set_aside`] and rebuild the state.
     fn open_current(&self) -> Result<Arc<dyn Engine>, EngineError>;
@@ -74,7 +74,7 @@ pub struct DiskGenerations {
 #[derive(Default)]
 struct OpenEngines {
     current: Weak<SledEngine>,
-    /// The generation that was created last and not adopted, with its number.
+    /// The most recently created generation that has not been adopted, with its number.
     fresh: Option<(u64, Weak<SledEngine>)>,
 }
 
@@ -208,7 +208,7 @@ fn remove_when_dropped(engine: &Weak<SledEngine>, remove: bool) {
     }
 }
 
-/// Generations in memory. Like a disk, this value outlives the members that use it.
+/// In-memory generations. Like a disk, this value outlives the members that use it.
 #[derive(Default)]
 pub struct MemoryGenerations {
     current: Mutex<Option<Arc<dyn Engine>>>,

@@ -1,7 +1,7 @@
-//! The keys of the engine and their encoding.
+//! Engine keys and their encoding.
 //!
-//! An encoded key is a tag byte followed by big-endian fields, so encoded keys sort like [`Key`].
-//! The tags are part of the format on disk and must not change.
+//! An encoded key is a tag byte followed by big-endian fields, so encoded keys sort like [`Key`]. The tags
+//! are part of the on-disk format and must not change.
 
 use bytes::Bytes;
 
@@ -16,7 +16,7 @@ const MEMBERSHIP: u8 = 0x02;
 const COMPACTION: u8 = 0x03;
 const TIMES: u8 = 0x04;
 
-/// A key of the engine.
+/// A key in the storage engine.
 ///
 /// The head is rewritten with every batch. It sorts last, next to the newest records, so that both
 /// are on the same page. If it sorted first, every batch would rewrite a page of the oldest
@@ -31,9 +31,9 @@ pub enum Key {
         /// The position of the first record within its revision.
         sub: u32,
     },
-    /// `20 number:u64`: a part of the journal of leases and sessions.
+    /// `20 number:u64`: a segment of the journal of leases and sessions.
     Leases {
-        /// The position of the part in the journal.
+        /// The position of the segment in the journal.
         number: u64,
     },
     /// `f0 01`: the applied log position, the revision, the compact revision, and the set digest of
@@ -82,17 +82,17 @@ impl Key {
         }
     }
 
-    /// The encoded, exclusive end of all blocks. It is not a key itself.
+    /// The encoded exclusive upper bound of all blocks. It is not a key itself.
     pub fn blocks_end() -> Bytes {
         Bytes::from_static(&[BLOCK_END])
     }
 
-    /// The encoded, exclusive end of the lease journal. It is not a key itself.
+    /// The encoded exclusive upper bound of the lease journal. It is not a key itself.
     pub fn leases_end() -> Bytes {
         Bytes::from_static(&[LEASES_END])
     }
 
-    /// The encoded, exclusive end of all keys. It is not a key itself.
+    /// The encoded exclusive upper bound of all keys. It is not a key itself.
     pub fn end() -> Bytes {
         Bytes::from_static(&[0xff])
     }

@@ -1,5 +1,4 @@
-//! An engine in memory, for tests and simulated members. It is also the reference that sled must
-//! agree with.
+//! An in-memory engine for tests and simulated members. It is also the reference that sled must agree with.
 //!
 //! It does not simulate crashes: data lives as long as the engine. [`super::MemoryGenerations`]
 //! keeps an engine when a member restarts within one process.

@@ -1,7 +1,7 @@
 //! The ordered key-value engine below the state machine.
 //!
-//! [`Engine`] has two implementations that must agree, [`SledEngine`] and [`MemoryEngine`]. A
-//! [`WriteBuffer`] sits in front of the one on disk.
+//! [`Engine`] has two implementations that must agree, [`SledEngine`] and [`MemoryEngine`]. A [`WriteBuffer`]
+//! sits in front of the on-disk engine.
 //!
 //! The engine is *not* the durability boundary. Acknowledged writes are in a quorum of Raft logs.
 //! The engine is a materialized view that can be rebuilt from the newest snapshot and the log at
@@ -48,11 +48,11 @@ impl Batch {
     }
 }
 
-/// An error of an engine. It is fatal to the state machine that uses the engine, but only
+/// A storage engine error. It is fatal to the state machine that uses the engine, but only
 /// [`EngineError::Damaged`] means that the data is bad.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
-    /// An operation failed for lack of space, a missing permission, or a broken disk. The data is
+    /// An operation failed because of a full disk, a missing permission, or a hardware fault. The data is
     /// unchanged.
     #[error("cannot {what}: {error}")]
     Io { what: String, error: io::Error },
@@ -61,7 +61,7 @@ pub enum EngineError {
     Damaged(String),
 }
 
-/// Converts an error of the operating system. `what` is the operation that failed.
+/// Converts an OS error. `what` is the operation that failed.
 fn failed(what: &str) -> impl Fn(io::Error) -> EngineError + Copy {
     move |error| EngineError::Io { what: what.to_owned(), error }
 }
@@ -73,7 +73,7 @@ pub type Pairs<'a> = Box<dyn Iterator<Item = Result<Pair, EngineError>> + 'a>;
 
 /// An ordered map from bytes to bytes with atomic batches.
 ///
-/// Reads can run concurrently with a write. Each read sees either the whole batch or nothing of it.
+/// Reads can run concurrently with a write. Each read sees either the whole batch or none of it.
 pub trait Engine: Send + Sync + 'static {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
@@ -97,8 +97,8 @@ pub trait Engine: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Hands everything written so far to the operating system, so that it survives the death of
-    /// the process. Slow: do not call this while applying entries.
+    /// Hands everything written so far to the operating system, so that it survives a process crash. Slow: do
+    /// not call this while applying entries.
     fn flush(&self) -> Result<(), EngineError>;
 
     /// The approximate size in bytes, on disk or in memory.

@@ -1,17 +1,16 @@
-//! The engine on disk, on top of sled 0.34.7.
+//! The on-disk engine, built on sled 0.34.7.
 //!
-//! **It is not durable.** sled's `flush` never syncs the file, so flushed data survives the death
-//! of the process but not a power failure. That is enough, because the state can be rebuilt (see
-//! the parent module).
+//! **It is not durable.** sled's `flush` never syncs the file, so flushed data survives a process crash but
+//! not a power failure. That is enough, because the state can be rebuilt (see the parent module).
 //!
 //! Nothing is flushed in the background. [`Engine::flush`] runs at checkpoints and for snapshots,
 //! not while entries are applied. Unflushed batches stay in memory, at 2 KiB for a batch with one
 //! small record, and flushing many of them takes seconds. [`super::WriteBuffer`] therefore merges
 //! batches.
 //!
-//! sled answers some damage with a panic. Every call here turns it into an [`EngineError`], after
-//! which the caller stops using the engine. This needs unwinding: with `panic = "abort"` the whole
-//! process would end.
+//! sled panics on some kinds of corruption. Every call here turns such a panic into an [`EngineError`], after
+//! which the caller stops using the engine. This needs unwinding: with `panic = "abort"` the whole process
+//! would abort.
 
 use std::{
     fs, io,
@@ -27,9 +26,8 @@ use sled::{Db, IVec};
 use super::{Batch, Engine, EngineError, Pair, Pairs};
 use crate::sled_lock;
 
-/// The size of the segments of sled's log. sled moves a page that is larger than a quarter of a
-/// segment to a separate file, which it rewrites at every change. A page holds up to 17 of the
-/// state's blocks of 4 KiB.
+/// The size of sled's log segments. sled moves a page that is larger than a quarter of a segment to a
+/// separate file, which it rewrites on every change. A page holds up to 17 of the state's 4 KiB blocks.
 const SEGMENT_BYTES: usize = 2 << 20;
 
 /// A sled database in its own directory.
@@ -128,8 +126,8 @@ fn guarded<T>(what: &str, call: impl FnOnce() -> sled::Result<T>) -> Result<T, E
     }
 }
 
-/// Converts an error of sled. An I/O error means damage if it does not come from the operating
-/// system: sled creates such errors itself when a file has unexpected contents.
+/// Converts a sled error. An I/O error means damage if it does not come from the operating system: sled
+/// creates such errors itself when a file has unexpected contents.
 fn failed(what: &str, error: sled::Error) -> EngineError {
     match error {
         sled::Error::Io(error) if !is_sleds_own(&error) => super::failed(&format!("{what} the state"))(error),
@@ -142,8 +140,7 @@ fn is_sleds_own(error: &io::Error) -> bool {
     error.raw_os_error().is_none() && matches!(error.kind(), Other | InvalidData | UnexpectedEof)
 }
 
-/// Converts a panic of sled. sled unwraps some I/O errors, and the panic message then contains the
-/// error code.
+/// Converts a sled panic. sled unwraps some I/O errors, and the panic message then contains the error code.
 fn panicked(what: &str, message: &str) -> EngineError {
     let code = message.split_once("Os { code: ").and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
     match code {

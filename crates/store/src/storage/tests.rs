@@ -1,4 +1,4 @@
-//! All engines against the same calls, and generations on a real disk.
+//! Tests that all engines behave the same, and tests generations on a real disk.
 
 use std::{fs, path::Path, sync::Arc};
 
@@ -139,7 +139,7 @@ fn generation_that_was_not_adopted_is_removed() {
     drop(first.open_current().unwrap());
     drop(first.create_fresh().unwrap());
     assert_eq!(names(dir.path()), ["00000001", "CURRENT"]);
-    // A crash during the installation of a snapshot leaves a directory.
+    // A crash while installing a snapshot leaves a directory behind.
     fs::create_dir(dir.path().join("state/00000007")).unwrap();
     drop(generations(dir.path()).open_current().unwrap());
     assert_eq!(names(dir.path()), ["00000001", "CURRENT"]);

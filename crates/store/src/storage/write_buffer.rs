@@ -1,18 +1,18 @@
 //! A write buffer in front of an engine: a write returns once it is visible to readers, and reaches
 //! the engine later.
 //!
-//! Applying an entry therefore never waits for the engine. Many batches are written as one, and the
-//! head, which every batch rewrites, is written once for all of them. (A batch with one put took
-//! sled 0.5 ms and a dozen thread wake-ups: `docs/performance.md`.) A crash loses a suffix of the
-//! batches, as it does without the buffer.
+//! Applying an entry therefore does not normally wait for the engine. Many batches are written as one, and
+//! the head, which every batch rewrites, is written once for all of them. (A batch with one put took sled
+//! 0.5 ms and a dozen thread wake-ups: `docs/performance.md`.) A crash loses a suffix of the batches, as it
+//! does without the buffer.
 //!
-//! Batches go to the *active* memtable. A full memtable becomes *immutable* and waits in a queue,
-//! until the writer thread writes it to the engine as one batch. A read looks at the memtables,
-//! newest first, and then at the engine. A memtable leaves the queue only after it was written, so
-//! readers always find every pair.
+//! Batches go to the *active* memtable. A full memtable becomes *immutable* and waits in a queue until the
+//! writer thread writes it to the engine as one batch. A read looks at the memtables, newest first, and then
+//! at the engine. A memtable leaves the queue only after it has been written, so readers always find every
+//! pair.
 //!
-//! Memtables hold no deletions. A batch that deletes waits until all earlier ones are written, and
-//! is then written directly. Such batches come from compaction, which runs beside apply, and from
+//! Memtables hold no deletions. A batch that deletes waits until all earlier ones are written, and is then
+//! written directly. Such batches come from compaction, which runs concurrently with apply, and from
 //! rewriting the lease journal, which apply does once per megabyte.
 
 use std::{
@@ -39,10 +39,10 @@ use super::{
 const MEMTABLE_BYTES: usize = 256 << 10;
 /// The maximum size of all memtables. A write that would exceed it blocks.
 const BUFFER_BYTES_MAX: usize = 8 << 20;
-/// How long the writer waits for the active memtable to fill up before it writes it.
+/// How long the writer waits for the active memtable to fill up before writing it out.
 const WRITE_DELAY: Duration = Duration::from_millis(100);
 
-/// An engine that buffers the writes to another one. The module documentation describes how.
+/// An engine that buffers writes to another engine. See the module documentation for details.
 pub struct WriteBuffer {
     shared: Arc<Shared>,
     writer: Option<JoinHandle<()>>,
@@ -113,7 +113,7 @@ impl Drop for WriteBuffer {
         self.shared.buffer.lock().stop = true;
         self.shared.changed.notify_all();
         if let Some(writer) = self.writer.take() {
-            // The panic hook has already reported a panic.
+            // The result can be ignored: the panic hook has already reported any panic.
             drop(writer.join());
         }
     }
@@ -139,7 +139,7 @@ impl Shared {
         }
     }
 
-    /// Writes everything that is buffered now to the engine, and then `direct`, which is not buffered.
+    /// Writes everything currently buffered to the engine, followed by `direct`, which bypasses the buffer.
     fn drain(&self, direct: Option<&Batch>) -> Result<(), EngineError> {
         let _writing = self.writing.lock();
         let queued = {
@@ -160,7 +160,7 @@ impl Shared {
         direct.map_or(Ok(()), |batch| self.write_to_engine(batch))
     }
 
-    /// Writes a batch to the engine. A failure is final: nothing is written after it.
+    /// Writes a batch to the engine. A failure is fatal: nothing is written after it.
     fn write_to_engine(&self, batch: &Batch) -> Result<(), EngineError> {
         self.engine.write(batch).inspect_err(|error| self.fail(error))
     }

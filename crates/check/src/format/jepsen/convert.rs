@@ -1,8 +1,8 @@
 //! Converts Jepsen's calls to operations.
 //!
-//! The names of Jepsen's operations do not say what they mean: `:read` may read a register, a set or
-//! a bank's accounts. The values show it. A value that does not fit is refused, because a wrong guess
-//! would lead to a wrong verdict.
+//! Jepsen's operation names are ambiguous: `:read` can read a register, a set or a bank's accounts.
+//! The converter infers the data model from the values. It rejects values that do not match the
+//! model, because a wrong guess would lead to a wrong verdict.
 
 use super::{
     REGISTER, SET,
@@ -22,11 +22,11 @@ pub(super) struct Converter {
     texts: Interner,
     /// Whether the file adds elements to a set.
     is_set: bool,
-    /// Whether it does so to several sets, each with a key.
+    /// Whether the file uses several sets, each identified by a key.
     is_keyed_set: bool,
     /// Whether the file appends to lists.
     has_lists: bool,
-    /// Time of the last row. Calls without an end are considered given up at this time.
+    /// Time of the last row. Calls that never completed are treated as abandoned at this time.
     now: Nanos,
 }
 
@@ -134,7 +134,7 @@ impl Converter {
     }
 
     fn cas(&mut self, asked: &Node, answer: Option<&Node>) -> Result<Action, Malformed> {
-        // The value is a pair itself.
+        // The value of a `:cas` is itself a pair, so there is a key only if the pair is nested.
         let (key, pair) = match split(asked) {
             (Some(key), pair) if pair.seq().is_some() => (Some(key), pair),
             _ => (None, asked),
@@ -262,7 +262,7 @@ impl Converter {
 
 const KEYED_SET: &str = "expected a tuple [key value], as in other operations on sets";
 
-/// Returns whether the value is that of a transaction. Some tests call transactions `:read` or
+/// Returns whether the value describes a transaction. Some tests label transactions as `:read` or
 /// `:write`.
 fn is_txn(value: &Node) -> bool {
     let is_step = |step: &Node| matches!(step_name(step), Some("append" | "r" | "w"));
@@ -296,7 +296,7 @@ fn split(node: &Node) -> (Option<&Node>, &Node) {
     }
 }
 
-/// Returns the value in an answer, whose key must be that of the call.
+/// Returns the value in an answer. The answer must have the same key as the call.
 fn value_of<'n>(answer: &'n Node, key: Option<&Node>) -> Result<&'n Node, Malformed> {
     match split(answer) {
         (answered, value) if answered == key => Ok(value),
@@ -305,7 +305,7 @@ fn value_of<'n>(answer: &'n Node, key: Option<&Node>) -> Result<&'n Node, Malfor
     }
 }
 
-/// Refuses an answer with another value than the call.
+/// Rejects an answer whose value differs from the call's.
 fn check_same(asked: &Node, answer: Option<&Node>) -> Result<(), Malformed> {
     match answer.filter(|answer| answer.edn != Edn::Nil && *answer != asked) {
         Some(answer) => Err(answer.error("expected the value of the call")),

@@ -9,13 +9,13 @@
 //! | `:acquire`, `:release` | the lock [`REGISTER`], without a token; with tuples `[k nil]`, the lock `k` |
 //! | `:process :nemesis` | faults |
 //!
-//! An `:ok` read of `nil` found nothing. (Knossos takes it as "any value".) An operation that ended
-//! with `:fail` was not applied; nothing else follows from it, not even for a `:cas`. `:info` and a
-//! call without an end are unknown outcomes, and their process must not call again. Lines are in
-//! chronological order: times that do not increase are moved up.
+//! An `:ok` read of `nil` means that nothing was found. (Knossos treats it as "any value".) A
+//! `:fail` means only that the operation was not applied, even for a `:cas`. An `:info` or a call
+//! that never completes has an unknown outcome, and its process must not make further calls. Line
+//! order is taken to be chronological: timestamps are adjusted so that they strictly increase.
 //!
 //! Values become strings, and different values become different strings. An integer becomes its
-//! digits, and a keyword keeps its colon. A string becomes itself, or keeps its quotes if it could
+//! digits, and a keyword keeps its colon. A string is unchanged, but keeps its quotes if it could
 //! be mistaken for another value.
 
 mod convert;
@@ -29,10 +29,10 @@ pub use self::{
     write::{ExportError, write_lists, write_register},
 };
 
-/// Key of the register, and name of the lock, in a file that does not name them.
+/// The default register key and lock name, for files that do not specify one.
 pub const REGISTER: &str = "r";
 
-/// Prefix of the keys of a set.
+/// Key prefix for the elements of a set.
 pub const SET: &str = "set/";
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Converts the operations of the nemesis to faults, based on their names.
+//! Converts nemesis operations to faults, based on their names.
 
 use super::value::text_of;
 use crate::{
@@ -12,8 +12,8 @@ pub(super) struct Nemesis {
 }
 
 impl Nemesis {
-    /// Adds an operation of the nemesis. Each appears twice in a history: when it starts, and when
-    /// it is done.
+    /// Adds a nemesis operation. Each appears twice in a history: when it starts and when it
+    /// completes.
     pub fn add(&mut self, f: &str, value: &Edn, at: Nanos) {
         // After a kill, `:start` restarts the processes. Otherwise it starts a partition, as in
         // Jepsen's classic nemesis.

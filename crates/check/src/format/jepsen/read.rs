@@ -34,7 +34,7 @@ pub fn read(input: impl BufRead) -> Result<History, ReadError> {
     calls.end().map_err(ReadError::from)
 }
 
-/// A call, and its end if it has one.
+/// A call and its completion, if any.
 pub(super) struct Call {
     pub index: u64,
     pub process: u64,

@@ -200,7 +200,7 @@ fn an_error_names_line_column_and_what_was_expected() {
     assert!(read(&"[".repeat(100_000)).is_err_and(|why| why.contains("64 levels")));
 }
 
-/// A call that succeeded.
+/// Returns the two rows of a successful call.
 fn done(f: &str, asked: &str, answered: &str) -> String {
     format!(
         "{{:process 0 :type :invoke :f {f} :value {asked}}} {{:process 0 :type :ok :f {f} :value {answered}}}\n"
@@ -211,7 +211,7 @@ fn done(f: &str, asked: &str, answered: &str) -> String {
 fn other_data_models_are_not_taken_for_a_register() {
     let write = done(":write", "1", "1");
     for (rows, expected) in [
-        // The register of Jepsen's etcd tests returns pairs [version value].
+        // The register in Jepsen's etcd tests returns [version value] pairs.
         (done(":write", "[0 [nil 3]]", "[0 [1 3]]"), "expected the value of a register"),
         (done(":write", "[nil 3]", "[1 3]"), "expected a key"),
         (done(":cas", "[nil [3 4]]", "[2 [3 4]]"), "expected a key"),
@@ -279,6 +279,6 @@ fn what_clojure_prints_beyond_edn_is_read() {
     );
     assert!(matches!(&good(&row).operations[0].outcome, Outcome::Unknown(why) if why.contains("core/f")));
     assert!(read("{:process ^:a 0}").is_err_and(|error| error.contains("expected a value, found \"^\"")));
-    // A form feed is whitespace. Without that, the reader would never end.
+    // A form feed must count as whitespace, or the reader would loop forever.
     assert!(read("[\x0c{:process\x0c0 :type :invoke :f :read}\x0c]").is_ok());
 }

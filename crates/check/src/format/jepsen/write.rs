@@ -1,4 +1,4 @@
-//! Exports a history in Jepsen's EDN format, for the checkers Knossos and Elle.
+//! Exports a history in Jepsen's EDN format, for the Knossos and Elle checkers.
 
 use std::{
     collections::HashMap,
@@ -11,10 +11,10 @@ use quorate_types::Level;
 use super::value::value_of;
 use crate::history::{Action, History, Nanos, Operation, Outcome, Step};
 
-/// Reason why a history could not be exported.
+/// An error from exporting a history.
 #[derive(Debug)]
 pub enum ExportError {
-    /// The output returned an error.
+    /// Writing the output failed.
     Io(io::Error),
     /// An operation cannot be represented, and the verdict could change without it.
     NoForm {
@@ -47,7 +47,7 @@ impl From<io::Error> for ExportError {
 /// The value of a missing key. `nil` cannot be used: in Knossos, a read of `nil` matches any value.
 const ABSENT: &str = ":absent";
 
-/// An operation, which becomes two EDN maps: one for its call and one for its end.
+/// An operation, which becomes two EDN maps: one for its call and one for its completion.
 struct Call {
     process: u64,
     call: Nanos,
@@ -58,10 +58,10 @@ struct Call {
     outcome: Outcome,
 }
 
-/// Writes the operations on one key as a register, in the format of Knossos.
+/// Writes the operations on one key as a register, for Knossos.
 ///
 /// `:absent` represents a missing key. The output begins with a write of `:absent`, because the key
-/// does not exist at first. Range reads and reads at weaker levels than linearizable are omitted.
+/// does not exist initially. Range reads and reads at levels weaker than linearizable are omitted.
 ///
 /// # Errors
 /// Fails if `out` returns an error, or if the key was written by an operation that a register does
@@ -88,8 +88,8 @@ pub fn write_register(history: &History, key: &str, out: impl Write) -> Result<(
     writer.all(calls)
 }
 
-/// Writes the transactions over lists, in the format of Elle. Comparisons are omitted: if they did
-/// not hold, the transaction is exported as failed.
+/// Writes the transactions over lists in Elle's format. Comparisons are omitted: if they did not
+/// hold, the transaction is exported as failed.
 ///
 /// # Errors
 /// Fails if `out` returns an error, or if a transaction also has steps on keys that are not lists.
@@ -198,8 +198,8 @@ struct EdnWriter<W> {
 }
 
 impl<W: Write> EdnWriter<W> {
-    /// Writes calls and ends in chronological order. At equal times, calls come first, because
-    /// operations that touch count as concurrent.
+    /// Writes calls and completions in chronological order. At equal times, calls come first,
+    /// because operations whose intervals touch count as concurrent.
     fn all(&mut self, mut calls: Vec<Call>) -> Result<(), ExportError> {
         assign_processes(&mut calls);
         let starts = (0..calls.len()).map(|at| (calls[at].call, false, at));
@@ -239,7 +239,8 @@ impl<W: Write> EdnWriter<W> {
 
 /// Assigns process ids so that each process runs one operation at a time. A client gets a new id
 /// after an unknown outcome. It also gets one if a call starts exactly when its previous call
-/// ended, because the new call is written before that end. Process 0 writes the initial value.
+/// ended, because the new call is written before that completion. Process 0 writes the initial
+/// value.
 fn assign_processes(calls: &mut [Call]) {
     let mut processes: HashMap<u64, (u64, Nanos)> = HashMap::new();
     let mut next = 1;

@@ -3,8 +3,8 @@
 //! The first line is [`About`](crate::history::About), with `"quorate_history": 1`. The other lines
 //! are rows in any order. A row with `fault`, `leader`, `final` or `watch` is of that kind; all
 //! others are operations. Times are in nanoseconds on the recorder's clock.
-//! `docs/history-format.md` describes all fields. An unknown field is an error, because a typing
-//! mistake must not weaken a check.
+//! `docs/history-format.md` describes all fields. An unknown field is an error, because a typo must
+//! not silently weaken a check.
 //!
 //! A recorder can write the file during a run ([`Writer`]): an operation is one row, written when
 //! its outcome is known.
@@ -19,5 +19,5 @@ pub use self::{
     write::{Writer, operation_line, write},
 };
 
-/// Version of the format that is written, and the only one that can be read.
+/// The format version that this crate writes. It reads no other version.
 pub const VERSION: u32 = 1;

@@ -23,7 +23,7 @@ mod operation;
 
 /// An error in the fields of a row that is valid JSON.
 struct FieldError {
-    /// The field with the error. It may be missing in the row.
+    /// The offending field, which may be missing from the row.
     field: &'static str,
     what: String,
 }
@@ -162,7 +162,7 @@ fn locate(error: &FieldError, line: &[u8]) -> ErrorAt {
     (value_start(line, error.field), error.what.clone())
 }
 
-/// Converts a row to a message on a watch.
+/// Converts a row to a watch message.
 fn convert_delivery(row: DeliveryRow, texts: &mut Interner) -> Result<Delivery, FieldError> {
     let DeliveryRow { watch, prefix, at, node, opened, events, progress, cancelled } = row;
     let kind = match (opened, events, progress, cancelled) {

@@ -52,7 +52,7 @@ fn nullable<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     Option::deserialize(deserializer).map(Some)
 }
 
-/// A value that the format writes by its name.
+/// A value that is serialized by name.
 pub(super) trait Named: Copy + 'static {
     const ALL: &'static [Self];
     fn name(self) -> &'static str;
@@ -78,7 +78,7 @@ impl<'de, T: Named> Deserialize<'de> for Name<T> {
     }
 }
 
-/// Parameters of levels are separate fields.
+/// A level's parameters are stored in separate fields.
 impl Named for Level {
     const ALL: &[Level] = &Level::ALL;
 
@@ -311,7 +311,7 @@ pub(super) struct OpenedRow {
     pub from: u64,
 }
 
-/// All events up to a revision were delivered.
+/// A progress report: all events up to a revision have been delivered.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ProgressRow {
@@ -328,7 +328,7 @@ pub(super) struct CancelledRow<'a> {
     pub compacted: Option<u64>,
 }
 
-/// A message on a watch: one of `opened`, `events`, `progress` and `cancelled`.
+/// A watch message. Exactly one of `opened`, `events`, `progress` and `cancelled` is set.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct DeliveryRow<'a> {

@@ -17,7 +17,7 @@ use crate::history::{
     Leadership, Operation, Outcome, Seen, Step, Text,
 };
 
-/// Writes a history row by row, during a run. Rows may come in any order. The writer does not
+/// Writes a history row by row during a run. Rows can be written in any order. The writer does not
 /// buffer, so `out` should.
 pub struct Writer<W: Write> {
     out: W,
@@ -34,7 +34,7 @@ impl<W: Write> Writer<W> {
         Ok(writer)
     }
 
-    /// Writes an operation whose outcome is known.
+    /// Writes a completed operation.
     ///
     /// # Errors
     /// Fails if `out` returns an error.

@@ -19,7 +19,7 @@ pub const MS: Nanos = 1_000_000;
 const SECOND: Nanos = 1_000 * MS;
 const KEYS: u64 = 12;
 
-/// Generates a history with about this many operations, and plausible findings.
+/// Generates a history with about the given number of operations, and plausible findings.
 pub fn sample(operations: u64) -> (History, Findings) {
     let mut run = Run::new();
     let pause = 60 * SECOND * 22 / operations;
@@ -319,7 +319,7 @@ impl Run {
         (revision, found)
     }
 
-    /// Counts the guarantees that the read got.
+    /// Counts the guarantees that the read met or violated.
     fn judge(&mut self, index: u64, (call, class): (Nanos, u64), revision: u64, key: u64) {
         let level = self.level(class, 0).name();
         let now = self.log.partition_point(|change| change.0 < call);

@@ -1,10 +1,10 @@
 //! Conversions between [`Error`], [`v1::ErrorDetail`] and [`tonic::Status`]. docs/api.md shows the
 //! table.
 //!
-//! A status has a `google.rpc.Status` in `grpc-status-details-bin`, as gRPC tools expect, with one
-//! `ErrorDetail` in an `Any`. It contains every field of the error, so the client restores the
-//! error of the server. Times are rounded to milliseconds, and strings are truncated to
-//! [`TEXT_BYTES_MAX`]. A status without details does not come from a member: see [`from_status`].
+//! A status carries a `google.rpc.Status` in `grpc-status-details-bin`, as gRPC tools expect, with one
+//! `ErrorDetail` in an `Any`. The detail contains every field of the error, so the client can reconstruct the
+//! server's error. Times are rounded to milliseconds, and strings are truncated to [`TEXT_BYTES_MAX`]. A
+//! status without details does not come from a member: see [`from_status`].
 
 use std::{error::Error as _, time::Duration};
 
@@ -20,12 +20,12 @@ use crate::pb::v1::{self, Reason, error_detail};
 /// to 16 KiB.
 pub const TEXT_BYTES_MAX: usize = 1024;
 
-/// How [`Error::Deadline`] starts to describe the wait if a member did not answer at all.
+/// The prefix of `waiting_for` in [`Error::Deadline`] when a member did not answer at all.
 pub const ANSWER_FROM: &str = "an answer from";
 
 const TYPE_URL: &str = "type.googleapis.com/quorate.v1.ErrorDetail";
 
-/// The message `google.rpc.Status`.
+/// The `google.rpc.Status` message.
 #[derive(Clone, PartialEq, prost::Message)]
 struct RpcStatus {
     #[prost(int32, tag = "1")]
@@ -77,8 +77,8 @@ pub fn to_status(error: &Error, request_id: &str) -> Status {
 
 /// Converts the status of a failed request to `endpoint` into an error.
 ///
-/// A status without details was made by a proxy or by the transport. Its code then decides. If that
-/// does not rule out that a write was applied, the error has `maybe_committed`.
+/// A status without details comes from a proxy or the transport, and is classified by its code. Unless the
+/// code proves that a write was not applied, the error has `maybe_committed` set.
 pub fn from_status(status: &Status, endpoint: &str, kind: RequestKind) -> Error {
     match (details_of(status), status.source()) {
         (Some(detail), _) => from_detail(detail, status.message()),
@@ -87,15 +87,14 @@ pub fn from_status(status: &Status, endpoint: &str, kind: RequestKind) -> Error 
     }
 }
 
-/// Converts an error into a failure inside an answer of a pipeline.
+/// Converts an error into a failure inside a pipeline answer.
 pub fn to_failure(error: &Error, request_id: &str) -> v1::Failure {
     let status = to_status(error, request_id);
     let details = Bytes::copy_from_slice(status.details());
     v1::Failure { code: status.code().into(), message: status.message().into(), details }
 }
 
-/// Converts a failure inside an answer of a pipeline into the status that a separate call would
-/// have returned.
+/// Converts a failure inside a pipeline answer into the status that a separate call would have returned.
 pub fn status_of_failure(failure: v1::Failure) -> Status {
     Status::with_details(failure.code.into(), failure.message, failure.details)
 }
@@ -163,7 +162,7 @@ fn from_code(status: &Status, endpoint: &str, kind: RequestKind) -> Error {
     }
 }
 
-/// The reason has the error's name, in capital letters.
+/// Maps an error to the reason with the same name in upper case.
 fn reason(error: &Error) -> Reason {
     Reason::from_str_name(&error.reason().to_ascii_uppercase()).unwrap_or_default()
 }
@@ -311,7 +310,7 @@ fn exceeded(name: &str, limit: u64, actual: u64) -> error_detail::Limit {
     error_detail::Limit { name: cut(name), limit, actual }
 }
 
-/// Truncates a string to [`TEXT_BYTES_MAX`], between two characters.
+/// Truncates a string to [`TEXT_BYTES_MAX`] at a character boundary.
 fn cut(text: &str) -> String {
     let end = text.floor_char_boundary(TEXT_BYTES_MAX);
     text[..end].to_owned()

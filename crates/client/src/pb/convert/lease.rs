@@ -108,7 +108,7 @@ pub fn granted(wire: v1::LeaseGrantResponse) -> Result<WriteAnswer<Granted>, Err
     written(wire.header, wire.write, || Ok(granted))
 }
 
-/// Converts the answer to the opening of a session into its id and time to live.
+/// Extracts a new session's id and time to live from the answer.
 pub fn opened(wire: v1::SessionOpenResponse) -> Result<Granted, Error> {
     header(wire.header, RequestKind::Write)?;
     Ok(Granted { id: wire.session_id, ttl: Duration::from_millis(wire.ttl_ms) })
@@ -133,7 +133,7 @@ pub fn kept_alive(wire: v1::LeaseKeepAliveResponse) -> Result<KeptAlive, Error> 
     Ok(KeptAlive { header, id: wire.id, ttl: Duration::from_millis(wire.ttl_ms) })
 }
 
-/// Converts the answer about one lease.
+/// Converts the answer to a time-to-live request.
 pub fn lease_info(wire: v1::LeaseTimeToLiveResponse) -> Result<LeaseInfo, Error> {
     Ok(LeaseInfo {
         header: header(wire.header, RequestKind::Read)?,

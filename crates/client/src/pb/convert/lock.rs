@@ -1,5 +1,5 @@
-//! Conversions of requests and answers of the lock and election services. Only the server needs
-//! them: the Rust client implements locks and elections itself.
+//! Conversions for the lock and election services. Only the server needs them: the Rust client implements
+//! locks and elections itself.
 
 use quorate_types::{
     Acquire, ElectionLeader, Error, Header, Held, LockEntry, LockMode, LockProgress, LockState, WriteAnswer,
@@ -50,8 +50,8 @@ impl From<Held> for v1::Held {
     }
 }
 
-/// Converts the progress of a waiter. `now` is the member's current header, for a position in the
-/// queue. A grant has its own.
+/// Converts a waiter's progress. A queue position is sent with `now`, the member's current header. A grant
+/// carries its own header.
 pub fn progress(progress: LockProgress, now: Header) -> v1::LockAcquireResponse {
     let (header, progress) = match progress {
         LockProgress::Queued { owner_key, position } => {

@@ -1,4 +1,4 @@
-//! Changes of the members.
+//! Conversions of membership changes.
 
 use quorate_types::{Error, MemberChange, NewMember, same_fields};
 
@@ -39,10 +39,10 @@ impl From<Change> for MemberChange {
     }
 }
 
-/// Converts a request to change the members.
+/// Converts a membership change request.
 ///
 /// # Errors
-/// `Invalid` if it has no change.
+/// `Invalid` if the request contains no change.
 pub fn member_change(change: Option<Change>) -> Result<MemberChange, Error> {
     required("change", change).map(Into::into)
 }

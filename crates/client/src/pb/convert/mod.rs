@@ -1,10 +1,10 @@
 //! Conversions between the protobuf types of [`crate::pb::v1`] and [`quorate_types`]. Client and
 //! server share them.
 //!
-//! Conversions to protobuf cannot fail. Conversions from protobuf fail if a field is missing or
-//! unknown. The error is [`Error::Invalid`] for a request; [`answer`] explains the errors of
-//! answers. Sizes and ranges are validated later, by the store. Only the depth of nested
-//! transactions is limited here, because the conversion is recursive.
+//! Conversions to protobuf cannot fail. Conversions from protobuf fail if a field is missing or unknown. The
+//! error is [`Error::Invalid`] for a request; [`answer`] describes the errors for answers. Sizes and ranges
+//! are validated later, by the store. Only the depth of nested transactions is limited here, because the
+//! conversion is recursive.
 //!
 //! Durations are sent in whole milliseconds or microseconds. Requested limits are rounded down and
 //! guaranteed ones up, so rounding never promises too much.
@@ -39,7 +39,7 @@ pub fn required<T>(field: &str, value: Option<T>) -> Result<T, Error> {
     value.ok_or_else(|| Error::Invalid(format!("{field} is missing")))
 }
 
-/// Converts the number of an enum field.
+/// Converts the numeric value of an enum field.
 fn enumerated<E: TryFrom<i32>>(field: &str, number: i32) -> Result<E, Error> {
     E::try_from(number).map_err(|_| Error::Invalid(format!("{field} has the unknown value {number}")))
 }

@@ -95,7 +95,7 @@ impl TryFrom<v1::Consistency> for Consistency {
     }
 }
 
-/// Converts the consistency of a request. The default is linearizable, by any route.
+/// Converts the consistency of a request. The default is linearizable, from any member.
 ///
 /// # Errors
 /// `Invalid` naming the field.
@@ -194,8 +194,8 @@ impl From<Evidence> for v1::Evidence {
     }
 }
 
-/// Converts the evidence of an answer. `asked` is the level of the request. It provides the
-/// parameters of the level, such as `max_age`, because answers contain only its name.
+/// Converts the evidence of an answer. `asked` is the level of the request. It supplies the level's
+/// parameters, such as `max_age`, because answers contain only the level's name.
 ///
 /// # Errors
 /// `Invalid` if a field is missing or unknown, or if the answer is for another level.
@@ -221,7 +221,7 @@ pub fn evidence(wire: Option<v1::Evidence>, asked: Level) -> Result<Evidence, Er
     })
 }
 
-/// Converts a level in the evidence. It gets its parameters from `asked`.
+/// Converts a level in the evidence, taking its parameters from `asked`.
 fn level_of(field: &str, number: i32, asked: Level) -> Result<Level, Error> {
     let level = enumerated::<v1::Level>(field, number)?;
     match level {

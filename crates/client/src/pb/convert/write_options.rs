@@ -1,4 +1,4 @@
-//! Conversions of the session and the guards of a write.
+//! Conversions of a write's session and guards.
 
 use quorate_types::{CallOptions, Guard, SessionSeq, same_fields};
 

@@ -1,5 +1,5 @@
-//! The part of etcd's API (version 3) that a comparison needs. The messages are hand-written with
-//! etcd's public field numbers.
+//! The subset of etcd's v3 API needed for comparative benchmarks. The messages are hand-written
+//! with etcd's public field numbers.
 
 use bytes::Bytes;
 use prost::Message;
@@ -11,7 +11,7 @@ use super::{
 };
 use crate::bench::BenchError;
 
-/// The services `KV` and `Maintenance` of etcd on one connection.
+/// A client for etcd's `KV` and `Maintenance` services on one connection.
 #[derive(Clone)]
 pub(in crate::bench) struct EtcdClient {
     client: UnaryClient,
@@ -29,7 +29,8 @@ pub(in crate::bench) struct EtcdStatus {
 }
 
 impl EtcdClient {
-    /// Reads are linearizable, or serializable, which corresponds to `eventual`.
+    /// Creates a client. Reads are linearizable unless `is_serializable` is set, which corresponds
+    /// to Quorate's `eventual`.
     ///
     /// # Errors
     /// `Invalid` if the address is malformed.

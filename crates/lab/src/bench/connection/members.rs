@@ -16,10 +16,10 @@ pub(super) struct Member {
     is_leader: bool,
 }
 
-/// Returns the addresses of the members that may serve the workload.
+/// Returns the addresses of the members that can serve the workload.
 ///
 /// # Errors
-/// `NoLeader` if the leader is needed and did not answer; `Invalid` if no member fits the route.
+/// `NoLeader` if the leader is needed and did not answer; `Invalid` if no member matches the route.
 pub(super) fn choose(members: &[Member], options: &Options) -> Result<Vec<String>, BenchError> {
     let route = match options.consistency.route {
         _ if !options.workload.is_read() => Route::Leader,
@@ -43,10 +43,10 @@ pub(super) fn choose(members: &[Member], options: &Options) -> Result<Vec<String
     }
 }
 
-/// Returns the members of a Quorate cluster that answer.
+/// Returns the reachable members of a Quorate cluster.
 ///
 /// # Errors
-/// Fails if no member answers, with the last error.
+/// Fails with the last error if no member answers.
 pub(super) async fn of_quorate(client: &Client, limit: Duration) -> Result<Vec<Member>, BenchError> {
     let (mut members, mut last_error) = (Vec::new(), Error::NoLeader);
     for address in client.endpoints() {
@@ -61,7 +61,7 @@ pub(super) async fn of_quorate(client: &Client, limit: Duration) -> Result<Vec<M
     if members.is_empty() { Err(last_error.into()) } else { Ok(members) }
 }
 
-/// Returns the members of an etcd cluster that answer.
+/// Returns the reachable members of an etcd cluster.
 ///
 /// # Errors
 /// Fails if no member answers.

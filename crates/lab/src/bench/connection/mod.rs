@@ -30,7 +30,7 @@ use quorate_types::{CallOptions, Compare, Consistency, Error, Grant, KeyRange, L
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ErrorKind {
     pub name: &'static str,
-    /// How long the member asks the client to wait.
+    /// The backoff requested by the member.
     pub retry_after: Duration,
 }
 
@@ -39,7 +39,7 @@ impl ErrorKind {
         ErrorKind { name, retry_after: Duration::ZERO }
     }
 
-    /// The pause of a client after this error.
+    /// Returns how long a client backs off after this error.
     pub fn pause(self) -> Duration {
         self.retry_after.max(FAILURE_PAUSE)
     }
@@ -55,26 +55,25 @@ impl From<Error> for ErrorKind {
 
 /// A key that must exist was not found.
 const NOT_FOUND: ErrorKind = ErrorKind::new("not_found");
-/// An operation exceeded its time limit.
+/// An operation timed out.
 const DEADLINE: ErrorKind = ErrorKind::new("deadline");
 
-/// The shortest pause of a client after a failed operation, so that quick failures do not become the
-/// load.
+/// The minimum backoff after a failed operation, so that fast failures do not dominate the load.
 pub(super) const FAILURE_PAUSE: Duration = Duration::from_millis(10);
 
-/// The number of concurrent requests while a run is prepared.
+/// The number of concurrent requests during setup.
 const SETUP_CONCURRENCY: usize = 8;
-/// The time limit of a transaction that writes keys before the run.
+/// The timeout for a transaction that preloads keys.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection to a server. Each client that uses it has a clone.
 #[derive(Clone)]
 pub(super) enum Connection {
-    /// The Rust client, and the consistency of reads.
+    /// The Rust client and its read consistency.
     Rust(Client, Consistency),
-    /// Plain gRPC calls, and their time limit.
+    /// Plain gRPC calls and their timeout.
     Plain(PlainClient, Duration),
-    /// Plain gRPC calls to etcd, and their time limit.
+    /// Plain gRPC calls to etcd, and their timeout.
     Etcd(EtcdClient, Duration),
 }
 
@@ -142,7 +141,7 @@ impl Connection {
         Ok(self.client()?.grant(grant, CallOptions::default()).await.map(drop)?)
     }
 
-    /// Returns what opens pipelines to the same member. `None` unless the driver is
+    /// Returns a connector that opens pipelines to the same member. `None` unless the driver is
     /// [`Driver::Plain`].
     pub fn pipeline_connector(&self) -> Option<PipelineConnector> {
         match self {
@@ -154,7 +153,8 @@ impl Connection {
     /// Returns the Rust client.
     ///
     /// # Errors
-    /// `Invalid` for other drivers. [`Options::validate`] refuses workloads that would need it.
+    /// `Invalid` for other drivers. [`Options::validate`] rejects workloads that need the Rust
+    /// client but use another driver.
     pub fn client(&self) -> Result<&Client, Error> {
         match self {
             Connection::Rust(client, _) => Ok(client),
@@ -179,11 +179,11 @@ fn put_txn(pairs: Vec<(Bytes, Bytes)>, must_exist: bool) -> Txn {
     Txn { compares, then_ops, else_ops: Vec::new() }
 }
 
-/// Creates the connections of a run, spread evenly over the members that may serve the workload.
+/// Creates the connections for a run, spread evenly over the members that can serve the workload.
 ///
 /// # Errors
-/// Fails if an endpoint is malformed, or no member fits the route. The Rust client finds members
-/// later, so this does not apply to it.
+/// Fails if an endpoint is malformed or no member matches the route. The route is not checked for
+/// the Rust client, which discovers members later.
 pub(super) async fn connect(options: &Options) -> Result<Vec<Connection>, BenchError> {
     let count = 0..options.connections() as usize;
     let limit = options.load.timeout;
@@ -207,8 +207,8 @@ pub(super) async fn connect(options: &Options) -> Result<Vec<Connection>, BenchE
     }
 }
 
-/// Creates a Rust client. If any member may serve all operations, the client knows only one of
-/// them, which spreads the connections evenly.
+/// Creates a Rust client. If any member can serve all operations, the client is given a single
+/// endpoint, which spreads the connections evenly.
 fn connect_rust(options: &Options, number: usize) -> Result<Connection, BenchError> {
     let is_read_only = matches!(options.workload, Workload::Get | Workload::Scan);
     let is_retrying = options.driver == Driver::Retrying;
@@ -229,14 +229,14 @@ fn connect_rust(options: &Options, number: usize) -> Result<Connection, BenchErr
     Ok(Connection::Rust(builder.build()?, options.consistency))
 }
 
-/// Creates a Rust client for the preparation of a run, with retries and a long time limit.
+/// Creates a Rust client for setting up a run, with retries and a long timeout.
 fn setup_client(options: &Options) -> Result<Client, BenchError> {
     let builder = ClientBuilder::new(options.endpoints.clone()).tls(options.tls.clone());
     Ok(builder.timeout(LOAD_TIMEOUT).build()?)
 }
 
-/// Lets each Rust client find the leader before the run, and also the followers if the route needs
-/// them. Ignores errors, because they will show in the operations too.
+/// Has each Rust client discover the leader before the run, as well as the followers if the route
+/// needs them. Errors are ignored, because they will surface again during the run.
 pub(super) async fn find_members(options: &Options, connections: &[Connection], threads: &Threads) {
     let needs_roles = options.consistency.route == Route::Follower;
     let find = |(number, client): (usize, Client)| {
@@ -265,7 +265,7 @@ pub(super) async fn load_keys(options: Options, first: Option<Connection>) -> Re
         _ => Connection::Rust(setup_client(&options)?, Consistency::default()),
     };
     if let Ok(client) = connection.client() {
-        // Fails early, with the short time limit, if no member answers.
+        // Use the short timeout to fail fast if no member answers.
         let options = CallOptions { timeout: Some(options.load.timeout), ..CallOptions::default() };
         client.members(options).await?;
     }

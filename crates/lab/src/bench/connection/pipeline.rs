@@ -1,5 +1,4 @@
-//! A stream of `Kv.Pipeline` with plain messages, without the routing, retries and queue of the
-//! Rust client.
+//! A raw `Kv.Pipeline` stream, without the routing, retries and queue of the Rust client.
 
 use std::{sync::Arc, time::Duration};
 
@@ -19,9 +18,9 @@ use tonic::Streaming;
 
 use super::{DEADLINE, ErrorKind, NOT_FOUND, plain::error_kind, put_txn};
 
-/// The number of queued messages. If the queue is full, the sender waits.
+/// The maximum number of queued messages. If the queue is full, the sender waits.
 const MESSAGES_MAX: usize = 4;
-/// The size of one message. Members accept at least this much.
+/// The maximum size of one message. Members accept at least this much.
 const MESSAGE_BYTES_MAX: usize = 128 << 10;
 
 /// Opens streams to one member, and creates requests for them.
@@ -29,7 +28,7 @@ const MESSAGE_BYTES_MAX: usize = 128 << 10;
 pub(in crate::bench) struct PipelineConnector {
     address: String,
     consistency: v1::Consistency,
-    /// The time limit of an operation.
+    /// The timeout for each operation.
     limit: Duration,
 }
 
@@ -95,8 +94,8 @@ impl PipelineStream {
         sent.map_err(|_| ErrorKind::new("connection"))
     }
 
-    /// Waits for the next answers. Members answer each call within its time limit, so a stream that
-    /// stays silent for twice that time has failed.
+    /// Waits for the next answers. Members answer each call within its timeout, so a stream that
+    /// stays silent for twice as long has failed.
     pub async fn next(&mut self) -> Result<Vec<v1::PipelineAnswer>, ErrorKind> {
         match timeout(self.limit * 2, self.answers.message()).await {
             Ok(Ok(Some(response))) => Ok(response.answers),

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::bench::BenchError;
 
-/// The service `Kv` on one connection.
+/// A client for the `Kv` service on one connection.
 #[derive(Clone)]
 pub(in crate::bench) struct PlainClient {
     client: UnaryClient,
@@ -42,7 +42,8 @@ impl PlainClient {
         })
     }
 
-    /// Returns what opens pipelines to the same member. `limit` applies to each operation.
+    /// Returns a connector that opens pipelines to the same member. `limit` is the timeout for each
+    /// operation.
     pub fn pipeline_connector(&self, limit: Duration) -> PipelineConnector {
         PipelineConnector::new(self.client.address(), self.consistency, limit)
     }

@@ -1,5 +1,5 @@
-//! Unary gRPC calls directly on HTTP/2. There is no queue, task or middleware, so that the clients
-//! use little CPU time of the machine that they often share with the servers.
+//! Unary gRPC calls directly over HTTP/2. The clients often share a machine with the servers, so
+//! they save CPU time by avoiding queues, per-call tasks and middleware.
 //!
 //! Compression, metadata, keep-alives and deadlines are not supported. Dropping a call resets its
 //! stream.
@@ -24,8 +24,8 @@ use tonic::Status;
 
 use crate::bench::BenchError;
 
-/// The flow-control windows of a stream and of a connection, in bytes. Large enough that small
-/// answers never wait.
+/// The per-stream and per-connection flow-control windows, in bytes. They are large enough that
+/// small answers never stall.
 const ANSWER_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 64 << 20;
 
@@ -43,7 +43,7 @@ pub(super) struct UnaryClient {
     requests: Option<SendRequest<Bytes>>,
 }
 
-/// A method of a service, as the headers of its requests.
+/// A gRPC method, represented by its request headers.
 #[derive(Clone)]
 pub(super) struct Method(Arc<Request<()>>);
 
@@ -130,7 +130,7 @@ impl SharedConnection {
         let mut http2 = Builder::new();
         http2.initial_window_size(ANSWER_WINDOW).initial_connection_window_size(CONNECTION_WINDOW);
         let (requests, connection) = http2.enable_push(false).handshake(io).await.map_err(unavailable)?;
-        // An error of the connection also reaches all its calls, so it can be dropped here.
+        // A connection error is also reported to every call in flight, so it can be ignored here.
         tokio::spawn(async move { drop(connection.await) });
         Ok(requests)
     }
@@ -184,7 +184,7 @@ async fn read_body(body: &mut RecvStream) -> Result<Bytes, Status> {
     Ok(all.freeze())
 }
 
-/// Reads the next frame of data, and lets the server send as much again.
+/// Reads the next data frame and releases its flow-control capacity.
 async fn next_frame(body: &mut RecvStream) -> Result<Option<Bytes>, Status> {
     let Some(data) = body.data().await.transpose().map_err(unavailable)? else { return Ok(None) };
     body.flow_control().release_capacity(data.len()).map_err(unavailable)?;

@@ -21,7 +21,7 @@ pub(super) async fn run(shared: Arc<Shared>, connection: Connection, number: usi
     }
 }
 
-/// Records the hand-over that has just ended, and starts the next one by releasing the lock.
+/// Records the handover that has just completed, and starts the next one by releasing the lock.
 async fn hand_over(shared: &Shared, guard: LockGuard<Client>, number: usize) {
     let start = Instant::now();
     if let Some(released) = shared.lock_released.lock().replace(start) {

@@ -32,7 +32,7 @@ use super::{
 /// One in this many operations of the mixed workload is a put.
 const OPERATIONS_PER_MIXED_PUT: u64 = 10;
 
-/// The time to live of a lease. It outlives a normal run, so that the members keep all leases of the
+/// The TTL of granted leases. It is longer than a typical run, so that no lease expires during the
 /// run.
 const LEASE_TTL: Duration = Duration::from_secs(120);
 
@@ -43,9 +43,9 @@ pub(super) struct Shared {
     pub pace: Pace,
     pub recorder: Recorder,
     keys: Keys,
-    /// The number of the next key of a bulk load.
+    /// The number of the next key to bulk-load.
     next_key: AtomicU64,
-    /// When the lock was released, until the next client has acquired it.
+    /// When the lock was last released. The next holder measures the handover from this time.
     lock_released: Mutex<Option<Instant>>,
 }
 
@@ -73,7 +73,7 @@ impl Shared {
         }
     }
 
-    /// Records an operation that ends now, and pauses if it failed.
+    /// Records an operation that has just completed, and backs off if it failed.
     async fn record(&self, client: usize, start: Instant, result: Result<(), ErrorKind>) {
         self.recorder.record(client, start, result);
         if let Err(error) = result {
@@ -82,7 +82,7 @@ impl Shared {
     }
 }
 
-/// Opens the watches of the workload `watch`, before its time starts.
+/// Opens the watches for the `watch` workload before timing starts.
 ///
 /// # Errors
 /// Fails if a watch cannot be opened.

@@ -1,6 +1,6 @@
-//! Single-key operations through one stream per connection (`Kv.Pipeline`). One task runs all
-//! operations of a stream, in slots that correspond to the clients of other workloads, so that the
-//! load uses little CPU time.
+//! Runs single-key operations over one `Kv.Pipeline` stream per connection. To save CPU time, a
+//! single task drives all operations on a stream. Its slots take the place of the clients in other
+//! workloads.
 
 use std::{sync::Arc, time::Instant};
 
@@ -45,7 +45,7 @@ pub(super) async fn run(shared: Arc<Shared>, connector: PipelineConnector, numbe
     }
 }
 
-/// The concurrent operations of a stream. The number of a slot is also the id of its call.
+/// The operations in flight on a stream. A slot's number doubles as its call id.
 struct Slots {
     shared: Arc<Shared>,
     connector: PipelineConnector,
@@ -58,19 +58,19 @@ struct Slots {
     /// Slots whose last operation failed. They become free at `resume_at`.
     paused: Vec<u64>,
     resume_at: Instant,
-    /// Whether the run has ended, so that no operation starts anymore.
+    /// Whether the run is over. No new operations start after that.
     is_over: bool,
 }
 
 enum Event {
-    /// An operation is due since this time. `None` at the end of the run.
+    /// An operation became due at this time. `None` at the end of the run.
     Due(Option<Instant>),
     Answers(Result<Vec<PipelineAnswer>, ErrorKind>),
     PauseOver,
 }
 
 impl Slots {
-    /// Runs operations until the run is over and all have ended, or the stream fails.
+    /// Runs operations until the stream fails, or until the run is over and none are in flight.
     async fn run(&mut self, mut stream: PipelineStream) -> Result<(), ErrorKind> {
         while !self.is_over || self.is_busy() {
             let (has_free, has_paused) = (!self.free.is_empty(), !self.paused.is_empty());
@@ -109,7 +109,7 @@ impl Slots {
         requests
     }
 
-    /// Starts an operation in a free slot. Returns the id and the request of its call.
+    /// Starts an operation in a free slot. Returns the call's id and request.
     fn start(&mut self, start: Instant) -> Option<(u64, Request)> {
         let slot = self.free.pop()?;
         self.started[slot as usize] = Some(start);
@@ -123,7 +123,7 @@ impl Slots {
         Some((slot, request))
     }
 
-    /// Records the end of a slot's operation, and frees or pauses the slot.
+    /// Records the result of a slot's operation, and frees or pauses the slot.
     fn end(&mut self, slot: u64, result: Result<(), ErrorKind>) {
         let Some(start) = self.started.get_mut(slot as usize).and_then(Option::take) else { return };
         match result {
@@ -136,7 +136,7 @@ impl Slots {
         self.shared.recorder.record(self.number, start, result);
     }
 
-    /// Records a failure for all operations in progress.
+    /// Records a failure for all operations in flight.
     fn fail_all(&mut self, error: ErrorKind) {
         (0..self.started.len() as u64).for_each(|slot| self.end(slot, Err(error)));
     }

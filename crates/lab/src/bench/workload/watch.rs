@@ -1,7 +1,7 @@
 //! One client puts a key that all clients watch. Measures the time from the put to each event.
 //!
 //! The value starts with the scheduled time of the put, so each watcher can compute the latency. In
-//! a closed loop, the next put waits until all watchers have received the last one.
+//! a closed loop, the next put waits until all watchers have received the previous one.
 
 use std::{
     sync::Arc,
@@ -30,7 +30,7 @@ use crate::bench::{
 const KEY: &str = "bench/watched";
 /// The number of watches that are opened concurrently.
 const OPENING_MAX: usize = 64;
-/// How often the putter checks for the last events of an open loop.
+/// How often the putter polls for outstanding events at the end of an open-loop run.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// An open watch for each client.
@@ -104,7 +104,7 @@ struct Watcher {
 }
 
 impl Watcher {
-    /// Records events, and reopens the watch when it ends.
+    /// Records events, and reopens the watch when its stream closes.
     async fn run(self, mut stream: WatchStream) {
         loop {
             while let Some(Ok(update)) = stream.next().await {
@@ -144,7 +144,7 @@ impl Putter {
         let (mut random, mut expected) = (random(0), 0);
         while let Some(start) = self.shared.pace.next_start().await {
             if !is_open_loop {
-                // Drop late events of an earlier put, so that they do not count for this one.
+                // Drop late events from an earlier put, so that they do not count towards this one.
                 self.received.forget_permits(self.received.available_permits());
             }
             let value = self.value(start, &mut random);
@@ -169,7 +169,7 @@ impl Putter {
     }
 
     /// Returns a value of the configured size that starts with the time of the put, in nanoseconds
-    /// since the start.
+    /// since the start of the run.
     fn value(&self, start: Instant, random: &mut Random) -> Bytes {
         let padding = self.shared.keys.draw_value(random);
         let mut value = BytesMut::with_capacity(padding.len().max(8));

@@ -1,4 +1,5 @@
-//! Certificates for the members and clients of a run, made as users make them: with `quorate cert`.
+//! Certificates for a run's members and clients, generated with `quorate cert` just as a user
+//! would.
 
 use std::{
     io,
@@ -10,7 +11,7 @@ use quorate_client::TlsFiles;
 
 use crate::torture::TortureError;
 
-/// All members and proxies listen here.
+/// The address that all members and proxies listen on.
 const HOST: &str = "127.0.0.1";
 const CLIENT: &str = "client";
 
@@ -19,10 +20,10 @@ const CLIENT: &str = "client";
 pub struct Certificates(PathBuf);
 
 impl Certificates {
-    /// Makes them in `dir`.
+    /// Generates the certificates in `dir`.
     ///
     /// # Errors
-    /// Fails if the program cannot make one.
+    /// Fails if `quorate cert` cannot generate a certificate.
     pub fn create(program: &Path, dir: PathBuf) -> Result<Certificates, TortureError> {
         for arguments in [&["ca"][..], &["member", HOST], &["client", CLIENT]] {
             let made = Command::new(program).arg("cert").args(arguments).arg("--dir").arg(&dir).output();
@@ -35,18 +36,18 @@ impl Certificates {
         Ok(Certificates(dir))
     }
 
-    /// The files of the certificate `name`.
+    /// Returns the paths for the certificate `name`.
     fn files(&self, name: &str) -> TlsFiles {
         let path = |name: &str| self.0.join(format!("{name}.pem"));
         TlsFiles { ca: path("ca"), cert: path(name), key: path(&format!("{name}-key")) }
     }
 
-    /// The files for a client.
+    /// Returns the TLS files for a client.
     pub fn for_clients(&self) -> TlsFiles {
         self.files(CLIENT)
     }
 
-    /// Adds the options of `serve` that require certificates of clients and peers.
+    /// Adds the `serve` flags that require clients and peers to present certificates.
     pub fn add_to(&self, serve: &mut Command) {
         let TlsFiles { ca, cert, key } = self.files(HOST);
         for (ca_option, cert_option, key_option) in [

@@ -1,4 +1,4 @@
-//! A small disk for one member, which can be filled without affecting the machine.
+//! A small per-member disk that can be filled without affecting the host.
 
 use std::{
     fs, io,
@@ -11,7 +11,7 @@ use rustix::{
     io::Errno,
 };
 
-/// The file that takes up the space.
+/// The name of the file used to fill the disk.
 const BALLAST: &str = "ballast";
 
 /// A tmpfs of 512 MiB, mounted over a member's data directory. Dropping it unmounts it.

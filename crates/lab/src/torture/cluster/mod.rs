@@ -1,5 +1,5 @@
 //! A cluster of real processes on loopback ports. Tests can kill, pause and restart the members,
-//! and disturb the network between them.
+//! and disrupt the network between them.
 
 mod certificates;
 mod disk;
@@ -28,29 +28,30 @@ use super::{TortureError, monitor::Monitor};
 use quorate_client::env::CLOCK_VARIABLE;
 use quorate_types::NodeId;
 
-/// Time limit for a member to become ready after its start.
+/// How long a member has to become ready after it starts.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The file in a member's directory from which it reads its clock skew.
 const CLOCK_FILE: &str = "clock";
 
-/// The options of a cluster.
+/// The options for a cluster.
 #[derive(Clone, Debug)]
 pub struct Spec {
-    /// The program whose subcommand `serve` runs a member.
+    /// The binary whose `serve` subcommand runs a member.
     pub program: PathBuf,
     /// The number of founding members. Their ids are 1, 2, ….
     pub nodes: u64,
-    /// The number of read replicas that join them. Their ids follow.
+    /// The number of read replicas that join the cluster. Their ids follow those of the founding
+    /// members.
     pub replicas: u64,
     /// The directory for the members' logs, configuration and data.
     pub dir: PathBuf,
-    /// More flags for every `serve`.
+    /// Extra flags passed to every `serve` process.
     pub flags: Vec<String>,
-    /// `None` for connections without TLS.
+    /// The TLS certificates, or `None` for plaintext connections.
     pub certificates: Option<Certificates>,
-    /// Whether to give each member a small disk. Without the permission to mount one, members use
-    /// the normal disk.
+    /// Whether to give each member a small disk. Without permission to mount one, members use the
+    /// normal disk.
     pub small_disks: bool,
 }
 
@@ -113,12 +114,12 @@ impl Cluster {
         &self.network
     }
 
-    /// The monitor, which reaches the members past the proxies.
+    /// The monitor, which bypasses the proxies.
     pub fn monitor(&self) -> &Monitor {
         &self.monitor
     }
 
-    /// The client addresses. They lead through the proxies.
+    /// The proxied client addresses.
     pub fn endpoints(&self) -> Vec<String> {
         let addr = |id: &NodeId| self.network.client_addr(*id).map(str::to_owned);
         self.members.keys().filter_map(addr).collect()
@@ -138,18 +139,18 @@ impl Cluster {
         self.spec.dir.join(format!("node-{id}"))
     }
 
-    /// Skews the clock of a member. `rate` is relative to the real time, and `jumped` is the sum of
-    /// all forward jumps since the start of the member.
+    /// Skews the clock of a member. `rate` is relative to real time, and `jumped` is the sum of all
+    /// forward jumps since the member started.
     ///
     /// # Errors
-    /// Fails if the file that the member reads cannot be written.
+    /// Fails if the member's clock file cannot be written.
     pub fn set_clock(&self, id: NodeId, rate: f64, jumped: Duration) -> Result<(), TortureError> {
         let (new, file) = (self.dir(id).join("clock.new"), self.dir(id).join(CLOCK_FILE));
         let written = fs::write(&new, format!("{rate} {}\n", jumped.as_millis()));
         written.and_then(|()| fs::rename(new, file)).map_err(TortureError::io("cannot set a clock"))
     }
 
-    /// A member's client and peer addresses. They lead past the proxies.
+    /// A member's direct client and peer addresses, which bypass the proxies.
     ///
     /// # Errors
     /// Fails if there is no such member.
@@ -158,7 +159,7 @@ impl Cluster {
         Ok((member.client_addr.clone(), member.peer_addr.clone()))
     }
 
-    /// Peak resident memory of a member's process in MiB, since its start. 0 if it is not running.
+    /// Peak resident memory of a member's process in MiB since it started. 0 if it is not running.
     pub fn peak_mib(&self, id: NodeId) -> u64 {
         let process = self.members.get(&id).and_then(|member| member.process.as_ref());
         process.map_or(0, Process::peak_mib)
@@ -230,7 +231,7 @@ impl Cluster {
     /// Waits until a member reports that it is ready.
     ///
     /// # Errors
-    /// Fails if the member is not ready within a minute, or its process ends.
+    /// Fails if the member is not ready within a minute, or its process exits.
     async fn wait_ready(&mut self, id: NodeId) -> Result<(), TortureError> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
@@ -257,8 +258,8 @@ impl Cluster {
         process.kill().map_err(TortureError::io(&format!("cannot kill member {id}")))
     }
 
-    /// Removes the process of a member from the cluster, so that the caller can stop it without
-    /// locking the cluster.
+    /// Removes a member's process from the cluster, so that the caller can stop it without locking
+    /// the cluster.
     pub fn take_process(&mut self, id: NodeId) -> Option<Process> {
         self.members.get_mut(&id)?.process.take()
     }

@@ -1,5 +1,5 @@
-//! Free loopback ports below the range that the kernel assigns to outgoing connections, so that a
-//! restarted member finds its port free.
+//! Finds free loopback ports below the kernel's ephemeral range, so that an outgoing connection
+//! cannot take a member's port while it restarts.
 
 use std::{
     net::TcpListener,
@@ -8,7 +8,7 @@ use std::{
 };
 
 const FIRST_PORT: u32 = 10_000;
-/// Number of ports. The last one is below 32768, where the kernel's range starts.
+/// Number of ports. The last one is below 32768, where the kernel's ephemeral range starts.
 const PORTS: u32 = 20_000;
 /// Distance between the first ports of processes with adjacent ids, to avoid races between them.
 const PROCESS_STRIDE: u32 = 50;

@@ -1,4 +1,4 @@
-//! A child process that ends with its handle.
+//! A child process that is killed when its handle is dropped.
 
 use std::{
     fs::{self, File},
@@ -41,7 +41,7 @@ impl Process {
         self.0.try_wait().ok()?.map(|status| status.to_string())
     }
 
-    /// Kills the process (SIGKILL). Returns whether it was alive before.
+    /// Kills the process (SIGKILL). Returns whether it was still alive.
     pub fn kill(&mut self) -> io::Result<bool> {
         let was_alive = self.is_alive();
         self.0.kill()?;
@@ -50,7 +50,7 @@ impl Process {
     }
 
     /// Terminates the process (SIGTERM), and kills it if it has not exited within `timeout`.
-    /// Returns whether it exited with status 0 before it was killed.
+    /// Returns whether it exited with status 0 in time.
     pub async fn stop(&mut self, timeout: Duration) -> io::Result<bool> {
         self.signal(Signal::TERM);
         let deadline = Instant::now() + timeout;
@@ -82,12 +82,12 @@ impl Process {
         self.signal(Signal::CONT);
     }
 
-    /// Peak resident memory of the process in MiB. 0 if it has ended.
+    /// Peak resident memory of the process in MiB. 0 if it has exited.
     pub fn peak_mib(&self) -> u64 {
         peak_mib(self.0.id())
     }
 
-    /// Returns the state in `/proc/PID/stat`, which follows the program's name in brackets.
+    /// Returns the state in `/proc/PID/stat`, which follows the parenthesized command name.
     fn state(&self) -> Option<char> {
         let stat = fs::read_to_string(format!("/proc/{}/stat", self.0.id())).ok()?;
         stat.rsplit_once(") ")?.1.chars().next()

@@ -1,14 +1,15 @@
-//! A network with faults: TCP proxies between the members, and between clients and members.
+//! A network with fault injection: TCP proxies between the members, and between clients and
+//! members.
 //!
-//! There is a proxy for each pair of members and direction of dialling, which the dialling member
-//! uses because of its setting `peer_dial`. Clients use a proxy for each member, because the member
-//! advertises the proxy's address.
+//! There is one proxy for each ordered pair of members. The `peer_dial` setting routes the dialling
+//! member through it. Each member also has a proxy for clients, and advertises that proxy's
+//! address.
 //!
-//! Faults are independent: the end of one does not heal another. A cut behaves like a lossy
-//! network. Bytes stop, the connections stay open, and delayed bytes arrive after the cut. It
-//! applies to one direction of bytes, so a one-way cut between two members stops the requests of
-//! one and the answers to the other. TCP hides the loss of single packets, so lossy links lose
-//! whole connections instead.
+//! Faults are independent: ending one does not heal another. A cut behaves like a network that
+//! drops packets: traffic stalls, connections stay open, and the delayed bytes arrive once the cut
+//! heals. A cut applies to one direction, so cutting from A to B blocks both A's requests to B and
+//! A's answers to B's requests. TCP hides the loss of individual packets, so lossy links drop whole
+//! connections instead.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -36,12 +37,12 @@ pub type Direction = (NodeId, NodeId);
 /// The id that stands for all clients in a [`Direction`].
 pub const CLIENTS: NodeId = 0;
 
-/// A fault of a link.
+/// A fault on a link.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum LinkFault {
-    /// No bytes pass.
+    /// All traffic is blocked.
     Cut,
-    /// All bytes arrive later by this time.
+    /// All traffic is delayed by this duration.
     Delay(Duration),
     /// The bandwidth is limited to this many bytes per second.
     Throttle(u64),
@@ -49,21 +50,20 @@ pub enum LinkFault {
     Lossy(f64),
 }
 
-/// Identifies an injected fault, to end it.
+/// Identifies an injected fault so that it can be ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LinkFaultId(u64);
 
-/// The current faults of all links.
+/// The active faults on all links.
 #[derive(Clone, Default)]
 struct Faults {
     next_id: u64,
     active: BTreeMap<LinkFaultId, (BTreeSet<Direction>, LinkFault)>,
-    /// How often the connections of a direction were reset. A connection closes when the number
-    /// grows.
+    /// The number of resets in each direction. A connection closes when its count increases.
     resets: BTreeMap<Direction, u64>,
 }
 
-/// The sum of all faults of a direction.
+/// The combined effect of all faults in one direction.
 #[derive(Default)]
 struct Effect {
     is_cut: bool,
@@ -103,8 +103,8 @@ struct TrafficCounters {
     closed: AtomicU64,
 }
 
-/// The traffic of some directions so far. If a counter does not grow during a fault, the fault had
-/// no effect.
+/// Cumulative traffic counters for a set of directions. If a counter does not grow during a fault,
+/// the fault had no effect.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Traffic {
     /// Connections that were opened.
@@ -127,8 +127,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// Starts the proxies. Both maps contain the real addresses of members: for peers, and for
-    /// clients.
+    /// Starts the proxies. The maps contain the members' real peer and client addresses.
     ///
     /// # Errors
     /// Fails if no port is free.
@@ -169,7 +168,7 @@ impl Network {
         self.proxies.get(&(CLIENTS, member)).map(String::as_str)
     }
 
-    /// Returns the sum of the traffic of these directions.
+    /// Returns the total traffic in the given directions.
     pub fn traffic(&self, directions: &[Direction]) -> Traffic {
         let mut sum = Traffic::default();
         for counters in directions.iter().filter_map(|direction| self.traffic.get(direction)) {
@@ -204,7 +203,7 @@ impl Network {
         self.proxies.keys().copied().filter(|(from, _)| *from != CLIENTS).collect()
     }
 
-    /// Ends a fault. Does nothing if it has ended.
+    /// Ends a fault. Does nothing if it has already ended.
     pub fn end(&self, id: LinkFaultId) {
         self.faults.send_modify(|faults| {
             faults.active.remove(&id);
@@ -316,7 +315,7 @@ struct Chunk {
     bytes: Vec<u8>,
 }
 
-/// Copies bytes from `source` to `sink` with the faults of the direction.
+/// Copies bytes from `source` to `sink` and applies the faults for that direction.
 async fn copy(
     source: impl AsyncRead + Unpin,
     sink: impl AsyncWrite + Unpin,
@@ -324,15 +323,14 @@ async fn copy(
     connection: u64,
     faults: watch::Receiver<Faults>,
 ) -> io::Result<()> {
-    // Reading and writing are separate, so that a delay adds latency without limiting the
-    // throughput.
+    // Reading and writing are separate, so that a delay adds latency without limiting throughput.
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
     let read = read_chunks(source, sender, flow, connection, faults.clone());
     tokio::try_join!(read, write_chunks(sink, receiver, flow, faults))?;
     Ok(())
 }
 
-/// Reads chunks until the source ends, and decides when each arrives.
+/// Reads chunks until EOF and schedules the arrival of each.
 async fn read_chunks(
     mut source: impl AsyncRead + Unpin,
     chunks: mpsc::Sender<Chunk>,
@@ -340,8 +338,7 @@ async fn read_chunks(
     connection: u64,
     faults: watch::Receiver<Faults>,
 ) -> io::Result<()> {
-    // The seed of the run does not determine losses, because the division into chunks depends on
-    // the timing.
+    // Losses cannot be reproduced from the run's seed, because chunk boundaries depend on timing.
     let (from, to) = flow.direction;
     let mut rng = SmallRng::seed_from_u64(from ^ to.rotate_left(32) ^ connection.rotate_left(16));
     let (mut busy_until, mut last_arrival) = (Instant::now(), Instant::now());

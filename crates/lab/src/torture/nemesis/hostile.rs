@@ -1,4 +1,4 @@
-//! Hostile clients, as a fault.
+//! Injects attacks by hostile clients.
 
 use quorate_types::NodeId;
 
@@ -10,8 +10,8 @@ const BLOB_COUNT: usize = 4;
 const BLOB_BYTES: usize = 900_000;
 
 impl FaultInjector {
-    /// Lets hostile clients attack a member for the duration of the fault. Lands if the member has
-    /// accepted many of their connections.
+    /// Attacks a member with hostile clients for the duration of the fault. The fault lands if the
+    /// member has accepted many of their connections.
     pub(super) async fn attack(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let id = nodes[0];
         let cluster = self.cluster.lock().await;
@@ -21,7 +21,7 @@ impl FaultInjector {
             return Injected::new(format!("there is no member {id} to attack"), nodes, false);
         };
         for number in 0..BLOB_COUNT {
-            // Without the values, the clients are only less greedy.
+            // A failed put only makes the attack weaker.
             let _ = monitor.client().put(format!("{BLOBS}{number}"), vec![0; BLOB_BYTES]).await;
         }
         let observed = async {

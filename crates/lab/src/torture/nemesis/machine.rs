@@ -1,4 +1,4 @@
-//! Faults of a member's clock, disk and files; and compaction.
+//! Clock, disk and file corruption faults, and compaction.
 
 use std::{
     fs, io,
@@ -22,7 +22,8 @@ const SKEW_WITHIN_BOUND: f64 = 0.02;
 /// The number of revisions that a compaction keeps.
 const REVISIONS_KEPT: u64 = 500;
 
-/// A disk with less free space counts as full. More than [`FaultInjector::fill_disk`] leaves free.
+/// A disk with less free space than this counts as full. [`FaultInjector::fill_disk`] always leaves
+/// less.
 const FULL_BELOW_BYTES: u64 = 8 << 20;
 
 impl FaultInjector {
@@ -89,7 +90,7 @@ impl FaultInjector {
 
     /// Kills a member, damages one of its files, and restarts it. If the member refuses to start,
     /// restores its state and snapshots from before the damage. The log is not restored, because it
-    /// contains what the member has promised since.
+    /// contains promises that the member has made in the meantime.
     pub(super) async fn corrupt(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let id = nodes[0];
         let (mut what, landed) = match self.damage_file(planned, id).await {
@@ -122,7 +123,7 @@ impl FaultInjector {
         Ok(format!("n{id}: {damage} in {}", file.strip_prefix(&data).unwrap_or(file).display()))
     }
 
-    /// Compacts old revisions. Lands if the leader had not compacted them yet.
+    /// Compacts old revisions. The fault lands if the leader had not compacted them yet.
     pub(super) async fn compact(&self) -> Injected {
         let monitor = self.cluster.lock().await.monitor().clone();
         let revision = self.recorder.acknowledged().saturating_sub(REVISIONS_KEPT).max(1);
@@ -136,12 +137,12 @@ impl FaultInjector {
     }
 }
 
-/// The directories whose files are damaged. A member can rebuild them from its log and its peers.
-/// Damage at the end of the log looks like a torn write, so tests that know what was written cover
-/// the log.
+/// The directories in which files can be damaged. A member can rebuild them from its log and its
+/// peers. Damage at the end of the log looks like a torn write, so log corruption is left to tests
+/// that know what was written.
 const DAMAGED_DIRS: [&str; 2] = ["state", "snapshots"];
 
-/// Lists all files that are not empty, except those that the member has set aside as damaged.
+/// Lists all non-empty files, except those that the member has set aside as damaged.
 fn files_to_damage(data: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     let mut dirs: Vec<PathBuf> = DAMAGED_DIRS.iter().map(|dir| data.join(dir)).collect();
@@ -190,7 +191,7 @@ fn restore(cluster: &Cluster, id: NodeId) -> Result<(), TortureError> {
     DAMAGED_DIRS.iter().try_for_each(|dir| replace_dir(&backup.join(dir), &data.join(dir)))
 }
 
-/// Replaces the directory `to` by a copy of `from`. Removes it if `from` does not exist.
+/// Replaces the directory `to` with a copy of `from`. Removes `to` if `from` does not exist.
 fn replace_dir(from: &Path, to: &Path) -> Result<(), TortureError> {
     let failed = TortureError::io("cannot copy a member's files");
     let _ = fs::remove_dir_all(to);

@@ -1,4 +1,5 @@
-//! Changes of the members: voters become read replicas, and read replicas voters.
+//! Membership changes: voters are demoted to read replicas, and read replicas are promoted to
+//! voters.
 
 use quorate_client::pb::v1::Member;
 use quorate_types::{MemberChange, NodeId};
@@ -11,7 +12,7 @@ use crate::torture::workload::options;
 const VOTERS: [usize; 2] = [3, 5];
 
 impl FaultInjector {
-    /// Changes the number of voters from three to five, or back. The leader may lose its vote too.
+    /// Changes the number of voters from three to five, or back. The leader can be demoted too.
     pub(super) async fn change_members(&self, planned: &PlannedFault) -> Injected {
         let monitor = self.cluster.lock().await.monitor().clone();
         let client = monitor.client();

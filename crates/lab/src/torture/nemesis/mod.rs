@@ -2,7 +2,7 @@
 //! faults happen when. Faults may overlap.
 //!
 //! Each fault records whether it *landed*, which means that it had a visible effect: the process
-//! was gone or stopped, bytes were held up, the disk was full. A run whose faults have no effect
+//! died or stopped, traffic was blocked, or the disk was full. A run whose faults have no effect
 //! proves nothing.
 
 mod hostile;
@@ -46,11 +46,11 @@ pub enum Nemesis {
     Partition,
     /// Cuts the network between members in one direction.
     OneWay,
-    /// Adds latency to the links of a member, or limits their bandwidth.
+    /// Adds latency to a member's links or limits their bandwidth.
     Slow,
-    /// Closes random connections of a member.
+    /// Closes a member's connections at random.
     Drop,
-    /// Closes all connections of a member once.
+    /// Closes all of a member's connections once.
     Reset,
     /// Cuts the network between clients and a member.
     Client,
@@ -59,20 +59,21 @@ pub enum Nemesis {
     /// Changes the rate of a clock far beyond the bound, or makes it jump. Guarantees that rely on
     /// clocks do not hold during this fault.
     ClockBeyond,
-    /// Fills the disk of a member.
+    /// Fills a member's disk.
     DiskFull,
-    /// Damages a file of a stopped member.
+    /// Damages one of a stopped member's files.
     Corrupt,
     /// Compacts old revisions.
     Compact,
-    /// Lets hostile clients attack a member.
+    /// Attacks a member with hostile clients.
     Hostile,
-    /// Gives votes to two read replicas, or takes the votes of two members away.
+    /// Promotes two read replicas or demotes two voters.
     Members,
 }
 
 impl Nemesis {
-    /// The faults that `--nemesis all` selects: all that do not break an assumption of a guarantee.
+    /// The faults that `--nemesis all` selects: those that leave the assumptions behind the
+    /// guarantees intact.
     pub const ALL: [Nemesis; 17] = [
         Nemesis::Kill,
         Nemesis::KillAll,
@@ -124,7 +125,7 @@ impl Nemesis {
         }
     }
 
-    /// Whether the target may stop working. At most a minority of the members is disabled at a
+    /// Whether the fault can disable its target. At most a minority of the members is disabled at a
     /// time.
     fn disables_a_member(self) -> bool {
         matches!(
@@ -138,7 +139,8 @@ impl Nemesis {
         )
     }
 
-    /// Whether all members may stop working. No other member may be disabled at the same time.
+    /// Whether the fault can disable all members. Such a fault never overlaps another disabling
+    /// fault.
     fn disables_all_members(self) -> bool {
         matches!(self, Nemesis::KillAll | Nemesis::RollingRestart)
     }
@@ -166,7 +168,7 @@ impl FromStr for Nemesis {
     }
 }
 
-/// A cluster that several tasks use.
+/// A cluster shared between tasks.
 pub type SharedCluster = Arc<tokio::sync::Mutex<Cluster>>;
 
 /// Executes a plan of faults on a cluster.
@@ -187,7 +189,7 @@ struct Affected {
     disabled: BTreeMap<NodeId, Nemesis>,
     /// Members with a skewed clock. They may be disabled too.
     skewed: BTreeSet<NodeId>,
-    /// Whether hostile clients attack a member. Only one member is attacked at a time.
+    /// Whether hostile clients are attacking a member. Only one member is attacked at a time.
     attacked: bool,
     /// The sum of all jumps of each member's clock.
     jumped: BTreeMap<NodeId, Duration>,
@@ -238,7 +240,7 @@ impl FaultInjector {
         }
     }
 
-    /// Injects a fault, waits for its end, and records it. Skips the fault if it has no suitable
+    /// Injects a fault, waits for it to end, and records it. Skips the fault if it has no suitable
     /// target.
     async fn inject(&self, planned: PlannedFault) {
         let Some(nodes) = self.reserve(&planned).await else { return };
@@ -326,7 +328,8 @@ impl FaultInjector {
         }
     }
 
-    /// Heals the network, resumes and restarts all members. Called after [`FaultInjector::run`].
+    /// Heals the network, resumes paused members and restarts stopped ones. Called after
+    /// [`FaultInjector::run`].
     pub async fn heal_all(&self) {
         let nodes = {
             let cluster = self.cluster.lock().await;

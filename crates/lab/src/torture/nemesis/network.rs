@@ -1,4 +1,4 @@
-//! Faults of the network.
+//! Network faults.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ struct Disturbance {
 }
 
 impl FaultInjector {
-    /// Disturbs the network for the duration of the fault.
+    /// Disrupts the network for the duration of the fault.
     pub(super) async fn disturb_network(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let Disturbance { what, directions, fault } = Disturbance::draw(planned, nodes[0], self.nodes);
         let cluster = self.cluster.lock().await;
@@ -48,7 +48,7 @@ fn has_landed(fault: Option<LinkFault>, before: Traffic, after: Traffic) -> bool
 }
 
 impl Disturbance {
-    /// Draws the details of a planned fault of member `target`.
+    /// Randomly chooses the details of a planned fault for member `target`.
     fn draw(planned: &PlannedFault, target: NodeId, nodes: u64) -> Disturbance {
         let mut rng = SmallRng::seed_from_u64(planned.seed);
         let others: Vec<NodeId> = (1..=nodes).filter(|id| *id != target).collect();
@@ -101,8 +101,9 @@ impl Disturbance {
         }
     }
 
-    /// Draws a partition. Three members are split into the target and the others. Five members may
-    /// also be split into two and three, or form a ring in which each reaches only its neighbours.
+    /// Chooses a random partition. Three members are split into the target and the others. Five
+    /// members can also be split into two and three, or form a ring in which each reaches only its
+    /// neighbours.
     fn partition(rng: &mut SmallRng, target: NodeId, nodes: u64) -> Disturbance {
         let mut members: Vec<NodeId> = (1..=nodes).collect();
         let shape = if nodes > 3 { rng.random_range(0..3) } else { 0 };

@@ -44,7 +44,7 @@ pub struct PlannedFault {
     pub seed: u64,
 }
 
-/// The faults of a run, in order of their start.
+/// The faults of a run, ordered by start time.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// The faults.
@@ -81,11 +81,12 @@ const CLOCK: [ScriptedFault; 6] = [
     (0.72, Nemesis::Partition, Target::Leader, 0.15),
 ];
 
-/// The time without faults at the start of a run.
+/// The fault-free period at the start of a run.
 const QUIET_TIME: Duration = Duration::from_secs(3);
 
 impl Plan {
-    /// Draws overlapping faults of these kinds for a run of this duration.
+    /// Generates a random plan of overlapping faults, chosen from `nemeses`, that spans
+    /// `run_duration`.
     pub fn random(nemeses: &[Nemesis], run_duration: Duration, seed: u64) -> Plan {
         let (mut rng, mut faults, mut start) = (SmallRng::seed_from_u64(seed), Vec::new(), QUIET_TIME);
         while let Some(nemesis) = nemeses.choose(&mut rng).copied().filter(|_| start < run_duration) {

@@ -1,4 +1,4 @@
-//! Faults of processes: killed, terminated or paused members.
+//! Process faults: killing, terminating and pausing members.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use tokio::time::{Instant, sleep};
 
 use super::{FaultInjector, Injected, PlannedFault};
 
-/// Time limit for a member to exit after SIGTERM. Longer than the members' own limit.
+/// How long a member has to exit after SIGTERM. This exceeds the member's own shutdown timeout.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Time limit for a restarted member to become ready. The convergence check at the end of the run
-/// reports members that stay unready.
+/// reports members that never become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(20);
 
 impl FaultInjector {
@@ -26,8 +26,8 @@ impl FaultInjector {
         Injected::new(format!("{} killed", names(nodes)), nodes, landed)
     }
 
-    /// Terminates and restarts members one after another. Waits until each is ready before the
-    /// next.
+    /// Terminates and restarts members one after another. Waits for each to become ready before
+    /// moving on.
     pub(super) async fn restart(&self, nodes: &[NodeId]) -> Injected {
         let mut landed = true;
         for id in nodes {

@@ -1,4 +1,4 @@
-//! What hostile clients cost the others.
+//! Measures the impact of hostile clients on other clients.
 
 use quorate_check::{
     History,
@@ -6,23 +6,24 @@ use quorate_check::{
 };
 use serde::Serialize;
 
-/// The most memory that a member may use, in MiB. It has a limit of 64 MiB for its clients.
+/// The most memory that a member may use, in MiB. Its memory budget for clients is 64 MiB.
 const PEAK_MIB_MAX: u64 = 512;
 
-/// The effect of hostile clients on the others, and on the members.
+/// The effect of hostile clients on other clients and on the members.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct HostileImpact {
-    /// 99th percentile of the latency of successful reads and writes, in milliseconds, while there
-    /// were no hostile clients. Other faults are included.
+    /// 99th percentile latency of successful reads and writes, in milliseconds, while there were no
+    /// hostile clients. Periods with other faults are included.
     pub quiet_p99_ms: f64,
-    /// The same beside hostile clients.
+    /// 99th percentile latency of successful reads and writes during attacks, in milliseconds.
     pub hostile_p99_ms: f64,
-    /// Peak resident memory of the largest member, in MiB.
+    /// The highest peak resident memory of any member, in MiB.
     pub peak_mib: u64,
 }
 
 impl HostileImpact {
-    /// Returns `None` if no hostile clients attacked a member.
+    /// Measures the impact of the attacks in a history. Returns `None` if no hostile clients
+    /// attacked a member.
     pub fn measure(history: &History, peak_mib: u64) -> Option<HostileImpact> {
         let attacks = history.faults.iter().filter(|fault| fault.kind == FaultKind::Hostile && fault.landed);
         let attacks: Vec<(Nanos, Nanos)> =
@@ -41,7 +42,7 @@ impl HostileImpact {
         Some(HostileImpact { quiet_p99_ms: p99_ms(quiet), hostile_p99_ms: p99_ms(hostile), peak_mib })
     }
 
-    /// Returns the reason if a member used too much memory.
+    /// Returns a description of the violation if a member used too much memory.
     pub fn excess(&self) -> Option<String> {
         let peak = self.peak_mib;
         (peak > PEAK_MIB_MAX)
@@ -49,7 +50,7 @@ impl HostileImpact {
     }
 }
 
-/// Returns 0 if there are no latencies.
+/// Returns the 99th percentile in milliseconds, or 0 if there are no latencies.
 fn p99_ms(mut latencies: Vec<Nanos>) -> f64 {
     latencies.sort_unstable();
     let rank = latencies.len() * 99 / 100;

@@ -23,10 +23,10 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// The maximum age of bounded reads.
 const MAX_AGE: Duration = Duration::from_millis(300);
 
-/// The number of attempts of a final read.
+/// The maximum number of attempts for a final read.
 const FINAL_READ_ATTEMPTS: usize = 10;
 
-/// Extra pause after a failure, so that actors do not flood a cluster that is unavailable.
+/// Backoff after a failure, so that actors do not flood a cluster that is unavailable.
 const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 
 /// A client that records its operations. Methods return `None` if an operation fails or its outcome
@@ -36,13 +36,13 @@ pub struct Actor {
     pub recorder: Arc<Recorder>,
     pub rng: SmallRng,
     part: Text,
-    /// The start of all keys of this part and run.
+    /// The key prefix for this part and run.
     root: String,
     process: u64,
     session: u64,
     /// The highest revision that the actor has received, for session reads.
     last_revision: Revision,
-    /// The number of values that the actor has made.
+    /// The number of values that the actor has generated.
     values: u64,
     interval: Duration,
     next_start: Instant,
@@ -54,7 +54,7 @@ pub struct Context {
     pub client: Client,
     pub recorder: Arc<Recorder>,
     pub rng: SmallRng,
-    /// The time between the starts of two operations.
+    /// The interval between the starts of consecutive operations.
     pub interval: Duration,
     /// Cancelled at the end of the run.
     pub stop: CancellationToken,
@@ -82,18 +82,19 @@ impl Actor {
         }
     }
 
-    /// Returns a key of this part and run.
+    /// Returns a key under the prefix for this part and run.
     pub fn key(&self, rest: impl Display) -> String {
         format!("{}/{rest}", self.root)
     }
 
-    /// Returns the prefix of all keys of another part in this run.
+    /// Returns the key prefix of another part in this run.
     pub fn prefix_of(&self, part: Part) -> String {
         let tag = self.root.rsplit('/').next().unwrap_or_default();
         format!("{part}/{tag}/")
     }
 
-    /// Returns a key that changes every `period_s` seconds, so that no key gets a long history.
+    /// Returns a key that changes every `period_s` seconds, so that no key accumulates a long
+    /// history.
     pub fn rotating_key(&self, period_s: u64, rest: impl Display) -> String {
         self.key(format_args!("{}/{rest}", self.recorder.elapsed().as_secs() / period_s))
     }
@@ -125,7 +126,7 @@ impl Actor {
         self.sleep_until(self.next_start).await
     }
 
-    /// Sleeps. Returns false at the end of the run.
+    /// Sleeps for `time`. Returns false if the run ends first.
     pub async fn sleep(&mut self, time: Duration) -> bool {
         self.sleep_until(Instant::now() + time).await
     }
@@ -264,7 +265,7 @@ impl Actor {
         answer.await.is_some()
     }
 
-    /// Reads all keys with a prefix, in several attempts if necessary.
+    /// Reads all keys with a prefix, retrying if necessary.
     ///
     /// # Errors
     /// `Deadline` if all attempts fail.
@@ -278,8 +279,8 @@ impl Actor {
         Err(Error::Deadline { waiting_for: format!("the keys with prefix {prefix}"), maybe_committed: false })
     }
 
-    /// Sets a key if it has the value `old`, or does not exist if `old` is `None`. Returns whether
-    /// it did.
+    /// Sets a key if its current value is `old`, where `None` means that the key does not exist.
+    /// Returns whether the key was set.
     pub async fn cas(&mut self, key: &str, old: Option<Text>, new: Text) -> Option<bool> {
         let condition = Condition { key: key.into(), expected: Expected::Value(old.clone()) };
         let put = Op::put(bytes(key), bytes(&new));
@@ -316,7 +317,7 @@ impl Actor {
     }
 }
 
-/// Adds what a transaction has read to its steps.
+/// Fills in the results of a transaction's read steps.
 fn add_results(steps: &mut [Step], answer: &TxnResult) {
     for (step, result) in steps.iter_mut().zip(&answer.results) {
         if let (Step::Read(_, found), OpResult::Range(range)) = (step, result) {
@@ -344,7 +345,7 @@ pub fn bytes(text: &str) -> Bytes {
     Bytes::copy_from_slice(text.as_bytes())
 }
 
-/// The options of every call.
+/// Returns the options used for every call.
 pub fn options() -> CallOptions {
     CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() }
 }

@@ -16,7 +16,7 @@ use super::{
 /// The time to live of a leader's lease.
 const TTL: Duration = Duration::from_secs(2);
 
-/// How long a candidate waits.
+/// How long a candidate waits to be elected.
 const CAMPAIGN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn add_actors(actors: &mut ActorList) {
@@ -50,7 +50,7 @@ async fn campaign(actor: &mut Actor, name: &str) -> Option<Leadership<Client>> {
     let action = Action::Acquire { lock: name.into(), token: None, sure_until: None };
     let elected = async move {
         let campaign = client.elect(bytes(name)).ttl(TTL).wait(CAMPAIGN_TIMEOUT).value(value);
-        // Even after an error, the candidate may still be in the queue and lead later.
+        // Even after an error, the candidate may still be in the queue and become the leader later.
         campaign.await.map_err(|error| Error::UnknownOutcome(error.to_string()))
     };
     actor

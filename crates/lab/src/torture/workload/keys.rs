@@ -10,13 +10,13 @@ use super::{
     actor::{Actor, bytes},
 };
 
-/// Keys are replaced after this time, in seconds.
+/// How often keys are rotated, in seconds.
 const KEY_PERIOD_S: u64 = 8;
 
 /// The number of keys that transactions choose from.
 const TXN_KEYS: u32 = 4;
 
-/// Draws a level. Any member may answer.
+/// Picks a random level. Any member may answer.
 fn any_level(actor: &mut Actor) -> Consistency {
     let level = Level::ALL[actor.rng.random_range(0..Level::ALL.len())];
     actor.with_parameter(level).into()
@@ -49,7 +49,8 @@ pub fn add_txn_actors(actors: &mut ActorList) {
     actors.add(read_all);
 }
 
-/// Reads a key, then writes it and its neighbour in one transaction if it has not changed.
+/// Reads a key, then writes it and its neighbour in one transaction if the key has not changed
+/// since the read.
 async fn write_two_keys(mut actor: Actor) {
     while actor.next_turn().await {
         let first = actor.rng.random_range(0..TXN_KEYS);

@@ -1,7 +1,7 @@
-//! Transactions that read lists and append to them, for Elle's check for cycles.
+//! Transactions that read lists and append to them, for Elle-style cycle detection.
 //!
-//! The store has no append operation. As in Jepsen's test of etcd, an actor reads the lists,
-//! applies its steps locally, and writes the result if no list has changed.
+//! The store has no append operation. As in Jepsen's etcd test, an actor reads the lists, applies
+//! its steps locally, and writes the result if no list has changed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,7 +19,7 @@ use super::{
 /// The number of lists that transactions choose from.
 const LISTS: u32 = 3;
 
-/// Lists are replaced after this time, in seconds.
+/// How often lists are rotated, in seconds.
 const LIST_PERIOD_S: u64 = 4;
 
 pub fn add_actors(actors: &mut ActorList) {
@@ -40,7 +40,7 @@ async fn append(mut actor: Actor) {
     }
 }
 
-/// Draws one to three reads and appends.
+/// Generates one to three random steps, each a read or an append.
 fn draw_steps(actor: &mut Actor, prefix: &str) -> Vec<Step> {
     let count = actor.rng.random_range(1..=3);
     let mut steps = Vec::new();
@@ -118,7 +118,8 @@ fn apply(lists: &mut Lists, step: Step) -> Step {
     }
 }
 
-/// Returns the conditions that no list of the steps has changed since it was read.
+/// Returns conditions asserting that none of the lists used by the steps has changed since it was
+/// read.
 fn unchanged(before: &Lists, steps: &[Step]) -> Vec<Condition> {
     let key = |step: &Step| match step {
         Step::Read(key, _) | Step::Write(key, _) | Step::List(key, _) | Step::Append(key, _) => key.clone(),

@@ -1,8 +1,8 @@
-//! Counters under locks. Holders sometimes sleep past the end of their lease, like a paused
-//! process, and then write as if they still held the lock.
+//! Counters protected by locks. Holders sometimes sleep until after their lease expires, like a
+//! paused process, and then write as if they still held the lock.
 //!
 //! One counter is written with a guard, the other without. The second one loses increments. That is
-//! not a violation, but the summary shows how many.
+//! not a violation, but the summary shows how many were lost.
 
 use std::time::Duration;
 
@@ -47,8 +47,9 @@ async fn use_lock(mut actor: Actor, is_fenced: bool) {
     }
 }
 
-/// Returns the time until which a lease certainly lives, if the client sent the grant or keep-alive
-/// at `sent`. The leader's clock may run faster than this one, by at most [`CLOCK_BOUND`].
+/// Returns the time until which a lease is guaranteed to be valid, if the client sent the grant or
+/// keep-alive at `sent`. The leader's clock may run faster than the client's, by at most
+/// [`CLOCK_BOUND`].
 fn lease_end(sent: Nanos, ttl: Duration) -> Nanos {
     sent + nanos(ttl.mul_f64(1.0 - CLOCK_BOUND))
 }
@@ -91,7 +92,7 @@ pub async fn keep_alive(actor: &mut Actor, lease: LeaseId) -> bool {
     kept.await.flatten().is_some()
 }
 
-/// Acquires the lock on a lease that certainly lives until `lease_end`.
+/// Acquires the lock with a lease that is guaranteed to be valid until `lease_end`.
 async fn acquire(actor: &mut Actor, name: &str, session: LeaseId, lease_end: Nanos) -> Option<Guard> {
     let client = actor.client.clone();
     let value = bytes(&actor.session().to_string());
@@ -121,8 +122,8 @@ async fn acquire(actor: &mut Actor, name: &str, session: LeaseId, lease_end: Nan
     held.await.map(|held| held.guard())
 }
 
-/// Reads the counter and writes it incremented by one. In between, it renews the lease or sleeps
-/// past its end.
+/// Reads the counter and writes back the incremented value. In between, the actor either renews the
+/// lease or sleeps until after it expires.
 async fn increment(actor: &mut Actor, name: &str, lease: LeaseId, guard: &Guard, is_fenced: bool) {
     let key = format!("{name}-counter");
     let Some(found) = actor.read(Level::Linearizable.into(), &key).await else { return };
@@ -144,12 +145,12 @@ async fn increment(actor: &mut Actor, name: &str, lease: LeaseId, guard: &Guard,
     }
 }
 
-/// Returns the count in a counter's value. A unique text follows it.
+/// Parses the count from a counter's value, which consists of the count and a unique suffix.
 pub fn count_in(value: &str) -> Option<u64> {
     value.split(' ').next()?.parse().ok()
 }
 
-/// Records that a holder may rely on its lock until `sure_until`. The keep-alive that caused it is
+/// Records that a holder may rely on its lock until `sure_until`. The underlying keep-alive is
 /// recorded separately.
 pub async fn record_renewal(actor: &mut Actor, name: &str, guard: &Guard, sure_until: Nanos) {
     let (lock, token) = (name.into(), guard.fencing_token);

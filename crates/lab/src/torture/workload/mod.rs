@@ -1,8 +1,8 @@
 //! The clients of a run. Each [`Part`] of the workload tests one feature with its own actors.
 //!
-//! Values are unique and keys are replaced after some seconds, which keeps histories cheap to
-//! check. The keys of each part and run have their own prefix, so actors of other parts and runs
-//! never write them.
+//! Values are unique and keys are rotated every few seconds, which keeps histories cheap to check.
+//! The keys of each part and run have their own prefix, so actors of other parts and runs never
+//! write them.
 
 mod actor;
 mod election;
@@ -43,12 +43,12 @@ pub enum Part {
     /// A key whose version counts its writes. The client retries them after any error, and each
     /// must count once.
     Counter,
-    /// Two counters under locks, one written with a guard and one without. Some holders sleep past
-    /// the end of their lease.
+    /// Two counters protected by locks, one written with a guard and one without. Some holders
+    /// sleep until after their lease expires.
     Lock,
     /// Leases that are kept alive for a while, and their keys.
     Lease,
-    /// Watches of the keys of other parts.
+    /// Watches on the keys of other parts.
     Watch,
     /// Leaders that write with a guard.
     Election,
@@ -123,13 +123,13 @@ impl FromStr for Part {
 pub struct Workload {
     /// The active parts.
     pub parts: Vec<Part>,
-    /// The target rate of all actors together, in operations per second.
+    /// The target rate across all actors, in operations per second.
     pub rate: u32,
-    /// The seed of all random choices.
+    /// The seed for all random choices.
     pub seed: u64,
     /// The client addresses of the members.
     pub endpoints: Vec<String>,
-    /// `None` for connections without TLS.
+    /// The TLS files, or `None` for plaintext connections.
     pub tls: Option<TlsFiles>,
     /// The ids of the members.
     pub nodes: Vec<NodeId>,
@@ -183,8 +183,8 @@ impl ActorList {
 }
 
 impl Workload {
-    /// Starts all actors. They end soon after `stop` is cancelled, once their last operation has
-    /// ended or timed out.
+    /// Starts all actors. They exit soon after `stop` is cancelled, once their last operation has
+    /// completed or timed out.
     ///
     /// # Errors
     /// `Invalid` if an endpoint is malformed.

@@ -8,17 +8,16 @@ use super::{
     actor::{Actor, at_member},
 };
 
-/// The number of keys at a time.
+/// The number of keys in use at any time.
 const KEYS: u32 = 3;
 
-/// Keys are replaced after this time, in seconds.
+/// How often keys are rotated, in seconds.
 const KEY_PERIOD_S: u64 = 10;
 
 /// One in this many writes is a deletion.
 const WRITES_PER_DELETE: u32 = 20;
 
-/// One in this many operations of a reader is a write, to test whether the reader sees its own
-/// writes.
+/// One in this many reader operations is a write, to test whether the reader sees its own writes.
 const OPERATIONS_PER_OWN_WRITE: u32 = 8;
 
 pub fn add_actors(actors: &mut ActorList) {

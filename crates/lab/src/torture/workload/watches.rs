@@ -1,5 +1,5 @@
-//! Watches of the keys of other parts. Each is ended on purpose now and then, and resumes after the
-//! last revision that it has received.
+//! Watches on the keys of other parts. Each watch is deliberately closed from time to time, and
+//! resumes after the last revision that it received.
 
 use std::time::Duration;
 
@@ -102,7 +102,8 @@ fn event(event: WatchEvent) -> Event {
         revision: kv.mod_revision,
         create_revision: kv.create_revision,
         version: kv.version,
-        // Without a previous pair, the key may have been new, or the pair may be compacted.
+        // A missing `prev_kv` is ambiguous: the key may be new, or its previous value may have been
+        // compacted.
         previous: prev_kv.map(|kv| Some(text(&kv.value))),
     }
 }

@@ -1,4 +1,4 @@
-//! Overlapping calls, a full queue, and a backend that panics.
+//! Tests for overlapping calls, a full queue, and a backend that panics.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -134,7 +134,7 @@ fn committed_position_alone_is_not_synced() {
     assert!(queue.inner.lock().has_work());
 }
 
-/// A backend that panics in every call, as sled does on some damage.
+/// A backend that panics in every call, as sled does on some kinds of corruption.
 struct Panicking;
 
 impl Backend for Panicking {

@@ -1,5 +1,4 @@
-//! Failures that only this store can have: lost chunks, shortened packs, and a file that cannot be
-//! synced.
+//! Tests for failures specific to this store: lost chunks, shortened packs, and a file that cannot be synced.
 
 use std::sync::mpsc;
 
@@ -87,8 +86,8 @@ fn lost_pack_is_an_error() {
     assert_eq!(error.to_string(), "entries 1 to 1 are missing");
 }
 
-/// Not every part matters: sled rewrites its pages, so a part of the file can consist of old
-/// versions only.
+/// Erasing a part can be harmless: sled rewrites its pages, so parts of the file may contain only obsolete
+/// versions.
 #[test]
 fn file_with_an_erased_part_is_refused_or_complete() {
     let dir = tempfile::tempdir().unwrap();

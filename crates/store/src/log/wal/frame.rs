@@ -24,15 +24,15 @@ use crate::log::{
 /// The size of a sector. Devices write a sector completely or not at all.
 pub const SECTOR: usize = 512;
 pub const HEADER_BYTES: usize = 28;
-/// The byte that fills the rest of the last sector.
+/// The byte that pads the last sector of a frame.
 const PADDING: u8 = 0xa5;
-/// The version of the format. Segments of another version are refused.
+/// The format version. Segments with any other version are rejected.
 const FORMAT: u32 = 2;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
     pub number: u64,
-    /// The number of the first frame that is synced with it.
+    /// The number of the first frame in this frame's sync group.
     pub group: u64,
     /// The size of the body in bytes.
     pub length: u32,
@@ -74,7 +74,7 @@ pub fn size(body: usize) -> usize {
 /// Appends a frame to `out`.
 ///
 /// # Errors
-/// `InvalidInput`: the body has 4 GiB or more.
+/// `InvalidInput`: the body is 4 GiB or larger.
 pub fn encode(out: &mut Vec<u8>, number: u64, group: u64, body: &[u8]) -> io::Result<()> {
     let length = codec::length(body)?;
     let (start, end) = (out.len(), out.len() + size(body.len()));
@@ -98,7 +98,7 @@ pub struct SegmentHeader {
     pub state: LogState,
 }
 
-/// An item of a frame's body.
+/// An item in a frame's body.
 #[derive(Clone, Debug)]
 pub enum Item {
     Segment(SegmentHeader),
@@ -162,7 +162,7 @@ fn put_option<const N: usize>(body: &mut Vec<u8>, bytes: Option<[u8; N]>) {
     body.extend(bytes.into_iter().flatten());
 }
 
-/// Decodes the items of a body. Payloads share its memory.
+/// Decodes the items of a body. Payloads share the body's buffer.
 pub fn decode(body: Bytes) -> io::Result<Vec<Item>> {
     let mut reader = Reader::new(body);
     let mut items = Vec::new();

@@ -1,4 +1,4 @@
-//! The index of a log: which frame of which segment holds an entry.
+//! The in-memory index that maps each entry to its segment and frame.
 
 use std::{collections::VecDeque, fs::File, io, os::unix::fs::FileExt, sync::Arc};
 
@@ -10,7 +10,7 @@ use crate::log::{Op, Record, damaged};
 pub struct FrameLocation {
     /// The index of the first entry.
     pub first: u64,
-    /// The index of the last entry. Entries after it were truncated.
+    /// The index of the last entry. Any later entries in the frame have been truncated.
     pub last: u64,
     pub segment: u64,
     pub file: Arc<File>,

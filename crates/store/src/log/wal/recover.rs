@@ -1,19 +1,17 @@
-//! Reads the segments when a log is opened, and tells a torn write from damage.
+//! Reads the segments when a log is opened, and distinguishes a torn write from damage.
 //!
-//! Every group was synced before the next one was written. Only the newest group can therefore be
-//! torn by a crash. A frame that is not what was written is torn, and cut off together with
-//! everything after it, only if
-//! - nothing of a later group follows it, in this segment or a later one, and
+//! Every group was synced before the next one was written. Only the newest group can therefore be torn by a
+//! crash. An invalid frame is treated as torn, and discarded together with everything after it, only if
+//! - nothing from a later group follows it, in this segment or a later one, and
 //! - at least one of its sectors still consists of zeros, since devices write sectors atomically.
 //!
-//! Everything else is damage and an error, because the frame may contain an acknowledged entry
-//! (Alagappan et al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section
-//! 3.3).
+//! Anything else is reported as damage, because the frame may contain an acknowledged entry (Alagappan et
+//! al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3).
 //!
-//! Damage to the newest group is mistaken for a torn write if the damaged frame contains a sector
-//! of zeros, either as part of a value or because that sector was lost. The watermark reveals
-//! synced records that are missing at the end. If a power failure took the watermark too, the state
-//! machine is ahead of the log, which `node::recover` checks.
+//! Damage to the newest group is mistaken for a torn write if the damaged frame contains a sector of zeros,
+//! either as part of a value or because that sector was lost. The watermark reveals synced records that are
+//! missing at the end. If a power failure also lost the watermark update, the state machine is ahead of the
+//! log, which `node::recover` detects.
 
 use std::{collections::VecDeque, io, os::unix::fs::FileExt, path::Path};
 
@@ -85,7 +83,7 @@ pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Re
     Ok(recovered)
 }
 
-/// Takes the newest segments as long as they are all zeros. Returns them newest first.
+/// Pops trailing all-zero segments and returns them, newest first.
 fn take_unused(segments: &mut VecDeque<Segment>) -> io::Result<Vec<Segment>> {
     let mut unused = Vec::new();
     while let Some(newest) = segments.pop_back() {
@@ -159,15 +157,15 @@ impl Recovered {
         (has_its_number && has_its_group && header.matches(&body)).then_some((header, body))
     }
 
-    /// Whether the broken frame at the beginning of `rest` is a torn write. The module
-    /// documentation has the rules.
+    /// Whether the broken frame at the beginning of `rest` is a torn write. See the module documentation for
+    /// the rules.
     fn is_torn(&self, rest: &[u8]) -> bool {
         let header = Header::decode(rest).filter(|header| header.number == self.next_frame);
         // Without a readable header, only the first sector is known to belong to the frame.
         let extent = header.map_or(SECTOR, |header| header.frame_size()).min(rest.len());
         let is_unwritten = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
-        // A value can contain bytes that look like a header. A number that is too high for this
-        // segment reveals it.
+        // A value can contain bytes that look like a header. Ignore any whose frame number is too high for
+        // this segment.
         let highest = self.next_frame + (rest.len() / SECTOR) as u64;
         let following = rest[extent..].chunks(SECTOR).filter_map(Header::decode);
         let mut following =

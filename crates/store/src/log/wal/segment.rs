@@ -1,4 +1,4 @@
-//! The files of a log. Each has a fixed size and is filled with zeros before it is used.
+//! The segment files of a log. Each has a fixed size and is filled with zeros before it is used.
 //!
 //! Overwriting existing blocks and syncing them does not change the file system's metadata, whereas
 //! every sync of a growing file does (`docs/performance.md`).
@@ -14,13 +14,12 @@ use std::{
 use super::frame::SECTOR;
 use crate::{atomic_file::sync_parent, log::damaged};
 
-/// The number of zeros that are written and synced at a time. Small steps do not delay other writes
-/// for long.
+/// The number of zero bytes written and synced at a time. Small steps avoid stalling other writes for long.
 const FILL_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
-    /// The size of the first segment. Each following one is twice as large.
+    /// The size of the first segment. Each following one is twice as large as the previous one.
     pub first: usize,
     pub max: usize,
 }
@@ -36,7 +35,7 @@ impl Sizes {
 pub struct Segment {
     /// The number of the segment. Numbers are consecutive.
     pub number: u64,
-    /// The size of the frames in it.
+    /// The number of bytes occupied by frames.
     pub used: usize,
     pub size: usize,
     pub file: Arc<File>,
@@ -44,7 +43,7 @@ pub struct Segment {
 }
 
 impl Segment {
-    /// Creates a file of zeros. Its name and size survive a power failure.
+    /// Creates a zero-filled file. Its name and size survive a power failure.
     pub fn create(dir: &Path, number: u64, size: usize) -> io::Result<Segment> {
         let path = dir.join(name(number));
         let file = OpenOptions::new().read(true).write(true).create_new(true).open(&path)?;

@@ -26,8 +26,7 @@ fn open_wal(dir: &Path, sizes: Sizes) -> io::Result<(Wal, LogState, Option<u64>)
     super::open_wal(dir, OWNER, sizes)
 }
 
-/// Lets a test remove synced data to simulate a crash before the sync, which the watermark would
-/// notice.
+/// Deletes the watermark, so that a test can remove synced data to simulate a crash before the sync.
 fn forget_watermark(dir: &TempDir) {
     fs::remove_file(dir.path().join(watermark::FILE)).unwrap();
 }
@@ -92,7 +91,7 @@ fn used_of(file: &Path) -> usize {
     used(&fs::read(file).unwrap())
 }
 
-/// Commits operations as one group, below the queue.
+/// Commits operations as one group, bypassing the queue.
 fn commit(dir: &TempDir, sizes: Sizes, ops: &[Op]) {
     let (wal, ..) = open_wal(dir.path(), sizes).unwrap();
     wal.commit(ops).unwrap();
@@ -298,7 +297,7 @@ fn missing_segment_is_an_error() {
     assert_eq!(read_all(&open(dir.path(), SMALL).unwrap()).len(), 20);
 }
 
-/// A crash leaves zeros at the end of the log, but not where data was synced.
+/// A crash can leave zeros at the end of the log, but not where data was synced.
 #[test]
 fn lost_end_of_a_synced_log_is_an_error() {
     let dir = written(6, ROOMY);
@@ -332,13 +331,13 @@ fn missing_segment_after_a_purge_is_an_error() {
     log.purge(record(20).at).unwrap();
     wait(|done| log.sync(done));
     log.close().unwrap();
-    // The first file left holds entry 21; the purge is recorded in the last one.
+    // The first remaining file holds entry 21; the purge is recorded in the last one.
     fs::remove_file(&segments(&dir)[0]).unwrap();
     let error = error_of(open(dir.path(), SMALL), "a hole");
     assert!(error.to_string().contains("a segment is missing"), "{error}");
 }
 
-/// The frame numbers in it are far from 0, so the frames after the gap must still be recognized.
+/// The segment's frame numbers start far from 0, but the frames after the gap must still be recognized.
 #[test]
 fn lost_beginning_of_the_oldest_segment_is_an_error() {
     let dir = written(60, SMALL);
@@ -360,7 +359,7 @@ fn lost_beginning_of_the_oldest_segment_is_an_error() {
     assert_eq!(open(dir.path(), SMALL).unwrap().state().vote, Some(VOTE));
 }
 
-/// Until a purge, the first segment shows that no segment is missing, even if it has no entry.
+/// Until a purge, the first segment shows that no segment is missing, even if it has no entries.
 #[test]
 fn first_segment_without_an_entry_stays_until_a_purge() {
     let dir = tempfile::tempdir().unwrap();
@@ -398,7 +397,7 @@ fn foreign_file_with_the_name_of_the_next_segment_is_an_error_and_is_kept() {
     assert_eq!(fs::read(&taken).unwrap(), b"whose?");
 }
 
-/// Compares the log with a log in memory. Small segments make it change segments often.
+/// Compares the log against an in-memory log. Small segments force frequent rollovers.
 #[test]
 fn random_operations_agree_with_a_log_in_memory() {
     for seed in 0..12 {

@@ -38,7 +38,7 @@ fn expire(leases: impl Iterator<Item = LeaseId>) -> Operation {
     Operation::Expire(Expire { leases, term: 1 })
 }
 
-/// A state machine with the position in its log.
+/// A state machine and its next log index.
 struct Store {
     machine: StateMachine,
     index: u64,
@@ -92,7 +92,7 @@ fn compact_and_reopen(mut store: Store) -> Store {
     store
 }
 
-/// Sends a stale guard for the lock `l`, and returns the current token that the refusal names.
+/// Sends a stale guard for the lock `l`, and returns the current token reported in the refusal.
 fn refused_with_token(store: &mut Store) -> Option<Revision> {
     let owner_key = LockKey { name: "l".into(), session: 7, mode: LockMode::Exclusive }.encode();
     let guards = vec![Guard { owner_key, fencing_token: 2 }];
@@ -136,7 +136,7 @@ fn a_refusal_names_the_holder_unless_the_queue_range_has_too_many_keys() {
     }
 }
 
-/// A follower that catches up can apply this in one batch.
+/// A follower that is catching up can apply all these expiries in one batch.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "compares the duration of two runs")]
 fn expiring_many_leases_in_one_batch_is_not_slower_than_one_by_one() {

@@ -1,4 +1,4 @@
-//! Commands that would delay all others: they are refused and change nothing, or are done in steps.
+//! Tests that a command that would stall all others is either refused without effect or executed in steps.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ struct Store {
 }
 
 impl Store {
-    /// A store with the keys `k/000000` and up, attached to a lease unless it is 0.
+    /// A store with the keys `k/000000` and up, attached to `lease` unless that is 0.
     fn with_keys(keys: u64, lease: LeaseId) -> Store {
         let machine = StateMachine::open(Arc::new(MemoryEngine::default())).expect("an empty engine opens");
         let mut store = Store { machine, index: 0 };
@@ -81,7 +81,7 @@ fn delete(keys: KeyRange) -> Operation {
     Operation::Delete(Delete { keys, prev_kv: false })
 }
 
-/// A transaction that first writes, and then does `op` a number of times.
+/// A transaction that first writes, and then repeats `op` the given number of times.
 fn repeated(op: Op, times: usize) -> Operation {
     let mut then_ops = vec![Op::put("written", "")];
     then_ops.extend(std::iter::repeat_n(op, times));
@@ -127,7 +127,7 @@ fn a_large_delete_is_refused_before_it_enters_the_log() {
     assert_eq!(store.keys(), 0);
 }
 
-/// No request can use the lease after the first step, on any member, even if the steps are those of
+/// No request can use the lease after the first step, on any member, even if the steps are proposed by
 /// different leaders.
 #[test]
 fn a_large_lease_ends_in_steps() {

@@ -1,4 +1,4 @@
-//! A state whose engine has lost records does not open.
+//! A state whose engine has lost records fails to open.
 
 use std::sync::Arc;
 

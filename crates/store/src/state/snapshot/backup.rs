@@ -1,4 +1,4 @@
-//! Backup files: a snapshot, after a head that names its cluster.
+//! Backup files: a head that identifies the cluster, followed by a snapshot.
 //!
 //! ```text
 //! backup  "QUORBKUP" format:u32le=1 cluster:u64le crc32:u32le(all before it) snapshot
@@ -15,7 +15,7 @@ use crate::state::{RevisionTimes, codec, index::Index};
 const MAGIC: &[u8; 8] = b"QUORBKUP";
 const FORMAT: u32 = 1;
 
-/// Size of the fields that the checksum of the head covers.
+/// Size of the fields covered by the head's checksum.
 const FIELDS_BYTES: usize = 20;
 
 /// Size of the head.
@@ -29,14 +29,15 @@ pub struct VerifiedBackup {
     pub times: RevisionTimes,
 }
 
-/// The contents of a backup. Its field names are part of the output of the command line.
+/// A summary of a backup. Its field names are part of the CLI output.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct BackupSummary {
     pub cluster_id: ClusterId,
     pub revision: Revision,
     /// The oldest revision that can be restored.
     pub compact_revision: Revision,
-    /// The oldest time that can be restored, in milliseconds since 1970. `None` if no time was recorded.
+    /// The oldest time that can be restored, in milliseconds since the Unix epoch. `None` if no time was
+    /// recorded.
     pub first_time_ms: Option<u64>,
     /// The newest recorded time.
     pub last_time_ms: Option<u64>,
@@ -86,14 +87,13 @@ pub fn read_revision(mut source: impl Read) -> Result<Revision, SnapshotError> {
     Ok(read_header(source)?.revision)
 }
 
-/// Reads a whole backup, and verifies all its checksums. Takes little memory.
+/// Reads a whole backup and verifies all its checksums. Uses little memory.
 pub fn verify(mut source: impl Read) -> Result<SnapshotSummary, SnapshotError> {
     read_head(&mut source)?;
     super::verify(source)
 }
 
-/// Like [`verify`], and also counts the keys and leases. Takes as much memory as the keys, like a
-/// member.
+/// Like [`verify`], but also counts the keys and leases. Holds all keys in memory, as a member does.
 pub fn inspect(mut source: impl Read) -> Result<VerifiedBackup, SnapshotError> {
     let cluster_id = read_head(&mut source)?;
     let (mut reader, mut index) = (SnapshotReader::begin(source)?, Index::default());
@@ -247,7 +247,7 @@ mod tests {
         assert!(reader.lease(8).is_some(), "a later lease remains, and expires");
     }
 
-    /// Otherwise a client that repeats the write would hear that it was applied.
+    /// Otherwise a client that retries the write would be told that it was applied.
     #[test]
     fn the_response_to_a_later_write_is_dropped() {
         let mut old = filled();

@@ -29,21 +29,21 @@ const LOAD_BATCH_BYTES: usize = 2 << 20;
 /// Batches between flushes while loading. Regular flushes keep the final one short.
 const LOAD_FLUSH_BATCHES: usize = 16;
 
-/// The size of a SHA-256, with which a file from `etcdctl snapshot save` ends.
+/// The size of the SHA-256 digest at the end of a file from `etcdctl snapshot save`.
 const SHA256_BYTES: usize = 32;
 
-/// The maximum size of what follows a snapshot in such a file.
+/// The maximum size of the trailer that follows the snapshot in a file from `etcdctl snapshot save`.
 const ETCD_TRAILER_BYTES_MAX: u64 = 511 + SHA256_BYTES as u64;
 
-/// Whether the bytes after a snapshot are those that the etcd API adds: zeros, and a checksum. The snapshot has
-/// its own checksums.
+/// Whether the bytes after a snapshot are the trailer that the etcd API adds: zero padding and a checksum. That
+/// checksum is not verified, because the snapshot has its own.
 fn is_etcd_trailer(rest: &[u8]) -> bool {
     let padding = rest.len().checked_sub(SHA256_BYTES).map(|length| &rest[..length]);
     let is_padding = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
     rest.len() as u64 <= ETCD_TRAILER_BYTES_MAX && padding.is_some_and(is_padding)
 }
 
-/// The contents of a snapshot that was verified.
+/// A summary of a verified snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotSummary {
     pub header: SnapshotHeader,
@@ -65,8 +65,8 @@ pub fn verify(reader: impl Read) -> Result<SnapshotSummary, SnapshotError> {
 }
 
 impl StateMachine {
-    /// Loads a snapshot into an empty engine. The head is written last, once everything is
-    /// verified. An interrupted load leaves records without a head, and such a state does not open.
+    /// Loads a snapshot into an empty engine. The head is written last, once everything is verified. An
+    /// interrupted load leaves records without a head, and such a state fails to open.
     pub fn load(engine: Arc<dyn Engine>, reader: impl Read) -> Result<StateMachine, SnapshotError> {
         let mut reader = SnapshotReader::begin(reader)?;
         let records = load_records(&*engine, &mut reader, |_| true)?;
@@ -74,7 +74,8 @@ impl StateMachine {
     }
 }
 
-/// Writes everything but the records, which `records` describes, and opens the state.
+/// Writes everything except the records, then opens the state. `records` is the digest of the records already
+/// loaded.
 pub(super) fn finish(
     engine: Arc<dyn Engine>,
     header: SnapshotHeader,

@@ -1,12 +1,12 @@
-//! Loads the state that a snapshot contained at one of its revisions, for a new cluster.
+//! Restores the state as of one of a snapshot's revisions, to seed a new cluster.
 //!
-//! Keys have a history, so they are exactly as they were. Leases and sessions have none. They are taken
-//! from the end of the snapshot, and adapted:
+//! Keys have a history, so they are restored exactly. Leases and sessions do not, so they are taken from the
+//! snapshot's final state and adjusted:
 //!
-//! - A lease that had keys then and has ended since is granted again, or its keys would never be
-//!   deleted. Its time to live is unknown, and becomes [`ENDED_LEASE_TTL_MS`].
+//! - A lease that had keys at that revision but has since been removed is granted again; otherwise its keys
+//!   would never be deleted. Its original time to live is unknown, so it gets [`ENDED_LEASE_TTL_MS`].
 //! - The stored response to a later write is dropped, because that write is not part of the state.
-//! - A lease that was granted later remains. It has no keys, and expires.
+//! - A lease that was granted later remains. It has no keys and eventually expires.
 
 use std::{io::Read, sync::Arc};
 
@@ -31,7 +31,7 @@ pub const ENDED_LEASE_TTL_MS: u64 = 60_000;
 /// A restored state.
 pub struct Restored {
     pub machine: StateMachine,
-    /// The number of leases that had ended and were granted again.
+    /// The number of leases that had been removed and were granted again.
     pub leases_granted_again: u64,
 }
 
@@ -77,7 +77,8 @@ fn without_later_responses(leases: &Leases, revision: Revision) -> Result<Leases
     Ok(kept)
 }
 
-/// Grants the leases of the keys in `index` that have ended, and returns their number.
+/// Grants again every lease that a key in `index` refers to but that no longer exists. Returns the number
+/// granted.
 fn grant_again(leases: &mut Leases, index: &Index) -> u64 {
     let mut granted = 0;
     for lease in index.leased.leases() {

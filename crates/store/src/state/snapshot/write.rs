@@ -71,7 +71,7 @@ impl PinnedSnapshot {
         Ok(frames.end()?)
     }
 
-    /// Writes a full block as it is, and repacks the records of smaller ones.
+    /// Writes a full block unchanged, and repacks the records of smaller ones.
     fn write_block(
         &self,
         block: Block,
@@ -96,8 +96,8 @@ impl PinnedSnapshot {
         Ok(())
     }
 
-    /// Returns the number of records in a block that can be written as it is: it is at least half
-    /// full, and all its records belong to the snapshot. Returns `None` for other blocks.
+    /// Returns the number of records in a block that can be written unchanged, meaning that it is at least
+    /// half full and all its records belong to the snapshot. Returns `None` for other blocks.
     fn count_if_reusable(&self, block: &Block) -> Result<Option<u64>, SnapshotError> {
         if block.bytes.len() < BLOCK_BYTES / 2 {
             return Ok(None);

@@ -1,4 +1,4 @@
-//! Each invalid request next to a similar valid one.
+//! Tests each invalid request alongside a similar valid one.
 
 use super::*;
 

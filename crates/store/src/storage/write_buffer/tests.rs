@@ -1,4 +1,4 @@
-//! The buffer in front of an engine that is slow, fails, or works.
+//! Tests the buffer against slow, failing and healthy engines.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use super::*;
 use crate::storage::MemoryEngine;
 
-/// An engine in memory that can block writes or make them fail.
+/// An in-memory engine that can block writes or make them fail.
 #[derive(Default)]
 struct TestEngine {
     map: MemoryEngine,
@@ -170,7 +170,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// Whenever the process dies, the engine holds the effects of a prefix of the batches.
+    /// No matter when the process dies, the engine holds the effects of a prefix of the batches.
     #[test]
     fn engine_holds_a_prefix_of_the_batches(steps in steps(), full_after in 1usize..6) {
         let (engine, buffer) = buffered();

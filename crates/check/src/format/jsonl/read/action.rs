@@ -9,7 +9,7 @@ use crate::{
     history::{Action, Condition, Expected, Found, Step, Text},
 };
 
-/// Converts the request. Removes its fields from the row, and refuses the row if other fields
+/// Converts the request. Removes its fields from the row, and rejects the row if other fields
 /// remain.
 pub(super) fn action(row: &mut OperationRow, ok: bool, texts: &mut Interner) -> Result<Action, FieldError> {
     let Name(f) = required(row.f, "f")?;
@@ -191,7 +191,7 @@ fn step(row: StepRow, texts: &mut Interner) -> Result<Step, FieldError> {
 const STEP: &str = "expected steps of the form {\"read\", \"found\"}, {\"write\", \"value\"}, \
     {\"list\", \"elements\"} or {\"append\", \"element\"}";
 
-/// Refuses a step whose result is missing, or present although the step was not applied.
+/// Rejects a step that was applied but lacks its result, or that has a result but was not applied.
 fn check_result(step: Step, done: Option<bool>) -> Result<Step, FieldError> {
     let (name, is_present) = match &step {
         Step::Read(_, found) => ("found", found.is_some()),
@@ -236,7 +236,7 @@ fn refuse_other_fields(row: &OperationRow, f: Function) -> Result<(), FieldError
     fields.iter().find(|(_, is_present)| *is_present).map_or(Ok(()), |(name, _)| Err(unexpected(name, f)))
 }
 
-/// Refuses a row that contains a result, although the operation is not `ok`.
+/// Rejects a row that contains a result even though the operation is not `ok`.
 fn refuse_result(action: &Action, f: Function) -> Result<(), FieldError> {
     let field = match action {
         Action::Read { found: Some(_), .. } => "found",

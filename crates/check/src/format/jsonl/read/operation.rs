@@ -79,7 +79,7 @@ fn seen(row: &OperationRow, asked: Option<Level>) -> Option<Seen> {
     if numbers.iter().all(Option::is_none) && !words {
         return None;
     }
-    // The row contains only the name of the level that was served. Its parameter is that of the
+    // The row contains only the name of the level that was served. Its parameter is taken from the
     // requested level.
     let served =
         row.served.map(|Name(served)| asked.filter(|asked| asked.name() == served.name()).unwrap_or(served));
