@@ -1,5 +1,5 @@
 //! Conversions between the API's types and protobuf messages: values survive a round trip, and
-//! invalid messages are refused with the name of the field.
+//! invalid messages are refused with an error that names the field.
 
 mod strategies;
 

@@ -1,5 +1,4 @@
-//! Calls a cluster of one member through the generated gRPC clients, from the socket to the state
-//! machine.
+//! End-to-end tests that call a single-member cluster through the generated gRPC clients.
 
 use std::{net::TcpListener, time::Duration};
 
@@ -23,7 +22,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-/// A cluster of one member in this process.
+/// An in-process, single-member cluster.
 pub(crate) struct Member {
     pub channel: Channel,
     pub address: String,
@@ -165,7 +164,7 @@ async fn a_scan_sends_its_evidence_first_and_then_pairs_of_one_revision() {
     assert!(count >= 2, "5 values of 400 KiB in {count} chunks");
 }
 
-/// The responses of a watch with `prev_kv` to a deletion of six values of 1 MiB at one revision.
+/// Deletes six 1 MiB values in one revision, and returns the responses sent to a watch with `prev_kv`.
 async fn watch_a_large_deletion(fragment: bool) -> Vec<v1::WatchResponse> {
     let member = start().await;
     let mut kv = KvClient::new(member.channel.clone());

@@ -13,7 +13,7 @@ use quorate_types::Level;
 
 use crate::support::cluster::{Cluster, Spec};
 
-/// Starts a cluster of one member, for tests that need no peers.
+/// Starts a single-member cluster for tests that need no peers.
 async fn one_member() -> Cluster {
     Cluster::start(Spec { members: 1, ..Spec::default() }).await
 }

@@ -63,7 +63,7 @@ pub fn append(log: &dyn RaftLog, term: u64, indexes: std::ops::Range<u64>) {
     wait(|done| log.append(indexes.map(|index| record(term, index)).collect(), done)).unwrap();
 }
 
-/// The entries as "term.index". Checks that each payload belongs to its entry.
+/// Formats the entries as "term.index" and checks that each has the expected payload.
 pub fn entries(log: &dyn RaftLog) -> String {
     let start = log.state().purged.map_or(0, |purged| purged.index + 1);
     let records = log.read(start..u64::MAX, usize::MAX).unwrap();
@@ -225,8 +225,8 @@ fn purge_may_reach_beyond_the_last_entry() {
     }
 }
 
-/// The log has entries of a leader in term 3 that were never replicated. A snapshot then covers
-/// them with entries that a quorum committed.
+/// The log has unreplicated entries from the leader of term 3. A snapshot then covers them with
+/// entries that a quorum committed.
 #[test]
 fn purge_covers_an_uncommitted_tail_of_a_later_term() {
     for store in Store::all() {
@@ -300,7 +300,7 @@ fn vote_is_kept_and_never_taken_back() {
         let save = |vote| wait(|done| log.save_vote(vote, done));
         save(vote(4, 1, true)).unwrap();
         save(vote(5, 3, false)).unwrap();
-        // Our vote for candidate 3 gives way to member 2, which won the election of term 5.
+        // Our vote for candidate 3 is superseded by a vote for member 2, which won the election of term 5.
         save(vote(5, 2, true)).unwrap();
         assert_eq!(kind_of(save(vote(5, 2, false))), io::ErrorKind::InvalidInput);
         assert_eq!(kind_of(save(vote(4, 9, true))), io::ErrorKind::InvalidInput);

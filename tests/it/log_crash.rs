@@ -99,7 +99,7 @@ fn a_failed_log_returns_the_first_error_from_every_call() {
 }
 
 /// Kills a process at a random moment while it appends, and checks that every entry it reported as
-/// durable exists.
+/// durable survives.
 #[test]
 fn durable_entries_survive_kill_9() {
     for kind in [Kind::Wal, Kind::Sled] {
@@ -174,6 +174,6 @@ fn victim() {
 
 fn report(index: u64, result: io::Result<()>) {
     result.unwrap();
-    // One write call prints the whole line, so that a kill cannot cut it in two.
+    // Print the line with a single write so that a kill cannot truncate it.
     io::stdout().write_all(format!("durable {index}\n").as_bytes()).unwrap();
 }

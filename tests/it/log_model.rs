@@ -1,5 +1,5 @@
-//! Random sequences of calls and reopenings, on every log store and on a simple model. Both must
-//! agree.
+//! Runs random sequences of calls and reopens against every log store and a simple model. Each
+//! store must agree with the model.
 
 use proptest::prelude::*;
 use quorate_store::log::{LogState, RaftLog, Vote};

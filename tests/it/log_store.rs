@@ -67,8 +67,8 @@ async fn entry_is_durable_when_its_append_is() {
     assert_eq!(beyond.kind(), io::ErrorKind::InvalidInput);
 }
 
-/// A later leader writes an entry again that an earlier truncation had removed, with the same term
-/// and index. It must count as not durable until it is synced again.
+/// A later leader rewrites a truncated entry with the same term and index. The entry must not count
+/// as durable until it is synced again.
 #[tokio::test]
 async fn entry_that_is_written_again_after_a_truncation_is_not_yet_durable() {
     let (mut store, _log, driver) = store(1 << 20);

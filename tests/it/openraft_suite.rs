@@ -103,8 +103,8 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, Store> for Builder {
     }
 }
 
-/// Runs the suite twice, concurrently because it sleeps a lot: once with entries from the cache,
-/// and once with entries from the log.
+/// Runs the suite twice, reading entries once from the cache and once from the log. The runs are
+/// concurrent because the suite spends much of its time sleeping.
 fn run(nth: usize) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let suite = |cache_bytes| Suite::test_all(Builder { nth, cache_bytes });

@@ -1,4 +1,4 @@
-//! Backups of running clusters, and new clusters that begin with them.
+//! Tests backing up running clusters and restoring the backups into new ones.
 
 use std::{
     collections::BTreeMap,
@@ -34,13 +34,13 @@ fn inspect(file: &Path) -> Done {
     cli::run(&["backup", "inspect", text(file), "-o", "json"])
 }
 
-/// Checks that no member can start on the data directory of `id`, because the cluster has lost it.
+/// Checks that member `id` refuses to start because it has lost its original data.
 fn refuses_to_start(cluster: &Cluster, id: u64) {
     let refused = cli::finish(cluster.serve_command(id, &[]));
     assert!(refused.code != Some(0) && refused.stderr.contains("must not come back"), "{refused:?}");
 }
 
-/// Checks that `cluster` has the data with this hash, and continues with higher revisions.
+/// Checks that the restored cluster's state matches `hash` and that new writes get higher revisions.
 async fn continues_with(cluster: &Cluster, hash: &str, saved: &Value) {
     for id in cluster.ids() {
         assert_eq!(cluster.node(id).hash(0).await.expect("a hash"), hash, "member {id}");
@@ -140,7 +140,8 @@ async fn a_stream_may_take_longer_than_its_timeout() {
     assert!(parts.iter().map(|part| part.len()).sum::<usize>() > 8 << 20);
 }
 
-/// Writes `key`, and waits until a backup contains a time at which it had this value.
+/// Sets `key` to `value`, then takes backups until one records a timestamp after the write. Returns
+/// that timestamp.
 async fn write_and_record_time(cluster: &Cluster, file: &Path, value: &str) -> u64 {
     cluster.cli(&["put", "key", value]).expect(0);
     let written = SystemTime::now().duration_since(UNIX_EPOCH).expect("after 1970").as_millis() as u64;
@@ -186,7 +187,7 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
     }
 }
 
-/// Returns which member has made how many periodic backups.
+/// Returns the number of periodic backups that each running member has completed.
 async fn backups_made(cluster: &Cluster) -> BTreeMap<u64, u64> {
     let mut made = BTreeMap::new();
     for id in cluster.alive() {

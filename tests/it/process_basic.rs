@@ -1,5 +1,5 @@
-//! Clusters of real processes whose members are killed, paused or partitioned: what they still
-//! serve, what they refuse, and that no request hangs.
+//! Kills, pauses and partitions real member processes. Checks which requests are still served,
+//! which are refused, and that none hangs.
 
 use std::time::{Duration, Instant};
 
@@ -15,9 +15,9 @@ use crate::support::{
     node::NodeClient,
 };
 
-/// The deadline of requests that must be refused.
+/// The deadline for requests that must be refused.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// How late an answer may come after its deadline on a loaded machine.
+/// How long after its deadline a response is allowed to arrive, to tolerate a loaded machine.
 const GRACE: Duration = Duration::from_secs(2);
 
 /// Awaits a request that must fail within its deadline, and returns the error.

@@ -85,7 +85,7 @@ async fn errors_are_counted_and_do_not_stop_the_run() {
     let mut cluster = Cluster::three().await;
     let leader = cluster.leader().await;
     cluster.kill(cluster.ids().into_iter().find(|id| *id != leader).expect("a follower"));
-    // A third of the connections goes to the dead member.
+    // A third of the connections go to the dead member.
     let run = ["get", "--consistency", "eventual", "--connections", "3", "--clients", "6"];
     let report = bench(&cluster, &run).expect(0).json();
     assert_sane(&report);

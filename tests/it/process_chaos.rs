@@ -1,6 +1,6 @@
 //! Kills one member or all of them, round after round, while clients write unique keys. No
 //! acknowledged write may be lost. The default is five rounds, and `make chaos ROUNDS=200` is the
-//! long run. `QUORATE_SEED` repeats the choices, not the timing.
+//! long run. `QUORATE_SEED` reproduces the random choices, but not the timing.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::support::{
     random, setting,
 };
 
-/// All members are compared after this many rounds, and after the last round.
+/// The number of rounds between comparisons of all members. They are also compared after the last round.
 const ROUNDS_BETWEEN_CHECKS: usize = 10;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -50,8 +50,7 @@ async fn rounds_of_kills(log_store: &'static str) {
     }
 }
 
-/// Kills one random member or, in one of four rounds, all members. Returns the number of killed
-/// members.
+/// Kills a random member, or all members in one round out of four. Returns the number killed.
 fn kill_some(cluster: &mut Cluster, random: &mut StdRng) -> usize {
     let all = cluster.ids();
     let victims = match random.random_bool(0.25) {

@@ -1,5 +1,4 @@
-//! The parts of the command line that scripts rely on: JSON fields, exit codes, and errors in one
-//! line.
+//! The parts of the command line that scripts rely on: JSON fields, exit codes, and one-line errors.
 
 use serde_json::{Value, json};
 
@@ -66,7 +65,7 @@ async fn json_answers_have_the_documented_fields() {
     assert!(del["header"]["index"].as_u64() > put["header"]["index"].as_u64(), "{put} {del}");
 }
 
-/// Many readers of JSON represent numbers as doubles.
+/// Many JSON parsers represent numbers as doubles.
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_ids_survive_readers_of_json_that_round() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

@@ -1,4 +1,4 @@
-//! The process of a member ends, even if the member hangs.
+//! Tests that the process exits even if the member hangs.
 
 use std::{
     fs,
@@ -13,7 +13,7 @@ use crate::support::{
     cluster::{Cluster, Spec, signal},
 };
 
-/// The member opens a pipe instead of its identity file, and blocks its only thread.
+/// A FIFO takes the place of the temporary identity file, so opening it blocks the member's only thread.
 #[tokio::test]
 async fn a_member_that_hangs_ends_after_a_signal() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;

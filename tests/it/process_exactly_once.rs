@@ -1,7 +1,7 @@
 //! Connections are cut after the client has sent a write. Sessions must apply each write once,
 //! across leader changes and snapshot installations. Each writer puts a single key, whose version
-//! therefore counts the applied writes. The default is 600 writes, and
-//! `QUORATE_RETRIED_WRITES=10000` is the long run.
+//! therefore counts the applied writes. The default is 600 writes. Set
+//! `QUORATE_RETRIED_WRITES=10000` for a long run.
 
 use std::{
     io,
@@ -32,8 +32,8 @@ use crate::support::{
     eventually, setting,
 };
 
-/// One in this many socket writes is the connection's last. Its bytes arrive, but no answer comes
-/// back.
+/// On average, one in this many socket writes cuts the connection. The bytes are delivered, but the
+/// response is lost.
 const CUT_ONE_IN: u64 = 40;
 
 const WRITERS: u64 = 16;
@@ -111,8 +111,7 @@ fn client_with_cuts(cluster: &Cluster, pipeline_above: usize) -> (Client, Arc<At
     (client.expect("a client"), cuts)
 }
 
-/// Puts the writer's key this many times. Returns how many writes were answered from the session's
-/// stored results.
+/// Puts the writer's key repeatedly. Returns how many writes were answered from the session's stored results.
 async fn write(client: Client, writer: u64, times: u64) -> u64 {
     let mut stored = 0;
     for _ in 0..times {
@@ -152,8 +151,7 @@ async fn count_writes_across_cuts(pipeline_above: usize) {
                 stored += ended.map_or(0, |ended| ended.expect("a writer does not panic"));
             }
             () = tokio::time::sleep(Duration::from_secs(3)) => {
-                // Wait for a new leader, so that the others may purge entries that the old one
-                // lacks.
+                // Wait for a new leader, so that the others can purge entries that the old one lacks.
                 let leader = cluster.leader().await;
                 cluster.kill(leader);
                 kills += 1;
@@ -202,7 +200,7 @@ async fn a_write_in_an_unknown_session_is_refused_and_the_client_replaces_its_ow
         let refused = client.put_with(put(), CallOptions { session, ..CallOptions::default() }).await;
         assert_eq!(refused, Err(Error::SessionExpired(id)));
     }
-    // Another client ends this client's session. The next write must open a new one.
+    // Another client revokes this client's session. The next write must open a new one.
     client.put("never", "x").await.expect("in a session");
     let sessions = client.leases(0, 0, CallOptions::default()).await.expect("a list").leases;
     for session in sessions.iter().filter(|lease| lease.session) {

@@ -1,5 +1,5 @@
 //! Leases on real processes: they expire neither early nor late while leaders fail, and mass expiry
-//! does not delay writes. `QUORATE_LEASES=100000` is the long run of mass expiry.
+//! does not delay writes. Set `QUORATE_LEASES=100000` for a long run of the mass expiry test.
 
 use std::{
     io::{BufRead, BufReader},
@@ -28,7 +28,7 @@ use crate::support::{
 const TTL: Duration = Duration::from_secs(2);
 
 /// How late a lease may expire: the leader's check interval and a commit, plus an election. A new
-/// leader also grants each lease its full time to live again.
+/// leader also resets each lease to its full TTL.
 const LATE_MAX: Duration = Duration::from_secs(1);
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 
@@ -61,7 +61,7 @@ async fn keep_alive_then_expire(client: Client, number: u64) {
         tried_until = Instant::now();
         match kept {
             Ok(_) => acknowledged_from = Some(sent),
-            // The lease may have expired, if an election took longer than its time to live.
+            // The lease may have expired if an election took longer than its time to live.
             Err(_) => break,
         }
         tokio::time::sleep(TTL / 8).await;
@@ -79,7 +79,7 @@ async fn keep_alive_then_expire(client: Client, number: u64) {
     if let Some(from) = acknowledged_from {
         assert!(gone >= from + TTL, "lease {number} ended {:?} after its keep-alive", gone - from);
     }
-    // A new leader grants the lease its full time again. This test kills at most one leader.
+    // A new leader resets the lease to its full TTL. This test kills at most one leader.
     let due = tried_until + TTL + TTL + LATE_MAX + ELECTION_MAX;
     assert!(seen <= due, "lease {number} lived {:?} after its last keep-alive", seen - tried_until);
 }
@@ -107,8 +107,7 @@ async fn a_resumed_leader_does_not_expire_leases_that_were_kept_alive() {
     cluster.pause(old);
     let paused = Instant::now();
     let (mut resumed, mut kept) = (false, 0);
-    // First let the lease run out on the paused leader's clock, then give that leader time to act
-    // on it.
+    // First let the lease expire on the paused leader's clock, then give that leader time to act on it.
     while paused.elapsed() < TTL * 6 {
         if !resumed && paused.elapsed() > TTL * 3 {
             cluster.resume(old);
@@ -181,7 +180,7 @@ async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     assert!(keep_alive.renews());
 
     // The outage is longer than the time to live. Without a quorum the lease cannot expire, and the
-    // next leader grants its full time again.
+    // next leader resets it to its full TTL.
     let leader = cluster.leader().await;
     let gone = [leader, leader % 3 + 1];
     gone.iter().for_each(|id| cluster.kill(*id));
@@ -194,7 +193,7 @@ async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     }
     cluster.cli(&["lease", "ttl", &lease]).expect(0);
 
-    // A signal must also end the command while it waits for an answer.
+    // A signal must also stop the command while it waits for an answer.
     cluster.ids().iter().for_each(|id| cluster.pause(*id));
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     signal(keep_alive.child.id(), Signal::INT);
@@ -208,7 +207,7 @@ async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     assert!(asked.elapsed() < Duration::from_secs(1), "after {:?}", asked.elapsed());
 }
 
-/// Measures sequential puts, at least 200, until `busy` returns false. The latencies are sorted.
+/// Runs sequential puts, at least 200, until `busy` returns false. Returns their latencies, sorted.
 async fn put_latencies(client: &Client, mut busy: impl AsyncFnMut() -> bool) -> Vec<Duration> {
     let mut latencies = Vec::new();
     while latencies.len() < 200 || busy().await {

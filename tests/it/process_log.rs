@@ -1,4 +1,4 @@
-//! Members whose log goes into a pipe that is closed, or that nobody reads.
+//! Tests members that log to a pipe that is closed or never read.
 
 use std::{
     io::Read,
@@ -30,7 +30,8 @@ impl Piped {
         Piped { cluster, process: process.expect("the program starts") }
     }
 
-    /// Writes a thousand times. At level `trace`, this logs several times what a member buffers.
+    /// Performs a thousand writes. At level `trace`, they produce enough output to fill the log
+    /// buffer several times.
     async fn write_much(&self) {
         let node = self.cluster.node(1);
         for _ in 0..10 {
@@ -40,7 +41,7 @@ impl Piped {
         }
     }
 
-    /// Sends SIGTERM, and returns the exit code and the time until the end.
+    /// Sends SIGTERM. Returns the exit code and how long the process took to exit.
     async fn stop(&mut self) -> (Option<i32>, Duration) {
         let stopped = Instant::now();
         signal(self.process.id(), Signal::TERM);
@@ -58,7 +59,7 @@ impl Drop for Piped {
     }
 }
 
-/// Reads a log to its end on another thread.
+/// Reads a log until EOF on another thread.
 fn read(mut log: ChildStderr) -> thread::JoinHandle<String> {
     thread::spawn(move || {
         let mut text = String::new();

@@ -1,4 +1,4 @@
-//! Members that join, are replaced, move and leave, as real processes.
+//! Tests adding, replacing, moving and removing members that run as real processes.
 
 use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::support::{
 /// The exit code of a member that was removed.
 const REMOVED: Option<i32> = Some(4);
 
-/// The members that the cluster lists, with whether each is a voter.
+/// Returns the id and voter status of each member, as listed by member `at`.
 fn listed(cluster: &Cluster, at: NodeId) -> Vec<(NodeId, bool)> {
     let list = cluster.cli_at(at, &["members", "-o", "json"]).expect(0).json();
     let members = list["members"].as_array().expect("a list").clone();

@@ -1,9 +1,9 @@
-//! More load than the members can serve: they must still do useful work, and recover at once. All
-//! limits are ratios within one run, so they do not depend on the speed of the machine.
+//! Tests that an overloaded member still does useful work and recovers immediately. All thresholds
+//! are ratios within one run, so they do not depend on the machine's speed.
 
 use crate::support::cluster::{Cluster, Spec};
 
-/// Runs `quorate bench` with callers that wait for a second. They share streams, so that they can
+/// Runs `quorate bench` with a one-second timeout. The clients share streams so that they can
 /// overload the member. Returns successful operations per second.
 fn goodput(cluster: &Cluster, arguments: &str) -> f64 {
     let fixed = "--timeout 1s bench put --plain --pipeline --connections 16 --keys 1000 -o json";
@@ -13,7 +13,7 @@ fn goodput(cluster: &Cluster, arguments: &str) -> f64 {
     report["ops_per_s"].as_f64().unwrap_or(0.0)
 }
 
-/// Every request used to wait until its client had given up.
+/// Regression: every request stayed queued until its client had timed out.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_does_useful_work_under_overload_and_recovers() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

@@ -1,4 +1,4 @@
-//! The pages for operators: health and metrics, over HTTP/1.1.
+//! Tests the health and metrics endpoints over HTTP/1.1.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use crate::support::{
     eventually, http,
 };
 
-/// Requests a page, and returns the status code and the text.
+/// Requests a page, and returns the status code and body.
 async fn request(cluster: &Cluster, id: u64, method: &str, path: &str) -> (u16, String) {
     http::request(cluster.client_addr(id), method, path).await.expect("an answer")
 }
@@ -44,7 +44,7 @@ async fn probes_tell_whether_a_member_is_alive_and_ready() {
     assert_eq!(request(&cluster, 3, "GET", "/livez").await.0, 200, "a restart would not help");
 }
 
-/// A single member has no followers whose answers would confirm that it leads.
+/// A single member has no followers to confirm its leadership.
 #[tokio::test]
 async fn a_single_member_stays_ready() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

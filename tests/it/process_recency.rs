@@ -2,8 +2,8 @@
 //!
 //! One writer puts the same key repeatedly, and records the time and revision of each
 //! acknowledgement. Readers use every level at every member. The key's `mod_revision` only grows,
-//! even if the outcome of a write is unknown. An answer is therefore too old exactly if its
-//! `mod_revision` is lower than that of a write which the level must include.
+//! even if the outcome of a write is unknown. An answer is therefore too old if and only if its
+//! `mod_revision` is lower than that of a write that the level must include.
 
 use std::{
     collections::BTreeMap,
@@ -31,7 +31,7 @@ const MAX_AGE: Duration = Duration::from_millis(400);
 /// Duration of each fault: long enough for several elections.
 const FAULT: Duration = Duration::from_secs(3);
 
-/// Time and revision of each acknowledged write. Both grow.
+/// Time and revision of each acknowledged write. Both increase monotonically.
 #[derive(Default)]
 struct History(Mutex<Vec<(Instant, u64)>>);
 

@@ -1,7 +1,7 @@
-//! Runs all commands of `docs/runbook.md` as they are written there. Each section gets a cluster of its own,
-//! with the key `greeting`, and its commands run in the directory of member 1.
+//! Runs every command in `docs/runbook.md` as written. Each section gets its own cluster, preloaded with the
+//! key `greeting`. Commands run in member 1's directory.
 //!
-//! Comments in the document say what else happens at a point, such as `<!-- test: stop the members -->`.
+//! Comments in the document specify additional steps, such as `<!-- test: stop the members -->`.
 
 use std::{
     fs,
@@ -18,11 +18,11 @@ use crate::support::{
 
 const RUNBOOK: &str = include_str!("../../docs/runbook.md");
 
-/// What the test does at a point of a section.
+/// One step in a runbook section.
 #[derive(Debug, PartialEq, Eq)]
 enum Step {
-    /// Run commands, which must succeed. `line` is that of the first. A member that they start must get its
-    /// vote.
+    /// Runs commands, which must succeed. `line` is the line where they start in the document. Any member
+    /// that they launch must become a voter.
     Run {
         line: usize,
         commands: String,
@@ -68,7 +68,7 @@ fn sections(document: &str) -> Vec<(&str, Vec<Step>)> {
                 }
                 Some(command) => *commands += &format!("{command}\n"),
                 None if commands.ends_with("\\\n") => *commands += &format!("{text}\n"),
-                // Output.
+                // Skip example output.
                 None => {}
             }
         } else if text == "```console" {
@@ -83,7 +83,7 @@ fn sections(document: &str) -> Vec<(&str, Vec<Step>)> {
     sections
 }
 
-/// A cluster, and the directory of member 1 with everything that the runbook expects there.
+/// A cluster, with member 1's directory set up as the runbook expects.
 struct Operator {
     cluster: Cluster,
     dir: PathBuf,
@@ -144,7 +144,7 @@ impl Operator {
         }
     }
 
-    /// Starts a member, with local ports instead of the addresses in the document. Waits until it has a vote.
+    /// Starts a member, with local ports instead of the addresses in the document. Waits until it is a voter.
     async fn serve(&mut self, command: &str) {
         let mut command = command.replace("10.0.0.1:7501", self.cluster.peer_addr(1));
         for published in ["10.0.0.4:7501", "10.0.0.4:7401"] {

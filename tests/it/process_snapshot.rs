@@ -1,6 +1,6 @@
 //! A follower is down until the leader has purged the log that it needs. It must catch up from a
-//! snapshot while clients write. The default is 3,000 entries, and
-//! `QUORATE_SNAPSHOT_ENTRIES=200000` is the long run.
+//! snapshot while clients write. The default is 3,000 entries. Set
+//! `QUORATE_SNAPSHOT_ENTRIES=200000` for a long run.
 
 use std::{
     fs,
@@ -136,8 +136,7 @@ async fn wait_for_new_snapshot(dir: &Path) {
     .await;
 }
 
-/// Regression: the leader sent the damaged snapshot again and again, and the follower never caught
-/// up.
+/// Regression: the leader kept resending the damaged snapshot, and the follower never caught up.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_catches_up_although_the_leaders_snapshot_is_damaged() {
     let mut cluster = Cluster::start(spec("wal")).await;
@@ -172,8 +171,7 @@ async fn a_member_with_state_and_log_starts_although_its_snapshot_is_damaged() {
     for id in cluster.ids() {
         cluster.kill(id);
     }
-    // Damage the header of one snapshot, and the middle of another, which no member needs to read
-    // now.
+    // Damage the header of one snapshot and the middle of another. The members can start without them.
     damage_snapshot(cluster.data_dir(1).as_ref(), 0);
     damage_snapshot(cluster.data_dir(2).as_ref(), 500);
     cluster.launch_all(&[]);

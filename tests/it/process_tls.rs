@@ -33,12 +33,12 @@ impl Certs {
         self.0.path().join(name)
     }
 
-    /// The options of `serve`.
+    /// The TLS options for `serve`.
     fn serve(&self) -> [String; 2] {
         ["--config".to_owned(), self.path("config.toml").display().to_string()]
     }
 
-    /// The options of client commands.
+    /// The TLS options for client commands.
     fn options(&self) -> [String; 3] {
         [("ca", "ca.pem"), ("cert", "alice.pem"), ("key", "alice-key.pem")]
             .map(|(option, file)| format!("--tls-{option}={}", self.path(file).display()))
@@ -108,7 +108,7 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
         (&[other_ca, other_cert, other_key], "was signed by another CA"),
     ] {
         let options: Vec<_> = options.iter().map(|option| option.as_str()).collect();
-        // If the connection ends before the request is sent, the client reports only that it was closed.
+        // If the connection closes before the request is sent, the client reports only that it was closed.
         eventually(why, SOON, async || {
             let refused = cluster.cli_at(1, &[&["put", "k", "v", "--timeout", "1s"], &options[..]].concat());
             let refused = refused.expect(3).stderr;
@@ -150,7 +150,7 @@ async fn certificates_and_their_ca_are_replaced_without_a_failed_write() {
         fs::copy(new.path(file), certs.path(file)).expect("replaced");
     }
     wait_ready(&cluster, &new).await;
-    // The others have to connect again, with the new certificates.
+    // Restart the leader to force the other members to reconnect with the new certificates.
     let killed = kill_leader(&mut cluster, &client).await;
     cluster.launch(killed, &certs.serve().each_ref().map(String::as_str));
     wait_ready(&cluster, &new).await;

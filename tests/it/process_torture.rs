@@ -23,8 +23,7 @@ use crate::support::{
     cluster::{Cluster, signal},
 };
 
-/// Runs `quorate torture`. Returns the finished command, its JSON output, and the directory of the
-/// run.
+/// Runs `quorate torture`. Returns the finished command, its JSON output, and the run directory.
 fn torture(arguments: &[&str]) -> (cli::Done, Value, TempDir) {
     let dir = tempfile::tempdir().expect("a temporary directory");
     let out = dir.path().join("run").to_string_lossy().into_owned();
@@ -71,7 +70,7 @@ fn a_run_finds_no_violation_and_writes_its_history_and_report() {
 fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     let arguments = ["--script", "clock", "--workload", "register", "--duration", "20s", "--seed", "1"];
     let (done, answer, dir) = torture(&arguments);
-    // Stale reads under a broken assumption are excused, and not reported as violations.
+    // Stale reads under a broken assumption are excused rather than reported as violations.
     done.expect(0);
     assert!(answer["levels"]["lease"]["excused"].as_u64() > Some(0), "{answer:#}");
     let named = answer["assumptions"].to_string();

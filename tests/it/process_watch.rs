@@ -5,9 +5,9 @@
 //! acknowledged write at its revision. Each reader must have received exactly its part of that
 //! history, in order, with the events of each transaction together.
 //!
-//! The default size is small. The full size is `QUORATE_WATCH_READERS=1000 QUORATE_WATCH_PUTS=5000
-//! QUORATE_WATCH_SECONDS=60 QUORATE_WATCH_KILL_EVERY=5`, with a release build as
-//! `QUORATE_TEST_BIN`.
+//! The default run is small. For a full-size run, set `QUORATE_WATCH_READERS=1000
+//! QUORATE_WATCH_PUTS=5000 QUORATE_WATCH_SECONDS=60 QUORATE_WATCH_KILL_EVERY=5`, with a release
+//! build as `QUORATE_TEST_BIN`.
 
 mod command;
 mod readers;
@@ -171,8 +171,7 @@ async fn a_follower_sends_every_event_even_those_from_a_snapshot() {
     assert!(keys.len() > entries);
 }
 
-/// An isolated member still answers clients, but does not receive the events that it should send
-/// them.
+/// An isolated member still answers clients, but receives no new events to deliver to them.
 #[tokio::test(flavor = "multi_thread")]
 async fn watches_and_observers_leave_an_isolated_member() {
     let cluster = Cluster::start(Spec { proxied: true, ..Spec::default() }).await;
@@ -210,7 +209,7 @@ async fn watches_and_observers_leave_an_isolated_member() {
     let elected = change.expect("no error").leader.expect("a leader");
     assert_eq!(elected.create_revision, leader.token());
 
-    // Clients without fail-over learn from the isolated member itself that it is out of touch.
+    // Clients without failover learn from the isolated member itself that it is out of touch.
     eventually("the member reports that it is out of touch", SOON, async || {
         let progress = next_progress(&mut bare).await;
         if progress.out_of_touch { Ok(()) } else { Err(format!("{progress:?}")) }
@@ -253,7 +252,7 @@ async fn a_watch_of_compacted_revisions_ends_and_one_of_future_revisions_waits()
     let options = quorate_types::CallOptions::default;
     client.compact(last - 5, options()).await.expect("compacted");
     // The client may open the watch on any member. One that has not applied the compaction would
-    // accept the watch, and end it later.
+    // accept the watch and cancel it later.
     for id in cluster.ids() {
         cluster.node(id).get("c", Level::Linearizable).await.expect("the member has caught up");
     }

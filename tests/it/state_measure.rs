@@ -1,9 +1,10 @@
-//! Measures the state machine. The results are printed and not checked. Run it with `cargo nextest
+//! Measures the state machine. The results are printed but not checked. Run it with `cargo nextest
 //! run --run-ignored only --no-capture measure`.
 //!
 //! It loads `MEASURE_KEYS` (1,000,000) keys with values of `MEASURE_VALUE` (256) bytes, not in key
 //! order, in batches of `MEASURE_BATCH` (256) commands, and flushes every `MEASURE_FLUSH` (1000)
-//! batches. It prints the time and memory of loading, reopening, reading, hashing and compacting.
+//! batches. It prints the time and memory used for loading, reopening, reading, hashing and
+//! compacting.
 
 use std::{env, fs, sync::Arc, time::Instant};
 

@@ -15,7 +15,7 @@ fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
-/// All files with extension `ext` under `dir`, in order, without build output and hidden directories.
+/// All files with extension `ext` under `dir`, sorted and excluding build output and hidden directories.
 fn files(dir: &Path, ext: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut dirs = vec![dir.to_owned()];
@@ -55,7 +55,7 @@ fn no_task_ends_unnoticed() {
     let sources = [files(&root().join("src"), "rs"), files(&root().join("crates/store/src"), "rs")].concat();
     let findings = sources.iter().filter_map(|path| {
         let name = path.strip_prefix(root()).expect("a path below the root").to_string_lossy();
-        // The command line is no part of a member.
+        // The CLI is not part of a member.
         let is_member = !name.starts_with("src/cli/");
         is_member.then(|| tasks::check(&name, &fs::read_to_string(path).expect("a readable source file")))?
     });
@@ -74,7 +74,7 @@ fn generated_code_is_up_to_date_with_the_protobuf_files() {
     assert_eq!(recorded.trim(), format!("{:08x}", checksum.finalize()), "run `make proto`");
 }
 
-/// The crate's documentation contains the README's example, and there it is compiled.
+/// The README's example must also appear in the crate documentation, where it is compiled as a doctest.
 #[test]
 fn the_readme_starts_with_an_example_that_compiles() {
     let readme = fs::read_to_string(root().join("README.md")).expect("the README");

@@ -81,14 +81,14 @@ const RANDOM: [(Mutant, &str, Parts); 9] = [
     (Mutant::RetriedWithoutSession, "checker: ", REGISTERS),
 ];
 
-/// Bugs that random faults have found only once. No test requires that they are found.
+/// Bugs that random faults have found only once. No test is required to catch them.
 const RARE: [Mutant; 1] = [Mutant::LongerLogReplaced];
 
 /// A bug, and the runs that must catch it.
 struct Exhibit {
     twin: Twin,
     by: String,
-    /// Maximum number of seeds until the bug is caught.
+    /// Maximum number of seeds to try.
     seeds: u64,
     play: Box<dyn Fn(u64, bool) -> Report + Send>,
 }
@@ -108,8 +108,8 @@ impl Exhibit {
         Exhibit { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS, play: Box::new(play) }
     }
 
-    /// Runs seeds with the bug until one reports the expected violation, and returns their number.
-    /// The error has all other violations.
+    /// Runs seeds with the bug until one reports the expected violation, and returns how many it
+    /// took. If none does, the error lists the other violations found.
     fn falls(&self) -> Result<u64, BTreeSet<String>> {
         let mut others = BTreeSet::new();
         for seed in 1..=self.seeds {
@@ -123,7 +123,7 @@ impl Exhibit {
         Err(others)
     }
 
-    /// The test that the bug is caught.
+    /// Fails unless the bug is caught.
     fn must_fall(&self) -> Result<(), Failed> {
         let (name, violation) = (name_of(self.twin.mutant), self.twin.violation);
         let missed =

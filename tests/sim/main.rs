@@ -1,20 +1,20 @@
-//! A deterministic simulator for whole clusters in one process. A single seed decides time,
+//! A deterministic simulator for whole clusters in one process. A single seed determines time,
 //! network, disks and all random choices.
 //!
-//! Without arguments, or with those of a test runner, this program is a test binary. It runs every
-//! scenario, the corpus of seeds that once failed, the known bugs, and a fixed set of seeds. With
-//! `run`, `sweep` or `mutants` it is the tool behind `make sim`, `make sweep` and `make mutants`.
-//! See `--help`.
+//! With no arguments, or when invoked by a test runner, this binary acts as a test harness. It runs
+//! every scenario, the corpus of seeds that once failed, the known bugs, and a fixed set of seeds.
+//! With `run`, `sweep` or `mutants` it is the tool behind `make sim`, `make sweep` and `make
+//! mutants`. See `--help`.
 //!
-//! The node, the server and the client are the production code. Simulated are time and network
-//! (turmoil), the disk of the Raft log and of the state's engine, each member's clock, and every
-//! random number. Only one simulation may run in a process at a time: tokio counts task ids per
-//! process, and their order decides the order of events in a crash.
+//! The node, the server and the client are production code. The simulator replaces time and the
+//! network (turmoil), the disk under the Raft log and the storage engine, each member's clock, and
+//! all randomness. Only one simulation can run in a process at a time, because tokio's task ids are
+//! process-wide and determine the order of events in a crash.
 //!
 //! Modules: `world` has the members with their disks, clocks and network, and the trace. `nemesis`
 //! injects faults. `workload` runs clients and records what they observe. `invariants` checks the
 //! recorded history. `scenarios` are scripted runs for known hazards. `gallery` tests that each
-//! known bug is caught. `run` executes one seed, and `sweep` many.
+//! known bug is caught. `run` executes one seed, and `sweep` executes many.
 #![allow(clippy::unwrap_used)]
 
 #[cfg(not(tokio_unstable))]
@@ -30,7 +30,7 @@ mod tool;
 mod workload;
 mod world;
 
-/// A simulation allocates a lot, and frees it on the same thread.
+/// A simulation allocates heavily and frees the memory on the same thread.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -24,7 +24,7 @@ use crate::{
 pub struct Setup {
     pub seed: u64,
     pub nodes: u64,
-    /// Further members that join, while others are removed. 0: the members never change.
+    /// Number of additional members that join while others are removed. If 0, the membership never changes.
     pub joiners: u64,
     /// Simulated time until all faults are healed.
     pub seconds: u64,
@@ -41,13 +41,13 @@ pub struct Setup {
     pub wire: bool,
     /// Whether to print the network traffic to standard error.
     pub dump_wire: bool,
-    /// Whether a panic prints the recorded timeline and ends the process.
+    /// Whether a panic prints the recorded timeline and exits the process.
     pub end_at_panic: bool,
 }
 
 impl Setup {
-    /// The default parameters for a seed. Every fourth seed has five members instead of three. In every
-    /// third one, the members change.
+    /// The default parameters for a seed. Every fourth seed has five members instead of three. In every third
+    /// one, the membership changes.
     pub fn of(seed: u64) -> Setup {
         let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };
         Setup {
@@ -80,7 +80,7 @@ pub struct Report {
     pub simulated: Duration,
 }
 
-/// Runs a simulation to its end. Only one may run in a process at a time.
+/// Runs a simulation to completion. Only one can run in a process at a time.
 pub fn run(setup: &Setup) -> Report {
     let wire = WireHash::new(setup.dump_wire);
     let report = match setup.wire {
@@ -209,8 +209,8 @@ pub fn drive(sim: &mut Sim<'static>, mut between: impl FnMut(&mut Sim<'static>))
 }
 
 /// Aligns tokio's process-wide task ids to a multiple of 64. A crash drops the tasks of a runtime
-/// shard by shard, and the id decides the shard. Without the alignment, the order would depend on
-/// earlier simulations.
+/// shard by shard, and the id determines the shard. Without the alignment, the order would depend
+/// on earlier simulations.
 fn align_task_ids() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     runtime.block_on(async {

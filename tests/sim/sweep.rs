@@ -15,7 +15,7 @@ use std::{
 
 use crate::world::DURING;
 
-/// Events that a large sweep must reach, in addition to every fault.
+/// Events that a large sweep must cover, in addition to every fault.
 const CELLS: [&str; 39] = [
     "lease ok",
     "put ok",
@@ -116,8 +116,8 @@ struct Ran {
 }
 
 impl Sweep {
-    /// Runs one seed in a new process. Any exit code but 0 is a failure: 1 means a violation,
-    /// others a crash of the simulator.
+    /// Runs one seed in a new process. Any exit code but 0 is a failure: 1 means a violation, and
+    /// any other code means that the simulator crashed.
     fn one(&self, seed: u64, more: &[String]) -> Ran {
         let mut command = Command::new(std::env::current_exe().expect("this program"));
         command
@@ -132,7 +132,7 @@ impl Sweep {
     }
 
     /// Runs all seeds until one fails. Returns exit code 1 after a failure, and prints the command
-    /// that repeats it.
+    /// that reproduces it.
     pub fn run(&self) -> ExitCode {
         let (next, stop) = (AtomicU64::new(self.first), AtomicBool::new(false));
         let (done, failed) = (AtomicU64::new(0), Mutex::new(None));
@@ -232,7 +232,7 @@ fn show(coverage: &BTreeMap<String, u64>) {
     }
 }
 
-/// Prints, for each kind of fault, how many calls ended during it, and how many of those succeeded.
+/// Prints, for each kind of fault, how many calls completed during it, and how many of those succeeded.
 fn show_calls(coverage: &BTreeMap<String, u64>) {
     println!("\n  calls during a fault: answered of all");
     println!("  {:<15}{}", "", CALLS.map(|call| format!("{:>15}", short(call))).concat());

@@ -115,8 +115,8 @@ pub fn main() -> ExitCode {
         };
     }
     remember_panics();
-    // Tests of real processes may run at the same time. They need the processor when they ask for it,
-    // and simulated time does not.
+    // Lower the priority, because process tests may be running too. They are sensitive to scheduling delays,
+    // whereas simulations are not.
     let _ = nice(10);
     let mut arguments = Arguments::from_args();
     // Simulations cannot run concurrently in one process. Runners that start a process per test can
@@ -212,7 +212,7 @@ const SEEDS_OF_A_TEST: u64 = 10;
 /// Number of seeds with clocks beyond the allowed drift.
 const WILD_SEEDS: u64 = 15;
 
-/// Number of seeds that are run twice to check that they repeat exactly.
+/// Number of seeds that are run twice to check that they are deterministic.
 const REPEATED: u64 = 20;
 
 fn tests() -> Vec<Trial> {

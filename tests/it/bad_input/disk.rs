@@ -1,4 +1,4 @@
-//! A disk below its reserve, and a full disk.
+//! Tests a member whose disk is full or has less free space than the reserve.
 
 use std::{fs, path::Path, process::Command, time::Duration};
 
@@ -48,11 +48,11 @@ async fn a_follower_with_a_full_disk_still_forwards_writes() {
     cluster.node(entry).put("k", "v").await.expect("the leader has space for the write");
 }
 
-/// A small file system in memory, unmounted when dropped.
+/// A small in-memory file system, unmounted on drop.
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {
-    /// Returns `None` if this process may not mount file systems.
+    /// Returns `None` if this process is not permitted to mount file systems.
     fn mount(size: &str) -> Option<SmallDisk> {
         let disk = SmallDisk(tempfile::tempdir().expect("a temporary directory"));
         mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], disk.0.path()).then_some(disk)
@@ -119,7 +119,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     assert!(found >= acknowledged, "{found} keys of {acknowledged}");
 }
 
-/// A transaction that compares the value of a key with 1 MB, and does nothing else.
+/// A transaction that only compares a key against a 1 MB value.
 fn large_comparison() -> v1::Txn {
     let compare = v1::Compare {
         keys: Some(v1::Keys { of: Some(v1::keys::Of::Key("k".into())) }),

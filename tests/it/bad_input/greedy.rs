@@ -1,5 +1,5 @@
-//! Clients that take what they can get: connections, memory and permits. The member keeps what it
-//! needs, and serves the others.
+//! Clients that hog connections, memory and permits. The member must reserve enough for its own use
+//! and keep serving other clients.
 
 use std::time::Duration;
 
@@ -14,13 +14,13 @@ use tokio::{net::TcpStream, time::timeout};
 use super::assert_serving;
 use crate::support::{SOON, cluster::Cluster, cluster::Spec, eventually};
 
-/// Starts a cluster of one member with these flags.
+/// Starts a single-member cluster with the given flags.
 async fn member(flags: &[&str]) -> Cluster {
     let flags = flags.iter().map(|&flag| flag.to_owned()).collect();
     Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await
 }
 
-/// Writes this many values of 1 MB whose keys begin with "blob".
+/// Writes `count` 1 MB values under the key prefix "blob".
 async fn write_blobs(cluster: &Cluster, count: usize) {
     let value = "v".repeat(1_000_000);
     for n in 0..count {
@@ -32,8 +32,8 @@ fn blobs() -> Option<v1::Keys> {
     Some(v1::Keys { of: Some(Of::Prefix("blob".into())) })
 }
 
-/// Linux gives a process 1,024 files by default. When clients took them all, the member failed at its
-/// next snapshot.
+/// Regression: when client connections used up all file descriptors (1,024 by default on Linux), the member
+/// failed at its next snapshot.
 #[tokio::test(flavor = "multi_thread")]
 async fn idle_connections_leave_files_for_the_member() {
     let flags = ["--snapshot-log-bytes", "64KiB"].map(str::to_owned).to_vec();
@@ -65,7 +65,7 @@ async fn half_sent_requests_do_not_fill_the_memory() {
     let mut calls = Vec::new();
     for method in ["Kv/Put", "Kv/Pipeline", "Lease/KeepAlive", "Watch/Watch"].into_iter().cycle().take(120) {
         let (answer, mut stream) = greedy.open(method).await.expect("an open connection");
-        // The member may refuse the call while it is sent.
+        // The member may refuse the call while the request is still being sent.
         let _ = stream.send_data(half.clone(), false);
         calls.push((answer, stream));
     }
@@ -108,7 +108,7 @@ async fn unread_answers_do_not_fill_the_memory() {
     assert!(status.client_bytes > 1 << 20 && status.client_connections >= 2, "{status:?}");
 }
 
-/// Each scan kept a permit for reads until its end, even if its client read nothing.
+/// Regression: a scan held its read permit until it finished, even if the client never read the results.
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_scans_hold_no_permits() {
     let cluster = member(&["--inflight-reads-max", "8"]).await;
@@ -123,7 +123,7 @@ async fn unread_scans_hold_no_permits() {
     cluster.node(1).get("blob0", Level::Linearizable).await.expect("a read beside 12 unread scans");
 }
 
-/// HTTP/2 libraries close a connection that has many small frames or cancelled calls.
+/// HTTP/2 libraries close a connection that carries many small frames or cancelled calls.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_messages_and_cancelled_calls_do_not_close_a_connection() {
     let cluster = member(&[]).await;

@@ -1,5 +1,5 @@
-//! Requests that concern so many keys that all others would have to wait. They are refused, cut, or
-//! done in steps, and the answer says so.
+//! Requests that touch enough keys to block all other requests. They are refused, truncated or
+//! executed in steps, and the response says so.
 
 use quorate_types::{KeyRange, LeaseId, Level, Op, Put, Range, Txn};
 
@@ -9,7 +9,7 @@ use crate::support::{
     eventually,
 };
 
-/// More keys than one revision may delete.
+/// More keys than one revision can delete.
 const MANY: usize = 10_001;
 
 const TXN_OPS: usize = 1000;

@@ -1,4 +1,4 @@
-//! A member whose log has lost synced entries must not start. Its vote could help to elect a leader
+//! A member whose log has lost synced entries must not start. Its vote could help elect a leader
 //! that lacks acknowledged writes.
 
 use std::{
@@ -15,7 +15,8 @@ use crate::support::{
 /// Enough values to fill several segments of the write-ahead log.
 const VALUES: usize = 90;
 
-/// A killed member, and a copy of its log from the middle of its life.
+/// Returns a cluster whose only member has been killed, and a copy of its log taken halfway through
+/// the writes.
 async fn killed_member(log_store: &'static str) -> (Cluster, tempfile::TempDir) {
     let mut cluster = Cluster::start(Spec { members: 1, log_store, ..Spec::default() }).await;
     let earlier = tempfile::tempdir().expect("a temporary directory");
@@ -51,7 +52,7 @@ fn refuses(cluster: &Cluster, what: &str, damage: impl FnOnce(&Path)) {
     assert!(refused.stderr.contains("docs/runbook.md"), "{what}: {refused:?}");
 }
 
-/// The segment files with content, oldest first.
+/// Returns the non-empty segment files, oldest first.
 fn segments(log: &Path) -> Vec<PathBuf> {
     let files =
         fs::read_dir(log.join("wal")).expect("a directory").map(|entry| entry.expect("a file").path());

@@ -1,4 +1,4 @@
-//! A member that cannot start exits soon, and prints what to do about it.
+//! A member that cannot start exits promptly and explains how to fix the problem.
 
 use std::{fs, net::TcpListener, process::Command};
 

@@ -1,4 +1,4 @@
-//! Garbage and idle connections at both ports, and peer calls meant for another cluster or member.
+//! Garbage and idle connections on both ports, and peer calls meant for another cluster or member.
 
 use std::time::Duration;
 

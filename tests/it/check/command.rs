@@ -1,4 +1,4 @@
-//! Tests `quorate check` as a script sees it.
+//! Tests the output and exit codes of `quorate check`.
 
 use std::{fs, path::Path};
 
@@ -56,7 +56,7 @@ fn a_report_and_exports_are_written() {
     assert!(fs::read_to_string(&report).expect("a report").contains("split-brain-lock"));
     let register = file("register.edn");
     check("stale-read.jsonl", &["--export", "edn", "--key", "a", "--out", &register]).expect(0);
-    // The exported history can be read, and has the same verdict.
+    // The exported history can be read back and gets the same verdict.
     cli::run(&["check", &register]).expect(1);
     let lists = file("lists.edn");
     check("write-skew.edn", &["--export", "edn", "--out", &lists]).expect(0);
@@ -68,7 +68,7 @@ fn a_report_and_exports_are_written() {
     check("write-skew.edn", &["--export", "edn", "--key", "1", "--out", &lists]).expect(3);
 }
 
-/// Writes a file and checks it.
+/// Writes `text` to a file and runs `quorate check` on it.
 fn check_text(dir: &Path, name: &str, text: impl AsRef<[u8]>) -> Done {
     let file = dir.join(name);
     fs::write(&file, text).expect("written");
@@ -97,7 +97,7 @@ fn a_run_that_proves_nothing_is_void() {
             "{output:#}"
         );
     }
-    // The file has nothing that this model describes.
+    // The history has no operations that the lock model applies to.
     let text = check("stale-register-good.edn", &["--model", "lock"]).expect(2).stdout;
     assert!(text.starts_with("void: the history proves nothing: no other tier found anything"), "{text}");
 }

@@ -5,7 +5,7 @@ use quorate_check::{
     format::{self, Format},
 };
 
-/// Returns the fenced code blocks in a language.
+/// Returns the document's fenced code blocks for `language`.
 fn examples(language: &str) -> Vec<String> {
     let text = include_str!("../../../docs/history-format.md");
     let fence = format!("```{language}\n");

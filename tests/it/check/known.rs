@@ -1,7 +1,7 @@
 //! Known histories, each named after its anomaly, and a valid variant of each.
 //!
-//! The histories are written for readers: as few calls as possible, in Jepsen's format where it can
-//! express them.
+//! The histories are meant to be read by people, so they have as few calls as possible. They use
+//! Jepsen's format where it can express them.
 
 use std::{fs, path::PathBuf};
 

@@ -1,4 +1,4 @@
-//! Tests known anomalies by name, with the operations that prove them.
+//! Tests that the checker names each known anomaly and reports the operations that prove it.
 
 use quorate_check::{
     Findings, History, Options, Verdict, check,
@@ -21,7 +21,7 @@ impl Script {
         Script { history: History { about, ..History::default() } }
     }
 
-    /// Adds an answered operation. The session is that of the process.
+    /// Adds a successful operation. The process id doubles as the session id.
     fn ok(mut self, process: u64, (call, ret): (u64, u64), action: Action) -> Self {
         self.push(process, (call, ret), action, Outcome::Ok);
         self
@@ -116,8 +116,7 @@ fn cas(key: &str, old: &str, new: &str) -> Action {
     Action::Cas { key: key.into(), old: Some(old.into()), new: new.into(), swapped: Some(true) }
 }
 
-/// Creates a read that found a value with this modification revision; 0 if the answer does not
-/// contain it.
+/// Creates a read that found `value`. `mod_revision` is 0 if the response does not include it.
 fn read(key: &str, value: &str, mod_revision: u64) -> Action {
     let found = Found { value: value.into(), mod_revision, ..Found::default() };
     Action::Read { key: key.into(), found: Some(Some(found)) }
@@ -404,7 +403,7 @@ fn beside_an_unknown_write(operation: Action) -> Script {
         .at(4)
 }
 
-/// Reads `c` with this version of the key.
+/// Adds a read that returns `c` at the given key version.
 fn read_version(script: Script, version: u64) -> Script {
     let found = Found { value: "c".into(), mod_revision: 4, create_revision: 2, version };
     script.ok(1, (7, 8), Action::Read { key: "k".into(), found: Some(Some(found)) }).at(4)

@@ -26,7 +26,7 @@ struct World {
 }
 
 /// Returns whether some order of the operations respects real time and explains every answer.
-/// Operations with unknown outcomes may be part of it or not.
+/// Operations with unknown outcomes can be included or left out.
 pub fn is_linearizable(history: &History, by: By<'_>) -> bool {
     let operations: Vec<&Operation> =
         history.operations.iter().filter(|operation| operation.is_ok() || operation.is_unknown()).collect();
@@ -54,7 +54,7 @@ fn extend(operations: &[&Operation], placed: &mut [bool], world: &World, by: By<
     false
 }
 
-/// Returns the state after the operation, if its answer fits.
+/// Returns the state after the operation, or `None` if its answer contradicts the state.
 fn apply(operation: &Operation, world: &World, by: By<'_>) -> Option<World> {
     let mut next = world.clone();
     let mut attempt = Attempt { world: &mut next, by, fits: true };
@@ -72,7 +72,7 @@ fn apply(operation: &Operation, world: &World, by: By<'_>) -> Option<World> {
 struct Attempt<'a> {
     world: &'a mut World,
     by: By<'a>,
-    /// Whether the answer fits so far.
+    /// Whether the answer is consistent with the state so far.
     fits: bool,
 }
 

@@ -29,8 +29,8 @@ fn is_violated(findings: &Findings, tiers: &[&str]) -> bool {
     tiers.any(|tier| tier.verdict == Verdict::Violated)
 }
 
-/// Returns whether the checker found no violation and judged everything. A small history may prove
-/// nothing.
+/// Returns whether the checker found no violation and left nothing undecided. A void verdict is
+/// accepted because a small history may prove nothing.
 fn is_valid(findings: &Findings) -> bool {
     matches!(findings.verdict(), Verdict::Ok | Verdict::Void)
 }
@@ -79,8 +79,8 @@ fn values_agree_with_brute_force() {
     eprintln!("{good} good, {bad} bad");
 }
 
-/// Without revisions, keys that operations use together are judged by their values together. This
-/// must agree exactly with a search over the values of all keys.
+/// Without revisions, keys that appear in the same operation are checked jointly by value. The
+/// verdict must agree exactly with a search over the values of all keys.
 #[test]
 fn values_of_several_keys_agree_with_brute_force() {
     let (mut good, mut bad) = (0, 0);
@@ -133,8 +133,8 @@ fn revisions_agree_with_brute_force() {
     eprintln!("{good} good, {bad} bad");
 }
 
-/// A part of a valid history is valid, if it is marked as incomplete and starts at a time without
-/// open operations.
+/// A suffix of a valid history is valid if it is marked as incomplete and starts when no operation
+/// is in flight.
 #[test]
 fn a_part_of_a_valid_history_has_no_violations() {
     let mut parts = 0;
@@ -158,8 +158,8 @@ fn a_part_of_a_valid_history_has_no_violations() {
     assert!(parts > histories() / 100, "only {parts} parts");
 }
 
-/// Stale answers are counted, but they are no violations at levels that allow them. The same holds
-/// for keys that vanish with their lease, at revisions that no answer contains.
+/// Stale reads are counted, but they are not violations at levels that allow them. Nor is it a
+/// violation if a key vanishes with its lease at a revision that no response reports.
 #[test]
 fn stale_answers_at_weak_levels_are_no_violations() {
     let mut stale = 0;

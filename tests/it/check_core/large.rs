@@ -188,8 +188,8 @@ fn measure(load: Load, options: &Options) -> Findings {
     findings
 }
 
-/// Generates `n` writes with unknown outcomes, and answers that only certain orders of some of them
-/// could explain.
+/// Generates `n` writes with unknown outcomes, followed by results that force the checker to search
+/// the subsets and orderings of those writes.
 fn undecidable(n: u64) -> History {
     let mut operations = Vec::new();
     let mut add = |(call, ret): (u64, u64), action: Action, outcome: Outcome| {

@@ -1,4 +1,4 @@
-//! Tests that changes without a meaning for the history do not change its verdict.
+//! Tests that a history keeps its verdict under transformations that preserve its meaning.
 
 use std::sync::Arc;
 

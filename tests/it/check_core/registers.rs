@@ -17,7 +17,7 @@ const INTERVAL: u64 = 1_000;
 
 type State = HashMap<Text, Text>;
 
-/// A store that executes one transaction after another.
+/// A store that executes transactions serially.
 struct Store {
     random: StdRng,
     state: State,
@@ -57,7 +57,7 @@ impl Store {
         steps
     }
 
-    /// Runs two transactions that each read what the other one writes, and see the same state.
+    /// Runs two transactions against the same state. Each reads the key that the other writes.
     fn write_skew(&mut self) -> [Vec<Step>; 2] {
         let before = self.state.clone();
         let mut state = before.clone();
@@ -71,7 +71,7 @@ impl Store {
     }
 }
 
-/// Generates transactions of `clients` clients. One in 20 has an unknown outcome. With `skew`, two
+/// Generates transactions for `clients` clients. One in 20 has an unknown outcome. With `skew`, two
 /// transactions in the middle do not see each other's writes.
 fn generate((transactions, clients): (u64, u64), skew: bool) -> History {
     let mut store = Store { random: StdRng::seed_from_u64(3), state: State::new(), writes: 0 };
@@ -98,7 +98,7 @@ fn generate((transactions, clients): (u64, u64), skew: bool) -> History {
     History { about, operations, ..History::default() }
 }
 
-/// Removes the answer.
+/// Clears the results of a transaction, as if no response had arrived.
 fn forget(action: &mut Action) {
     if let Action::Txn { steps, applied, .. } = action {
         *applied = None;

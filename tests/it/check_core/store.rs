@@ -1,4 +1,4 @@
-//! A small store with one clock and optional bugs, and random histories of it.
+//! Generates random histories from a small model store with a single clock and optional bugs.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,9 +26,9 @@ pub struct Shape {
     pub weak: u32,
     /// Whether written values are unique.
     pub unique: bool,
-    /// Whether some keys are attached to a lease that ends now and then.
+    /// Whether some keys are attached to a lease that occasionally expires.
     pub leases: bool,
-    /// Whether there are range reads, and transactions over several keys.
+    /// Whether to include range reads and multi-key transactions.
     pub several: bool,
 }
 
@@ -162,7 +162,7 @@ impl Store {
         self.states.last().cloned().unwrap_or_default()
     }
 
-    /// Deletes all keys of the lease in one revision.
+    /// Deletes all keys attached to the lease in one revision.
     fn end_lease(&mut self) {
         let (revision, mut state) = self.now();
         let before = state.len();
@@ -195,7 +195,7 @@ impl Store {
             operation.level = Some([Level::Eventual, Level::LeaderLocal][random.random_range(0..2)]);
         }
         if bug == 0 || bug == 1 || is_weak {
-            // Uses an old state. A write on it is lost, or overwrites changes that it did not see.
+            // Use a stale state. A write based on it is lost or overwrites changes that it did not see.
             (revision, state) = self.states[random.random_range(0..self.states.len())].clone();
         }
         if operation.is_unknown() && random.random_range(0..2) == 0 {

@@ -9,7 +9,7 @@ use tokio::{
 
 use super::super::api_server::{self, Member};
 
-/// Sends a request, and returns the connection to read the answer.
+/// Sends a request and returns the connection, from which the caller reads the response.
 async fn send(member: &Member, request: &str, body: &str) -> BufReader<TcpStream> {
     let mut stream = TcpStream::connect(&member.address).await.expect("a connection");
     let length = body.len();
@@ -29,7 +29,7 @@ async fn next(lines: &mut Lines<BufReader<TcpStream>>) -> String {
     }
 }
 
-/// Puts `count` keys with the prefix `a` and a value of a megabyte.
+/// Writes `count` 1 MB values under the key prefix `a`.
 async fn put_megabytes(member: &Member, count: usize) {
     let client = Client::connect([&member.address]).expect("an endpoint");
     for number in 0..count {
@@ -37,7 +37,7 @@ async fn put_megabytes(member: &Member, count: usize) {
     }
 }
 
-/// Returns the status and the body.
+/// Sends a request and returns the response's status code and body.
 async fn answer(member: &Member, request: &str, body: &str) -> (String, String) {
     let mut text = String::new();
     send(member, request, body).await.read_to_string(&mut text).await.expect("an answer");

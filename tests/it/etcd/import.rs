@@ -1,4 +1,4 @@
-//! `quorate import`. The source is another Quorate, through its etcd API.
+//! Tests `quorate import`. The source is another Quorate cluster, accessed through its etcd API.
 
 use std::{process::Child, time::Duration};
 
@@ -16,7 +16,7 @@ struct Import(Child);
 
 impl Import {
     fn start(from: &Member, to: &Member) -> Import {
-        // Nothing listens at the first endpoint.
+        // Nothing listens on the first endpoint.
         let sources = format!("127.0.0.1:1,{}", from.address);
         let arguments = ["import", "--from-etcd", &sources, "--endpoints", &to.address];
         Import(cli::command().args(arguments).spawn().expect("the program starts"))

@@ -1,4 +1,5 @@
-//! What etcd clients gain through metadata: read levels, evidence, fencing and sessions.
+//! Tests the features that etcd clients can access through gRPC metadata: read levels, evidence,
+//! fencing and sessions.
 
 use tonic::{Request, Response, Status, client::Grpc, metadata::MetadataMap};
 

@@ -1,7 +1,7 @@
-//! The etcd API against one member in this process.
+//! Tests the etcd API against a single in-process member.
 //!
-//! `recorded/` holds the answers of a real etcd, from its conformance suite. Each request is sent as it was
-//! recorded, and the answer must be the same.
+//! `recorded/` contains a real etcd server's responses to the conformance suite. Each request is replayed as
+//! recorded and must get the same response.
 
 mod gateway;
 mod import;
@@ -28,14 +28,14 @@ async fn call(
     grpc.unary(tonic::Request::new(request), path.parse().expect("a path"), Codec::new(method)).await
 }
 
-/// A scenario of the conformance suite.
+/// A scenario from the conformance suite.
 struct Scenario<'a> {
     name: &'a str,
-    /// Each request with its answer.
+    /// The requests, each with its recorded response.
     steps: Vec<(&'a str, String)>,
 }
 
-/// Parses a file: `## ` begins a scenario, `> ` a request, and two spaces a line of its answer.
+/// Parses a recording. `## ` starts a scenario and `> ` a request. Response lines are indented by two spaces.
 fn scenarios(text: &str) -> Vec<Scenario<'_>> {
     let mut scenarios: Vec<Scenario<'_>> = Vec::new();
     for line in text.lines() {
@@ -56,13 +56,13 @@ fn scenarios(text: &str) -> Vec<Scenario<'_>> {
     scenarios
 }
 
-/// Sends a request without recording it.
+/// Sends a setup request, which must succeed. Its response is not compared with a recording.
 async fn prepare(member: &Member, names: &Names, request: &str) -> DynamicMessage {
     let (method, message) = text::request(request, names);
     call(&member.channel, &method, message).await.expect(request).into_inner()
 }
 
-/// Deletes everything, so that a scenario finds the same state as when it was recorded.
+/// Deletes everything so that a scenario starts from the state in which it was recorded.
 async fn reset(member: &Member) -> Names {
     let mut names = Names::default();
     let leases = prepare(member, &names, "Lease.LeaseLeases").await;
@@ -77,7 +77,7 @@ async fn reset(member: &Member) -> Names {
     names
 }
 
-/// Returns the steps whose answer differs from that of etcd.
+/// Replays a scenario and returns the steps whose response differs from etcd's.
 async fn differences(member: &Member, scenario: Scenario<'_>) -> Vec<String> {
     let (mut names, mut found) = (reset(member).await, Vec::new());
     for (request, expected) in scenario.steps {
@@ -114,7 +114,7 @@ async fn requests_get_the_answers_of_etcd() {
     assert!(pool().services().len() >= 8);
 }
 
-/// Kubernetes reads no further part once it has as many pairs as it asked for.
+/// Kubernetes stops reading the stream once it has as many pairs as it requested.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_pairs_of_a_stream_come_with_its_header() {
     let (member, names) = (api_server::start().await, Names::default());

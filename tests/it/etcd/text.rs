@@ -1,6 +1,6 @@
-//! The text form of requests and answers in the conformance suite: `name=value` for a field, and
-//! `name{…}` for a message in one. Revisions are relative to the start of a scenario, as in `+3`. What every
-//! server chooses for itself is replaced by its name, as in `<hash>` and `lease-1`.
+//! The conformance suite's text format for requests and responses: `name=value` for a scalar field and
+//! `name{…}` for a nested message. Revisions are relative to the start of a scenario, as in `+3`.
+//! Server-generated values are replaced by placeholders, such as `<hash>` and `lease-1`.
 
 use std::{iter::Peekable, str::Chars, sync::LazyLock};
 
@@ -26,7 +26,7 @@ const REVISIONS: [&str; 10] = [
     "max_create_revision",
     "start_revision",
 ];
-/// Only their presence is compared.
+/// Fields whose values vary between servers. Only their presence is compared.
 const CHOSEN_BY_SERVER: [&str; 10] = [
     "version",
     "dbSize",
@@ -39,7 +39,7 @@ const CHOSEN_BY_SERVER: [&str; 10] = [
     "peerURLs",
     "clientURLs",
 ];
-/// Newer releases of etcd have these fields.
+/// Fields that exist only in newer etcd releases. They are not compared.
 const NEWER: [&str; 4] = ["storageVersion", "dbSizeQuota", "downgradeInfo", "hash_revision"];
 /// Lists without a defined order.
 const UNORDERED: [&str; 3] = ["keys", "leases", "alarms"];
@@ -52,7 +52,7 @@ pub fn pool() -> &'static DescriptorPool {
     &POOL
 }
 
-/// What stands for the values of this run.
+/// The values that the placeholders stand for in this run.
 #[derive(Default)]
 pub struct Names {
     /// The revision at the start of the scenario, which is `+0`.
@@ -63,7 +63,7 @@ pub struct Names {
 }
 
 impl Names {
-    /// Remembers the id of a lease that the cluster has chosen.
+    /// Records the lease id if the cluster generated one for this request.
     pub fn learn(&mut self, request: &DynamicMessage, answer: &DynamicMessage) {
         let is_grant = request.descriptor().name() == "LeaseGrantRequest";
         if is_grant && request.get_field_by_name("ID").expect("a field").as_i64() == Some(0) {
@@ -153,7 +153,7 @@ impl Parser<'_> {
         }
     }
 
-    /// Reads bytes as Python writes them.
+    /// Parses the contents of a Python bytes literal, up to the closing `quote`.
     fn quoted(&mut self, quote: char) -> Vec<u8> {
         let mut bytes = Vec::new();
         while let Some(next) = self.text.next_if(|next| *next != quote) {
@@ -178,7 +178,7 @@ impl Parser<'_> {
     }
 }
 
-/// Formats an answer: a line for its own fields, and one for each nested message.
+/// Formats a response as one line for its scalar fields and one for each nested message.
 pub fn answer(message: &DynamicMessage, names: &Names, without_leases: bool) -> String {
     let format = Format { names, without_leases };
     let (plain, nested) = format.parts(message);
@@ -207,12 +207,12 @@ pub fn error(status: &Status) -> String {
 
 struct Format<'a> {
     names: &'a Names,
-    /// etcd has changed its mind about the leases of pairs that are read without values.
+    /// Whether to omit lease ids. etcd releases differ on whether keys-only reads return them.
     without_leases: bool,
 }
 
 impl Format<'_> {
-    /// Returns the scalar fields, and the nested messages.
+    /// Formats the scalar fields and the nested messages separately.
     fn parts(&self, message: &DynamicMessage) -> (Vec<String>, Vec<String>) {
         let (mut plain, mut nested) = (Vec::new(), Vec::new());
         let granted = message.get_field_by_name("grantedTTL").and_then(|ttl| ttl.as_i64()).unwrap_or(0);
@@ -271,7 +271,7 @@ impl Format<'_> {
         }
     }
 
-    /// A header inside of a transaction has only a revision.
+    /// Formats a header. Headers nested in a transaction have only a revision.
     fn header(&self, header: &DynamicMessage) -> String {
         let number = |name| header.get_field_by_name(name).expect("a field").into_owned();
         let revision = self.revision(number("revision").as_i64().expect("a number"));
@@ -310,7 +310,7 @@ pub fn member(answer: &DynamicMessage) -> u64 {
     header_of(answer).get_field_by_name("member_id").expect("a field").as_u64().expect("a number")
 }
 
-/// Encodes requests, and decodes the answers of one method.
+/// Encodes requests and decodes responses for one method.
 pub struct Codec(MessageDescriptor);
 
 impl Codec {

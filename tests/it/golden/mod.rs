@@ -1,8 +1,8 @@
 //! Golden scripts: transcripts of commands and their results. Each script runs on the memory engine
 //! and on sled, which must give identical output.
 //!
-//! `UPDATE_GOLDENFILES=1 cargo nextest run golden` rewrites the expected output. Review the
-//! difference before you commit it.
+//! `UPDATE_GOLDENFILES=1 cargo nextest run golden` rewrites the expected output. Review the diff
+//! before you commit it.
 
 mod parse;
 mod store;
@@ -30,7 +30,8 @@ fn memory() -> Arc<dyn Engine> {
     Arc::new(MemoryEngine::default())
 }
 
-/// Opens new sled databases in a temporary directory, which is deleted with the returned closure.
+/// Returns a closure that opens new sled databases in a temporary directory. Dropping the closure
+/// deletes the directory.
 fn sled() -> impl FnMut() -> Arc<dyn Engine> {
     let dir = tempfile::tempdir().expect("a directory");
     let mut count = 0;

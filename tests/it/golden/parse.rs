@@ -8,7 +8,7 @@
 //!          [min-mod=N] [max-mod=N] [min-create=N] [max-create=N]
 //! compare  value|version|create|mod|lease KEYS =|!=|>|< OPERAND
 //! txn      txn [if "COMPARE"…] [then "OP"…] [else "OP"…], where OP is put, del, get, or txn NAME
-//! of a `let`
+//!          (a transaction defined by `let`)
 //! ```
 
 use std::collections::BTreeMap;

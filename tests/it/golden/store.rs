@@ -1,4 +1,4 @@
-//! Runs the commands of a script on one store, and describes their results.
+//! Runs a script's commands against one store and formats the results.
 
 use std::{fmt::Write, sync::Arc};
 
@@ -26,7 +26,7 @@ pub struct Store {
     batch: Option<ApplyBatch>,
     named: Named,
     pinned: Option<PinnedSnapshot>,
-    /// Session of the next command. The guards also apply only to that command.
+    /// The session for the next command. Like `guards`, it applies to that command only.
     session: Option<SessionSeq>,
     guards: Vec<Guard>,
 }
@@ -154,7 +154,7 @@ impl Store {
         Ok(format!("{out}hash {hash:032x}\n"))
     }
 
-    /// Reads the whole history of some keys, with a limit on the bytes of each read.
+    /// Reads the full history of a key range, with a byte limit on each read.
     fn history(&self, tokens: &[&str]) -> Result<String, String> {
         let [range, from, size] = tokens else { return Err("history KEYS FROM BYTES".into()) };
         let (keys, bytes_max) = (parse::keys(range), size.parse().map_err(text)?);
@@ -257,8 +257,7 @@ impl Store {
         self.view()
     }
 
-    /// Takes a snapshot, or uses the pinned one. Loads it into a new engine, and continues with
-    /// that.
+    /// Loads the pinned snapshot, or a new one, into a fresh engine and switches to that engine.
     fn snapshot(&mut self) -> Result<String, String> {
         let pinned = self.pinned.take().unwrap_or_else(|| self.machine.pin());
         let mut bytes = Vec::new();
@@ -289,7 +288,7 @@ fn bytes(bytes: &[u8]) -> String {
     }
 }
 
-/// `key=value @create..mod vversion`
+/// Formats a pair as `key=value @create..mod vversion`.
 fn pair(kv: &KeyValue) -> String {
     let lease = if kv.lease == 0 { String::new() } else { format!(" lease {}", kv.lease) };
     let (key, value) = (bytes(&kv.key), bytes(&kv.value));

@@ -1,4 +1,4 @@
-//! H6: heartbeats can wait for a disk sync, so the configured timings must keep minimum ratios.
+//! H6: heartbeats can be delayed by a disk sync, so the configured timings must satisfy minimum ratios.
 
 use std::time::Duration;
 

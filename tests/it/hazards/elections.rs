@@ -30,7 +30,7 @@ use crate::{
     support::{SOON, eventually},
 };
 
-/// The state of a member that restarts with a log in which it was elected in term 3.
+/// Restarts a member whose log shows that it was elected in term 3, and returns its Raft state.
 async fn state_after_restart(config: &Config, settings: openraft::Config) -> ServerState {
     let elected = log::Vote { term: 3, node_id: 1, committed: true };
     let log = log_store(disk_with(config, elected).await.open_threaded().expect("a log"));

@@ -1,5 +1,5 @@
-//! Parts of a single Raft member: a disk that the test syncs by hand, and peers that acknowledge
-//! everything.
+//! Fixtures for a single Raft member: a disk that the test syncs manually, and peers that
+//! acknowledge everything.
 
 use std::{collections::BTreeMap, future::Future, marker::PhantomData, pin::pin, sync::Arc, time::Duration};
 

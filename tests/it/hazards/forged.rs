@@ -1,5 +1,5 @@
-//! Messages that no honest member sends, from one with the right ids. Each is refused with a reason,
-//! changes nothing, and stops nothing.
+//! Tests messages that carry valid ids but that no correct member would send. The receiver must refuse each
+//! one with a reason, leave its state unchanged and keep running.
 
 use futures::stream;
 use quorate::raft::{
@@ -13,7 +13,7 @@ use crate::support::{SOON, eventually};
 
 const GREATEST: u64 = u64::MAX;
 
-/// A message with the call that takes it.
+/// A forged message. The variant selects the RPC that delivers it.
 enum Forged {
     Vote(pb::VoteRequest),
     PreVote(pb::VoteRequest),
@@ -43,8 +43,8 @@ impl PeerCaller {
     }
 }
 
-/// Messages of member 2 to a member in `term` whose last entry is `index`, each with a part of the
-/// expected refusal.
+/// Returns forged messages from member 2, each with a substring of the expected error. The receiver
+/// is in `term`, and its log ends at `index`.
 fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
     let vote = |term, committed| Some(pb::Vote { term, node_id: 2, committed });
     let of_another = |committed| Some(pb::Vote { term, node_id: 3, committed });
@@ -88,7 +88,7 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forged_message_is_refused_and_changes_nothing() {
     let mut members = Members::start(|_| ()).await;
-    // Only then does a member know that its log is complete.
+    // A member knows that its log is complete only after this delay.
     tokio::time::sleep(members.config(1).election_timeout_max * 2).await;
     for to in [1, 3] {
         let (term, last) = (members.node(to).header("").term, members.node(to).status().await.last_log_index);
@@ -106,7 +106,7 @@ async fn a_forged_message_is_refused_and_changes_nothing() {
     let refused = stranger.forge(Forged::Vote(campaign)).await.expect_err("no member");
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
 
-    // Votes are stored. Nothing of this must come back with a restart.
+    // Votes are persisted, so check that no forged vote resurfaces after a restart.
     members.stop_all().await;
     for id in 1..=3 {
         members.restart(id, |_| ()).await.expect("a restart");

@@ -1,5 +1,5 @@
-//! S3: openraft's core panics if it is about to apply entries that an accepted, but not yet installed
-//! snapshot has purged (openraft issue 2116).
+//! S3: openraft's core panics if it is about to apply entries that were purged for a snapshot it has accepted
+//! but not yet installed (openraft issue 2116).
 
 use std::pin::pin;
 
@@ -13,7 +13,7 @@ use super::{
 };
 use crate::support::{SOON, eventually};
 
-/// The last entries of the two snapshots.
+/// The last log index in each of the two snapshots.
 const FIRST: u64 = 4;
 const SECOND: u64 = 10;
 
@@ -42,8 +42,8 @@ impl Follower {
         .await
     }
 
-    /// Lets Raft handle an append of `entries` after `prev`. The answer comes only when the disk has
-    /// synced.
+    /// Submits an append of `entries` after `prev` and waits until Raft has handled it. Does not wait for the
+    /// response, which requires a disk sync.
     async fn append(&self, term: u64, prev: u64, entries: Vec<Entry>) {
         let request = AppendEntriesRequest::<TypeConfig> {
             vote: leader(term),
@@ -60,7 +60,7 @@ impl Follower {
     }
 
     /// While the first snapshot is being installed, its leader appends four entries. A new leader
-    /// then finds out, with two messages, that the follower has them.
+    /// then sends two appends to discover that the follower has them.
     async fn append_during_the_first_installation(&self) {
         self.has_accepted_snapshot(FIRST).await;
         self.append(TERM, FIRST, (FIRST + 1..=8).map(|index| blank(TERM, index)).collect()).await;

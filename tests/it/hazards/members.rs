@@ -272,7 +272,7 @@ async fn h2_a_restarted_voter_does_not_campaign_during_its_vote_guard() {
 
     let began = Instant::now();
     let quick = |config: &mut Config| {
-        // Without the guard of 1950 ms, it would campaign within 30 to 1000 ms.
+        // Without the 1950 ms vote guard, the member would campaign within 30 to 1000 ms.
         config.heartbeat = Duration::from_millis(10);
         config.election_timeout_min = Duration::from_millis(30);
         config.election_timeout_max = Duration::from_secs(1);
@@ -330,12 +330,11 @@ async fn h5_a_voter_that_lost_its_data_does_not_start_and_the_others_continue() 
     members.ready(3).await;
 }
 
-/// The member's disk shows no damage, but its leader knows which entries it had acknowledged.
+/// The member's disk shows no damage, but its leader knows which entries the member had acknowledged.
 #[tokio::test(flavor = "multi_thread")]
 async fn h5_a_member_restored_from_an_old_copy_stops_and_does_not_start_again() {
     let mut members = Members::start(|_| ()).await;
-    // Not the leader, because a restarted leader forgets which entries the others have
-    // acknowledged.
+    // Pick a follower, because a restarted leader forgets which entries the others have acknowledged.
     let leader = members.leader().await;
     let id = if leader == 3 { 2 } else { 3 };
     members.put(leader, "before").await.expect("a write");

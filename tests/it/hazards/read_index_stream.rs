@@ -1,4 +1,4 @@
-//! Read-index requests share one stream. No request may receive the answer to another one.
+//! Read-index requests share one stream. No request may receive another request's response.
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +17,7 @@ use tonic::{Status, Streaming};
 use super::{fixture::QUIET_PERIOD, members::Recorder};
 use crate::support::{SOON, eventually, ports};
 
-/// A fake leader's read indexes. Records the request ids in order of arrival.
+/// Serves read indexes for a fake leader. Records the request ids in order of arrival.
 #[derive(Clone, Default)]
 pub struct ReadIndexes(Arc<Mutex<Vec<String>>>);
 

@@ -1,4 +1,4 @@
-//! The sender of a snapshot: its deadline, and its reaction to errors of the receiver.
+//! Tests the sending side of a snapshot transfer: its deadline, and how it handles errors from the receiver.
 
 use std::{
     collections::BTreeMap,
@@ -30,7 +30,7 @@ use super::{
 };
 use crate::support::{SOON, eventually, ports};
 
-/// The term that member 1 leads. Its snapshot covers the log up to entry 9.
+/// The term in which member 1 is the leader. Its snapshot covers the log up to entry 9.
 const TERM: u64 = 3;
 
 struct Sender {
@@ -101,8 +101,7 @@ async fn serve_refusals(answer: Status) -> (String, Deadlines) {
     (addr, deadlines)
 }
 
-/// Regression: a limit of 300 s for transfer and installation together made large snapshots fail
-/// forever.
+/// Regression: transfer and installation shared a 300 s deadline, so large snapshots failed on every attempt.
 #[tokio::test]
 async fn a_snapshot_transfer_has_no_total_deadline() {
     let sender = Sender::new();

@@ -26,7 +26,7 @@ use crate::support::{SOON, eventually};
 /// Bytes of data per message.
 const CHUNK: usize = 100;
 
-/// A snapshot of a state with one key, with its metadata.
+/// A snapshot that contains one key, together with its metadata.
 #[derive(Clone)]
 pub struct Image {
     pub bytes: Vec<u8>,
@@ -86,8 +86,8 @@ impl PeerCaller {
         PeerCaller { client: PeerClient::new(channel), envelope }
     }
 
-    /// Requests a vote in a much later term, with a log so long that no voter could refuse because
-    /// of it.
+    /// Requests a vote in a much later term, claiming a log so long that no voter can reject it as
+    /// out of date.
     pub async fn ask_for_vote(&self, pre: bool, transfer: bool) -> Result<pb::VoteReply, Status> {
         let vote = pb::Vote { term: 1_000, node_id: self.envelope.from, committed: false };
         let last = pb::LogId { term: 999, index: 1_000_000 };

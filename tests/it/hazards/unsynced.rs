@@ -110,7 +110,7 @@ async fn h3_control_a_state_machine_that_does_not_wait_answers_before_the_log_is
 }
 
 /// openraft refuses to start on a snapshot that contradicts the log. A crash between publishing the
-/// snapshot and truncating the log would leave that state.
+/// snapshot and truncating the log would cause such a contradiction.
 #[tokio::test]
 async fn a_snapshot_is_published_only_after_the_conflicting_entries_are_off_the_disk() {
     let (log, disk) = Disk::default().open();
@@ -183,7 +183,7 @@ impl LeaderHandler for UnusedNode {
 const CLUSTER: u64 = 7;
 pub const TERM: u64 = 5;
 
-/// Member 1, following member 2 through the peer service. Its disk syncs only when the test says so.
+/// Member 1, following member 2 through the peer service. Its disk syncs only when the test triggers it.
 pub struct Follower {
     pub raft: Raft<Applier>,
     machine_dir: tempfile::TempDir,
@@ -255,7 +255,7 @@ impl Follower {
         PeerCaller::between(&self.addr, Envelope { cluster_id: CLUSTER, from, to: 1 })
     }
 
-    /// Hands a snapshot to Raft without the peer service.
+    /// Hands a snapshot directly to Raft, bypassing the peer service.
     pub async fn install_unprotected(&self, vote: Vote, image: &Image) -> Result<(), String> {
         let last = image.meta().last_log_id.expect("a position").index();
         let path = self.machine_dir.path().join(format!("received-{last}"));

@@ -21,7 +21,7 @@ async fn unary(node: &NodeClient, request: Request) -> Result<Answer, Status> {
     })
 }
 
-/// Clears the fields in which two answers to the same request differ: log positions and times.
+/// Clears the fields that vary between responses to the same request: log positions and timings.
 fn comparable(mut answer: Answer) -> Answer {
     let header = |header: &mut Option<v1::Header>| {
         let header = header.as_mut().expect("a header");
@@ -70,7 +70,7 @@ fn delete(key: &str) -> Request {
     Request::Delete(v1::DeleteRequest { keys, prev_kv: true, ..Default::default() })
 }
 
-/// A transaction that puts a key if it has the value `from`.
+/// A transaction that puts a key if its current value is `from`.
 fn swap(key: &str, from: &str, to: &str) -> Request {
     let Request::Put(put) = put(key, to) else { unreachable!("it is a put") };
     let compare = v1::Compare {
@@ -112,7 +112,7 @@ async fn a_pipelined_request_is_answered_like_a_unary_call() {
     assert_eq!((deleted.deleted, &*deleted.prev_kvs[0].value), (1, &b"1"[..]));
 }
 
-/// Invalid requests with the reason for which each is refused.
+/// Invalid requests, each with the expected error reason.
 fn refused() -> Vec<(&'static str, Request)> {
     let Request::Put(plain) = put("k", "v") else { unreachable!("it is a put") };
     let with =

@@ -1,4 +1,4 @@
-//! The Rust client with pipelines.
+//! Tests pipelining in the Rust client.
 
 use std::{sync::Arc, time::Duration};
 
@@ -8,8 +8,9 @@ use tokio::task::JoinSet;
 
 use crate::support::{cluster::Cluster, setting};
 
-const PATIENT: Duration = Duration::from_secs(20);
 /// Timeout for calls that must survive leader changes.
+const PATIENT: Duration = Duration::from_secs(20);
+/// Creates a client that uses pipelines regardless of how many calls are in flight.
 fn client(cluster: &Cluster, sessions: bool) -> Client {
     let builder = ClientBuilder::new(cluster.endpoints()).sessions(sessions).pipeline_above(0);
     builder.build().expect("a client")

@@ -22,7 +22,7 @@ use crate::support::{
     node::NodeClient,
 };
 
-/// Starts a cluster of one member, for tests that need no peers.
+/// Starts a single-member cluster for tests that need no peers.
 async fn one_member(flags: &[&str]) -> Cluster {
     let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
     Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await
@@ -32,7 +32,7 @@ async fn one_member(flags: &[&str]) -> Cluster {
 struct Pipe {
     messages: mpsc::Sender<v1::PipelineRequest>,
     answers: Streaming<v1::PipelineResponse>,
-    /// Answers of the last message that are not yet returned.
+    /// Answers from the last message that have not been returned yet.
     arrived: std::vec::IntoIter<v1::PipelineAnswer>,
 }
 
@@ -67,7 +67,7 @@ impl Pipe {
         }
     }
 
-    /// Waits for this many answers, and returns them by id.
+    /// Waits for `count` answers and returns them by id.
     async fn answers(&mut self, count: usize) -> BTreeMap<u64, Answer> {
         let mut found = BTreeMap::new();
         while found.len() < count {
@@ -135,7 +135,7 @@ fn read(answer: &Answer) -> &v1::RangeResponse {
     }
 }
 
-/// A read that waits until its timeout, because its revision never comes.
+/// A read that times out waiting for a revision that is never reached.
 fn waiting(id: u64, wait: Duration) -> v1::PipelineCall {
     let request = Some(get("k", Level::Session { min_revision: 1 << 40 }));
     v1::PipelineCall { id, timeout_ms: wait.as_millis() as u64, request, ..Default::default() }

@@ -1,4 +1,4 @@
-//! Order, limits, deadlines and shutdown of a stream.
+//! Tests ordering, limits, deadlines and shutdown of pipeline streams.
 
 use std::time::{Duration, Instant};
 
@@ -80,7 +80,7 @@ async fn calls_above_the_limit_are_refused_one_by_one() {
 async fn a_stream_accepts_more_calls_than_it_executes_at_once() {
     let cluster = one_member(&[]).await;
     let mut pipe = Pipe::open(&cluster.node(1)).await;
-    // One message holds more calls than may run at once. The rest start as permits are released.
+    // One message contains more calls than can run at once. The rest start as permits are released.
     pipe.send((0..3000).map(|id| (id, put(&format!("k{id}"), "v")))).await;
     drop(std::mem::replace(&mut pipe.messages, tokio::sync::mpsc::channel(1).0));
     let answers = pipe.answers(3000).await;
@@ -113,7 +113,7 @@ async fn a_duplicate_id_ends_the_stream_after_the_earlier_answers() {
     assert_eq!((answered, status.code()), (vec![7], Code::InvalidArgument));
     let refused = error(&status);
     assert!(matches!(&refused, Error::Invalid(why) if why.contains("id 7 is in use")), "{refused}");
-    // An id may be used again after its answer.
+    // An id can be reused once its call has been answered.
     let mut pipe = Pipe::open(&node).await;
     for value in ["1", "2"] {
         assert!(written(&pipe.call(put("k", value)).await).header.is_some());

@@ -1,8 +1,8 @@
-//! Reads the formats of the files in `deploy/`, as far as the tests need them.
+//! Minimal parsers for the files in `deploy/`.
 
 use std::{collections::BTreeMap, fs, path::Path};
 
-/// Returns the text of a file of the repository.
+/// Reads a file, given its path relative to the repository root.
 pub fn read(path: &str) -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(path)).expect("a file of the repository")
 }
@@ -14,13 +14,13 @@ pub fn systemd(text: &str) -> BTreeMap<String, String> {
     settings.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
 
-/// What a container runs.
+/// A container's command line and environment.
 pub struct Container {
     pub command: String,
     pub variables: Vec<(String, String)>,
 }
 
-/// Reads ENTRYPOINT, CMD and ENV of the last stage.
+/// Reads ENTRYPOINT, CMD and ENV from the last build stage.
 pub fn container(text: &str) -> Container {
     let joined = text.replace("\\\n", " ");
     let stage = joined.rsplit("\nFROM ").next().expect("a stage");

@@ -1,5 +1,5 @@
-//! Runs the pods of the Kubernetes manifest as processes. Each sees an `/etc/hosts` of the test, so that it
-//! resolves the names of the others like in a cluster.
+//! Runs the pods in the Kubernetes manifest as local processes. The test supplies their `/etc/hosts`, so they
+//! resolve each other by name as they would in Kubernetes.
 
 use std::{
     fs,
@@ -51,14 +51,14 @@ impl Pods {
         self.dir.path().join(format!("{id}.log"))
     }
 
-    /// Publishes the names of pods with the last byte of their address, and no others.
+    /// Rewrites the hosts file to list only `pods`, each given as its id and the last octet of its address.
     fn resolve(&self, pods: &[(u8, u8)]) {
         let line = |(id, host): &(u8, u8)| format!("{} quorate-{id}.quorate\n", address(self.network, *host));
-        // The mounts of running pods follow the file only if it is not replaced.
+        // Overwrite the file in place. The bind mounts of running pods would not see a replacement.
         fs::write(self.hosts(), pods.iter().map(line).collect::<String>()).expect("a file for names");
     }
 
-    /// Starts the container of a pod at an address.
+    /// Starts the container for pod `id` on the address that ends in `host`.
     fn start(&self, id: u8, host: u8) -> Process {
         let mut command = Command::new("unshare");
         command.args(["--map-root-user", "--mount", "sh", "-c", WITH_HOSTS]).arg(self.hosts());
@@ -70,7 +70,7 @@ impl Pods {
             let value = match variable["value"].as_str() {
                 Some("/data") => self.dir.path().join(format!("data-{id}")).display().to_string(),
                 Some(value) => value.replace("0.0.0.0", &address(self.network, host)),
-                // The label with the ordinal of the pod.
+                // This variable comes from the label that contains the pod's ordinal.
                 None => id.to_string(),
             };
             command.env(variable["name"].as_str().expect("a name"), value);

@@ -1,8 +1,8 @@
-//! Starts members with the command lines, variables and configurations of the files in `deploy/`, as they
-//! are written there. `scripts/check-deploy.sh` checks the files against their schemas.
+//! Starts members with the exact command lines, environment variables and configurations found in `deploy/`.
+//! `scripts/check-deploy.sh` validates those files against their schemas.
 //!
-//! Every test has loopback addresses of its own, `127.A.B.1` and so on, so the ports of the files are
-//! free. Only the path of the program, the data directory and the addresses to listen on are replaced.
+//! Each test has its own loopback addresses (`127.A.B.1` and so on), so the configured ports are free. Only
+//! the binary's path, the data directory and the listen addresses are replaced.
 
 mod files;
 mod kubernetes;
@@ -26,13 +26,13 @@ use crate::support::{
     eventually, http,
 };
 
-/// The client port in all files.
+/// The client port that all deployment files use.
 const CLIENTS: u16 = 7401;
 
-/// The time after `shutdown_timeout` within which the process ends in any case (`cli/watchdog`).
+/// The longest that the process can keep running after `shutdown_timeout` expires (`cli/watchdog`).
 const EXIT_TIME_MAX: Duration = Duration::from_secs(6);
 
-/// Returns the first three bytes of loopback addresses that no other test uses.
+/// Picks a random loopback subnet, to avoid collisions with other tests, and returns its first three octets.
 fn network() -> [u8; 3] {
     [127, rand::random_range(1..=255), rand::random()]
 }
@@ -41,7 +41,7 @@ fn address([a, b, c]: [u8; 3], host: u8) -> String {
     Ipv4Addr::new(a, b, c, host).to_string()
 }
 
-/// A running process. Killed when it is dropped.
+/// A child process that is killed on drop.
 struct Process(Child);
 
 impl Process {
@@ -84,7 +84,7 @@ async fn wait_for_probe(host: &str, path: &str) {
     .await;
 }
 
-/// Splits a command line of a file, and checks that it runs the installed program.
+/// Checks that a command line runs the installed binary, and returns its arguments.
 fn installed_program(line: &str) -> Vec<String> {
     let mut words = line.split_whitespace().map(str::to_owned);
     assert_eq!(words.next().as_deref(), Some("/usr/bin/quorate"), "{line}");

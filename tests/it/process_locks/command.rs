@@ -78,13 +78,13 @@ async fn lock_runs_a_command_with_key_and_token_and_returns_its_exit_code() {
     cluster.cli(&["lock", "--permits", "10000000", "job", "--", "true"]).expect(2);
     cluster.cli(&["lock", "--ttl", "0s", "job", "--", "true"]).expect(2);
     cluster.cli(&["lock"]).expect(2);
-    // This lock has the name of a subcommand. An option before the name makes it unambiguous.
+    // This lock has the same name as a subcommand. An option before the name makes it unambiguous.
     cluster.cli(&["lock", "--ttl", "2s", "inspect", "--", "true"]).expect(0);
     cluster.cli(&["lock", "inspect", "job"]).expect(1);
 }
 
-/// Some container runtimes start processes like this: their group and session have no number in the
-/// container.
+/// Some container runtimes start a process whose process group and session have no id in the
+/// container's PID namespace.
 #[tokio::test]
 async fn a_lock_works_where_its_group_and_session_have_no_number() {
     let isolated = ["--map-root-user", "--pid", "--fork", "--mount-proc"];
@@ -154,8 +154,8 @@ async fn a_signal_ends_the_command_and_all_its_descendants() {
     cluster.cli(&["lock", "inspect", "sig"]).expect(1);
 }
 
-/// Starts `quorate lock NAME` with a command that runs until it is ended, and returns the id of a
-/// process that the command has started.
+/// Starts `quorate lock NAME` with a long-running command. Returns the holder and the PID of one of
+/// the command's children.
 async fn lock_with_descendant(cluster: &Cluster, arguments: &[&str], dir: &Path) -> (Started, u32) {
     let output = dir.join(arguments.concat());
     let script = format!("sleep 600 & echo $! > {}; wait", output.display());
@@ -179,7 +179,7 @@ async fn every_signal_that_can_be_caught_ends_the_command() {
     }
 }
 
-/// The lock is free once its lease has ended. No process of the former holder must be left then.
+/// The lock is free once its lease expires. By then, all of the former holder's processes must be gone.
 #[tokio::test]
 async fn a_command_does_not_outlive_a_holder_that_is_killed_or_stopped() {
     let cluster = Cluster::three().await;
@@ -202,7 +202,7 @@ async fn descendants_of_a_command_do_not_outlive_the_lock() {
     assert!(!is_running(done.stdout.trim().parse().expect("a process id")));
 }
 
-/// `timeout`, and shells with job control, move processes to groups of their own.
+/// `timeout` and shells with job control move processes into their own process groups.
 #[tokio::test]
 async fn descendants_in_other_groups_do_not_outlive_the_lock() {
     let cluster = Cluster::three().await;
@@ -223,7 +223,7 @@ async fn descendants_in_other_groups_do_not_outlive_the_lock() {
     }
 }
 
-/// The notes of `lock` failed, and ended it with exit code 0.
+/// Regression: `lock` exited with code 0 when it failed to print a status message.
 #[tokio::test]
 async fn a_closed_standard_error_does_not_matter() {
     let cluster = Cluster::three().await;
@@ -235,7 +235,7 @@ async fn a_closed_standard_error_does_not_matter() {
     assert_eq!(late.stderr(writer).status().expect("the program starts").code(), Some(1));
 }
 
-/// `script` runs the command on a new terminal, and types what it reads.
+/// `script` runs the command in a new pseudo-terminal and forwards its own standard input as keystrokes.
 #[tokio::test]
 async fn a_command_under_a_lock_reads_from_the_terminal() {
     let cluster = Cluster::three().await;
@@ -288,7 +288,7 @@ async fn a_command_that_ignores_signals_is_killed_before_its_lock_expires() {
     prepared.stderr(Stdio::null()).stdout(Stdio::null());
     let stopping = async {
         written_line(&started).await;
-        // Paused members answer no keep-alives.
+        // Paused members do not answer keep-alives.
         let frozen: Vec<NodeId> = cluster.ids();
         frozen.iter().for_each(|id| cluster.pause(*id));
         Instant::now()

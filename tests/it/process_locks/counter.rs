@@ -3,7 +3,7 @@
 //! the counter exact. Without guards, increments are lost, because a suspended holder does not know
 //! that it has lost the lock.
 //!
-//! The long run is `QUORATE_COUNTER_CLIENTS=16 QUORATE_COUNTER_INCREMENTS=2000`.
+//! For a long run, set `QUORATE_COUNTER_CLIENTS=16 QUORATE_COUNTER_INCREMENTS=2000`.
 
 use std::time::{Duration, Instant};
 
@@ -22,10 +22,10 @@ const TTL: Duration = Duration::from_secs(2);
 /// leases.
 const SUSPENDED: Duration = Duration::from_millis(4500);
 
-/// Time between two kills of the leader.
+/// Time between leader kills.
 const KILL_EVERY: Duration = Duration::from_secs(8);
 
-/// The counts of one run.
+/// Statistics for one run.
 struct Outcome {
     acknowledged: u64,
     counted: u64,
@@ -113,7 +113,7 @@ async fn read(client: &Client, key: &'static str) -> u64 {
     answer.value().map_or(0, |value| String::from_utf8_lossy(value).parse().expect("a number"))
 }
 
-/// The counts of one client.
+/// Statistics for one client.
 #[derive(Default)]
 struct Counted {
     acknowledged: u64,
@@ -123,7 +123,7 @@ struct Counted {
 
 struct Counter {
     client: Client,
-    /// The same client. Its keep-alives can be stalled.
+    /// A wrapper around `client` whose keep-alives can be stalled.
     store: StalledLeases<Client>,
     key: &'static str,
     with_guard: bool,
@@ -132,8 +132,8 @@ struct Counter {
 impl Counter {
     async fn count(self, number: u64, increments: u64) -> Counted {
         let mut counted = Counted::default();
-        // Each client is suspended once, at a different increment. In a long run, once every 500
-        // increments.
+        // Each client is suspended once, at a different increment. In a long run, this repeats
+        // every 500 increments.
         let suspends_at = |turn: u64| turn % 500 == (3 + number) % increments.clamp(1, 500);
         let mut suspended_at = None;
         while counted.acknowledged < increments {
@@ -162,7 +162,7 @@ impl Counter {
         written
     }
 
-    /// A process may be suspended between its read and its write for any time, and no check before
+    /// A process can be suspended indefinitely between its read and its write, and no check before
     /// the write can detect that.
     async fn add_one(&self, guard: &LockGuard<StalledLeases<Client>>, suspends: bool) -> Result<(), Error> {
         let value = read(&self.client, self.key).await + 1;

@@ -1,4 +1,4 @@
-//! Clients pass a lock around while members are killed. The long run is `QUORATE_HANDOVERS=1000`.
+//! Clients pass a lock around while members are killed. For a long run, set `QUORATE_HANDOVERS=1000`.
 
 use std::{
     sync::{
@@ -21,13 +21,13 @@ use crate::support::{SOON, cluster::Cluster, load::connect, random, setting};
 const CLIENTS: usize = 6;
 const TTL: Duration = Duration::from_secs(3);
 
-/// Upper limit for one wait. It covers some elections, some expired leases, and all other clients
-/// in the queue. A longer wait means that a waiter was forgotten.
+/// Upper bound on one wait. It allows for a few elections, a few expired leases, and all other
+/// clients in the queue. A longer wait means that a waiter was forgotten.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// Observations of all clients.
+/// Observations collected from all clients.
 #[derive(Default)]
-/// For each write under a guard, its revision and the fencing token.
+/// `grants` records the revision and fencing token of each guarded write.
 struct Seen {
     grants: Mutex<Vec<(Revision, Revision)>>,
     lost: AtomicUsize,
@@ -108,8 +108,8 @@ fn is_forgotten(error: &Error) -> bool {
     matches!(error, Error::Deadline { waiting_for, .. } if waiting_for == quorate_client::recipes::lock::THE_LOCK)
 }
 
-/// Uses one grant: writes under its guard, and checks that no other client holds the lock at the
-/// same time.
+/// Takes one turn with the lock: writes under its guard, and checks that no other client holds the
+/// lock at the same time.
 async fn turn(client: &Client, guard: LockGuard<Client>, seen: &Seen) {
     let token = guard.token();
     let others = seen.inside.fetch_add(1, Ordering::SeqCst);

@@ -62,7 +62,7 @@ async fn a_lock_is_queued_for_granted_inspected_and_released() {
     assert_eq!(seen.iter().map(|place| place.holds).collect::<Vec<_>>(), [true, false, false]);
     assert_eq!(seen[0].fencing_token, held.fencing_token);
 
-    // Closing the stream of a waiter removes it from the queue.
+    // Closing a waiter's stream removes the waiter from the queue.
     drop(cancelled);
     eventually("the waiter has left the queue", SOON, async || {
         match places(&mut locks[0].clone()).await.len() {

@@ -114,7 +114,7 @@ async fn a_command_that_ignores_signals_is_killed() {
         signal(watching.child.id(), Signal::TERM);
     }
     let [signalled_twice, signalled_once] = &mut both;
-    // Signals within half a second count as one. The process may have received the first one late.
+    // Signals less than half a second apart count as one. The process may have received the first one late.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let asked = Instant::now();
     signal(signalled_twice.child.id(), Signal::TERM);

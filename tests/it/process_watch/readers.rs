@@ -23,7 +23,7 @@ use crate::support::{SOON, cluster::Cluster, load::connect, setting};
 /// Number of concurrent writers.
 const WRITERS: u64 = 64;
 
-/// Every tenth write of a writer is a transaction of several keys.
+/// Every tenth write by each writer is a multi-key transaction.
 const TXN_EVERY: u64 = 10;
 
 /// The name of the last key in each reader's prefix, and in the common prefix.
@@ -41,7 +41,7 @@ pub struct Scale {
 /// The keys of each revision's events, in order.
 type Events = Vec<(Revision, Vec<String>)>;
 
-/// Microseconds from sending a write to its answer or its event.
+/// Microseconds from sending a write to receiving its response or event.
 type Latencies = Vec<u64>;
 
 /// The results of the writers.
@@ -54,7 +54,7 @@ pub struct Written {
     took: Duration,
 }
 
-/// Running readers, and one stream that is not read before the end.
+/// Running readers, and one stream that is not read until the end of the run.
 pub struct Readers {
     scale: Scale,
     tasks: JoinSet<(usize, Events, Latencies)>,
@@ -92,7 +92,7 @@ impl Scale {
         Readers { scale: self, tasks, idle, member }
     }
 
-    /// Writes at the configured rate for this time.
+    /// Writes at the configured rate for the given duration.
     pub async fn load(self, client: Client, time: Duration) -> Written {
         let written = Arc::new(Mutex::new(Written::default()));
         let mut writers = JoinSet::new();
@@ -135,7 +135,7 @@ impl Scale {
     }
 }
 
-/// Puts one key, or several in a transaction. Each value is the time of sending.
+/// Puts one key, or several in a transaction. Each value is the send timestamp.
 async fn put_all(client: &Client, keys: &[String]) -> Result<Revision, Error> {
     let value = now().to_string();
     let put = |key: &String| Put { key: key.clone().into(), value: value.clone().into(), ..Put::default() };
@@ -166,7 +166,7 @@ async fn open_watch(client: &Client, prefix: &str, start_revision: Revision) -> 
     stream
 }
 
-/// Receives events until the key `end` appears. Checks that revisions grow.
+/// Receives events until the key `end` appears. Checks that revisions increase.
 async fn receive_until(stream: &mut WatchStream, end: &str, member: &AtomicU64) -> (Events, Latencies) {
     let (mut received, mut latencies) = (Events::new(), Latencies::new());
     while let Some(update) = stream.next().await {
@@ -214,7 +214,7 @@ impl History {
         History(events.0)
     }
 
-    /// The events of one reader's prefix.
+    /// The events under one reader's prefix.
     fn with_prefix(&self, prefix: &str) -> Events {
         let of_prefix = |(revision, keys): &(Revision, Vec<String>)| {
             let keys: Vec<_> = keys.iter().filter(|key| key.starts_with(prefix)).cloned().collect();
@@ -225,7 +225,7 @@ impl History {
 }
 
 impl Readers {
-    /// The member that sent the last event. Member 1 before the first event.
+    /// The member that sent the latest event, or member 1 if there has been none.
     pub fn connected_to(&self) -> NodeId {
         match self.member.load(Ordering::Relaxed) {
             0 => 1,
@@ -233,7 +233,7 @@ impl Readers {
         }
     }
 
-    /// Ends all readers, drains the idle watch, and compares what each received with the history.
+    /// Stops all readers, drains the idle watch, and compares what each received with the history.
     pub async fn finish(mut self, cluster: &Cluster, written: Written) {
         let client = connect(cluster);
         let last = format!("w/{END}");

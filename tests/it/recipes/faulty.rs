@@ -21,7 +21,7 @@ use quorate_types::{
     LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Txn, TxnResult, Watch, WriteAnswer,
 };
 
-/// The retry delay in the refusal of a watch.
+/// The retry delay returned when a watch is refused.
 pub const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// The current faults.
@@ -46,7 +46,7 @@ impl Faulty {
         Faulty { node: node.clone(), faults: Arc::default() }
     }
 
-    /// Delays the answers to grants by this time. The lease starts before the delay.
+    /// Delays the responses to lease grants. The lease starts before the delay.
     pub fn delay_grants(&self, by: Duration) {
         *self.faults.grant_delay.lock().expect("no panic") = by;
     }
@@ -66,7 +66,7 @@ impl Faulty {
         self.faults.refused.load(Ordering::SeqCst)
     }
 
-    /// The number of keys in all answers to reads.
+    /// The total number of keys returned by reads.
     pub fn keys_read(&self) -> usize {
         self.faults.keys_read.load(Ordering::SeqCst)
     }

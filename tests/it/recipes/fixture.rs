@@ -1,4 +1,4 @@
-//! A cluster of three members in this process, with leases and locks.
+//! An in-process, three-member cluster with helpers for leases and locks.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,7 +17,7 @@ use crate::support::{SOON, ports};
 /// A time to live that outlasts every test.
 pub const LONG: Duration = Duration::from_secs(600);
 
-/// A cluster with logs in memory.
+/// A cluster with in-memory logs.
 pub struct Nodes {
     nodes: Vec<Node>,
     _dir: TempDir,
@@ -141,7 +141,7 @@ impl Contender {
         )
     }
 
-    /// Waits for the error that ends the wait.
+    /// Waits until the acquisition fails, and returns the error.
     pub async fn refused(mut self) -> Error {
         loop {
             match tokio::time::timeout(SOON, self.acquiring.next()).await.expect("an error in time") {

@@ -1,4 +1,4 @@
-//! The deadline, the loss signal and the guard of a lock holder.
+//! Tests a lock holder's deadline, loss notification and guard.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! The queue of a lock: its holders, its waiters, and their order.
+//! Tests the lock queue: holders, waiters and ordering.
 
 use std::{
     sync::{
@@ -18,7 +18,7 @@ use super::{
 };
 use crate::support::{SOON, eventually};
 
-/// Number of clients in the tests of the queue's order.
+/// Number of clients in the queue ordering tests.
 const WAITERS: usize = 12;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -128,7 +128,7 @@ async fn a_waiter_is_refused_as_soon_as_its_session_ends() {
     assert_eq!(refused.await.expect("no panic"), Error::LeaseNotFound(session));
     assert!(began.elapsed().as_secs() < 3, "refused after {:?}", began.elapsed());
 
-    // The next waiter does not wait for the ended session.
+    // The next waiter does not wait for the revoked session.
     nodes.release(&holder.held()).await.expect("the lock is held");
     next.granted().await;
 }
@@ -277,7 +277,7 @@ async fn a_queue_is_read_completely_although_it_needs_several_reads() {
     assert_eq!(tokens, [holder.fencing_token]);
 }
 
-/// A hand-over must cost the same in a queue of any length.
+/// The cost of a hand-over must not depend on the queue length.
 #[tokio::test]
 async fn a_waiter_in_a_long_queue_reads_only_the_end_of_it() {
     const QUEUE: u64 = 300;

@@ -7,7 +7,7 @@ use quorate_types::{Acquire, CallOptions, Error, Guard, LockMode};
 
 use super::fixture::{LONG, Nodes, acquire_of};
 
-/// The error of a request that `acquire` and `try_acquire` must both refuse.
+/// Checks that `acquire` and `try_acquire` both refuse a request, and returns the error.
 async fn refused(nodes: &Nodes, request: Acquire) -> Error {
     let refused = lock::acquire(nodes.node(0), request.clone(), CallOptions::default()).await.err();
     let tried = lock::try_acquire(nodes.node(1), request, CallOptions::default()).await.err();

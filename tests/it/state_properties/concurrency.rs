@@ -20,7 +20,7 @@ use super::{apply, machine, memory, snapshot_of};
 const KEYS: u64 = 40;
 const ROUNDS: u64 = 400;
 
-/// Stops the other threads when this one ends, even after a panic.
+/// Stops the other threads when this one exits, even after a panic.
 struct DoneWhenDropped<'a>(&'a AtomicBool);
 
 impl Drop for DoneWhenDropped<'_> {

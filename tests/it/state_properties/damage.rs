@@ -118,7 +118,7 @@ fn a_snapshot_is_not_loaded_into_an_engine_with_data() {
     assert_eq!(error.to_string(), "the engine to load into is not empty");
 }
 
-/// A crash during the loading of a snapshot leaves such an engine.
+/// A crash while loading a snapshot leaves the engine in this state.
 #[test]
 fn records_without_a_head_do_not_open() {
     let pairs: Vec<_> = sample().engine().scan(&[0x10], &[0x11]).map(Result::unwrap).collect();

@@ -1,5 +1,4 @@
-//! Properties of the state machine for every log, however it is split into batches, and whatever
-//! runs concurrently.
+//! State machine properties that must hold for any log, regardless of batching and concurrent activity.
 
 mod concurrency;
 mod damage;
@@ -187,7 +186,7 @@ proptest! {
     fn compaction_keeps_only_visible_versions(log in log()) {
         let (mut machine, _) = run_with(&log, &[Between::Commit, Between::Step(100)]);
         // Compaction keeps changes at the compact revision itself, even deletions. This put makes
-        // sure that the last change is not one.
+        // sure that the last change is not a deletion.
         let last = quorate_types::Put { key: "last".into(), ..Default::default() };
         apply(&mut machine, &Operation::Put(last));
         let revision = machine.reader().view().revision;

@@ -172,8 +172,8 @@ fn select(map: &Map, range: &Range) -> RangeResult {
     RangeResult { more: count > kvs.len() as u64, kvs, count }
 }
 
-/// Few keys, so that commands often meet the same one. One key is a prefix of others, and one sorts
-/// last.
+/// Picks from a small set of keys so that commands often collide. One key is a prefix of others,
+/// and one sorts last.
 fn key() -> impl Strategy<Value = &'static str> {
     prop::sample::select(vec!["a", "b", "b/1", "b/2", "c", "\u{7f}"])
 }

@@ -1,4 +1,4 @@
-//! Runs the command line and captures its output, exit code and duration. Kills it if it hangs.
+//! Runs the CLI and captures its output, exit code and duration. Kills it if it hangs.
 
 use std::{
     path::PathBuf,
@@ -8,10 +8,10 @@ use std::{
 
 use serde_json::Value;
 
-/// Upper limit for every command of these tests, independent of the command's own deadline.
+/// Time limit for any command in these tests, regardless of the command's own deadline.
 const HANGS_AFTER: Duration = Duration::from_secs(60);
 
-/// The program under test: `QUORATE_TEST_BIN`, or the one that Cargo built for these tests.
+/// The binary under test: `QUORATE_TEST_BIN`, or the one that Cargo built for these tests.
 pub fn binary() -> PathBuf {
     std::env::var_os("QUORATE_TEST_BIN").map_or_else(|| env!("CARGO_BIN_EXE_quorate").into(), PathBuf::from)
 }
@@ -19,7 +19,7 @@ pub fn binary() -> PathBuf {
 /// A finished command.
 #[derive(Debug)]
 pub struct Done {
-    /// The exit code. `None` if a signal ended the process.
+    /// The exit code, or `None` if a signal terminated the process.
     pub code: Option<i32>,
     pub stdout: String,
     pub stderr: String,
@@ -39,12 +39,12 @@ impl Done {
     }
 }
 
-/// The program without `QUORATE_*` variables in its environment, and with an empty standard input.
+/// Returns a command that runs the binary with no `QUORATE_*` variables and an empty standard input.
 pub fn command() -> Command {
     isolated(Command::new(binary()))
 }
 
-/// The same for a process that may open only this many files.
+/// Like `command`, but limits the process to `files` open file descriptors.
 pub fn command_with_open_files(files: u32) -> Command {
     let mut command = isolated(Command::new("sh"));
     command.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &files.to_string()]).arg(binary());
@@ -67,7 +67,7 @@ pub fn run(arguments: &[&str]) -> Done {
     finish(command)
 }
 
-/// Runs a prepared command to its end. Panics if it hangs.
+/// Runs a prepared command to completion. Panics if it hangs.
 pub fn finish(mut command: Command) -> Done {
     let start = Instant::now();
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");

@@ -1,5 +1,5 @@
 //! A cluster of real processes on loopback ports, with its own directory. Members can be killed,
-//! paused and restarted. Dropping the cluster kills every process, and prints the end of each log
+//! paused and restarted. Dropping the cluster kills every process, and prints the tail of each log
 //! if the test has failed.
 
 use std::{
@@ -21,7 +21,7 @@ use super::{SOON, cli, eventually, node::NodeClient, ports};
 /// Lines of each log that a failing test prints.
 const LOG_TAIL: usize = 40;
 
-/// Options of a test cluster.
+/// Options for a test cluster.
 #[derive(Clone)]
 pub struct Spec {
     /// Number of members. Their ids are 1, 2, ….
@@ -34,7 +34,7 @@ pub struct Spec {
     pub proxied: bool,
     /// The parent of the members' data directories. Default: the cluster's temporary directory.
     pub data_root: Option<PathBuf>,
-    /// How many files each member may open. Default: as many as this process.
+    /// Each member's open file limit. By default, it is inherited from this process.
     pub open_files: Option<u32>,
 }
 
@@ -56,7 +56,7 @@ struct Member {
     peer_addr: String,
     client_addr: String,
     dir: PathBuf,
-    /// For a member that joined the running cluster: its flags instead of those of a founding member.
+    /// If the member joined a running cluster, the flags that it uses in place of the bootstrap flags.
     join: Option<Vec<String>>,
     child: Option<Child>,
 }
@@ -168,13 +168,13 @@ impl Cluster {
         NodeClient::new(self.client_addr(id))
     }
 
-    /// Runs the command line with the addresses of all members.
+    /// Runs the CLI against all members.
     pub fn cli(&self, arguments: &[&str]) -> cli::Done {
         let endpoints = self.endpoints().join(",");
         cli::run(&[&["--endpoints", &endpoints], arguments].concat())
     }
 
-    /// Runs the command line with the address of one member.
+    /// Runs the CLI against one member.
     pub fn cli_at(&self, id: NodeId, arguments: &[&str]) -> cli::Done {
         cli::run(&[&["--endpoints", self.client_addr(id)], arguments].concat())
     }
@@ -206,7 +206,7 @@ impl Cluster {
         self.restore_with(id, backup, &[])
     }
 
-    /// The same with additional options.
+    /// Like `restore`, with additional options.
     pub fn restore_with(&self, id: NodeId, backup: &Path, options: &[&str]) -> cli::Done {
         let mut command = cli::command();
         command.args(["restore", "-o", "json"]).arg(backup).args(options);
@@ -234,7 +234,7 @@ impl Cluster {
         self.launch(id, &[]);
     }
 
-    /// Waits until a member has ended on its own, and returns its exit code.
+    /// Waits until a member has exited on its own, and returns its exit code.
     pub fn wait_exit(&mut self, id: NodeId) -> Option<i32> {
         let child = self.member(id).child.as_mut().expect("the member is running");
         let code = wait(child, SOON).unwrap_or_else(|| panic!("member {id} still runs after {SOON:?}"));
@@ -265,7 +265,7 @@ impl Cluster {
         self.spawn(id, self.serve_command(id, flags));
     }
 
-    /// Starts a stopped member with another build of the program.
+    /// Starts a stopped member with a different binary.
     pub fn launch_program(&mut self, id: NodeId, program: &Path) {
         let mut command = cli::isolated(Command::new(program));
         command.args(self.serve_command(id, &[]).get_args());

@@ -7,7 +7,7 @@ use tokio::{
     net::TcpStream,
 };
 
-/// Requests a page from the address of a member, and returns the status code and the text.
+/// Sends an HTTP request to `addr` and returns the status code and body.
 pub async fn request(addr: &str, method: &str, path: &str) -> io::Result<(u16, String)> {
     let mut connection = TcpStream::connect(addr).await?;
     let request = format!("{method} {path} HTTP/1.1\r\nhost: member\r\nconnection: close\r\n\r\n");

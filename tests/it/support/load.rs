@@ -19,10 +19,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::{SOON, cluster::Cluster, eventually};
 
-/// Timeout of one put.
+/// Timeout for one put.
 const PUT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The acknowledged keys. Several loads may share one set.
+/// The acknowledged keys. Several loads can share one set.
 #[derive(Clone, Default)]
 pub struct Acknowledged(Arc<Mutex<BTreeSet<String>>>);
 
@@ -37,7 +37,7 @@ impl Acknowledged {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key);
     }
 
-    /// Waits until `more` further keys are acknowledged.
+    /// Waits until the number of acknowledged keys has grown by `more`.
     pub async fn grows_by(&self, more: usize, limit: Duration) {
         let before = self.count();
         eventually("writes are acknowledged", limit, async || {
@@ -170,7 +170,7 @@ impl SteadyLoad {
         SteadyLoad { acknowledged, rate, began, stop, writers }
     }
 
-    /// Waits for the writes of two more seconds.
+    /// Waits until another two seconds' worth of writes has been acknowledged.
     pub async fn continues(&self) {
         self.acknowledged.grows_by(2 * self.rate as usize, SOON).await;
     }
@@ -197,8 +197,8 @@ async fn write(client: Client, workload: Workload, writer: usize, acknowledged: 
         let key = format!("{}{writer}/{number:08}", workload.prefix);
         match client.put(key.clone(), value.clone()).timeout(PUT_TIMEOUT).await {
             Ok(_) => acknowledged.add(key),
-            // Refused, or of unknown outcome. The key is never written again, and the delay avoids
-            // a retry storm.
+            // The write was refused, or its outcome is unknown. The key is never written again, and
+            // the delay avoids a retry storm.
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     }

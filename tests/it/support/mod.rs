@@ -1,6 +1,6 @@
-//! Shared by the process tests: clusters of real `quorate serve` processes, proxies between them,
-//! load, and waiting for conditions. Tests do not sleep for a fixed time. They wait for a
-//! condition, with a deadline.
+//! Helpers for the process tests: clusters of real `quorate serve` processes, proxies between them,
+//! load generators and polling. Tests should poll for a condition with a deadline rather than sleep
+//! for a fixed time.
 
 pub mod cli;
 pub mod cluster;
@@ -46,7 +46,7 @@ pub fn setting<T: FromStr>(name: &str, default: T) -> T {
     }
 }
 
-/// A random generator with a printed seed. Set `QUORATE_SEED` to repeat a run.
+/// Creates a random number generator and prints its seed. Set `QUORATE_SEED` to reproduce a run's choices.
 pub fn random() -> StdRng {
     let seed = setting("QUORATE_SEED", rand::random::<u64>());
     println!("QUORATE_SEED={seed} repeats the choices of this run");

@@ -29,7 +29,7 @@ impl NodeClient {
         NodeClient { addr: addr.to_owned(), timeout: Duration::from_secs(5), channel }
     }
 
-    /// The same connection with another deadline for each call.
+    /// Returns a client that shares this connection but has a different per-call timeout.
     pub fn within(&self, timeout: Duration) -> NodeClient {
         NodeClient { timeout, ..self.clone() }
     }

@@ -1,4 +1,4 @@
-//! Which module of `src/` may use which. Between crates the compiler checks this.
+//! Checks the dependencies between modules in `src/`. The compiler checks those between crates.
 
 /// Each module, from the bottom up, and the modules that it may use.
 const ALLOWED: &[(&str, &[&str])] = &[
@@ -13,15 +13,15 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("node", &["raft", "watch", "backup", "config", "discovery", "stages"]),
     ("api", &["node", "watch", "transport", "config", "stages"]),
     ("server", &["api", "node", "transport", "config", "telemetry"]),
-    // `import` reads the messages of etcd.
+    // `import` uses etcd's message types.
     ("cli", &["server", "api", "node", "backup", "config", "discovery", "telemetry"]),
 ];
 
-/// The modules behind the names that the crate's root re-exports.
+/// The names re-exported from the crate root, each with the module that defines it.
 const REEXPORTS: [(&str, &str); 2] = [("Node", "node"), ("Config", "config")];
 
-/// Finds the uses in the file `path` that [`ALLOWED`] does not contain. A use counts if it is written as
-/// `crate::module`.
+/// Finds the dependencies of the file `path` that [`ALLOWED`] does not list. Only paths written as
+/// `crate::module` are detected.
 pub fn check(path: &str, text: &str) -> Vec<String> {
     let module = path.trim_start_matches("src/").split(['/', '.']).next().unwrap_or_default();
     if module == "lib" {

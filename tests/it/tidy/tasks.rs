@@ -1,7 +1,7 @@
-//! Which files may start tasks and threads. A background task that ends unnoticed leaves a member
-//! that seems healthy and is not.
+//! Restricts which files can spawn tasks and threads. If a background task exits unnoticed, the
+//! member is broken but still looks healthy.
 
-/// The files, and what notices a task or thread of theirs that panics or ends early.
+/// The files that spawn tasks or threads, each with a note on how a panic or early exit is detected.
 const SUPERVISED: &[(&str, &str)] = &[
     ("crates/store/src/log/queue.rs", "the log fails, which the node checks every second"),
     ("crates/store/src/log/wal.rs", "the writer joins the thread"),
@@ -21,7 +21,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("src/watch/hub.rs", "the watch waits for the task"),
 ];
 
-/// What starts a task or a thread.
+/// Source patterns that indicate a spawned task or thread.
 const SPAWNS: [&str; 7] = [
     "tokio::spawn(",
     "spawn_blocking(",
@@ -32,7 +32,7 @@ const SPAWNS: [&str; 7] = [
     "TokioRuntime::spawn(",
 ];
 
-/// Finds files that start tasks and are not in [`SUPERVISED`]. Tests may start any.
+/// Reports a file that spawns tasks but is not in [`SUPERVISED`], or vice versa. Test code is exempt.
 pub fn check(path: &str, text: &str) -> Option<String> {
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
     let mut lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));

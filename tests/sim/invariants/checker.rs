@@ -1,7 +1,7 @@
-//! Checks the registers with `quorate check`, the same checker as for real clusters (tiers T0 to
-//! T2, and the guarantee of each level). T2 considers only values. It does not depend on the
-//! revisions that the other invariants trust (Herlihy and Wing, "Linearizability", 1990; Lowe,
-//! "Testing for Linearizability", 2017).
+//! Checks the registers with `quorate check`, the same checker that is used for real clusters
+//! (tiers T0 to T2, and the guarantee of each level). T2 considers only values. It does not depend
+//! on the revisions that the other invariants trust (Herlihy and Wing, "Linearizability", 1990;
+//! Lowe, "Testing for Linearizability", 2017).
 
 use std::time::Duration;
 
@@ -13,8 +13,7 @@ use quorate_check::{
 use super::reads::DRIFT;
 use crate::workload;
 
-/// Deadline of the search. It normally takes milliseconds, since each key has a few hundred
-/// operations.
+/// Deadline for the search. It normally takes milliseconds, since each key has a few hundred operations.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 /// Returns a description of each violation. Without `clocks`, the staleness bounds in the answers

@@ -1,5 +1,5 @@
 //! Every write is applied at most once, at the position and with the result that its answer
-//! reports. A write whose answer says that it failed is never applied.
+//! reports. A write that was reported as failed is never applied.
 
 use std::collections::BTreeMap;
 

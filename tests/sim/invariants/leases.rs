@@ -1,5 +1,5 @@
-//! Leases never expire early, counted from the sending of the last successful keep-alive. Abandoned
-//! leases do expire.
+//! A lease never expires early, measured from when its last successful keep-alive was sent.
+//! Abandoned leases eventually expire.
 
 use std::time::Duration;
 
@@ -10,9 +10,9 @@ use crate::workload::History;
 /// clocks.
 const FAST: f64 = 0.95;
 
-/// How late an abandoned lease may expire, after its time and after all faults are healed. This
-/// covers the leader's check interval, and elections, which each grant the full time (at most two
-/// seconds) again.
+/// How late an abandoned lease may expire once its TTL has elapsed and all faults are healed. This
+/// allows for the leader's check interval and for elections, each of which resets the TTL (at most
+/// two seconds).
 const LATEST: Duration = Duration::from_secs(8);
 
 pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {

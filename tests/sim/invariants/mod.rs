@@ -1,6 +1,6 @@
 //! The invariants that are checked at the end of a simulation, against a replica that has applied
 //! the committed log. `world::ledger` checks invariants at every commit and election, and
-//! `world::member` those of a single member.
+//! `world::member` checks per-member invariants.
 
 mod checker;
 mod exactly_once;

@@ -15,7 +15,7 @@ use crate::workload::{Call, History, Op, Outcome};
 /// Allowed difference between the rates of two clocks, as in the default configuration.
 pub(super) const DRIFT: f64 = 0.05;
 
-/// The highest known revision, by time.
+/// The highest known revision over time.
 #[derive(Default)]
 struct Floor(BTreeMap<Duration, Revision>);
 

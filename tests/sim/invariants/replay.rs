@@ -21,7 +21,7 @@ pub struct Replayed {
     pub events: BTreeMap<Revision, Vec<Event>>,
     /// When each lease was revoked or expired.
     pub ended: BTreeMap<u64, Duration>,
-    /// The highest compact revision of the members. The replica itself compacts nothing.
+    /// The highest compact revision on any member. The replica itself compacts nothing.
     pub compacted: Revision,
 }
 

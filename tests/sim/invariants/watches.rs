@@ -7,7 +7,7 @@ use quorate_types::{KeyRange, KeyValue, Limits, Range, Revision, WatchEvent};
 use super::replay::Replayed;
 use crate::workload::{History, Watched};
 
-/// A change in a form that delivered and committed events have in common.
+/// A common representation of delivered and committed events.
 struct Change {
     key: Vec<u8>,
     value: Vec<u8>,

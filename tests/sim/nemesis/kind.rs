@@ -1,4 +1,4 @@
-//! The kinds of faults, and the random choice between them.
+//! The kinds of faults, and how they are drawn at random.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -19,22 +19,22 @@ pub enum Kind {
     Latent { a: String, b: String, most: Duration },
     /// Drops one in a hundred network segments.
     Loss,
-    /// Makes each sync take this much longer. The member may crash at the end.
+    /// Delays each sync. The member may crash when the fault ends.
     Stalled { id: u64, by: Duration },
     /// The member is down.
     Down { id: u64 },
     /// The member's disk fails, so the member must stop. It is restarted with a working disk.
     Failing { id: u64, what: Broken },
-    /// The member's disk is full. With `hard`, even writes of the log fail.
+    /// The member's disk is full. With `hard`, even log writes fail.
     Full { id: u64, hard: bool },
     /// The member is down, and a bit on its disk is flipped.
     Flipped { id: u64, what: Flip },
-    /// Syncs of the log report success without effect, and a crash at the end loses those writes.
+    /// Log syncs report success but persist nothing. When the fault ends, a crash loses those writes.
     Lying { id: u64 },
-    /// The member's clock runs at another rate, within the allowed drift.
+    /// The member's clock runs at a different rate, within the allowed drift.
     Drifting { id: u64, rate: f64 },
-    /// The member's machine is suspended. Its messages are delayed, and its clock has moved on when
-    /// it wakes up.
+    /// The member's machine is suspended. Its messages are delayed, and its clock has advanced by
+    /// the time it resumes.
     Suspended { id: u64 },
     /// The member's clock jumps, and then stops or runs at any rate, beyond the allowed drift.
     Wild { id: u64, rate: f64, jump: Duration },
@@ -42,7 +42,7 @@ pub enum Kind {
     Transfer,
 }
 
-/// The part of a member that a fault affects. Two faults of the same part would undo each other.
+/// The part of a member that a fault affects. Two faults on the same part would undo each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     Power,
@@ -57,7 +57,7 @@ impl Kind {
         }
     }
 
-    /// The affected member and part. `None` for faults of the network.
+    /// The affected member and part, or `None` for network faults and leadership transfers.
     pub fn part(&self) -> Option<(u64, Part)> {
         match self {
             Kind::Stalled { id, .. }
@@ -157,7 +157,8 @@ fn of_network(rng: &mut SmallRng, names: &[String], id: u64) -> Kind {
     }
 }
 
-/// Cuts all links between two random halves or, among five members, all links but those of a ring.
+/// Returns the links to cut in order to split the cluster into two random groups. A five-member
+/// cluster may instead be reduced to a ring.
 fn halves(rng: &mut SmallRng, names: &[String]) -> Vec<(String, String)> {
     let ring = names.len() > 3 && rng.random_bool(0.5);
     let side: BTreeSet<usize> = (0..names.len()).filter(|_| rng.random_bool(0.5)).collect();

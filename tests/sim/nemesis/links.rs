@@ -8,14 +8,14 @@ use turmoil::Sim;
 use super::{CLIENTS, Kind};
 use crate::world::ms;
 
-/// Highest latency of a segment without faults.
+/// Maximum latency of a segment on a healthy link.
 const LATENCY_MAX: Duration = Duration::from_millis(10);
 
 /// The state of the link between two hosts.
 #[derive(Clone, Debug, PartialEq)]
 struct Link {
     held: bool,
-    /// Highest latency of a segment.
+    /// Maximum latency of a segment.
     most: Duration,
     lossy: bool,
     /// Whether messages are dropped from the first host to the second, and from the second to the

@@ -1,4 +1,4 @@
-//! Injects random faults, several at a time, each for a while.
+//! Injects random, temporary faults, several at a time.
 //!
 //! Each link is computed from all active network faults whenever one starts or ends, so that the
 //! end of one fault does not undo another. The most productive fault is to crash a member with a
@@ -133,7 +133,7 @@ impl Nemesis {
         kind.part().is_none_or(|part| self.active.iter().all(|fault| fault.kind.part() != Some(part)))
     }
 
-    /// Applies the effects of a new fault, except on the network.
+    /// Applies a new fault. Its effects on the network are applied separately.
     fn strike(&mut self, sim: &mut Sim<'_>, kind: &Kind) {
         let now = sim.elapsed();
         match kind {

@@ -1,7 +1,7 @@
-//! Changes the members at random times, while faults are active: new ones join, and others are
-//! removed, replaced, promoted and demoted. One member has a new address after each restart.
+//! Changes the membership at random times while faults are active. Members are added, removed,
+//! replaced, promoted and demoted. One member gets a new address on every restart.
 //!
-//! At least three voters remain, as many as the faults assume.
+//! At least three voters always remain, because fault injection assumes that many.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -18,9 +18,11 @@ pub struct Operator {
     world: Arc<World>,
     rng: SmallRng,
     next: Duration,
-    /// Whether a member moves already. If several moved at once, they might not find each other.
+    /// Whether a member has already been chosen to change addresses. If several moved at once, they
+    /// might not find each other.
     has_mover: bool,
-    /// Members that may have lost their vote, or may still lose it. A member list can be too old to show that.
+    /// Members that may have been removed or demoted, or may be soon. A stale member list would not show
+    /// this.
     dismissed: BTreeSet<u64>,
 }
 
@@ -56,8 +58,8 @@ impl Operator {
         let others = listed.iter().filter(|member| member.voter && member.id != target.id);
         let staying = others.filter(|member| !self.dismissed.contains(&member.id)).count();
         let may_lose_voter = staying >= VOTERS_MIN && !node.is_in_joint_consensus();
-        // A member that is removed before it knows its id joins again with another one. The invariants
-        // assume that the id of a member is the number of its host.
+        // A member that is removed before it knows its id joins again with another one. The invariants assume
+        // that a member's id equals its host number.
         let knows_id = self.world.member(target.id).has_started();
         let change = match self.rng.random_range(0..4) {
             0 if may_lose_voter && knows_id => MemberChange::Remove(target.id),
@@ -71,8 +73,8 @@ impl Operator {
         member.change(change, false);
     }
 
-    /// Lets the next member join. The cluster assigns ids in order, so a member must have joined before
-    /// the next one asks: the id is then also the number of its host.
+    /// Admits the next member. The cluster assigns ids in order, so members must join one at a time for their
+    /// ids to match their host numbers.
     fn admit(&mut self, sim: &mut Sim<'_>) {
         let Some(next) = self.world.members.iter().position(|member| !member.is_admitted()) else { return };
         let (earlier, new): (&[Arc<Member>], &Arc<Member>) =

@@ -26,7 +26,7 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// The leader and a replacement are a majority of the new voters. The other two members never learn of the
+/// The leader and a replacement form a majority of the new voters. The other two members never learn of the
 /// change, and elect another leader. Clients read from the replacement.
 async fn read_shortcut(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
@@ -53,7 +53,7 @@ async fn lease_promises(stage: Arc<Stage>) {
     let leader = stage.others(first)[0];
     stage.member(leader).promises(Some(Duration::from_secs(4)));
     stage.crash(leader, Loss::Some, true).await;
-    // It cannot lead before its vote guard is over.
+    // The member cannot become leader until its vote guard expires.
     sleep(Duration::from_secs(5)).await;
     stage.member(first).change(MemberChange::Lead(leader), false);
     let leader = stage.leader(Some(first)).await;
@@ -61,7 +61,8 @@ async fn lease_promises(stage: Arc<Stage>) {
     read_from_lease(&stage, leader).await;
 }
 
-/// The old and the new voters restart at once, and elect another leader while the lease lasts.
+/// The old and the new voters restart immediately and elect a new leader while the old leader's
+/// lease is still valid.
 async fn vote_guard(stage: Arc<Stage>) {
     let leader = add_replica(&stage).await;
     isolate_in_joint_consensus(&stage, leader).await;
@@ -71,8 +72,8 @@ async fn vote_guard(stage: Arc<Stage>) {
     read_from_lease(&stage, leader).await;
 }
 
-/// A member gains and loses its vote again and again, while its read-index requests travel slowly. Reads begin
-/// only during joint consensus.
+/// A member is repeatedly promoted and demoted while its read-index requests are delayed. Reads start only
+/// during joint consensus.
 async fn shared_round(stage: Arc<Stage>) {
     let leader = add_replica(&stage).await;
     let (writer, reader) = (stage.client_of(&[leader]), stage.client_of(&[NEW]));
@@ -102,7 +103,7 @@ async fn shared_round(stage: Arc<Stage>) {
     tokio::join!(write, change, read(3), read(11), read(29));
 }
 
-/// Lets the new member join as a read replica. Returns the leader.
+/// Adds the new member as a read replica. Returns the leader.
 async fn add_replica(stage: &Stage) -> u64 {
     stage.leader(None).await;
     stage.member(NEW).admit(true, 0);
@@ -115,11 +116,11 @@ async fn add_replica(stage: &Stage) -> u64 {
 /// it cannot take the second.
 async fn isolate_in_joint_consensus(stage: &Stage, leader: u64) {
     stage.put_surely(&stage.client_of(&[leader]), "k").await;
-    // A follower that has not answered the last append would get no further entry.
+    // A follower that has not answered the last append would not be sent any more entries.
     sleep(ms(200)).await;
     let others = stage.others(leader);
     stage.member(leader).change(MemberChange::Promote(NEW), true);
-    // Until its disk has stored the entry, a follower does not answer.
+    // A follower does not respond until the entry is on its disk.
     others.iter().for_each(|id| stage.member(*id).disk.stall(ms(60)));
     expect_joint(stage, &others).await;
     stage.isolate(leader).await;

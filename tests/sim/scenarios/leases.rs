@@ -36,7 +36,7 @@ async fn grant(stage: &Stage, client: &Client) -> Leased {
     }
 }
 
-/// Keeps a lease alive until `until`. Returns when the last successful keep-alive was sent.
+/// Keeps a lease alive until `until`. Returns the time at which the last successful keep-alive was sent.
 async fn keep(stage: &Stage, client: &Client, lease: u64, until: Duration) -> Option<Duration> {
     let mut alive_from = None;
     while now() < until {
@@ -56,8 +56,8 @@ fn leave(stage: &Stage, leased: Leased, alive_from: impl IntoIterator<Item = Dur
     stage.clients.history().leases.push(Leased { alive_from, left_at: now(), ..leased });
 }
 
-/// An isolated leader counts down a lease that its holder keeps alive at the new leader. Then the
-/// old leader is reconnected.
+/// An isolated leader counts down a lease that its holder keeps alive through the new leader. Then
+/// the old leader is reconnected.
 async fn expired_by_an_old_leader(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
     let (here, there) = (stage.client_of(&[old]), stage.client_of(&stage.others(old)));

@@ -19,7 +19,7 @@ use crate::{
 
 const NAME: &str = "lock";
 
-/// Time to live of the sessions, which outlasts every script.
+/// The session TTL, which is long enough to outlast every script.
 const TTL: Duration = Duration::from_secs(30);
 
 pub fn scenarios() -> Vec<Scenario> {
@@ -35,7 +35,7 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// Reports an error of a script. These scripts inject no faults, so every call must succeed.
+/// Reports a script error as a violation. These scripts inject no faults, so every call must succeed.
 fn report_error(stage: &Stage, done: Result<(), Error>) {
     if let Err(error) = done {
         stage.world().trace.violation(format!("liveness: the script failed: {error}"));
@@ -69,7 +69,7 @@ async fn take(client: &Client, session: LeaseId) -> Result<Held, Error> {
     }
 }
 
-/// The session of a waiter ends. Then the holder releases the lock.
+/// A waiter's session is revoked, and then the holder releases the lock.
 async fn ends_in_the_queue(stage: &Stage) -> Result<(), Error> {
     let client = client(stage).await;
     let holder = client.lock_with(LockOptions { ttl: TTL, ..LockOptions::new(NAME) }).await?;

@@ -1,8 +1,8 @@
-//! Scenarios: scripts that lead the cluster to a known hazard. With the scenario's bug (`twin`),
+//! Scenarios: scripts that drive the cluster into a known hazard. With the scenario's bug (`twin`),
 //! some seed must report the expected violation. Without it, no seed may report any.
 //!
-//! A script runs on the clients' host. It sends orders for crashes and partitions, which the driver
-//! executes between two steps of the simulation.
+//! A script runs on the clients' host. It queues crashes and partitions, which the driver executes
+//! between two steps of the simulation.
 
 mod joint;
 mod leases;
@@ -37,9 +37,9 @@ type Order = Box<dyn FnOnce(&mut Sim<'static>) + Send>;
 pub struct Scenario {
     pub name: &'static str,
     pub nodes: u64,
-    /// Members that join at the beginning.
+    /// Number of members that join before the script starts.
     joiners: u64,
-    /// Further members, which the script lets join.
+    /// Number of additional members that the script can admit.
     spares: u64,
     /// The bug that the scenario must catch. `None` if the scenario only has to pass.
     pub twin: Option<Twin>,
@@ -48,7 +48,7 @@ pub struct Scenario {
     script: Script,
 }
 
-/// A bug, and a part of the expected violation. Other violations do not count as a catch.
+/// A bug, and a substring of the expected violation. Other violations do not count as a catch.
 #[derive(Clone, Copy)]
 pub struct Twin {
     pub mutant: Mutant,
@@ -80,22 +80,22 @@ impl Scenario {
         Scenario { twin: Some(Twin { mutant, violation }), ..self }
     }
 
-    /// Lets more members join before the script begins.
+    /// Adds `joiners` members to the cluster before the script starts.
     fn growing_by(self, joiners: u64) -> Scenario {
         Scenario { joiners, ..self }
     }
 
-    /// Adds a member that the script lets join.
+    /// Adds a spare member that the script can admit.
     fn with_spare(self) -> Scenario {
         Scenario { spares: 1, ..self }
     }
 
-    /// Sets the time for which members promise not to vote against their leader.
+    /// Sets how long members promise not to vote against their leader.
     fn promising(self, promise: Duration) -> Scenario {
         Scenario { promise: Some(promise), ..self }
     }
 
-    /// Runs the scenario once. `protected` leaves its bug out.
+    /// Runs the scenario once. If `protected` is set, its bug is disabled.
     pub fn play(&self, seed: u64, protected: bool) -> Report {
         let mutant = self.twin.filter(|_| !protected).map(|twin| twin.mutant);
         simulating(seed, mutant, || {
@@ -122,7 +122,7 @@ impl Scenario {
     }
 }
 
-/// The script's access to the cluster.
+/// The script's handle to the cluster.
 pub struct Stage {
     pub clients: Arc<Clients>,
     orders: Mutex<Vec<Order>>,
@@ -143,7 +143,7 @@ impl Stage {
         orders.into_iter().for_each(|order| order(sim));
     }
 
-    /// Sends an order to the driver, and waits until it is executed.
+    /// Queues an action for the driver and waits until it has run.
     async fn order(&self, order: impl FnOnce(&mut Sim<'static>) + Send + 'static) {
         let (sender, done) = tokio::sync::oneshot::channel();
         let order: Order = Box::new(move |sim| {
@@ -167,7 +167,7 @@ impl Stage {
         .await;
     }
 
-    /// Lets `count` members join, one at a time, and waits until each has a vote.
+    /// Adds `count` members, one at a time, and waits for each to become a voter.
     async fn grow(&self, count: usize) {
         for member in self.world().members.iter().filter(|member| !member.is_admitted()).take(count) {
             member.admit(false, 0);
@@ -225,7 +225,7 @@ impl Stage {
         self.links(id, change).await;
     }
 
-    /// Lets each message between two members take 20 to 40 ms.
+    /// Sets the latency between two members to 20–40 ms.
     pub async fn slow_down(&self, a: u64, b: u64) {
         let (a, b) = (self.member(a).name(), self.member(b).name());
         self.order(move |sim| {
@@ -279,7 +279,7 @@ impl Stage {
         self.client_for(ids, ms(150))
     }
 
-    /// Like [`client_of`](Self::client_of), with another timeout.
+    /// Like [`client_of`](Self::client_of), with a custom timeout.
     pub fn client_for(&self, ids: &[u64], timeout: Duration) -> Client {
         ClientBuilder::new(ids.iter().map(|id| client_addr(*id)))
             .timeout(timeout)

@@ -1,4 +1,4 @@
-//! Scenarios with leaders that were replaced, and the reads that they still answer.
+//! Scenarios in which a deposed leader still receives reads.
 
 use std::{sync::Arc, time::Duration};
 
@@ -12,7 +12,7 @@ const LINEARIZABLE: Level = Level::Linearizable;
 /// Allowed difference between the rates of two clocks, as in the default configuration.
 const DRIFT: f64 = 0.05;
 
-/// A promise so long that the allowed drift adds up to more than an election takes.
+/// A promise so long that the accumulated clock drift can exceed the duration of an election.
 const LONG_PROMISE: Duration = Duration::from_secs(10);
 
 pub fn scenarios() -> Vec<Scenario> {
@@ -50,7 +50,7 @@ pub fn scenarios() -> Vec<Scenario> {
 }
 
 /// The next leader has an entry, but does not know that it is committed. After its election its
-/// disk is slow, so that some time passes before the first commit of its term.
+/// disk is slow, which delays the first commit of its term.
 async fn before_the_first_commit(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
     let [heir, other] = stage.others(old)[..] else { return };
@@ -73,9 +73,9 @@ async fn before_the_first_commit(stage: Arc<Stage>) {
     }
 }
 
-/// A leader's machine is suspended while the others elect a new one. Their earlier acknowledgements
-/// arrive when it wakes up, and look recent, because its timers have not seen the time pass.
-/// turmoil cannot suspend a host, so the timers of the others leap ahead instead.
+/// A leader's machine is suspended while the others elect a new leader. Their earlier
+/// acknowledgements arrive when it wakes up, and look recent, because its timers have not seen the
+/// time pass. turmoil cannot suspend a host, so the timers of the others leap ahead instead.
 async fn paused(stage: Arc<Stage>) {
     const SLEEP: Duration = Duration::from_millis(1500);
     let leader = stage.leader(None).await;
@@ -108,14 +108,14 @@ async fn paused(stage: Arc<Stage>) {
 }
 
 /// A voter's clock runs faster than its leader's, by as much as the configuration allows. Another
-/// member campaigns at the moment at which the voter's promise ends.
+/// member campaigns just as the voter's promise expires.
 async fn apart(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let [heir, voter] = stage.others(leader)[..] else { return };
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&[heir]));
     stage.put_surely(&old, "k").await;
     tokio::time::sleep(ms(200)).await;
-    // This member has all entries, and misses its leader long before the voter does.
+    // This member has all entries and loses contact with the leader long before the voter does.
     stage.cut(leader, heir).await;
     stage.member(heir).leap(LONG_PROMISE * 3);
     tokio::time::sleep(Duration::from_secs(4)).await;
@@ -133,8 +133,8 @@ async fn apart(stage: Arc<Stage>) {
     tokio::join!(stand, contend(&stage, (leader, Level::Lease), (&old, &new)));
 }
 
-/// The followers of an isolated leader restart immediately, and elect a new one while the old
-/// leader's lease lasts.
+/// The followers of an isolated leader restart immediately and elect a new leader while the old
+/// leader's lease is still valid.
 async fn voters_forget(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let others = stage.others(leader);
@@ -172,7 +172,7 @@ async fn minority(stage: Arc<Stage>) {
     contend(&stage, (follower, LINEARIZABLE), (&old, &new)).await;
 }
 
-/// Writes through the new leader's side, while reading from a member of the old one's.
+/// Writes to the new leader's side of the partition while reading from a member on the old leader's side.
 pub async fn contend(
     stage: &Stage,
     (member, level): (u64, Level),
@@ -194,7 +194,7 @@ pub async fn contend(
     tokio::join!(write, read);
 }
 
-/// A follower's read-index requests travel slowly, so each answer is already old when it arrives.
+/// A follower's read-index requests are delayed, so each response is already stale when it arrives.
 async fn late_proof(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
@@ -240,8 +240,8 @@ async fn held(stage: Arc<Stage>) {
     }
 }
 
-/// Of five members, one reaches all others, and the others reach only that one. Writes must succeed
-/// again once it leads.
+/// One of five members can reach all the others, but they cannot reach each other. Writes must
+/// resume once that member becomes leader.
 async fn partial_partition(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let hub = stage.others(leader)[0];

@@ -22,7 +22,7 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// Duration of a sync that is longer than the leader's timeout for an append.
+/// A sync latency that exceeds the leader's append timeout.
 const SLOW: Duration = Duration::from_millis(900);
 
 /// Number of snapshots that the leader gets to send. It checks once a second whether to take one.
@@ -30,7 +30,7 @@ const ROUNDS: u32 = 7;
 
 /// A follower with a slow disk receives entries, learns that they are committed, and then gets a
 /// snapshot that covers them. It need not install the snapshot, but must not acknowledge it before
-/// its log is durable. Otherwise the leader counts entries that a crash would take.
+/// its log is durable. Otherwise the leader counts entries that a crash would lose.
 async fn over_a_lost_log(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
@@ -61,9 +61,9 @@ async fn over_a_lost_log(stage: Arc<Stage>) {
     }
 }
 
-/// One follower has a slow disk, and the other a slightly slow one, so commits take a while. The
-/// slow follower gets a snapshot that covers only a part of its log, which it does not know to be
-/// committed.
+/// One follower has a very slow disk and the other a slightly slow one, so commits are delayed. The
+/// slower follower gets a snapshot that covers only a prefix of its log, before it learns that the
+/// prefix is committed.
 async fn over_a_longer_log(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let others = stage.others(leader);
@@ -81,7 +81,8 @@ async fn over_a_longer_log(stage: Arc<Stage>) {
     tokio::join!(write(1), write(2), write(3), write(5));
 }
 
-/// Whether the leader counts an entry of the follower that is not on the follower's disk.
+/// Whether the leader counts an entry as replicated to the follower although it is not on the
+/// follower's disk.
 async fn counts_too_much(stage: &Stage, leader: u64, follower: u64) -> bool {
     let Some(node) = stage.member(leader).node() else { return false };
     let lag = node.status().await.lag;
@@ -102,7 +103,7 @@ async fn leave_behind(stage: &Stage, leader: u64, client: &Client) {
 }
 
 /// A follower is down while the leader purges the entries that it needs. The snapshot must include
-/// the stored responses of sessions.
+/// the sessions' stored responses.
 async fn behind_a_purged_log(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
@@ -118,8 +119,8 @@ async fn behind_a_purged_log(stage: Arc<Stage>) {
     }
 }
 
-/// A watched follower needs a snapshot. It needs the next one as soon as it is back, possibly while
-/// it still installs the first.
+/// A follower that is serving a watch needs a snapshot. It needs another as soon as it reconnects,
+/// possibly while it is still installing the first.
 async fn two_snapshots(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];

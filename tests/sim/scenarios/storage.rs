@@ -49,8 +49,8 @@ async fn leader_loses_its_end(stage: Arc<Stage>) {
     stage.put_surely(&all_members, "k").await;
 }
 
-/// Of five members, the leader and two others have slow disks, so the two fast ones are no quorum.
-/// The slow members crash and lose what they had in memory.
+/// Of five members, the leader and two others have slow disks, so the two fast ones do not form a
+/// quorum. The slow members crash and lose what they had in memory.
 async fn acknowledged_before_durable(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let client = stage.client_of(&[leader]);
@@ -81,7 +81,7 @@ async fn applied_before_durable(stage: Arc<Stage>) {
     for _ in 0..5 {
         stage.put(&client, "k", 0).await;
     }
-    // The leader repeats an append that is not answered. So the follower learns what is committed.
+    // The leader retries unanswered appends, which is how the follower learns the commit index.
     tokio::time::sleep(ms(1000)).await;
     stage.read(&reader, Level::Eventual, follower).await;
     stage.crash(follower, Loss::Log, true).await;
@@ -90,7 +90,7 @@ async fn applied_before_durable(stage: Arc<Stage>) {
     show_for(&stage, follower).await;
 }
 
-/// Reads from an isolated member for some seconds.
+/// Reads from an isolated member for a few seconds.
 async fn show_for(stage: &Stage, id: u64) {
     let reader = stage.client_of(&[id]);
     let until = now() + Duration::from_secs(3);
@@ -117,8 +117,8 @@ async fn shown_unrecovered(stage: Arc<Stage>) {
 }
 
 /// One of three members is isolated. The second is elected with the vote of the third, whose disk
-/// is stalled. The third crashes, and then meets the first one, in a term in which it may already
-/// have voted.
+/// is stalled. The third then crashes and is reconnected to the first, in a term in which it may
+/// already have voted.
 async fn vote_is_forgotten(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
     let [heir, voter] = stage.others(old)[..] else { return };
@@ -127,7 +127,7 @@ async fn vote_is_forgotten(stage: Arc<Stage>) {
     stage.member(voter).disk.stall(Duration::from_secs(60));
     let elections = stage.world().ledger.elections();
     stage.isolate(old).await;
-    // This member is the first to miss the leader.
+    // Make this member's election timeout fire first.
     stage.member(heir).leap(Duration::from_secs(3));
     stage.until(|| stage.world().ledger.elections() > elections).await;
     let names = [old, heir, voter].map(|id| stage.member(id).name());
@@ -145,9 +145,9 @@ async fn vote_is_forgotten(stage: Arc<Stage>) {
     stage.put_surely(&stage.client_of(&[old, voter]), "k").await;
 }
 
-/// A follower's disk lies about its syncs, and a crash takes an entry that only this follower and
-/// the leader have. Then the follower meets the third member, which never had the entry, without
-/// the leader.
+/// A follower's disk lies about its syncs, and a crash loses an entry that only this follower and
+/// the leader have. With the leader isolated, the follower is then reconnected to the third member,
+/// which never had the entry.
 async fn synced_entries_are_lost(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let [liar, other] = stage.others(leader)[..] else { return };
@@ -163,14 +163,13 @@ async fn synced_entries_are_lost(stage: Arc<Stage>) {
     stage.order(move |sim| sim.repair(names[0].as_str(), names[1].as_str())).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     if stage.world().ledger.elections() > 1 {
-        // The others may have forgotten entries that this leader committed, to which openraft
-        // reacts with a panic.
+        // The others may have forgotten entries that this leader committed, which would make openraft panic.
         stage.crash(leader, Loss::Some, false).await;
     }
 }
 
-/// A follower's disk lies about its syncs, and a crash takes the log and the state. Nothing on the
-/// disk shows that entries are missing, but the leader knows it.
+/// A follower's disk lies about its syncs, and a crash rolls back both the log and the state. Only
+/// the leader can tell that entries are missing.
 async fn all_traces_are_lost(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let liar = stage.others(leader)[0];

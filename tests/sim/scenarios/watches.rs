@@ -19,7 +19,8 @@ use crate::{
 /// How long a watch may take to deliver the last events.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Size of a revision that exceeds the 1 MiB at which a watch splits its messages.
+/// Number and size of the values in a large revision. Together they exceed the 1 MiB at which a
+/// watch splits its messages.
 const LARGE_VALUES: usize = 12;
 const LARGE_BYTES: usize = 100 << 10;
 
@@ -27,11 +28,11 @@ pub fn scenarios() -> Vec<Scenario> {
     vec![Scenario::new("a_reader_that_does_not_read", 3, |s| Box::pin(unread(s)))]
 }
 
-/// Watches all keys of the scripts, with previous pairs.
+/// Watches all keys that the scripts write, with `prev_kv` set.
 pub struct Watcher {
-    /// The last revision to wait for. 0 while it is unknown.
+    /// The last revision to wait for, or 0 if it is not known yet.
     until: watch::Sender<Revision>,
-    /// Whether the stream is read.
+    /// Whether the stream is being read.
     reads: watch::Sender<bool>,
     hearing: JoinHandle<()>,
 }
@@ -59,12 +60,12 @@ impl Watcher {
         Watcher { until, reads, hearing }
     }
 
-    /// Continues or pauses reading.
+    /// Resumes or pauses reading.
     pub fn read(&self, reads: bool) {
         self.reads.send_replace(reads);
     }
 
-    /// Waits until the watch has delivered everything that was written, and ends it.
+    /// Waits until the watch has delivered everything that was written, then stops the watch.
     pub async fn hear_all(self, stage: &Stage, client: &Client) {
         let mark = stage.put_at(client, "k").await;
         self.until.send_replace(mark);
@@ -97,8 +98,8 @@ async fn hear(
     Ok(())
 }
 
-/// Large revisions are split into several messages, while the client does not read. They exceed the
-/// buffer of a watch.
+/// While the client is not reading, large revisions are split into several messages and overflow
+/// the watch's buffer.
 async fn unread(stage: Arc<Stage>) {
     stage.leader(None).await;
     let client = stage.client_for(&[1, 2, 3], Duration::from_secs(5));

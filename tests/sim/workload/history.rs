@@ -29,8 +29,7 @@ pub struct Op {
 
 /// A request.
 pub enum Call {
-    /// A write with a unique mark in its values. `session` tells whether it can be retried in a
-    /// session.
+    /// A write with a unique mark in its values. `session` indicates whether it can be retried in a session.
     Write {
         mark: String,
         session: bool,
@@ -52,7 +51,7 @@ pub enum Outcome {
     Read(Read),
     /// The call failed without effect.
     Failed(Error),
-    /// The write may have been applied or not.
+    /// The write may or may not have been applied.
     Unknown(Error),
 }
 
@@ -70,7 +69,7 @@ pub struct Read {
 pub struct Watched {
     pub name: String,
     pub watch: Watch,
-    /// The first revision of which the watch delivers events. 0 if it was never created.
+    /// The first revision that the watch covers, or 0 if the watch was never created.
     pub from: Revision,
     pub events: Vec<(Revision, Vec<WatchEvent>)>,
     /// The watch has delivered all events up to this revision.
@@ -93,10 +92,9 @@ pub struct Token {
 pub struct Leased {
     pub id: u64,
     pub ttl: Duration,
-    /// When the last successful keep-alive was sent. The lease must live for its full time from
-    /// then on.
+    /// When the last successful keep-alive was sent. The lease must live for its full TTL from then on.
     pub alive_from: Duration,
-    /// When the last keep-alive had ended, successful or not.
+    /// When the last keep-alive completed, whether or not it succeeded.
     pub left_at: Duration,
 }
 

@@ -15,7 +15,7 @@ use crate::world::{ms, now};
 /// Number of shared keys. There are few, so that clients often use the same one.
 const KEYS: u64 = 6;
 
-/// A client.
+/// The state of one key-value client.
 struct Worker {
     clients: Arc<Clients>,
     client: Client,
@@ -81,8 +81,8 @@ impl Worker {
         self.wrote("put", mark, began, answer);
     }
 
-    /// Deletes keys. A delete has no value for the mark, so it is part of a transaction that also
-    /// puts one.
+    /// Deletes keys. A delete has no value to carry the mark, so it runs in a transaction that also
+    /// writes the mark.
     async fn delete(&mut self) {
         let mark = self.mark();
         let keys = match self.rng.random_bool(0.5) {
@@ -123,7 +123,7 @@ impl Worker {
         self.wrote(kind, mark, began, answer);
     }
 
-    /// Each client puts the marks of its transactions under its own key.
+    /// Returns a put that stores a transaction's mark under this client's own key.
     fn marked(&self, mark: &str) -> TxnOp {
         let key = format!("mark/{}", self.number);
         TxnOp::Put(Put { key: key.into(), value: mark.to_owned().into(), ..Put::default() })

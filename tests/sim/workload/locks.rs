@@ -60,7 +60,7 @@ pub async fn work(clients: Arc<Clients>, number: u64) {
     }
 }
 
-/// Parses the count from a value of the counter, which also names its writer.
+/// Parses the count from a counter value, ignoring the writer's name that follows it.
 pub fn counted(value: &[u8]) -> u64 {
     let text = String::from_utf8_lossy(value);
     text.split(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)
@@ -93,7 +93,7 @@ async fn add(
     known
 }
 
-/// Writes with the guard of a released lock, which must be refused.
+/// Writes under the guard of a released lock. The write must be refused.
 async fn come_late(clients: &Clients, client: &Client, stale: Guard) {
     let options = CallOptions { timeout: Some(ms(1500)), guards: vec![stale], ..CallOptions::default() };
     let put = Put { key: "late".into(), value: "late".into(), ..Put::default() };

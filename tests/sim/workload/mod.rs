@@ -1,5 +1,5 @@
-//! Clients with random requests, and the history of what they observed. They use the Rust client
-//! like any other program.
+//! Clients that send random requests, and the history of what they observed. They use the Rust
+//! client like any other program.
 
 mod history;
 mod kv;
@@ -20,12 +20,11 @@ pub use self::history::{Call, History, Leased, Op, Outcome, Token, Watched};
 pub use self::locks::{COUNTER, counted};
 use crate::world::{World, client_addr, ms, now};
 
-/// How long a healed cluster may take until everything works.
+/// How long a healed cluster has to recover fully.
 pub const LIVENESS: Duration = Duration::from_secs(40);
 
-/// Time in which all abandoned leases expire. A lease lives for at most two seconds. A leader
-/// elected just before its end grants that time again, and then needs a check interval and a
-/// commit.
+/// How long to wait for all abandoned leases to expire. The TTL is at most two seconds. A leader
+/// elected just before expiry resets the TTL, and then needs a check interval and a commit.
 const LEASES_END: Duration = Duration::from_secs(8);
 
 /// Number of concurrent clients of each kind.
@@ -92,7 +91,7 @@ impl Clients {
             .expect("endpoints are valid")
     }
 
-    /// The random generator of one worker.
+    /// Creates a worker's random number generator.
     pub fn rng(&self, worker: u64) -> SmallRng {
         SmallRng::seed_from_u64(self.plan.seed ^ (worker << 40) ^ 0x5eed)
     }
@@ -156,8 +155,8 @@ pub async fn finish(clients: &Clients) {
     clients.world.trace.event("clients", "found everything in order");
 }
 
-/// Returns why the members have not all applied the same entries, at least up to `index`. `None` if
-/// they have. Also compares their state hashes.
+/// Returns `None` if all members have applied the same entries, at least up to `index`, and
+/// otherwise describes the discrepancy. Also compares their state hashes.
 async fn unsettled(world: &World, index: u64) -> Option<String> {
     let mut applied = Vec::new();
     for member in world.members.iter().filter(|member| !member.is_gone()) {

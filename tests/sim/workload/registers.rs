@@ -1,4 +1,4 @@
-//! Clients that write, compare and set, delete, and read registers at every level. They record
+//! Clients that write, compare-and-set, delete, and read registers at every level. They record
 //! their calls in the format of `quorate check`, which checks the history at the end
 //! (`invariants::checker`).
 
@@ -35,12 +35,12 @@ struct Worker {
     serial: u64,
 }
 
-/// The outcome of a call. A success has the answer's header in the checker's format.
+/// The outcome of a call. On success, it contains the response header in the checker's format.
 type Answer<'a> = Result<Seen, &'a Error>;
 
 /// Sends one client's requests, one after another.
 pub async fn work(clients: Arc<Clients>, number: u64) {
-    // Some clients retry in sessions. The others have calls with an unknown outcome.
+    // Some clients retry within a session. The others do not, so their calls can have unknown outcomes.
     let client = clients.client(number.is_multiple_of(2));
     let rng = clients.rng(WORKERS_FROM + number);
     let process = number * PROCESSES_OF_A_WORKER;
@@ -109,7 +109,7 @@ impl Worker {
         self.note(call, Action::Cas { key: key.into(), old, new, swapped }, None, seen);
     }
 
-    /// Leaves out levels that depend on clocks if the clocks exceed the allowed drift.
+    /// Picks a random level. Clock-dependent levels are excluded if clocks can exceed the allowed drift.
     fn level(&mut self) -> Level {
         match self.rng.random_range(0..12) {
             0..3 => Level::Linearizable,

@@ -39,7 +39,7 @@ pub async fn work(clients: Arc<Clients>, prefix: &'static str, slow: bool) {
         clients.history().watched.push(watched);
         match followed {
             Ok(()) => return clients.world.cover("watch ok"),
-            // A compaction has overtaken the slow watcher. It starts again at the newest revision.
+            // A compaction has overtaken the slow watcher. Restart the watch from the newest revision.
             Err(Error::Compacted { .. }) => {
                 clients.world.cover("watch compacted");
                 start_revision = 0;

@@ -9,7 +9,7 @@ use quorate_client::env::{Clock, Moment};
 
 use super::now;
 
-/// Runs at the rate of simulated time by default.
+/// A simulated clock. It runs at the rate of simulated time by default.
 pub struct SimClock {
     state: Mutex<State>,
 }
@@ -49,7 +49,8 @@ impl SimClock {
     }
 
     /// Stops the clock while the machine is suspended. The simulator cannot suspend the host
-    /// itself, so everything that it still does happens at the time of falling asleep.
+    /// itself, so anything the host does in the meantime appears to happen at the moment of
+    /// suspension.
     pub fn fall_asleep(&self, at: Duration) {
         self.set_rate(0.0, at);
     }

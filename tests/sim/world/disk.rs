@@ -2,7 +2,7 @@
 //!
 //! The Raft log uses `log::Disk` with simulated time: one sync at a time, which takes longer while
 //! the disk is stalled. `engine` simulates the state's storage. The identity and snapshots are real
-//! files, since they are always synced before anything depends on them. A disk can fail, run full,
+//! files, since they are always synced before anything depends on them. A disk can fail, fill up,
 //! and flip bits while its member is down.
 
 use std::{
@@ -28,26 +28,25 @@ use super::{
 /// Longest sync of a healthy disk, in milliseconds.
 const SYNC_MAX: u64 = 4;
 
-/// Interval at which the disk looks for something to sync.
+/// Interval at which the disk polls for writes to sync.
 const LOOK: Duration = Duration::from_millis(4);
 
 /// Which writes a crash loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Loss {
-    /// A random part of the unsynced writes.
+    /// A random portion of the unsynced writes.
     Some,
     /// All unsynced writes.
     All,
-    /// All unsynced writes of the log, and none of the engine. The kernel may write back files in
-    /// any order.
+    /// All unsynced log writes, but no engine writes. The kernel may write back files in any order.
     Log,
-    /// All unsynced writes of the engine, and none of the log.
+    /// All unsynced engine writes, but no log writes.
     Engine,
     /// All unsynced writes and, after [`SimDisk::lie`], also those that were reported as synced.
     Synced,
 }
 
-/// The operations that a crash has lost from the log.
+/// The log operations lost in a crash.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lost {
     /// Number of lost entries, votes and other operations.
@@ -59,16 +58,16 @@ pub struct Lost {
 /// A disk failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Broken {
-    /// Writes of the log fail.
+    /// Log writes fail.
     Log(Failure),
-    /// Writes of the engine fail.
+    /// Engine writes fail.
     Engine,
 }
 
-/// The place of a flipped bit.
+/// The location of a flipped bit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Flip {
-    /// A record of the log.
+    /// A log record.
     Log,
     /// The state.
     Engine,
@@ -92,7 +91,7 @@ struct State {
     full: bool,
     log_flipped: bool,
     flipped: bool,
-    /// A copy of the log from the time at which its syncs began to lie.
+    /// A copy of the log, taken when the disk started lying about syncs.
     honest: Option<log::Image>,
     /// Whether the log has lost synced entries.
     lost_entries: bool,
@@ -128,7 +127,7 @@ impl SimDisk {
         purged || image.entries.get(&at.index).is_some_and(|record| record.at == at)
     }
 
-    /// Opens the log. Fails if a bit of it was flipped, since opening reads every record.
+    /// Opens the log. Fails if one of its bits was flipped, since opening reads every record.
     pub fn open_log(&self) -> io::Result<Arc<dyn RaftLog>> {
         if self.state().log_flipped {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "a bit was flipped"));
@@ -138,12 +137,12 @@ impl SimDisk {
         Ok(log)
     }
 
-    /// The storage of the engine.
+    /// The engine's storage.
     pub fn home(&self) -> Arc<SimGenerations> {
         self.home.clone()
     }
 
-    /// Makes each sync take this much longer.
+    /// Adds `by` to the duration of each sync.
     pub fn stall(&self, by: Duration) {
         self.state().stall = by;
     }
@@ -157,7 +156,7 @@ impl SimDisk {
         }
     }
 
-    /// Removes all free space. With `hard`, the reserve is used up too, and writes of the log fail.
+    /// Removes all free space. With `hard`, the reserve is used up too, and log writes fail.
     pub fn fill_up(&self, hard: bool) {
         self.state().full = true;
         if hard {
@@ -173,8 +172,8 @@ impl SimDisk {
         self.health.mend();
     }
 
-    /// Makes syncs of the log report success without effect. The next crash may lose everything
-    /// written since.
+    /// Makes log syncs report success without persisting anything. The next crash can lose
+    /// everything written after this call.
     pub fn lie(&self) {
         self.state().honest = Some(log::Image { failure: None, ..self.log.image().clone() });
     }
@@ -201,14 +200,14 @@ impl SimDisk {
         flipped
     }
 
-    /// The time at which the disk first refused a write. The member must stop soon after it.
+    /// The time at which the disk first refused a write. The member must stop soon afterwards.
     pub fn refused(&self) -> Option<Duration> {
         self.health.refused()
     }
 
-    /// Records a write whose completion Raft waits for (an append or a vote). If the disk is
-    /// broken, the member must stop from now on. A failed sync alone is no reason, since its caller
-    /// leaves the error to Raft's next write.
+    /// Records a write that Raft waits on (an append or a vote). If the disk is broken, the member
+    /// is now required to stop. A failed sync alone does not count, because its caller leaves the
+    /// error for Raft's next write to report.
     pub fn log_is_used(&self) {
         if matches!(self.state().broken, Some(Broken::Log(_))) {
             self.health.refuse();

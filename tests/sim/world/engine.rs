@@ -1,5 +1,5 @@
-//! The engine of a member's state on its simulated disk. After a crash it has all flushed writes,
-//! and a prefix of the later ones. It can fail, and it can be damaged while the member is down.
+//! The storage engine on a member's simulated disk. A crash preserves all flushed writes and a
+//! prefix of the later ones. The engine can fail, and it can be damaged while the member is down.
 
 use std::{
     collections::BTreeMap,
@@ -34,7 +34,7 @@ impl Health {
         self.refused.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Makes writes of the engine fail.
+    /// Makes engine writes fail.
     pub fn fail_engine(&self) {
         self.engine_fails.store(true, Ordering::Relaxed);
     }
@@ -112,7 +112,7 @@ impl SimGenerations {
         StateMachine::open(engine).ok()?.applied().map(|at| at.index)
     }
 
-    /// How often a damaged state was set aside.
+    /// How many times a damaged state was set aside.
     pub fn set_aside_count(&self) -> u64 {
         self.generations().set_aside
     }

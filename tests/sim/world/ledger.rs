@@ -34,10 +34,10 @@ struct Inner {
     voters: BTreeMap<u64, VoterSets>,
 }
 
-/// While the voters change, there are two sets of them, and a quorum needs a majority of each.
+/// The sets of voters. During joint consensus there are two, and a quorum needs a majority of each.
 type VoterSets = Vec<BTreeSet<u64>>;
 
-/// Returns the voters that an entry sets.
+/// Returns the voter sets if the record is a membership entry.
 fn voters_of(record: &Record) -> Option<VoterSets> {
     if record.payload.first() == Some(&codec::COMMAND) {
         return None;
@@ -91,7 +91,7 @@ impl Ledger {
         }
     }
 
-    /// Returns the memberships that may have committed an entry: the last one up to the entry, and all
+    /// Returns the memberships that may have committed an entry: the one in effect at that entry, and all
     /// later ones in the log of the member that reports the commit.
     fn memberships(&self, log: &dyn RaftLog, record: &Record) -> Vec<VoterSets> {
         let own = voters_of(record);
@@ -146,8 +146,8 @@ impl Ledger {
     }
 
     /// Records that member `id` leads in `term`, and checks election safety and leader completeness
-    /// (figure 3 of the same paper). Called when the member stores its election, and when its
-    /// status first shows it as leader.
+    /// (figure 3 of the Raft paper). Called when the member saves a committed vote for itself, and
+    /// when its status first shows it as leader.
     pub fn leads(&self, id: u64, term: u64, log: &dyn RaftLog) {
         let mut inner = self.inner();
         let first = *inner.leaders.entry(term).or_insert(id);
@@ -161,7 +161,7 @@ impl Ledger {
         if state.purged.is_some_and(|purged| purged.index >= last.at.index) {
             return;
         }
-        // The log of a broken disk cannot be checked. This leader is about to stop.
+        // A log on a broken disk cannot be checked. This leader is about to stop.
         let Ok(found) = log.read(last.at.index..last.at.index + 1, usize::MAX) else { return };
         if found.first().is_none_or(|record| record.at != last.at) {
             self.trace.violation(format!(

@@ -18,7 +18,7 @@ use super::{
     disk::{Flip, Loss, Lost, SimDisk, SimStores},
 };
 
-/// Interval at which a member's status is observed.
+/// Interval at which a member's status is polled.
 const LOOK: Duration = Duration::from_millis(40);
 
 /// How long a member may keep running after its disk has failed.
@@ -38,8 +38,7 @@ pub struct Member {
     pub disk: Arc<SimDisk>,
     pub clock: Arc<SimClock>,
     founders: u64,
-    /// Whether the member has the timings of a geographically distributed cluster. Every second
-    /// seed uses them.
+    /// Whether the member has the timings of a geographically distributed cluster. Even seeds use them.
     wide: bool,
     dir: PathBuf,
     world: OnceLock<Weak<World>>,
@@ -61,14 +60,14 @@ struct State {
     refuses: bool,
     leap: Duration,
     promise: Option<Duration>,
-    /// How the member joins, once it may.
+    /// How the member joins, or `None` if it has not been admitted.
     admitted: Option<Admission>,
-    /// Whether its node has ever started.
+    /// Whether the member's node has ever started.
     started: bool,
     removed: bool,
-    /// Whether it has another peer address at each start.
+    /// Whether the member gets a new peer address on every start.
     moves: bool,
-    /// Membership changes that it is asked to make, and whether to force each.
+    /// Pending membership changes, each with its `force` flag.
     changes: VecDeque<(MemberChange, bool)>,
     change: Arc<Notify>,
 }
@@ -133,23 +132,23 @@ impl Member {
         state.change.notify_one();
     }
 
-    /// Gives the member a new peer address at each of its next starts.
+    /// Gives the member a new peer address on every subsequent start.
     pub fn start_moving(&self) {
         self.state().moves = true;
     }
 
-    /// The peer address for the current start.
+    /// The peer address for the current run.
     fn peer_addr(&self) -> String {
         let state = self.state();
         format!("n{}:{}", self.id, PEER_PORT + if state.moves { state.lives } else { 0 })
     }
 
-    /// Lets the member join the cluster when it starts next.
+    /// Allows the member to join the cluster on its next start.
     pub fn admit(&self, learner: bool, replaces: u64) {
         self.state().admitted = Some(Admission { learner, replaces });
     }
 
-    /// Whether the member has founded the cluster, or may join it.
+    /// Whether the member is a founder or has been allowed to join.
     pub fn is_admitted(&self) -> bool {
         self.id <= self.founders || self.state().admitted.is_some()
     }
@@ -164,8 +163,8 @@ impl Member {
         self.disk.flip(what, &self.dir)
     }
 
-    /// Whether the member takes no part any more: its disk is damaged, or it was removed. Or it has not
-    /// joined.
+    /// Whether the member is out of the cluster because it was removed, refuses to start on a damaged disk,
+    /// or has not joined yet.
     pub fn is_gone(&self) -> bool {
         let state = self.state();
         state.removed
@@ -173,13 +172,13 @@ impl Member {
             || !state.started && self.id > self.founders
     }
 
-    /// Moves the member's timers ahead by `by`, in steps. For the others this looks as if they had
-    /// been suspended.
+    /// Moves the member's timers ahead by `by`, in steps. This has the same effect as suspending
+    /// the other members.
     pub fn leap(&self, by: Duration) {
         self.state().leap += by;
     }
 
-    /// Sets the lease promise from the next start on. `None` is the default.
+    /// Sets the lease promise, effective on the next start. `None` selects the default.
     pub fn promises(&self, promise: Option<Duration>) {
         self.state().promise = promise;
     }
@@ -193,7 +192,7 @@ impl Member {
         self.disk.crash(loss)
     }
 
-    /// The configuration has tiny thresholds, so that snapshots and purges happen all the time.
+    /// Builds the member's configuration, with tiny thresholds so that snapshots and purges are frequent.
     fn config(&self) -> Config {
         let addr = |id: u64| MemberAddr { peer: format!("n{id}:{PEER_PORT}"), client: client_addr(id) };
         let default = self.timings();
@@ -327,7 +326,8 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
     Ok(())
 }
 
-/// Whether a join was refused because the member to replace is gone, has no vote, or has a replacement already.
+/// Whether a join was refused because the member to replace is gone, is not a voter, or is already being
+/// replaced.
 fn cannot_replace(error: &Error) -> bool {
     match error {
         Error::Invalid(why) => why.contains("only a voter can replace") || why.contains("replaces member"),
@@ -356,7 +356,7 @@ fn was_removed(world: &World, member: &Member) {
     world.trace.event(&member.name(), "was removed from the cluster");
 }
 
-/// Makes the membership changes that [`Member::change`] asks for.
+/// Executes the membership changes queued by [`Member::change`].
 async fn change_members(member: Arc<Member>, node: Node) {
     let change = member.state().change.clone();
     while let Some(world) = member.world() {
@@ -383,7 +383,7 @@ fn has_failed(world: &World, member: &Member, why: &str) {
     }
 }
 
-/// Transfers leadership whenever [`Member::hand_over`] asks for it.
+/// Transfers leadership whenever [`Member::hand_over`] is called.
 async fn transfer(member: Arc<Member>, node: Node) {
     let hand_over = member.state().hand_over.clone();
     while let Some(world) = member.world() {
@@ -398,7 +398,7 @@ async fn transfer(member: Arc<Member>, node: Node) {
     }
 }
 
-/// Advances the host's timers whenever [`Member::leap`] asks for it.
+/// Advances the host's timers whenever [`Member::leap`] is called.
 async fn leap(member: Arc<Member>) {
     loop {
         tokio::time::sleep(LEAP_LOOK).await;

@@ -42,7 +42,7 @@ pub fn now() -> Duration {
 /// Separates a call from a concurrent fault in the names of coverage counts.
 pub const DURING: &str = " during ";
 
-/// The state that members, clients, faults and invariants of one simulation share.
+/// The state shared by a simulation's members, clients, faults and invariants.
 pub struct World {
     pub trace: Trace,
     pub ledger: Ledger,
@@ -84,7 +84,7 @@ impl World {
         *coverage.entry(cell.into()).or_default() += 1;
     }
 
-    /// Counts the outcome of a call, also for each active fault.
+    /// Counts the outcome of a call, both overall and per active fault.
     pub fn cover_call(&self, kind: &str, outcome: &str) {
         let cell = format!("{kind} {outcome}");
         for fault in self.faults.lock().unwrap_or_else(PoisonError::into_inner).iter() {
@@ -105,7 +105,7 @@ impl World {
         coverage
     }
 
-    /// How many members may be lost for good. If the membership changes, only three voters may be left.
+    /// How many members can be lost permanently. Membership changes can leave as few as three voters.
     pub fn losses_max(&self) -> usize {
         if self.grows() { 1 } else { self.founders as usize / 2 }
     }
@@ -127,7 +127,7 @@ impl World {
 
 impl Drop for World {
     fn drop(&mut self) {
-        // A directory that remains only wastes memory.
+        // Ignore errors: a leftover directory only wastes memory.
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }

@@ -1,12 +1,12 @@
-//! turmoil's network, behind the interface of the node and the client.
+//! Adapts turmoil's network to the `Net` interface that the node and the client use.
 
 use std::{future::Future, io, pin::Pin, time::Duration};
 
 use futures::stream;
 use quorate_client::env::{BoxIo, Listener, Net};
 
-/// Addresses use the host names of members and clients. A member listens on all addresses of its
-/// host.
+/// The simulated network. Addresses use the host names of members and clients. A member listens on
+/// all addresses of its host.
 pub struct SimNet;
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;

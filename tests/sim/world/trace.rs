@@ -1,6 +1,5 @@
 //! The timeline of a simulation, with a hash of its events, and a hash of every network segment.
-//! The second hash finds differences that the first one misses, when something depends on the real
-//! world.
+//! The second hash catches real-world nondeterminism that the first one misses.
 
 use std::{
     collections::BTreeMap,
@@ -41,8 +40,8 @@ impl Trace {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Prints the timeline at the first panic, and ends the process with exit code 1. Otherwise a
-    /// destructor might panic as well, and abort the process without output.
+    /// Prints the timeline at the first panic, and exits with code 1. Otherwise a destructor might
+    /// panic as well, and abort the process without output.
     pub fn tell_at_panic(&self) {
         let trace = self.clone();
         std::panic::set_hook(Box::new(move |panic| {
@@ -57,7 +56,7 @@ impl Trace {
         self.event_at(now(), who, what);
     }
 
-    /// Records an event at time `at`, for callers outside of the simulated hosts.
+    /// Records an event at time `at`, for callers outside the simulated hosts.
     pub fn event_at(&self, at: Duration, who: &str, what: impl AsRef<str>) {
         let mut inner = self.inner();
         (at, who, what.as_ref()).hash(&mut inner.hasher);
@@ -72,7 +71,7 @@ impl Trace {
         let what = what.into();
         self.event("VIOLATED", &what);
         let mut inner = self.inner();
-        // Keep only the first ones, because a broken invariant may be reported at every step.
+        // Keep only the first few violations, because a broken invariant may be reported at every step.
         if inner.violations.len() < 20 {
             inner.violations.push(what);
         }
@@ -95,9 +94,9 @@ impl Trace {
     }
 }
 
-/// Hashes turmoil's log of the network: time, endpoints and bytes of each segment, without the
-/// payload of HTTP/2 HEADERS frames. When tonic itself answers that a call is late, hyper adds a
-/// date from the real clock, which cannot be replaced.
+/// Hashes the time, endpoints and bytes of each segment in turmoil's network log. The payload of
+/// HTTP/2 HEADERS frames is skipped: when tonic itself reports a timeout, hyper adds a date from
+/// the real clock, which the simulator cannot replace.
 #[derive(Clone, Default)]
 pub struct WireHash {
     hasher: Arc<Mutex<Hashing>>,
@@ -106,7 +105,7 @@ pub struct WireHash {
 }
 
 impl WireHash {
-    /// With `dump`, prints each segment as well, to find where two runs differ.
+    /// Creates a hasher. With `dump`, it also prints each segment, to find where two runs differ.
     pub fn new(dump: bool) -> WireHash {
         WireHash { dump, ..WireHash::default() }
     }
@@ -127,7 +126,7 @@ struct Hashing {
 
 impl Hashing {
     fn segment(&mut self, fields: &str) {
-        // These are logged outside of any host, where the simulated time includes real time.
+        // These events are logged outside any host, where the simulated time includes real time.
         if ["message=Crash;", "message=Bounce;"].iter().any(|event| fields.starts_with(event)) {
             return;
         }
