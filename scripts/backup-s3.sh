@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests backups in S3 with a local server (moto): a backup in several parts, the restore, and the
-# periodic backups. Usage: make backup-s3, or QUORATE_BIN=… scripts/backup-s3.sh with a program that was
+# Tests backups in S3 with a local server (moto): a multipart upload, the restore, and the
+# periodic backups. Usage: make backup-s3, or QUORATE_BIN=… scripts/backup-s3.sh with a binary
 # built with `--features cloud`
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -52,7 +52,7 @@ serve() {
 }
 
 serve "$dir/old" --backup-to s3://backups/periodic --backup-every 4s --backup-keep 2
-# More than the 16 MiB of one part of an upload.
+# Exceeds the 16 MiB part size of a multipart upload.
 for key in $(seq 40); do
     head -c 500000 /dev/urandom | base64 -w 0 | "$bin" put "large/$key" -
 done >/dev/null

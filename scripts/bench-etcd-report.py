@@ -8,7 +8,7 @@ Each line of RESULTS has a side, a workload and the JSON of one run, separated b
 import json, statistics, sys
 
 SIDES = ["etcd", "quorate", "native"]
-# The name of each set of ratios, and the side by which it divides the figures of `quorate`.
+# The name of each set of ratios, and the side that the `quorate` figures are divided by.
 BASELINES = {"ratios": "etcd", "ratios_to_native": "native"}
 # The name of each ratio and the field that it compares, in the order of the columns.
 RATIOS = {"throughput": "ops_per_s", "p50": "p50_ms", "p99": "p99_ms", "server_cpu": "server_cpu_us_per_op"}

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Checks the files in deploy/ against the schemas of their programs. A check whose tool is missing is
-# reported and skipped. The tests in tests/it/process_deploy run what the files start.
+# Checks the files in deploy/ against their schemas. A check whose tool is missing is
+# reported and skipped. The tests in tests/it/process_deploy run the commands in these files.
 set -eu
 cd "$(dirname "$0")/.."
 
@@ -8,7 +8,7 @@ dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
 
 if command -v systemd-analyze >/dev/null 2>&1; then
-    # The unit must name an existing program.
+    # The unit must name an existing executable.
     sed 's|^ExecStart=[^ ]*|ExecStart=/bin/true|' deploy/systemd/quorate.service >"$dir/quorate.service"
     systemd-analyze verify "$dir/quorate.service"
     echo "deploy/systemd/quorate.service is valid"

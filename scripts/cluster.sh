@@ -99,7 +99,7 @@ save_settings() {
 
 setting() { sed -n "s/^$1=\([a-z0-9]*\)\$/\1/p" "$DIR/settings"; }
 
-# Prints the variables with which client commands reach the cluster.
+# Prints the variables that client commands need to reach the cluster.
 variables() {
     echo "QUORATE_ENDPOINTS=$(endpoints)"
     if [ "$TLS" = yes ]; then
@@ -108,15 +108,15 @@ variables() {
     fi
 }
 
-# Sets these variables for the client commands of this script. Those of another cluster must not
-# remain.
+# Sets these variables for the client commands of this script. Values left over from another cluster
+# must be cleared.
 set_variables() {
     local variable
     unset QUORATE_CLIENT_TLS_CA QUORATE_CLIENT_TLS_CERT QUORATE_CLIENT_TLS_KEY
     while read -r variable; do export "${variable?}"; done < <(variables)
 }
 
-# Makes certificates, unless the cluster has some.
+# Generates certificates unless the cluster already has them.
 make_certificates() {
     [ ! -f "$DIR/certs/admin.pem" ] || return 0
     "$BIN" cert ca --dir "$DIR/certs" >/dev/null
@@ -124,7 +124,7 @@ make_certificates() {
     "$BIN" cert client --dir "$DIR/certs" admin >/dev/null
 }
 
-# Reads the number of nodes, the ports, the log store and the use of TLS. They are fixed when the
+# Reads the number of nodes, the ports, the log store and the TLS setting. They are fixed when the
 # cluster is created.
 load_settings() {
     [ -f "$DIR/settings" ] || fail "there is no cluster in $DIR: create one with \`scripts/cluster.sh start --dir $DIR\`"

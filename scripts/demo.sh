@@ -117,8 +117,8 @@ every_level() {
 
 leader() { q -o json get greeting --consistency linearizable 2>/dev/null | field leader_id; }
 
-# Puts until one is acknowledged. Each attempt has its own key, so a write with an unknown outcome
-# is never repeated.
+# Sends puts until one is acknowledged. Each attempt has its own key, so a write with an unknown
+# outcome is never repeated.
 first_acknowledged_put() {
     local try deadline=$((SECONDS + 20))
     for try in $(seq 1 1000); do
@@ -209,7 +209,7 @@ recover() {
     step "5. Restart both nodes"
     for id in 1 2 3; do
         if [ "$id" -eq "$SURVIVOR" ]; then continue; fi
-        # At the same time, as after a power failure.
+        # The nodes start at the same time, as after a power failure.
         cluster restart "$id" >"$WORK/restart-$id.txt" 2>&1 &
     done
     wait
@@ -225,7 +225,8 @@ BIN=${QUORATE_BIN:-$ROOT/target/quick/quorate}
 export QUORATE_BIN=$BIN
 if [ "$BIN" = "$ROOT/target/quick/quorate" ]; then
     step "0. Build the program"
-    # The demo needs no `check`, `torture` and `bench`. Without them the build is a tenth shorter.
+    # The demo does not need `check`, `torture` or `bench`. Omitting them cuts the build time by a
+    # tenth.
     (cd "$ROOT" && cargo build --locked --profile quick --bin quorate --no-default-features --features cli) || fail "the build failed"
 fi
 start_cluster

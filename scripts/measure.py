@@ -4,7 +4,7 @@
   failover [--trials 20] [--signal KILL|TERM]
       How long writes fail after the leader is killed or stopped.
   cold
-      Startup, restart, idle memory, size of the program.
+      Startup, restart, idle memory, binary size.
   growth [--quick] [--of log …]
       The cost of puts and gets by number of keys, size of values, and number of clients, watchers,
       leases and log entries. --of selects some of them.
@@ -12,9 +12,9 @@
       The latency of puts during a snapshot, a compaction, a follower's catch-up, and other work.
   backup [--keys 5000000]
       The latency of puts under full load before, during and after a backup, and how long a restore
-      takes. Fails if the restored state has another hash.
+      takes. Fails if the restored state has a different hash.
   tls [--turns 3]
-      The cost of puts and gets with and without mutual TLS, in turns.
+      The cost of puts and gets with and without mutual TLS, in alternating runs.
   overload
       Goodput of puts with a deadline of 300 ms: at its peak, with ten times the clients, and a second
       after they have left.
@@ -26,7 +26,7 @@
 
 Each starts its own cluster of three members in target/measure, on free ports, and stops it
 afterwards. Results go to standard output as a Markdown table, progress to standard error.
-QUORATE_BIN selects the program (default target/release/quorate). Needs only Python's standard
+QUORATE_BIN selects the binary (default target/release/quorate). Needs only Python's standard
 library.
 """
 import argparse, json, os, re, shutil, signal, socket, statistics, subprocess, sys, tempfile, time

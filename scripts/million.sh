@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Loads a million keys into a local cluster of three members, kills one with SIGKILL and restarts
-# it. Prints the time until it is ready, its memory and its disk space.
+# it. Prints the time until it is ready, and its memory and disk usage.
 # Usage: `make million`, or scripts/million.sh [KEYS] [VALUE_BYTES]
 set -euo pipefail
 cd "$(dirname "$0")/.."

@@ -50,13 +50,13 @@ find_initdb() {
     command -v initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' | sort -V | tail -n 1 || true
 }
 
-# Sets PG_BIN to the directory of PostgreSQL's programs.
+# Sets PG_BIN to the directory that contains PostgreSQL's binaries.
 need_postgres() {
     [ -n "$(find_initdb)" ] || install_debian postgresql
     PG_BIN=$(dirname "$(realpath "$(find_initdb)")")
 }
 
-# Sets PATRONI. Root uses the system's package, because the user postgres may be unable to read
+# Sets PATRONI. Root uses the system's package, because the postgres user may be unable to read
 # target/ or root's Python.
 need_patroni() {
     PATRONI=patroni
@@ -76,7 +76,7 @@ need_patroni() {
 postgres_port() { echo $((BASE_PORT + 10 + $1)); }
 patroni_port() { echo $((BASE_PORT + 20 + $1)); }
 
-# Prints Patroni's configuration for server 1 or 2. Only the section `etcd3` refers to Quorate.
+# Prints Patroni's configuration for server 1 or 2. Only the `etcd3` section refers to Quorate.
 configuration() {
     cat <<YAML
 scope: example

@@ -7,8 +7,8 @@
 # everything that was not synced is lost. Afterwards every acknowledged write must be on every node,
 # and the state hashes must be equal.
 #
-# With --commit 600 (a journal commit every ten minutes), files that are never synced end early or
-# are empty. With --commit 1 (every second), they have their full size, but may have holes where
+# With --commit 600 (a journal commit every ten minutes), files that are never synced are truncated
+# or empty. With --commit 1 (every second), they have their full size, but may have holes where
 # content was not written back yet. The default, random, chooses for every disk and round.
 #
 # With --lying ID, a preloaded library makes every sync of that node's Raft log report success
@@ -129,7 +129,7 @@ choose_ports() {
 endpoint() { echo "127.0.0.1:$((BASE_PORT + $1))"; }
 endpoints() { echo "$(endpoint 1),$(endpoint 2),$(endpoint 3)"; }
 
-# Creates a wrapper for the program that makes one node skip the syncs of its Raft log.
+# Creates a wrapper around the binary that makes one node skip the syncs of its Raft log.
 make_liar() {
     cat >"$WORK/liar.c" <<'CODE'
 #define _GNU_SOURCE
@@ -164,7 +164,7 @@ CODE
     chmod +x "$WORK/quorate"
 }
 
-# Starts all nodes. The one with the lying disk must refuse.
+# Starts all nodes. The one with the lying disk must refuse to start.
 start_without_liar() {
     local id
     for id in $IDS; do
@@ -235,7 +235,7 @@ round() {
     start_nodes || fail "round $number: the cluster did not start"
     "$LOAD" "$(endpoints)" p/ >"$WORK/printed.txt" &
     LOAD_PID=$!
-    # Keeps the shell from reporting that it was killed.
+    # Keeps the shell from reporting that the load generator was killed.
     disown "$LOAD_PID"
     sleep "$((RANDOM % SECONDS_MAX)).$((RANDOM % 900 + 100))"
     cut_power

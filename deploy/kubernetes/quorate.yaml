@@ -16,7 +16,7 @@ spec:
     - { name: clients, port: 7401 }
     - { name: peers, port: 7501 }
 ---
-# A single address for clients. It leads to a member that is ready.
+# A single address for clients. It routes to a ready member.
 apiVersion: v1
 kind: Service
 metadata:
@@ -27,7 +27,7 @@ spec:
   ports:
     - { name: clients, port: 7401 }
 ---
-# Two members must remain, so that they have a quorum.
+# Two members must stay up to keep a quorum.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -59,7 +59,7 @@ pub struct Guard {
     pub fencing_token: u64,
 }
 /// Grants a lease. With `session` it also stores responses. The limits are part of the command
-/// because all members must decide alike, even if they are configured differently.
+/// because all members must reach the same decision, even if they are configured differently.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Grant {
     /// 0 derives the id from `generated_id_min` and the index of the log entry.
@@ -73,7 +73,7 @@ pub struct Grant {
     pub leases_max: u64,
     #[prost(uint64, tag = "5")]
     pub sessions_max: u64,
-    /// The lowest id to derive. 0, in entries of older versions, stands for 2^62.
+    /// The lowest id to derive. 0, in entries from older versions, stands for 2^62.
     #[prost(uint64, tag = "6")]
     pub generated_id_min: u64,
 }
@@ -82,8 +82,8 @@ pub struct Revoke {
     #[prost(uint64, tag = "1")]
     pub lease: u64,
 }
-/// Ends leases that have expired on the clock of the leader of `term`. Ignored if the term of the
-/// log entry differs, since another leader has restarted the deadlines.
+/// Ends leases that have expired according to the leader of `term`. Ignored if the term of the
+/// log entry differs, since another leader has reset the deadlines.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Expire {
     #[prost(uint64, repeated, tag = "1")]
@@ -204,17 +204,18 @@ pub struct Compact {
     #[prost(uint64, tag = "1")]
     pub revision: u64,
 }
-/// Records the time of the leader for the newest revision. Clients cannot read it; a restore uses it.
+/// Records the leader's wall-clock time for the newest revision. Clients cannot read it; a restore
+/// uses it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Time {
     /// Milliseconds since 1970.
     #[prost(uint64, tag = "1")]
     pub unix_ms: u64,
 }
-/// Changes nothing. A read of level `log` commits a marker and waits until it is applied.
+/// Changes nothing. A read at level `log` commits a marker and waits until it is applied.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Marker {}
-/// A transaction by the rules of etcd: all compares, nested ones included, are evaluated before the
+/// A transaction with etcd's semantics: all compares, nested ones included, are evaluated before the
 /// first write. It has its own messages because older members would ignore new fields of `Txn`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct EtcdTxn {
@@ -258,7 +259,7 @@ pub struct EtcdPut {
 pub struct EtcdRange {
     #[prost(message, optional, tag = "1")]
     pub range: ::core::option::Option<Range>,
-    /// 0 reads the newest revision, with the earlier writes of the transaction.
+    /// 0 reads the newest revision, including the transaction's earlier writes.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
     /// Sorts only the first `limit + 1` keys.
@@ -322,8 +323,8 @@ pub struct Membership {
     pub configs: ::prost::alloc::vec::Vec<VoterSet>,
     #[prost(message, repeated, tag = "2")]
     pub nodes: ::prost::alloc::vec::Vec<Node>,
-    /// The highest id that the cluster has ever assigned. Only in the state: it is computed when an
-    /// entry is applied.
+    /// The highest id that the cluster has ever assigned. Set only in the state machine, where it is
+    /// computed when an entry is applied.
     #[prost(uint64, tag = "3")]
     pub highest_id: u64,
 }
@@ -343,7 +344,7 @@ pub struct Node {
     /// Whether the member stays a learner.
     #[prost(bool, tag = "4")]
     pub is_replica: bool,
-    /// The member that leaves when this one gets its vote.
+    /// The member that is removed when this one is promoted.
     #[prost(uint64, tag = "5")]
     pub replaces: u64,
     /// The key of the data directory that has joined under this id. 0 for founding members.
@@ -352,7 +353,7 @@ pub struct Node {
     /// The member was added by a request, and has not joined yet.
     #[prost(bool, tag = "7")]
     pub is_expected: bool,
-    /// The newest format of the log that the member is known to read. 0 and 1 are the same.
+    /// The newest log format that the member is known to support. 0 and 1 are equivalent.
     #[prost(uint32, tag = "8")]
     pub format: u32,
 }
@@ -509,7 +510,7 @@ pub struct ReadIndexRequest {
     #[prost(bool, tag = "1")]
     pub by_lease: bool,
     /// The term in which the follower voted for this leader, if that is its newest vote, otherwise 0.
-    /// The leader counts such a request like a heartbeat response from the moment at which the
+    /// The leader counts such a request as a heartbeat response sent when the
     /// follower read its vote.
     #[prost(uint64, tag = "2")]
     pub voted_term: u64,
@@ -526,8 +527,8 @@ pub struct ReadIndexReply {
 pub struct ProposeRequest {
     #[prost(bytes = "bytes", tag = "1")]
     pub command: ::prost::bytes::Bytes,
-    /// The number of the client's connection to the forwarding member, so that the leader can share its
-    /// capacity among clients. 0: the member itself, or a program that embeds it.
+    /// Identifies the client's connection to the forwarding member, so that the leader can share its
+    /// capacity among clients. 0 means the member itself, or a program that embeds it.
     #[prost(uint64, tag = "2")]
     pub client: u64,
 }
@@ -544,7 +545,7 @@ pub struct ProposeReply {
 pub struct LeaseRequest {
     #[prost(uint64, tag = "1")]
     pub lease: u64,
-    /// Restarts the time to live.
+    /// Resets the time to live.
     #[prost(bool, tag = "2")]
     pub renew: bool,
 }
@@ -566,13 +567,13 @@ pub struct JoinRequest {
     pub is_replica: bool,
     #[prost(uint64, tag = "4")]
     pub replaces: u64,
-    /// Identifies the data directory. A repeated request gets the same id.
+    /// Identifies the data directory. A retry gets the same id.
     #[prost(uint64, tag = "5")]
     pub key: u64,
-    /// The newest format of the log that the sender reads.
+    /// The newest log format that the sender supports.
     #[prost(uint32, tag = "6")]
     pub format: u32,
-    /// The sender, if it is a member already.
+    /// The sender's id, if it is already a member.
     #[prost(uint64, tag = "7")]
     pub member_id: u64,
 }
@@ -582,7 +583,7 @@ pub struct JoinReply {
     pub cluster_id: u64,
     #[prost(uint64, tag = "2")]
     pub member_id: u64,
-    /// Set instead of the ids if the member does not lead: the leader's address for peers.
+    /// The leader's peer address. Set instead of the ids if this member is not the leader.
     #[prost(string, tag = "3")]
     pub leader_addr: ::prost::alloc::string::String,
 }
@@ -601,7 +602,7 @@ pub struct IdentifyReply {
     /// A random number that identifies the process.
     #[prost(uint64, tag = "4")]
     pub process: u64,
-    /// The newest format of the log that the member reads. Older versions do not set it.
+    /// The newest log format that the member supports. Older versions do not set it.
     #[prost(uint32, tag = "5")]
     pub format: u32,
 }
@@ -841,7 +842,7 @@ pub mod peer_client {
             self.inner.streaming(req, path, codec).await
         }
         /// Forwards a client's command to the leader, which does not forward it again. The
-        /// follower cancels the call when the deadline of its client is over.
+        /// follower cancels the call when its client's deadline expires.
         pub async fn propose(
             &mut self,
             request: impl tonic::IntoRequest<super::ProposeRequest>,
@@ -885,9 +886,9 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Lease"));
             self.inner.unary(req, path, codec).await
         }
-        /// Assigns an id to a new member. Only the leader does; any other member returns its address. The
-        /// sender belongs to no cluster yet, so the ids in the metadata are 0. A member that has an id
-        /// announces its addresses with this call.
+        /// Assigns an id to a new member. Only the leader handles this call; any other member returns the
+        /// leader's address. The sender belongs to no cluster yet, so the ids in the metadata are 0. A
+        /// member that has an id announces its addresses with this call.
         pub async fn join(
             &mut self,
             request: impl tonic::IntoRequest<super::JoinRequest>,
@@ -909,7 +910,7 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Join"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes the members. Only the leader does, and it does not forward the call.
+        /// Changes the membership. Only the leader handles this call, and it is not forwarded again.
         pub async fn change_members(
             &mut self,
             request: impl tonic::IntoRequest<
@@ -1035,7 +1036,7 @@ pub mod peer_server {
             request: tonic::Request<tonic::Streaming<super::ReadIndexRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ReadIndexStream>, tonic::Status>;
         /// Forwards a client's command to the leader, which does not forward it again. The
-        /// follower cancels the call when the deadline of its client is over.
+        /// follower cancels the call when its client's deadline expires.
         async fn propose(
             &self,
             request: tonic::Request<super::ProposeRequest>,
@@ -1045,14 +1046,14 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::LeaseRequest>,
         ) -> std::result::Result<tonic::Response<super::LeaseReply>, tonic::Status>;
-        /// Assigns an id to a new member. Only the leader does; any other member returns its address. The
-        /// sender belongs to no cluster yet, so the ids in the metadata are 0. A member that has an id
-        /// announces its addresses with this call.
+        /// Assigns an id to a new member. Only the leader handles this call; any other member returns the
+        /// leader's address. The sender belongs to no cluster yet, so the ids in the metadata are 0. A
+        /// member that has an id announces its addresses with this call.
         async fn join(
             &self,
             request: tonic::Request<super::JoinRequest>,
         ) -> std::result::Result<tonic::Response<super::JoinReply>, tonic::Status>;
-        /// Changes the members. Only the leader does, and it does not forward the call.
+        /// Changes the membership. Only the leader handles this call, and it is not forwarded again.
         async fn change_members(
             &self,
             request: tonic::Request<::quorate_client::pb::v1::ChangeMembersRequest>,

@@ -101,7 +101,7 @@ pub struct Evidence {
     pub served_by_id: u64,
     #[prost(enumeration = "MemberRole", tag = "5")]
     pub served_by_role: i32,
-    /// 0 if the member knows no leader.
+    /// 0 if the member knows of no leader.
     #[prost(uint64, tag = "6")]
     pub leader_id: u64,
     /// The log index that the member had to apply before it could answer. Absent for levels without
@@ -205,8 +205,8 @@ pub struct ErrorDetail {
     ///
     /// * COMPACTED, FUTURE_REVISION, WAIT_TIMEOUT: revisions.
     /// * TOO_STALE: milliseconds.
-    /// * NO_SPACE: free and required disk space on the member `member_id`, in the unit `subject`: bytes
-    ///   or inodes.
+    /// * NO_SPACE: required and free disk space on the member `member_id`, in the unit `subject`:
+    ///   bytes or inodes.
     /// * ALARM: `want` is the alarm, 1 for no space and 2 for corrupt data.
     /// * LEASE_NOT_FOUND, LEASE_EXISTS, SESSION_EXPIRED: `want` is the lease.
     /// * SESSION_SEQ: `want` is the sequence number, `have` the first one not acknowledged.
@@ -230,7 +230,8 @@ pub struct ErrorDetail {
     /// For LOCK_LOST: the key of the guard that did not hold. For KEY_NOT_FOUND: the key.
     #[prost(bytes = "bytes", tag = "12")]
     pub owner_key: ::prost::bytes::Bytes,
-    /// For NO_SPACE: the member whose disk is low. For MEMBER_NOT_FOUND and REMOVED: the member.
+    /// For NO_SPACE: the member that is low on disk space. For MEMBER_NOT_FOUND and REMOVED: the
+    /// member.
     #[prost(uint64, tag = "13")]
     pub member_id: u64,
 }
@@ -263,7 +264,8 @@ pub enum Level {
     Linearizable = 1,
     /// Linearizable, by committing a marker to the log. Costs as much as a write.
     Log = 2,
-    /// Linearizable by the leader's lease, if clock rates differ by less than the configured bound.
+    /// Linearizable, based on the leader's lease, if clock rates differ by less than the configured
+    /// bound.
     Lease = 3,
     /// Uses the lease if it is valid, and a quorum otherwise.
     LeaseOrIndex = 4,
@@ -319,7 +321,7 @@ pub enum Mechanism {
     ReadIndex = 1,
     /// A marker was committed to the log.
     LogEntry = 2,
-    /// The leader held a lease by its own clock.
+    /// The leader held a lease according to its own clock.
     LeaderLease = 3,
     /// Nothing was confirmed: the member returned what it had applied.
     Local = 4,
@@ -530,11 +532,11 @@ pub struct Member {
     pub voter: bool,
     #[prost(bool, tag = "5")]
     pub is_leader: bool,
-    /// Whether the member is a read replica. Any other member without a vote gets one as soon as it has
+    /// Whether the member is a read replica. Any other non-voting member is promoted as soon as it has
     /// caught up.
     #[prost(bool, tag = "6")]
     pub is_replica: bool,
-    /// The member that leaves when this one gets its vote. 0 means none.
+    /// The member that is removed when this one is promoted. 0 means none.
     #[prost(uint64, tag = "7")]
     pub replaces: u64,
     /// The member was added by a request, and has not been started yet.
@@ -543,7 +545,7 @@ pub struct Member {
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeMembersRequest {
-    /// Makes the change even if the voters afterwards have no majority that answers and has caught up.
+    /// Makes the change even if it leaves no majority of voters that are reachable and caught up.
     /// The cluster may then be unable to commit anything.
     #[prost(bool, tag = "15")]
     pub force: bool,
@@ -556,7 +558,7 @@ pub mod change_members_request {
     pub enum Change {
         #[prost(message, tag = "1")]
         Add(super::NewMember),
-        /// Gives the read replica with this id a vote.
+        /// Promotes the read replica with this id to voter.
         #[prost(uint64, tag = "2")]
         Promote(u64),
         /// Turns the voter with this id into a read replica.
@@ -572,8 +574,8 @@ pub mod change_members_request {
         /// current leader.
         #[prost(uint64, tag = "6")]
         Lead(u64),
-        /// Completes an upgrade: from now on, the log may contain what only this version and later ones can
-        /// read. All members must run it.
+        /// Completes an upgrade: from now on, the log may contain entries that older versions cannot
+        /// read. All members must be running this version.
         #[prost(message, tag = "7")]
         Upgrade(super::Upgrade),
     }
@@ -589,7 +591,7 @@ pub struct NewMember {
     /// Whether the member stays a read replica.
     #[prost(bool, tag = "3")]
     pub is_replica: bool,
-    /// The member that leaves when the new one gets its vote. 0 means none.
+    /// The member that is removed when the new one is promoted. 0 means none.
     #[prost(uint64, tag = "4")]
     pub replaces: u64,
 }
@@ -623,7 +625,7 @@ pub struct StatusResponse {
     pub id: u64,
     #[prost(enumeration = "MemberRole", tag = "3")]
     pub role: i32,
-    /// 0 if the member knows no leader.
+    /// 0 if the member knows of no leader.
     #[prost(uint64, tag = "4")]
     pub leader_id: u64,
     /// The last log index that this member knows to be committed.
@@ -674,26 +676,26 @@ pub struct StatusResponse {
     /// Latencies by stage since the member started. Stages without operations are omitted.
     #[prost(message, repeated, tag = "21")]
     pub stages: ::prost::alloc::vec::Vec<status_response::Stage>,
-    /// The open connections of clients.
+    /// The number of open client connections.
     #[prost(uint64, tag = "22")]
     pub client_connections: u64,
-    /// The memory that the calls of clients hold, without up to 16 KiB of each connection.
+    /// The memory used by client calls, undercounted by up to 16 KiB per connection.
     #[prost(uint64, tag = "23")]
     pub client_bytes: u64,
-    /// The memory of events that watches have not sent yet.
+    /// The memory used by events that watches have not sent yet.
     #[prost(uint64, tag = "24")]
     pub watch_bytes: u64,
-    /// The memory of the answers that sessions store for retries.
+    /// The memory used by the responses that sessions store for retries.
     #[prost(uint64, tag = "25")]
     pub session_bytes: u64,
-    /// The log format that the cluster writes. Members can return to any version that reads it.
+    /// The log format that the cluster writes. Members can roll back to any version that reads it.
     #[prost(uint32, tag = "26")]
     pub log_format: u32,
-    /// Why disk space keeps this member from accepting writes that add data. On a follower, whether its
-    /// own disk is low. Empty if there is enough space.
+    /// Why disk space keeps this member from accepting writes that add data. On a follower, whether it
+    /// is itself low on space. Empty if there is enough space.
     #[prost(string, tag = "30")]
     pub low_space: ::prost::alloc::string::String,
-    /// The periodic backups that this member has made since it started.
+    /// The periodic backups that this member has taken since it started.
     #[prost(message, optional, tag = "40")]
     pub backups: ::core::option::Option<status_response::Backups>,
 }
@@ -708,7 +710,7 @@ pub mod status_response {
         /// When the last one was completed, in milliseconds since 1970.
         #[prost(uint64, optional, tag = "3")]
         pub completed_at_ms: ::core::option::Option<u64>,
-        /// Why the last attempt failed. Empty if any member has made a backup since.
+        /// Why the last attempt failed. Empty if any member has taken a backup since.
         #[prost(string, tag = "4")]
         pub error: ::prost::alloc::string::String,
     }
@@ -841,7 +843,7 @@ pub mod cluster_client {
             self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-        /// Returns the members that this member knows.
+        /// Returns the membership as this member sees it.
         pub async fn members(
             &mut self,
             request: impl tonic::IntoRequest<super::MembersRequest>,
@@ -887,8 +889,8 @@ pub mod cluster_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Cluster", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes the members, or the leader. Any member forwards the request to the leader, which makes
-        /// one change at a time.
+        /// Changes the membership or the leader. Any member forwards the request to the leader, which
+        /// makes one change at a time.
         pub async fn change_members(
             &mut self,
             request: impl tonic::IntoRequest<super::ChangeMembersRequest>,
@@ -928,7 +930,7 @@ pub mod cluster_server {
     /// Generated trait containing gRPC methods that should be implemented for use with ClusterServer.
     #[async_trait]
     pub trait Cluster: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns the members that this member knows.
+        /// Returns the membership as this member sees it.
         async fn members(
             &self,
             request: tonic::Request<super::MembersRequest>,
@@ -938,8 +940,8 @@ pub mod cluster_server {
             &self,
             request: tonic::Request<super::StatusRequest>,
         ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>;
-        /// Changes the members, or the leader. Any member forwards the request to the leader, which makes
-        /// one change at a time.
+        /// Changes the membership or the leader. Any member forwards the request to the leader, which
+        /// makes one change at a time.
         async fn change_members(
             &self,
             request: tonic::Request<super::ChangeMembersRequest>,
@@ -1212,7 +1214,7 @@ pub struct PipelineCall {
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
     /// Limits the call like the metadata `grpc-timeout`, counted from the arrival of the message. 0
-    /// means the member's `default_timeout`. A `grpc-timeout` of the stream also limits all its calls.
+    /// means the member's `default_timeout`. A `grpc-timeout` on the stream also limits all its calls.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
     #[prost(oneof = "pipeline_call::Request", tags = "4, 5, 6, 7")]
@@ -1288,7 +1290,7 @@ pub struct RangeQuery {
     /// The revision to read at. 0 means the newest, and is the only value allowed in a transaction.
     #[prost(uint64, tag = "2")]
     pub revision: u64,
-    /// The maximum number of pairs to return. 0 means no limit besides that of the server.
+    /// The maximum number of pairs to return. 0 means that only the server's limit applies.
     #[prost(uint64, tag = "3")]
     pub limit: u64,
     #[prost(enumeration = "range_query::SortBy", tag = "4")]
@@ -1406,7 +1408,7 @@ pub struct WriteEvidence {
     pub log_index: u64,
     #[prost(uint64, tag = "2")]
     pub log_term: u64,
-    /// Whether this is the stored response to an earlier attempt of the same request.
+    /// Whether this is the stored response to an earlier attempt at the same request.
     #[prost(bool, tag = "3")]
     pub deduplicated: bool,
 }
@@ -1878,11 +1880,11 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Kv", "Compact"));
             self.inner.unary(req, path, codec).await
         }
-        /// Carries many calls of Range, Put, Delete and Txn on one stream. Calls and answers travel in
-        /// batches, which costs a fraction of separate calls. Each call has the semantics of the unary
+        /// Carries many Range, Put, Delete and Txn calls on one stream. Calls and answers travel in
+        /// batches, which is much cheaper than separate calls. Each call has the semantics of the unary
         /// method: the same validation, consistency, sessions, guards, limits and errors.
         ///
-        /// Order: calls run concurrently, even those of one message, and answers arrive in any order. A
+        /// Order: calls run concurrently, even those in one message, and answers arrive in any order. A
         /// client that needs one call to follow another must wait for the first answer.
         ///
         /// Limits: a request message has at most 16,384 calls and `limits.request_bytes_max` bytes (at
@@ -1890,15 +1892,15 @@ pub mod kv_client {
         /// has not read. No call is started while about 4 MiB of answers are unread. At most 16 calls in
         /// flight may have large answers: ranges of more than one key, transactions with ranges or
         /// `prev_kv`, and deletes with `prev_kv`. At any of these limits the member stops reading, so that
-        /// HTTP/2 flow control holds the client back. Admission control applies to each call: a rejected
-        /// call is answered with OVERLOADED and does not affect the others. A response message has about
-        /// 256 KiB, or a single larger answer.
+        /// HTTP/2 flow control applies backpressure. Admission control applies to each call: a rejected
+        /// call is answered with OVERLOADED and does not affect the others. A response message holds up to
+        /// about 256 KiB, or a single larger answer.
         ///
         /// End of the stream: when the client closes its side, the member answers all calls and then ends
         /// the stream. Canceling the stream drops the calls in flight. A message that is malformed or too
         /// large, or an `id` that is in use, ends the stream with INVALID or TOO_LARGE after the earlier
-        /// calls are answered. A member that shuts down answers new calls with SHUTTING_DOWN and ends the
-        /// stream once it is idle.
+        /// calls are answered. A member that is shutting down answers new calls with SHUTTING_DOWN and
+        /// ends the stream once it is idle.
         ///
         /// If the stream ends before a call is answered, its outcome is unknown: a write may have been
         /// applied, or may still be. Retry it only with a session, as after a lost response to Put.
@@ -1977,11 +1979,11 @@ pub mod kv_server {
             >
             + std::marker::Send
             + 'static;
-        /// Carries many calls of Range, Put, Delete and Txn on one stream. Calls and answers travel in
-        /// batches, which costs a fraction of separate calls. Each call has the semantics of the unary
+        /// Carries many Range, Put, Delete and Txn calls on one stream. Calls and answers travel in
+        /// batches, which is much cheaper than separate calls. Each call has the semantics of the unary
         /// method: the same validation, consistency, sessions, guards, limits and errors.
         ///
-        /// Order: calls run concurrently, even those of one message, and answers arrive in any order. A
+        /// Order: calls run concurrently, even those in one message, and answers arrive in any order. A
         /// client that needs one call to follow another must wait for the first answer.
         ///
         /// Limits: a request message has at most 16,384 calls and `limits.request_bytes_max` bytes (at
@@ -1989,15 +1991,15 @@ pub mod kv_server {
         /// has not read. No call is started while about 4 MiB of answers are unread. At most 16 calls in
         /// flight may have large answers: ranges of more than one key, transactions with ranges or
         /// `prev_kv`, and deletes with `prev_kv`. At any of these limits the member stops reading, so that
-        /// HTTP/2 flow control holds the client back. Admission control applies to each call: a rejected
-        /// call is answered with OVERLOADED and does not affect the others. A response message has about
-        /// 256 KiB, or a single larger answer.
+        /// HTTP/2 flow control applies backpressure. Admission control applies to each call: a rejected
+        /// call is answered with OVERLOADED and does not affect the others. A response message holds up to
+        /// about 256 KiB, or a single larger answer.
         ///
         /// End of the stream: when the client closes its side, the member answers all calls and then ends
         /// the stream. Canceling the stream drops the calls in flight. A message that is malformed or too
         /// large, or an `id` that is in use, ends the stream with INVALID or TOO_LARGE after the earlier
-        /// calls are answered. A member that shuts down answers new calls with SHUTTING_DOWN and ends the
-        /// stream once it is idle.
+        /// calls are answered. A member that is shutting down answers new calls with SHUTTING_DOWN and
+        /// ends the stream once it is idle.
         ///
         /// If the stream ends before a call is answered, its outcome is unknown: a write may have been
         /// applied, or may still be. Retry it only with a session, as after a lost response to Put.
@@ -2478,14 +2480,14 @@ pub struct LeaseKeepAliveResponse {
     #[prost(uint64, tag = "2")]
     pub id: u64,
     /// The time to live. The leader starts counting after the request was sent, so a client that
-    /// counts from the moment of sending never assumes too much. 0 means that the lease was not
+    /// counts from the moment of sending never overestimates it. 0 means that the lease was not
     /// renewed.
     #[prost(uint64, tag = "3")]
     pub ttl_ms: u64,
     /// Why the lease was not renewed.
     #[prost(message, optional, tag = "4")]
     pub error: ::core::option::Option<ErrorDetail>,
-    /// The error message that belongs to `error`.
+    /// The error message for `error`.
     #[prost(string, tag = "5")]
     pub error_message: ::prost::alloc::string::String,
 }
@@ -2493,10 +2495,10 @@ pub struct LeaseKeepAliveResponse {
 pub struct LeaseTimeToLiveRequest {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Returns the attached keys, in order. A long list comes in parts.
+    /// Returns the attached keys, in order. A long list is paginated.
     #[prost(bool, tag = "2")]
     pub keys: bool,
-    /// Returns only keys above this one: the last key of the previous part.
+    /// Returns only keys after this one. Pass the last key of the previous page.
     #[prost(bytes = "bytes", tag = "3")]
     pub keys_after: ::prost::bytes::Bytes,
 }
@@ -2509,7 +2511,7 @@ pub struct LeaseTimeToLiveResponse {
     /// The time to live that was granted.
     #[prost(uint64, tag = "3")]
     pub ttl_ms: u64,
-    /// The remaining time, by the leader's clock.
+    /// The remaining time, according to the leader's clock.
     #[prost(uint64, tag = "4")]
     pub remaining_ms: u64,
     /// Whether the lease is a session.
@@ -2528,7 +2530,7 @@ pub struct LeaseListRequest {
     /// Returns only leases with a greater id.
     #[prost(uint64, tag = "1")]
     pub after: u64,
-    /// The maximum number of leases to return. 0 means no limit besides that of the server.
+    /// The maximum number of leases to return. 0 means that only the server's limit applies.
     #[prost(uint64, tag = "2")]
     pub limit: u64,
 }
@@ -2547,7 +2549,7 @@ pub struct LeaseListResponse {
 pub struct LeaseSummary {
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// 0: the lease has ended, and its last keys are being deleted.
+    /// 0 if the lease has ended and its remaining keys are being deleted.
     #[prost(uint64, tag = "2")]
     pub ttl_ms: u64,
     #[prost(bool, tag = "3")]
@@ -2575,7 +2577,7 @@ pub struct SessionOpenResponse {
     pub responses_max: u64,
 }
 /// Has no `write_options`, since a retry is harmless: it fails with LEASE_NOT_FOUND if the session
-/// is closed already.
+/// is already closed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SessionCloseRequest {
     #[prost(uint64, tag = "1")]
@@ -2599,7 +2601,7 @@ pub mod lease_client {
     use tonic::codegen::http::Uri;
     /// Leases delete their keys when their owner stops renewing them. Grants and revocations are
     /// replicated through the log. Only the leader tracks the deadlines, on its monotonic clock, and a
-    /// new leader restarts the full time to live of every lease.
+    /// new leader resets every lease to its full time to live.
     #[derive(Debug, Clone)]
     pub struct LeaseClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2701,8 +2703,8 @@ pub mod lease_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Lease", "Grant"));
             self.inner.unary(req, path, codec).await
         }
-        /// Ends a lease and deletes its keys at one revision. If there are more than 10,000, the others
-        /// are deleted within moments, 10,000 at a time. Nothing can use the lease meanwhile.
+        /// Ends a lease and deletes its keys at one revision. If there are more than 10,000, the rest are
+        /// deleted shortly afterwards, 10,000 at a time. The lease cannot be used in the meantime.
         pub async fn revoke(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaseRevokeRequest>,
@@ -2725,8 +2727,8 @@ pub mod lease_client {
             self.inner.unary(req, path, codec).await
         }
         /// Renews one lease per request. Responses may arrive in any order. The leader renews a lease only
-        /// after a quorum has confirmed it since the request arrived. A failure is reported in the
-        /// response and does not end the stream.
+        /// after a quorum has confirmed its leadership since the request arrived. A failure is reported in
+        /// the response and does not end the stream.
         pub async fn keep_alive(
             &mut self,
             request: impl tonic::IntoStreamingRequest<
@@ -2821,8 +2823,8 @@ pub mod lease_server {
             tonic::Response<super::LeaseGrantResponse>,
             tonic::Status,
         >;
-        /// Ends a lease and deletes its keys at one revision. If there are more than 10,000, the others
-        /// are deleted within moments, 10,000 at a time. Nothing can use the lease meanwhile.
+        /// Ends a lease and deletes its keys at one revision. If there are more than 10,000, the rest are
+        /// deleted shortly afterwards, 10,000 at a time. The lease cannot be used in the meantime.
         async fn revoke(
             &self,
             request: tonic::Request<super::LeaseRevokeRequest>,
@@ -2837,8 +2839,8 @@ pub mod lease_server {
             + std::marker::Send
             + 'static;
         /// Renews one lease per request. Responses may arrive in any order. The leader renews a lease only
-        /// after a quorum has confirmed it since the request arrived. A failure is reported in the
-        /// response and does not end the stream.
+        /// after a quorum has confirmed its leadership since the request arrived. A failure is reported in
+        /// the response and does not end the stream.
         async fn keep_alive(
             &self,
             request: tonic::Request<tonic::Streaming<super::LeaseKeepAliveRequest>>,
@@ -2861,7 +2863,7 @@ pub mod lease_server {
     }
     /// Leases delete their keys when their owner stops renewing them. Grants and revocations are
     /// replicated through the log. Only the leader tracks the deadlines, on its monotonic clock, and a
-    /// new leader restarts the full time to live of every lease.
+    /// new leader resets every lease to its full time to live.
     #[derive(Debug)]
     pub struct LeaseServer<T> {
         inner: Arc<T>,
@@ -3212,7 +3214,7 @@ pub mod session_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// Sessions make it safe to retry writes. A session is a lease that also stores the responses to its
-    /// writes, so the methods of the service Lease work on it as well.
+    /// writes, so the methods of the Lease service work on it as well.
     #[derive(Debug, Clone)]
     pub struct SessionClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3402,7 +3404,7 @@ pub mod session_server {
         >;
     }
     /// Sessions make it safe to retry writes. A session is a lease that also stores the responses to its
-    /// writes, so the methods of the service Lease work on it as well.
+    /// writes, so the methods of the Lease service work on it as well.
     #[derive(Debug)]
     pub struct SessionServer<T> {
         inner: Arc<T>,
@@ -3793,7 +3795,7 @@ pub struct LockInspectResponse {
     /// The queue in order of arrival. Holders come before waiters.
     #[prost(message, repeated, tag = "2")]
     pub places: ::prost::alloc::vec::Vec<lock_inspect_response::Place>,
-    /// Whether more waiters follow the last one. At most 10,000 places, or about 2 MiB, are returned.
+    /// Whether more waiters follow the last one. At most 10,000 entries, or about 2 MiB, are returned.
     #[prost(bool, tag = "3")]
     pub more: bool,
 }
@@ -4032,7 +4034,7 @@ pub mod lock_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Lock", "Release"));
             self.inner.unary(req, path, codec).await
         }
-        /// Returns the holders of the lock and the sessions that wait for it.
+        /// Returns the holders of the lock and the sessions waiting for it.
         pub async fn inspect(
             &mut self,
             request: impl tonic::IntoRequest<super::LockInspectRequest>,
@@ -4097,7 +4099,7 @@ pub mod lock_server {
             tonic::Response<super::LockReleaseResponse>,
             tonic::Status,
         >;
-        /// Returns the holders of the lock and the sessions that wait for it.
+        /// Returns the holders of the lock and the sessions waiting for it.
         async fn inspect(
             &self,
             request: tonic::Request<super::LockInspectRequest>,
@@ -5044,13 +5046,14 @@ pub struct StateHashResponse {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupRequest {
     /// Selects the member, and the writes that the backup must contain. Defaults to a linearizable
-    /// read by any member. With `EVENTUAL`, a member without a quorum answers too.
+    /// read by any member. With `EVENTUAL`, even a member without a quorum can answer.
     #[prost(message, optional, tag = "1")]
     pub consistency: ::core::option::Option<Consistency>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct BackupResponse {
-    /// Present only in the first message, which has no data. The backup is at least as new.
+    /// Present only in the first message, which has no data. The backup is at least as recent as this
+    /// header.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
     /// Present only in the first message.
@@ -5071,7 +5074,7 @@ pub mod maintenance_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Checks and copies of a member's state.
+    /// Verifies and backs up a member's state.
     #[derive(Debug, Clone)]
     pub struct MaintenanceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5179,7 +5182,7 @@ pub mod maintenance_client {
             self.inner.unary(req, path, codec).await
         }
         /// Streams a backup file: the state of the member at one revision, with its leases and sessions and
-        /// the history that is not compacted. Writes continue in the meantime.
+        /// its uncompacted history. Writes continue in the meantime.
         pub async fn backup(
             &mut self,
             request: impl tonic::IntoRequest<super::BackupRequest>,
@@ -5235,13 +5238,13 @@ pub mod maintenance_server {
             + std::marker::Send
             + 'static;
         /// Streams a backup file: the state of the member at one revision, with its leases and sessions and
-        /// the history that is not compacted. Writes continue in the meantime.
+        /// its uncompacted history. Writes continue in the meantime.
         async fn backup(
             &self,
             request: tonic::Request<super::BackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>;
     }
-    /// Checks and copies of a member's state.
+    /// Verifies and backs up a member's state.
     #[derive(Debug)]
     pub struct MaintenanceServer<T> {
         inner: Arc<T>,
@@ -5474,7 +5477,7 @@ pub struct WatchCreate {
     pub watch_id: u64,
     #[prost(message, optional, tag = "2")]
     pub keys: ::core::option::Option<Keys>,
-    /// The first revision to report, which may lie in the future. 0 starts after the member's current
+    /// The first revision to report, which may be in the future. 0 starts after the member's current
     /// revision.
     #[prost(uint64, tag = "3")]
     pub start_revision: u64,
@@ -5504,7 +5507,7 @@ pub struct WatchCancel {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchProgress {
-    /// 0 means all watches of the stream.
+    /// 0 means all watches on the stream.
     #[prost(uint64, tag = "1")]
     pub watch_id: u64,
 }
@@ -5526,14 +5529,14 @@ pub struct WatchResponse {
     pub canceled: bool,
     #[prost(message, optional, tag = "5")]
     pub cancel: ::core::option::Option<ErrorDetail>,
-    /// The error message that belongs to `cancel`.
+    /// The error message for `cancel`.
     #[prost(string, tag = "6")]
     pub cancel_message: ::prost::alloc::string::String,
     /// All matching events up to `header.revision` have been sent.
     #[prost(bool, tag = "7")]
     pub progress: bool,
-    /// Set if the next response of this watch holds more events of the same revision. Responses of
-    /// other watches may come between.
+    /// Set if the next response of this watch holds more events of the same revision. Responses for
+    /// other watches may be interleaved.
     #[prost(bool, tag = "8")]
     pub fragment: bool,
     /// All matching events of one revision, or a part of them if `fragment` is used.
@@ -5567,7 +5570,7 @@ pub mod watch_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Reports changes of keys. Every event arrives exactly once, in revision order, and the events of
+    /// Reports changes to keys. Every event arrives exactly once, in revision order, and the events of
     /// one revision arrive together.
     #[derive(Debug, Clone)]
     pub struct WatchClient<T> {
@@ -5698,7 +5701,7 @@ pub mod watch_server {
             request: tonic::Request<tonic::Streaming<super::WatchRequest>>,
         ) -> std::result::Result<tonic::Response<Self::WatchStream>, tonic::Status>;
     }
-    /// Reports changes of keys. Every event arrives exactly once, in revision order, and the events of
+    /// Reports changes to keys. Every event arrives exactly once, in revision order, and the events of
     /// one revision arrive together.
     #[derive(Debug)]
     pub struct WatchServer<T> {
