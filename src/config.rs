@@ -18,6 +18,15 @@ use serde::{Deserialize, Serialize};
 use crate::backup::Location;
 
 /// The addresses of a member.
+///
+/// ```
+/// use quorate::{Config, MemberAddr};
+///
+/// // This member serves only the program that embeds it.
+/// let addr = MemberAddr { peer: "10.0.0.1:7501".into(), client: String::new() };
+/// let config = Config { members: [(1, addr.clone())].into(), ..Config::standalone("data") };
+/// assert_eq!(config.advertised(), addr);
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct MemberAddr {
@@ -29,6 +38,18 @@ pub struct MemberAddr {
 }
 
 /// The configuration of a member.
+///
+/// ```
+/// use quorate::{Config, MemberAddr};
+///
+/// let addr = |id| MemberAddr { peer: format!("db{id}:7501"), client: format!("db{id}:7401") };
+/// let members = [1, 2, 3].map(|id| (id, addr(id))).into();
+/// let config = Config { id: 2, data_dir: "data".into(), members, ..Config::default() };
+/// assert_eq!(config.validate(), Ok(()));
+/// assert_eq!(config.advertised().client, "db2:7401");
+/// assert!(config.client_tls().is_none() && config.peer_tls().is_none());
+/// assert!(config.backup_location().is_none());
+/// ```
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
@@ -216,6 +237,15 @@ impl Config {
 
     /// Checks the configuration without touching the disk or the network.
     ///
+    /// ```
+    /// # use std::time::Duration;
+    /// use quorate::Config;
+    ///
+    /// // A slower heartbeat needs longer election timeouts too.
+    /// let config = Config { heartbeat: Duration::from_secs(1), ..Config::standalone("data") };
+    /// assert!(config.validate().is_err());
+    /// ```
+    ///
     /// # Errors
     /// Returns [`Error::Invalid`], which names the field, its value and the bound.
     pub fn validate(&self) -> Result<(), Error> {
@@ -378,18 +408,40 @@ impl Config {
 
     /// Returns how long this member refuses to vote for another candidate after a message from its
     /// leader.
+    ///
+    /// ```
+    /// use quorate::Config;
+    ///
+    /// let config = Config::standalone("data");
+    /// assert_eq!(config.promise(), config.election_timeout_max);
+    /// ```
     pub fn promise(&self) -> Duration {
         self.election_timeout_max
     }
 
     /// Returns how long a leader may serve reads from its lease after sending a message that a
     /// quorum acknowledged. `promise` is the shortest promise of that quorum.
+    ///
+    /// ```
+    /// use quorate::Config;
+    ///
+    /// // The lease ends before a follower can vote for another leader.
+    /// let config = Config::standalone("data");
+    /// assert!(config.lease(config.promise()) < config.promise());
+    /// ```
     pub fn lease(&self, promise: Duration) -> Duration {
         promise.mul_f64(1.0 - self.clock_drift_max).saturating_sub(self.lease_margin)
     }
 
     /// Returns how long a restarted member must not vote, because it has forgotten when it made its
     /// last promise. `promise` is the longest promise that it may have made.
+    ///
+    /// ```
+    /// use quorate::Config;
+    ///
+    /// let config = Config::standalone("data");
+    /// assert!(config.vote_guard(config.promise()) > config.promise());
+    /// ```
     pub fn vote_guard(&self, promise: Duration) -> Duration {
         promise.mul_f64(1.0 + self.clock_drift_max) + self.lease_margin
     }

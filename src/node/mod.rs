@@ -158,39 +158,91 @@ impl Node {
     }
 
     /// This member's id.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// let leads = node.status().await.leader_id == Some(node.id());
+    /// println!("member {} leads: {leads}", node.id());
+    /// # Ok(()) }
+    /// ```
     pub fn id(&self) -> NodeId {
         self.inner.config.id
     }
 
     /// The limits on requests.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node, document: Vec<u8>) -> Result<(), quorate::Error> {
+    /// for (index, part) in document.chunks(node.limits().value_bytes_max).enumerate() {
+    ///     node.put(format!("document/{index:04}"), part.to_vec()).await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn limits(&self) -> &Limits {
         &self.inner.config.limits
     }
 
     /// The configuration that this member was started with.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// let config = node.config();
+    /// println!("peers reach this member at {}", config.advertised().peer);
+    /// # Ok(()) }
+    /// ```
     pub fn config(&self) -> &Config {
         &self.inner.config
     }
 
     /// A header with this member's current position.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// let header = node.header("health-check");
+    /// println!("at revision {} in term {}", header.revision, header.term);
+    /// # Ok(()) }
+    /// ```
     pub fn header(&self, request_id: &str) -> Header {
         self.inner.header(request_id.to_owned(), &self.inner.state.view())
     }
 
     /// Becomes true once this member has recovered and a quorum has confirmed its position, and
     /// false when it shuts down.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// if node.readiness().wait_for(|ready| *ready).await.is_ok() {
+    ///     println!("member {} is ready", node.id());
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn readiness(&self) -> watch::Receiver<bool> {
         self.inner.lifecycle.readiness()
     }
 
     /// Whether this member was removed from its cluster. A removed member counts as failed and cannot be
     /// restarted.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// node.failed().await;
+    /// let can_restart = !node.is_removed();
+    /// # Ok(()) }
+    /// ```
     pub fn is_removed(&self) -> bool {
         self.inner.bootstrap.identity().is_some_and(|own| own.removed)
     }
 
     /// Resolves with the reason if this member fails. From then on it serves nothing and takes no part in
     /// the cluster. The application should shut it down and restart it once the cause is fixed.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// let reason = node.failed().await;
+    /// eprintln!("the member failed: {reason}");
+    /// node.shutdown().await?;
+    /// # Ok(()) }
+    /// ```
     pub fn failed(&self) -> impl Future<Output = String> + Send + 'static {
         let (dir, failure) = (self.inner.dir.clone(), self.inner.lifecycle.failure());
         async move { dir.explain(failure.await) }

@@ -22,6 +22,20 @@ impl Node {
     ///
     /// The timeout applies to each page, not to the whole scan.
     ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// use futures::TryStreamExt;
+    /// use quorate::{CallOptions, Consistency, KeyRange};
+    /// use quorate_client::Scan;
+    ///
+    /// let users = Scan { keys: KeyRange::prefix("users/"), revision: 0, keys_only: false };
+    /// let (header, _, mut pages) = node.scan(users, Consistency::default(), CallOptions::default()).await?;
+    /// while let Some(page) = pages.try_next().await? {
+    ///     println!("{} more users at revision {}", page.len(), header.revision);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// A running scan can continue for up to a minute after its revision was compacted. After that, or if a
     /// snapshot has replaced this member's state, the stream ends with [`Error::Compacted`].

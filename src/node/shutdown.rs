@@ -27,6 +27,13 @@ impl Node {
     /// Hands leadership over, completes running requests, syncs the disk, and stops. Takes at most
     /// [`Config::shutdown_timeout`](crate::Config::shutdown_timeout).
     ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// tokio::signal::ctrl_c().await.expect("cannot listen for Ctrl-C");
+    /// node.shutdown().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Stopped`] if Raft or the log did not close cleanly. Acknowledged writes are safe,
     /// and the member recovers at its next start.
@@ -56,6 +63,18 @@ impl Node {
 
     /// Hands leadership to the reachable voter with the longest log, and returns the id of the new leader.
     /// Requests are held up during the transfer. This member keeps its vote and may be elected again.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// use quorate::Error;
+    ///
+    /// match node.transfer_leadership().await {
+    ///     Ok(leader) => println!("member {leader} leads now"),
+    ///     Err(Error::NotLeader { .. }) => println!("this member did not lead"),
+    ///     Err(error) => return Err(error),
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::NoQuorum`] if no other voter is reachable, or [`Error::Invalid`] if there is no other voter;

@@ -71,6 +71,20 @@ impl Node {
     /// A new cluster forms once all of its members are running, and this call waits for that. If a
     /// program runs several of them, it must start them concurrently.
     ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), quorate::Error> {
+    /// use quorate::{Config, Node};
+    ///
+    /// let config = Config {
+    ///     data_dir: "data".into(),
+    ///     join: vec!["10.0.0.1:7501".into()],
+    ///     advertise_peer: "10.0.0.4:7501".into(),
+    ///     ..Config::default()
+    /// };
+    /// let node = Node::start(config).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::Invalid`] if the configuration, the data directory, its disk or an address cannot
     /// be used. The message gives the reason.
@@ -81,6 +95,18 @@ impl Node {
 
     /// Starts a member with injected storage, clock, network and source of random numbers. Its
     /// identity and snapshots are always files in the data directory.
+    ///
+    /// ```no_run
+    /// # async fn example(simulated_net: std::sync::Arc<dyn quorate_client::env::Net>)
+    /// # -> Result<(), quorate::Error> {
+    /// # use std::sync::Arc;
+    /// use quorate::{Config, Node, node::Disks};
+    /// use quorate_client::env::Env;
+    ///
+    /// let env = Env::real().with_net(simulated_net);
+    /// let node = Node::start_on(Arc::new(Disks), env, Config::standalone("data")).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn start_on(stores: Arc<dyn Stores>, env: Env, config: Config) -> Result<Node, Error> {
         config.validate()?;
         let (env, tls) = tls::secure(env, &config)?;

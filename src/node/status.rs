@@ -17,6 +17,14 @@ use crate::{
 };
 
 /// The status of one member.
+///
+/// ```
+/// use quorate::Status;
+///
+/// fn is_healthy(status: &Status) -> bool {
+///     status.ready && status.leader_id.is_some() && status.low_space.is_none()
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
     /// The identity and the position of the member.
@@ -91,6 +99,13 @@ pub struct StateHash {
 
 impl Node {
     /// This member's role, position and disk usage. Works without a leader.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// let status = node.status().await;
+    /// println!("{} with {} keys at revision {}", status.role.name(), status.keys, status.header.revision);
+    /// # Ok(()) }
+    /// ```
     pub async fn status(&self) -> Status {
         let node = &self.inner;
         let metrics = node.raft.metrics().borrow_watched().clone();
@@ -138,18 +153,42 @@ impl Node {
 
     /// The members of the cluster, as seen by this member. A member that does not serve clients has no
     /// `client_addr`.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// if let Some(leader) = node.members().iter().find(|member| member.is_leader) {
+    ///     println!("member {} leads at {}", leader.id, leader.client_addr);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn members(&self) -> Vec<Member> {
         self.inner.list_members()
     }
 
     /// Whether the voters are changing, as far as this member knows. Until the change is complete, every
     /// decision needs a majority of the old voters and a majority of the new ones.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// if node.is_in_joint_consensus() {
+    ///     println!("postpone maintenance: the voters are changing");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn is_in_joint_consensus(&self) -> bool {
         self.inner.voters().len() > 1
     }
 
     /// Hashes all data that is visible at a revision. 0 means the newest revision that this member
     /// has applied. Members with equal data return equal hashes.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node, other: quorate::Node) -> Result<(), quorate::Error> {
+    /// let ours = node.state_hash(0).await?;
+    /// let theirs = other.state_hash(ours.revision).await?;
+    /// assert_eq!(ours.hash, theirs.hash, "the members have diverged");
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// [`Error::Compacted`] or [`Error::FutureRevision`] if the revision cannot be read.

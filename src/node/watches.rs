@@ -78,6 +78,20 @@ impl Node {
     /// Dropping the stream ends the watch. A stream that is not read holds a bounded amount of
     /// memory and delays neither writers nor other watches.
     ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// use futures::TryStreamExt;
+    /// use quorate::KeyRange;
+    /// use quorate_client::Watch;
+    ///
+    /// let (mut outputs, progress) = node.open_watch(Watch::new(KeyRange::prefix("users/")))?;
+    /// progress.send();
+    /// while let Some(output) = outputs.try_next().await? {
+    ///     println!("{output:?}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Invalid` or `TooLarge` for a bad request; `Overloaded` if this member has too many watches;
     /// `NotReady` until it has recovered its state after a restart; `ShuttingDown`; `Stopped`.
@@ -113,6 +127,14 @@ impl Node {
 
     /// Returns whether this member has gone several election timeouts without confirmation from a
     /// quorum. Its watches stay open, but may miss what the other members have committed since.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// if node.is_out_of_touch() {
+    ///     println!("watches on this member may lag behind the cluster");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn is_out_of_touch(&self) -> bool {
         let config = &self.inner.config;
         let age_max = config.election_timeout_max.max(config.staleness_interval) * OUT_OF_TOUCH_ELECTIONS;
@@ -120,6 +142,15 @@ impl Node {
     }
 
     /// Completes when this member is [out of touch](Node::is_out_of_touch).
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node, mut cache: Vec<quorate::KeyValue>)
+    /// # -> Result<(), quorate::Error> {
+    /// node.wait_until_out_of_touch().await;
+    /// // The watch that updates the cache may no longer receive changes.
+    /// cache.clear();
+    /// # Ok(()) }
+    /// ```
     pub async fn wait_until_out_of_touch(&self) {
         loop {
             sleep(self.inner.config.election_timeout_max).await;
@@ -130,6 +161,16 @@ impl Node {
     }
 
     /// Completes when the member closes all its watches because it is shutting down or has failed.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// let closed = node.watches_closed();
+    /// tokio::spawn(async move {
+    ///     closed.await;
+    ///     println!("watches must move to another member");
+    /// });
+    /// # Ok(()) }
+    /// ```
     pub fn watches_closed(&self) -> impl Future<Output = ()> + Send + 'static {
         self.inner.watches.closed()
     }

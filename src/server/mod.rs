@@ -41,6 +41,17 @@ const PING_TIMEOUT: Duration = Duration::from_secs(5);
 const BACKSTOP: Duration = Duration::from_secs(1);
 
 /// Why a member did not start, or why it stopped.
+///
+/// ```no_run
+/// # async fn example(config: quorate::Config) -> Result<(), quorate::ServerError> {
+/// use quorate::ServerError;
+///
+/// match quorate::serve(config, std::future::pending()).await {
+///     Err(ServerError::Removed(why)) => println!("do not restart this member: {why}"),
+///     result => result?,
+/// }
+/// # Ok(()) }
+/// ```
 #[derive(Debug, thiserror::Error)]
 pub enum ServerError {
     /// The configuration is invalid. The error names the field.
@@ -78,6 +89,15 @@ pub enum ServerError {
 ///
 /// The client port is bound before the member starts, but refuses connections until the member has recovered.
 /// A client then tries another member immediately, and knows that its request was not sent.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), quorate::ServerError> {
+/// use quorate::Config;
+///
+/// let shutdown = async { tokio::signal::ctrl_c().await.expect("cannot listen for Ctrl-C") };
+/// quorate::serve(Config::standalone("data"), shutdown).await?;
+/// # Ok(()) }
+/// ```
 ///
 /// # Errors
 /// Fails if the member does not start, fails while running, or does not shut down cleanly.

@@ -19,9 +19,30 @@ pub trait AsyncResult<T>: Future<Output = Result<T, Error>> + Send {}
 impl<T, F: Future<Output = Result<T, Error>> + Send> AsyncResult<T> for F {}
 
 /// Key-value operations.
+///
+/// ```
+/// use quorate_client::{CallOptions, Consistency, Error, KeyRange, Range, api::KvApi};
+///
+/// // This function accepts a client or an embedded node.
+/// async fn count(store: &impl KvApi, keys: KeyRange) -> Result<u64, Error> {
+///     let range = Range { count_only: true, ..Range::new(keys) };
+///     let answer = store.range_with(range, Consistency::default(), CallOptions::default()).await?;
+///     Ok(answer.result.count)
+/// }
+/// ```
 pub trait KvApi: Send + Sync {
     /// Reads a range of keys. Fails if the requested consistency cannot be met, and never weakens
     /// it.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, Consistency, KeyRange, Range, SortBy, api::KvApi};
+    ///
+    /// let jobs = Range::new(KeyRange::prefix("jobs/"));
+    /// let oldest = Range { sort_by: SortBy::CreateRevision, limit: 1, ..jobs };
+    /// let answer = store.range_with(oldest, Consistency::default(), CallOptions::default()).await?;
+    /// # Ok(()) }
+    /// ```
     fn range_with(
         &self,
         range: Range,
@@ -30,9 +51,27 @@ pub trait KvApi: Send + Sync {
     ) -> impl AsyncResult<RangeAnswer>;
 
     /// Sets a key. Returns the replaced pair if `put.prev_kv` is set.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, Put, api::KvApi};
+    ///
+    /// let put = Put { key: "greeting".into(), value: "hello".into(), prev_kv: true, ..Put::default() };
+    /// let replaced = store.put_with(put, CallOptions::default()).await?.result;
+    /// # Ok(()) }
+    /// ```
     fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>>;
 
     /// Deletes a range of keys in one revision.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, Delete, KeyRange, api::KvApi};
+    ///
+    /// let delete = Delete { keys: KeyRange::prefix("cache/"), prev_kv: false };
+    /// let deleted = store.delete_with(delete, CallOptions::default()).await?.result.deleted;
+    /// # Ok(()) }
+    /// ```
     fn delete_with(
         &self,
         delete: Delete,
@@ -40,16 +79,61 @@ pub trait KvApi: Send + Sync {
     ) -> impl AsyncResult<WriteAnswer<DeleteResult>>;
 
     /// Compares keys, then runs one of two lists of operations, all in one revision.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, Op, Txn, api::KvApi};
+    ///
+    /// // A transaction without conditions is an atomic batch.
+    /// let then_ops = vec![Op::delete("jobs/42"), Op::put("done/42", "ok")];
+    /// store.txn_with(Txn { then_ops, ..Txn::default() }, CallOptions::default()).await?;
+    /// # Ok(()) }
+    /// ```
     fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>>;
 
     /// Discards the versions of keys that were superseded at or before `revision`. Older revisions
     /// cannot be read afterwards.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, KeyRange, api::KvApi};
+    ///
+    /// let revision = store.delete(KeyRange::prefix("cache/")).await?.header.revision;
+    /// // The deleted values stay in the history until it is compacted.
+    /// store.compact(revision, CallOptions::default()).await?;
+    /// # Ok(()) }
+    /// ```
     fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>>;
 }
 
 /// Lease operations.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// use quorate_client::{CallOptions, Grant, api::LeaseApi};
+///
+/// let grant = Grant { id: 0, ttl: Duration::from_secs(10), session: false };
+/// let lease = store.grant(grant, CallOptions::default()).await?.result.id;
+/// store.put("workers/1", "10.0.0.1:9000").lease(lease).await?;
+/// // Revoking the lease deletes the key too.
+/// store.revoke(lease, CallOptions::default()).await?;
+/// # Ok(()) }
+/// ```
 pub trait LeaseApi: Send + Sync {
     /// Grants a lease.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use std::time::Duration;
+    /// use quorate_client::{CallOptions, Grant, api::LeaseApi};
+    ///
+    /// // Without keep-alives, the key expires after a minute.
+    /// let grant = Grant { id: 0, ttl: Duration::from_secs(60), session: false };
+    /// let lease = store.grant(grant, CallOptions::default()).await?.result.id;
+    /// store.put("reservations/42", "ann").lease(lease).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `LeaseExists` if the requested id is in use; `Overloaded` if there are too many leases.
@@ -57,11 +141,31 @@ pub trait LeaseApi: Send + Sync {
 
     /// Revokes a lease and deletes its keys, all in one revision unless there are more than 10,000.
     ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client, lease: u64) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, api::LeaseApi};
+    ///
+    /// let answer = store.revoke(lease, CallOptions::default()).await?;
+    /// println!("{} keys deleted", answer.result.deleted);
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `LeaseNotFound`.
     fn revoke(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>>;
 
     /// Renews a lease for its full time to live, counted from a point after the call began.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client, lease: u64) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, api::LeaseApi};
+    ///
+    /// loop {
+    ///     let renewed = store.keep_alive(lease, CallOptions::default()).await?;
+    ///     tokio::time::sleep(renewed.ttl / 3).await;
+    /// }
+    /// # }
+    /// ```
     ///
     /// # Errors
     /// `LeaseNotFound` if the lease has expired or was revoked.
@@ -70,6 +174,15 @@ pub trait LeaseApi: Send + Sync {
     /// Reads a lease's remaining time to live. If `keys_after` is set, the answer lists the attached keys
     /// that sort after it; pass an empty key to start from the beginning. A long list is truncated and has
     /// `more` set.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client, lease: u64) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, api::LeaseApi};
+    ///
+    /// let info = store.time_to_live(lease, Some("".into()), CallOptions::default()).await?;
+    /// println!("{:?} expire in {:?}", info.keys, info.remaining);
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `LeaseNotFound`.
@@ -82,16 +195,56 @@ pub trait LeaseApi: Send + Sync {
 
     /// Lists up to `limit` leases with ids greater than `after`. A `limit` of 0 returns as many as fit in one
     /// answer.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{CallOptions, api::LeaseApi};
+    ///
+    /// for lease in store.leases(0, 100, CallOptions::default()).await?.leases {
+    ///     println!("lease {} has {} keys", lease.id, lease.key_count);
+    /// }
+    /// # Ok(()) }
+    /// ```
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList>;
 }
 
 /// The updates of a watch. The stream ends after the first error.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use futures::TryStreamExt;
+/// use quorate_client::api::WatchStream;
+///
+/// let mut updates: WatchStream = store.watch("config").await?;
+/// while let Some(update) = updates.try_next().await? {
+///     println!("{update:?}");
+/// }
+/// # Ok(()) }
+/// ```
 pub type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchUpdate, Error>> + Send>>;
 
 /// Watch operations.
+///
+/// ```
+/// use quorate_client::{Error, KeyRange, Watch, api::{WatchApi, WatchStream}};
+///
+/// // This function accepts a client or an embedded node.
+/// async fn watch_config(store: &impl WatchApi) -> Result<WatchStream, Error> {
+///     store.watch_with(Watch::new(KeyRange::prefix("config/"))).await
+/// }
+/// ```
 pub trait WatchApi: Send + Sync {
     /// Watches a range of keys. The first update is `Created`. If a client loses its connection, it resumes
     /// on another member without gaps or duplicates.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{KeyRange, Watch, api::WatchApi};
+    ///
+    /// let deletions = Watch { no_put: true, ..Watch::new(KeyRange::prefix("workers/")) };
+    /// let departures = store.watch_with(deletions).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `Invalid` or `TooLarge` for a bad request; a node also returns `Overloaded`, `NotReady` or

@@ -33,6 +33,21 @@ impl Client {
     /// Streams a backup file of one member's state. `quorate restore` creates a new cluster from it. The
     /// timeout limits the wait for each part, not the whole backup.
     ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client, mut file: std::fs::File)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::io::Write;
+    /// use futures::TryStreamExt;
+    /// use quorate_client::{CallOptions, Consistency};
+    ///
+    /// let mut backup = client.backup(Consistency::default(), CallOptions::default()).await?;
+    /// while let Some(part) = backup.parts.try_next().await? {
+    ///     file.write_all(&part)?;
+    /// }
+    /// file.sync_all()?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The same as for [`Client::scan`]; `NoSpace` if the member has no space to prepare the file.
     pub async fn backup(

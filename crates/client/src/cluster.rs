@@ -28,6 +28,16 @@ pub(super) fn service(channel: Channel) -> ClusterClient<Channel> {
 impl Client {
     /// Lists the members of the cluster. Any member can serve this call.
     ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::CallOptions;
+    ///
+    /// for member in client.members(CallOptions::default()).await?.members {
+    ///     println!("member {} serves clients at {}", member.id, member.client_addr);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// Fails if no member answers within the deadline.
     pub async fn members(&self, options: CallOptions) -> Result<v1::MembersResponse, Error> {
@@ -67,6 +77,17 @@ impl Client {
 
     /// Reads the status of the member at `endpoint`. Makes one attempt and never fails over.
     ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::CallOptions;
+    ///
+    /// for endpoint in client.endpoints() {
+    ///     let status = client.status(&endpoint, CallOptions::default()).await?;
+    ///     println!("{endpoint} reports leader {}", status.leader_id);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Connection` or `Deadline` if the member does not answer; `WrongCluster`.
     pub async fn status(&self, endpoint: &str, options: CallOptions) -> Result<v1::StatusResponse, Error> {
@@ -81,6 +102,17 @@ impl Client {
 
     /// Hashes all data visible at `revision` on the member at `endpoint`. 0 means its newest revision. Makes one
     /// attempt and never fails over.
+    ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client, revision: u64)
+    /// # -> Result<(), quorate_client::Error> {
+    /// use quorate_client::CallOptions;
+    ///
+    /// let first = client.state_hash("10.0.0.1:7401", revision, CallOptions::default()).await?;
+    /// let second = client.state_hash("10.0.0.2:7401", revision, CallOptions::default()).await?;
+    /// assert_eq!(first.hash, second.hash, "the members have diverged");
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `Compacted`, `FutureRevision`, `WrongCluster`; `Connection` or `Deadline` if the member does

@@ -81,6 +81,17 @@ const ENDPOINTS_MAX: usize = 64;
 /// Calls need a tokio runtime. Dropping the future of a call cancels it, but a write may still be
 /// applied. A call that shares a stream ([`ClientBuilder::pipeline_above`]) continues on the member
 /// until its deadline.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), quorate_client::Error> {
+/// use quorate_client::Client;
+///
+/// let client = Client::connect(["10.0.0.1:7401", "10.0.0.2:7401", "10.0.0.3:7401"])?;
+/// client.put("greeting", "hello").await?;
+/// let answer = client.get("greeting").await?;
+/// println!("{:?} from the cluster at {:?}", answer.value(), client.endpoints());
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -104,6 +115,21 @@ struct Inner {
 }
 
 /// Configures a [`Client`].
+///
+/// ```no_run
+/// # async fn example() -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// use quorate_client::ClientBuilder;
+///
+/// let client = ClientBuilder::new(["10.0.0.1:7401", "10.0.0.2:7401"])
+///     .timeout(Duration::from_secs(2))
+///     .connect_timeout(Duration::from_millis(300))
+///     .retry_budget(10)
+///     .sessions(false)
+///     .pipeline_above(8)
+///     .build()?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone)]
 pub struct ClientBuilder {
     endpoints: Vec<String>,
@@ -184,6 +210,16 @@ impl ClientBuilder {
     }
 
     /// Replaces the clock, network and randomness, for simulations. Default: [`Env::real`].
+    ///
+    /// ```no_run
+    /// # async fn example(simulated_net: std::sync::Arc<dyn quorate_client::env::Net>)
+    /// # -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{ClientBuilder, env::Env};
+    ///
+    /// let env = Env::real().with_net(simulated_net);
+    /// let client = ClientBuilder::new(["member-1:7401"]).env(env).build()?;
+    /// # Ok(()) }
+    /// ```
     pub fn env(mut self, env: Env) -> ClientBuilder {
         self.env = env;
         self
@@ -234,6 +270,16 @@ impl ClientBuilder {
 impl Client {
     /// Creates a client with the default settings. Each endpoint is the `host:port` of a member.
     /// The client connects when it is first used.
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), quorate_client::Error> {
+    /// use quorate_client::Client;
+    ///
+    /// // An unreachable cluster fails the first request, not this call.
+    /// let client = Client::connect("10.0.0.1:7401,10.0.0.2:7401".split(','))?;
+    /// client.get("greeting").await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The same as for [`ClientBuilder::build`].

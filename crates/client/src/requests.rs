@@ -19,6 +19,16 @@ use crate::recipes::{Leadership, LockGuard, LockOptions, Recipes};
 type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Error>> + Send + 'a>>;
 
 /// The answer to [`GetRequest`].
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// let answer = store.get("greeting").await?;
+/// match answer.value() {
+///     Some(value) => println!("{}", String::from_utf8_lossy(value)),
+///     None => println!("no greeting at revision {}", answer.header.revision),
+/// }
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GetAnswer {
     /// The member that answered, and its revision.
@@ -62,6 +72,19 @@ macro_rules! call_methods {
 }
 
 /// A read request that resolves to a `T`.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// use quorate_client::{KeyRange, Level, Route};
+///
+/// let request = store.get("prices/tea").at(Level::Eventual).route(Route::Nearest);
+/// let answer = request.timeout(Duration::from_millis(200)).request_id("checkout-42").await?;
+/// // The second read sees the same state as the first.
+/// let revision = answer.header.revision;
+/// let names = store.range(KeyRange::prefix("prices/")).revision(revision).keys_only().limit(50).await?;
+/// # Ok(()) }
+/// ```
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Clone, Debug)]
 pub struct ReadRequest<'a, A, T> {
@@ -73,9 +96,30 @@ pub struct ReadRequest<'a, A, T> {
 }
 
 /// Reads one key. Returned by [`Client::get`](crate::Client::get).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::Level;
+///
+/// // Any member may answer, once it has applied the write.
+/// let min_revision = store.put("greeting", "hello").await?.header.revision;
+/// let answer = store.get("greeting").at(Level::Session { min_revision }).await?;
+/// # Ok(()) }
+/// ```
 pub type GetRequest<'a, A> = ReadRequest<'a, A, GetAnswer>;
 
 /// Reads a range of keys. Returned by [`Client::range`](crate::Client::range).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::KeyRange;
+///
+/// let page = store.range(KeyRange::prefix("users/")).keys_only().limit(100).await?.result;
+/// if page.more {
+///     println!("showing {} of {} users", page.kvs.len(), page.count);
+/// }
+/// # Ok(()) }
+/// ```
 pub type RangeRequest<'a, A> = ReadRequest<'a, A, RangeAnswer>;
 
 impl<'a, A, T> ReadRequest<'a, A, T> {
@@ -136,6 +180,15 @@ impl<'a, A: KvApi, T: From<RangeAnswer> + Send + 'a> IntoFuture for ReadRequest<
 }
 
 /// A write `W`: a put, a deletion or a transaction.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// let lock = store.lock("jobs/backup").await?;
+/// let request = store.put("backup/status", "running").guarded(&lock);
+/// request.timeout(Duration::from_secs(1)).request_id("backup-42").await?;
+/// # Ok(()) }
+/// ```
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Clone, Debug)]
 pub struct WriteRequest<'a, A, W> {
@@ -145,13 +198,44 @@ pub struct WriteRequest<'a, A, W> {
 }
 
 /// Sets a key. Returned by [`Client::put`](crate::Client::put).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client, lease: quorate_client::LeaseId)
+/// # -> Result<(), quorate_client::Error> {
+/// let answer = store.put("workers/1", "10.0.0.1:9000").lease(lease).prev_kv().await?;
+/// if let Some(previous) = answer.result {
+///     println!("the worker was at {:?}", previous.value);
+/// }
+/// # Ok(()) }
+/// ```
 pub type PutRequest<'a, A> = WriteRequest<'a, A, Put>;
 
 /// Deletes keys. Returned by [`Client::delete`](crate::Client::delete).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// // If several workers try this, only one receives the job.
+/// if let Some(job) = store.delete("jobs/42").prev_kv().await?.result.prev_kvs.pop() {
+///     println!("claimed {:?}", job.value);
+/// }
+/// # Ok(()) }
+/// ```
 pub type DeleteRequest<'a, A> = WriteRequest<'a, A, Delete>;
 
 /// Compares keys, then runs one of two lists of operations, all at one revision. Returned by
 /// [`Client::txn`](crate::Client::txn).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::{Compare, Op};
+///
+/// let swap = store.txn().when(Compare::value("seat", "ann")).then(Op::put("seat", "bob"));
+/// let answer = swap.or_else(Op::get("seat")).await?;
+/// if !answer.result.succeeded {
+///     println!("the seat has changed: {:?}", answer.result.results);
+/// }
+/// # Ok(()) }
+/// ```
 pub type TxnRequest<'a, A> = WriteRequest<'a, A, Txn>;
 
 impl<'a, A, W> WriteRequest<'a, A, W> {
@@ -242,6 +326,17 @@ impl<'a, A: KvApi> IntoFuture for TxnRequest<'a, A> {
 }
 
 /// Opens a stream of changes. Returned by [`Client::watch`](crate::Client::watch).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::KeyRange;
+///
+/// // No change is lost between the read and the watch.
+/// let users = store.range(KeyRange::prefix("users/")).await?;
+/// let next = users.header.revision + 1;
+/// let updates = store.watch(KeyRange::prefix("users/")).from_revision(next).prev_kv().await?;
+/// # Ok(()) }
+/// ```
 #[must_use = "a request is sent when it is awaited"]
 #[derive(Clone, Debug)]
 pub struct WatchRequest<'a, A> {
@@ -279,6 +374,16 @@ impl<'a, A: WatchApi> IntoFuture for WatchRequest<'a, A> {
 }
 
 /// A request that waits for a lock or for leadership and resolves to the guard `G`.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// use quorate_client::LockMode;
+///
+/// let request = store.lock("schema").mode(LockMode::Shared).value("worker-1");
+/// let lock = request.ttl(Duration::from_secs(5)).wait(Duration::from_secs(30)).await?;
+/// # Ok(()) }
+/// ```
 #[must_use = "a request is sent when it is awaited"]
 pub struct AcquireRequest<'a, A, G> {
     api: &'a A,
@@ -287,9 +392,26 @@ pub struct AcquireRequest<'a, A, G> {
 }
 
 /// Acquires a lock. Returned by [`Client::lock`](crate::Client::lock).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::LockMode;
+///
+/// // At most three processes upload at once.
+/// let permit = store.lock("uploads").mode(LockMode::Permits(3)).await?;
+/// # Ok(()) }
+/// ```
 pub type LockRequest<'a, A> = AcquireRequest<'a, A, LockGuard<A>>;
 
 /// Campaigns in an election. Returned by [`Client::elect`](crate::Client::elect).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// // If this process dies, the next candidate leads after about 3 s.
+/// let leadership = store.elect("scheduler").value("10.0.0.1:9000").ttl(Duration::from_secs(3)).await?;
+/// # Ok(()) }
+/// ```
 pub type ElectRequest<'a, A> = AcquireRequest<'a, A, Leadership<A>>;
 
 impl<'a, A, G> AcquireRequest<'a, A, G> {

@@ -33,6 +33,19 @@ impl Client {
     /// Streams all pairs of a range at one revision. The timeout limits the wait for each chunk,
     /// not the whole scan.
     ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use futures::TryStreamExt;
+    /// use quorate_client::{CallOptions, Consistency, KeyRange, Scan};
+    ///
+    /// let users = Scan { keys: KeyRange::prefix("users/"), revision: 0, keys_only: false };
+    /// let mut scan = client.scan(users, Consistency::default(), CallOptions::default()).await?;
+    /// while let Some(chunk) = scan.chunks.try_next().await? {
+    ///     println!("{} more users at revision {}", chunk.len(), scan.header.revision);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The same as for [`Client::range`].
     pub async fn scan(

@@ -184,6 +184,14 @@ impl Client {
     /// Closes the exactly-once session, if there is one, so that the cluster can free its memory
     /// immediately. Later writes open a new session.
     ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// client.put("backup/status", "done").await?;
+    /// // The program is about to exit.
+    /// client.close_session().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The same as for a write. On failure, the session expires within a minute.
     pub async fn close_session(&self) -> Result<(), Error> {

@@ -40,6 +40,16 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// The PEM files of one side of a TLS connection. An empty path means that there is no such file.
 ///
 /// New connections pick up changes to the files within a second.
+///
+/// ```no_run
+/// # async fn example() -> Result<(), quorate_client::Error> {
+/// use quorate_client::{ClientBuilder, TlsFiles};
+///
+/// // With mutual TLS, the client presents a certificate too.
+/// let files = TlsFiles { ca: "ca.pem".into(), cert: "client.pem".into(), key: "client.key".into() };
+/// let client = ClientBuilder::new(["db1.example.com:7401"]).tls(files).build()?;
+/// # Ok(()) }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
     /// The CA that must have signed the peer's certificate. The file may contain several.

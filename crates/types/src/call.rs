@@ -3,6 +3,18 @@ use std::time::Duration;
 use super::{Guard, SessionSeq};
 
 /// Per-call options, accepted by both the embedded node and the client.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// # use std::time::Duration;
+/// use quorate::CallOptions;
+///
+/// let options = CallOptions {
+///     timeout: Some(Duration::from_millis(500)),
+///     request_id: Some("checkout-42".into()),
+///     ..CallOptions::default()
+/// };
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct CallOptions {
     /// How long to wait for the answer, retries included. After that the call fails with

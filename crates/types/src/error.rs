@@ -226,11 +226,28 @@ pub enum Error {
 impl Error {
     /// Creates the error for a request that timed out without taking effect. `waiting_for` is a noun phrase,
     /// such as `a session`.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::Error;
+    ///
+    /// let error = Error::deadline("a session");
+    /// assert_eq!(error.to_string(), "deadline exceeded while waiting for a session");
+    /// assert!(!error.maybe_committed());
+    /// ```
     pub fn deadline(waiting_for: impl Into<String>) -> Error {
         Error::Deadline { waiting_for: waiting_for.into(), maybe_committed: false }
     }
 
     /// Creates the error for a request that exceeds the limit called `what`.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::Error;
+    ///
+    /// let error = Error::too_large("limits.key_bytes_max", 8192, 10_000);
+    /// assert!(!error.retryable());
+    /// ```
     pub fn too_large(what: impl Into<String>, limit: usize, actual: usize) -> Error {
         Error::TooLarge { what: what.into(), limit: limit as u64, actual: actual as u64 }
     }
@@ -266,6 +283,14 @@ impl Error {
     }
 
     /// A stable name for scripts and logs, such as `no_leader`.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::Error;
+    ///
+    /// assert_eq!(Error::NoLeader.reason(), "no_leader");
+    /// assert_eq!(Error::LeaseNotFound(7).reason(), "lease_not_found");
+    /// ```
     pub fn reason(&self) -> &'static str {
         match self {
             Error::Invalid(_) => "invalid",

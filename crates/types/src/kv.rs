@@ -29,6 +29,14 @@ pub struct KeyRange {
 
 impl KeyRange {
     /// The range that contains exactly one key.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::KeyRange;
+    ///
+    /// let alice = KeyRange::key("user/alice");
+    /// assert!(alice.contains(b"user/alice") && !alice.contains(b"user/alice2"));
+    /// ```
     pub fn key(key: impl Into<Bytes>) -> Self {
         let start = key.into();
         let mut end = Vec::with_capacity(start.len() + 1);
@@ -49,16 +57,40 @@ impl KeyRange {
     }
 
     /// All keys in the store.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::KeyRange;
+    ///
+    /// assert!(KeyRange::all().contains(b"user/alice"));
+    /// assert_eq!(KeyRange::all(), KeyRange::prefix(""));
+    /// ```
     pub fn all() -> Self {
         KeyRange { start: Bytes::new(), end: None }
     }
 
     /// The keys from `start`, inclusive, to `end`, exclusive.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::KeyRange;
+    ///
+    /// let january = KeyRange::interval("log/01-01", Some("log/02-01".into()));
+    /// assert!(january.contains(b"log/01-01") && !january.contains(b"log/02-01"));
+    /// ```
     pub fn interval(start: impl Into<Bytes>, end: Option<Bytes>) -> Self {
         KeyRange { start: start.into(), end }
     }
 
     /// Returns the key if the range contains exactly one.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::KeyRange;
+    ///
+    /// assert_eq!(KeyRange::key("user/alice").single(), Some(&"user/alice".into()));
+    /// assert_eq!(KeyRange::prefix("user/").single(), None);
+    /// ```
     pub fn single(&self) -> Option<&Bytes> {
         let end = self.end.as_ref()?;
         let one = end.len() == self.start.len() + 1 && end.ends_with(&[0]) && end.starts_with(&self.start);
@@ -71,6 +103,14 @@ impl KeyRange {
     }
 
     /// Whether the range cannot contain any key.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::KeyRange;
+    ///
+    /// assert!(KeyRange::interval("z", Some("a".into())).is_empty());
+    /// assert!(!KeyRange::interval("z", None).is_empty());
+    /// ```
     pub fn is_empty(&self) -> bool {
         self.end.as_ref().is_some_and(|end| *end <= self.start)
     }
@@ -84,6 +124,16 @@ impl<K: Into<Bytes>> From<K> for KeyRange {
 }
 
 /// A key, its value, and the revisions that wrote it.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Compare, KeyValue};
+///
+/// // This condition fails if the key has changed since it was read.
+/// fn unchanged(kv: KeyValue) -> Compare {
+///     Compare::mod_revision(kv.key, kv.mod_revision)
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyValue {
     /// The key.
@@ -200,6 +250,17 @@ impl Range {
 }
 
 /// The result of a range read.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::RangeResult;
+///
+/// // The next page starts at the last key followed by a zero byte.
+/// fn next_start(page: &RangeResult) -> Option<Vec<u8>> {
+///     let last = page.kvs.last()?;
+///     page.more.then(|| [&last.key[..], b"\0"].concat())
+/// }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RangeResult {
     /// The pairs, in the requested order.
@@ -222,6 +283,13 @@ pub struct Scan {
 }
 
 /// The operator of a [`Compare`]. The stored value is the left operand.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Compare, Operator};
+///
+/// let not_done = Compare { operator: Operator::NotEqual, ..Compare::value("jobs/42", "done") };
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Operator {
     /// `=`
@@ -235,6 +303,18 @@ pub enum Operator {
 }
 
 /// The attribute of a key that a [`Compare`] checks, with the value to compare it to.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Compare, CompareTarget, KeyRange, Operator};
+///
+/// // No existing key under `config/` was written at revision 42 or later.
+/// let unchanged = Compare {
+///     keys: KeyRange::prefix("config/"),
+///     operator: Operator::Less,
+///     target: CompareTarget::ModRevision(42),
+/// };
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CompareTarget {
     /// The value. Every comparison with the value of a missing key is false, even
@@ -278,6 +358,14 @@ pub struct Compare {
 
 impl Compare {
     /// True if the key exists.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::{Compare, CompareTarget, Operator};
+    ///
+    /// let exists = Compare::exists("leader");
+    /// assert_eq!((exists.operator, exists.target), (Operator::Greater, CompareTarget::Version(0)));
+    /// ```
     pub fn exists(key: impl Into<Bytes>) -> Self {
         Compare::one(key, Operator::Greater, CompareTarget::Version(0))
     }
@@ -293,6 +381,14 @@ impl Compare {
     }
 
     /// True if the key was last modified at this revision.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::Compare;
+    ///
+    /// // Unlike a comparison of values, this detects a key that was changed and changed back.
+    /// let unchanged = Compare::mod_revision("balance", 42);
+    /// ```
     pub fn mod_revision(key: impl Into<Bytes>, revision: Revision) -> Self {
         Compare::one(key, Operator::Equal, CompareTarget::ModRevision(revision))
     }
@@ -354,6 +450,16 @@ pub struct Txn {
 }
 
 /// The result of a delete.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::DeleteResult;
+///
+/// // If several workers delete the same job, only one of them gets a count of 1.
+/// fn claimed_job(result: &DeleteResult) -> bool {
+///     result.deleted == 1
+/// }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteResult {
     /// The number of deleted keys.
@@ -363,6 +469,18 @@ pub struct DeleteResult {
 }
 
 /// The result of one operation in a transaction.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{KeyValue, OpResult};
+///
+/// fn pairs_read(result: &OpResult) -> &[KeyValue] {
+///     match result {
+///         OpResult::Range(range) => &range.kvs,
+///         _ => &[],
+///     }
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum OpResult {
     /// A put. Carries the previous pair if it was requested and the key existed.
@@ -376,6 +494,19 @@ pub enum OpResult {
 }
 
 /// The result of a transaction.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{KeyValue, OpResult, TxnResult};
+///
+/// // After a failed compare-and-swap, `or_else(Op::get(key))` returns the current pair.
+/// fn conflict(txn: &TxnResult) -> Option<&KeyValue> {
+///     match txn.results.first()? {
+///         OpResult::Range(range) if !txn.succeeded => range.kvs.first(),
+///         _ => None,
+///     }
+/// }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TxnResult {
     /// Whether all conditions held.

@@ -7,6 +7,16 @@ use bytes::Bytes;
 use super::{Header, KeyValue, LeaseId, Revision};
 
 /// A request for a lease or a session. A session is a lease that also makes writes safe to retry.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// # use std::time::Duration;
+/// use quorate::{Grant, Limits};
+///
+/// // The cluster generates the id.
+/// let grant = Grant { id: 0, ttl: Duration::from_secs(10), session: false };
+/// assert!(grant.ttl >= Limits::default().lease_ttl_min);
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
     /// The id of the lease. 0 lets the cluster generate one, which is required for a session.
@@ -116,6 +126,17 @@ pub struct SessionSeq {
 /// A write that carries a guard is refused with [`Error::LockLost`](crate::Error::LockLost) unless the key
 /// `owner_key` exists and was created at the revision `fencing_token`. The store checks this when it applies
 /// the write, so a holder that was paused past the expiry of its lease does no harm.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{CallOptions, Guard, Revision};
+///
+/// // A worker fences its writes with the key and the token that the lock's holder sent it.
+/// fn fenced(owner_key: Vec<u8>, fencing_token: Revision) -> CallOptions {
+///     let guard = Guard { owner_key: owner_key.into(), fencing_token };
+///     CallOptions { guards: vec![guard], ..CallOptions::default() }
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Guard {
     /// The key that represents the holder in the lock's queue.
@@ -125,6 +146,15 @@ pub struct Guard {
 }
 
 /// How many sessions can hold a lock at once.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::LockMode;
+///
+/// let semaphore = LockMode::Permits(3);
+/// assert_eq!(semaphore.to_string(), "permits(3)");
+/// assert_eq!(LockMode::default(), LockMode::Exclusive);
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LockMode {
     /// One holder.

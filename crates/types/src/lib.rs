@@ -43,9 +43,28 @@ pub use self::watch::{Watch, WatchEvent, WatchUpdate};
 ///
 /// The empty store is at revision 1. Every request that changes something adds 1, however many keys it
 /// writes. A revision is not a Raft log index: the log also contains entries that change nothing.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{RangeAnswer, Revision};
+///
+/// // A watch that starts right after a read misses no change and repeats none.
+/// fn watch_start(read: &RangeAnswer) -> Revision {
+///     read.header.revision + 1
+/// }
+/// ```
 pub type Revision = u64;
 
 /// The id of a lease. 0 means "no lease".
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{KeyValue, LeaseId};
+///
+/// fn attached_lease(kv: &KeyValue) -> Option<LeaseId> {
+///     (kv.lease != 0).then_some(kv.lease)
+/// }
+/// ```
 pub type LeaseId = u64;
 
 /// The revision of the empty store.

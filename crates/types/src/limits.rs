@@ -162,6 +162,15 @@ impl Limits {
 
     /// Returns the smallest valid [`client_bytes_max`](Limits::client_bytes_max). A connection can use half
     /// of that budget, and this half must fit the largest request and the largest range.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::Limits;
+    ///
+    /// let mut limits = Limits::default();
+    /// limits.client_bytes_max = Some(limits.client_bytes_min());
+    /// assert_eq!(limits.validate(), Ok(()));
+    /// ```
     pub fn client_bytes_min(&self) -> usize {
         self.request_bytes_max.max(self.range_bytes_max).saturating_mul(4)
     }

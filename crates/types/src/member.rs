@@ -3,6 +3,19 @@
 use crate::NodeId;
 
 /// A member to add to a cluster.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{MemberChange, NewMember};
+///
+/// // Member 2 leaves as soon as the new member has caught up.
+/// let change = MemberChange::Add(NewMember {
+///     peer_addr: "10.0.0.4:7501".into(),
+///     client_addr: "10.0.0.4:7401".into(),
+///     replaces: 2,
+///     ..NewMember::default()
+/// });
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewMember {
     /// The `host:port` address that peers use to reach the member.
@@ -17,6 +30,14 @@ pub struct NewMember {
 }
 
 /// A membership change or a leadership transfer.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::MemberChange;
+///
+/// // These changes move a vote from member 3 to the read replica 4.
+/// let changes = [MemberChange::Promote(4), MemberChange::Demote(3)];
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MemberChange {
     /// Adds a member, which then has to be started with `--join`. The cluster assigns its id.

@@ -6,6 +6,15 @@ use super::{RangeResult, Revision};
 
 /// The id of a member: positive, and never reused. The operator chooses the ids of the initial members; the
 /// cluster assigns the rest.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{NodeId, Route};
+///
+/// let replica: NodeId = 4;
+/// assert_eq!("4".parse(), Ok(Route::Member(replica)));
+/// assert!("0".parse::<Route>().is_err());
+/// ```
 pub type NodeId = u64;
 
 /// The id of a cluster: positive, and chosen at random when the cluster is created.
@@ -80,6 +89,14 @@ pub enum Level {
 
 impl Level {
     /// All levels. `max_age` and `min_revision` are 0.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::Level;
+    ///
+    /// let clock_free: Vec<_> = Level::ALL.into_iter().filter(|level| level.is_linearizable()).collect();
+    /// assert_eq!(clock_free, [Level::Linearizable, Level::Log]);
+    /// ```
     pub const ALL: [Level; 8] = [
         Level::Linearizable,
         Level::Log,
@@ -92,6 +109,15 @@ impl Level {
     ];
 
     /// Whether reads at this level are linearizable without trusting a clock.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::Level;
+    ///
+    /// assert!(Level::Log.is_linearizable());
+    /// // A lease read relies on clock rates.
+    /// assert!(!Level::Lease.is_linearizable());
+    /// ```
     pub fn is_linearizable(self) -> bool {
         matches!(self, Level::Linearizable | Level::Log)
     }
@@ -131,6 +157,15 @@ impl FromStr for Level {
 /// The members that may serve a read.
 ///
 /// Parses from `any`, `nearest`, `leader`, `follower` or the id of a member.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::Route;
+///
+/// assert_eq!(Route::default(), Route::Any);
+/// assert_eq!("follower".parse(), Ok(Route::Follower));
+/// assert_eq!("3".parse(), Ok(Route::Member(3)));
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Route {
     /// Any member.
@@ -179,6 +214,15 @@ impl FromStr for Route {
 
 /// The consistency level and the route of a read. The default is a linearizable read from any
 /// member.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Consistency, Level, Route};
+///
+/// // A large export does not need to load the leader.
+/// let export = Consistency { level: Level::Eventual, route: Route::Follower };
+/// assert_eq!(Consistency::from(Level::Lease).route, Route::Any);
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Consistency {
     /// Which writes the read is guaranteed to see.
@@ -194,6 +238,16 @@ impl From<Level> for Consistency {
 }
 
 /// The mechanism that established the consistency of a read.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Evidence, Mechanism};
+///
+/// fn relied_on_a_clock(evidence: &Evidence) -> bool {
+///     matches!(evidence.mechanism, Mechanism::LeaderLease | Mechanism::StalenessBound)
+/// }
+/// assert_eq!(Mechanism::ReadIndex.name(), "read_index");
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mechanism {
     /// A quorum confirmed the leader after the read had arrived (Ongaro's thesis, section 6.4).
@@ -222,6 +276,16 @@ impl Mechanism {
 }
 
 /// The Raft role of a member.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Evidence, MemberRole};
+///
+/// fn served_by_leader(evidence: &Evidence) -> bool {
+///     evidence.role == MemberRole::Leader
+/// }
+/// assert_eq!(MemberRole::Learner.name(), "learner");
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MemberRole {
     /// Orders writes. A partitioned leader may not know yet that it was replaced.
@@ -250,6 +314,16 @@ impl MemberRole {
 }
 
 /// The header of every answer: which member answered, and from which state.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Header, Level};
+///
+/// // A read at this level sees the write, whichever member serves it.
+/// fn read_your_write(write: &Header) -> Level {
+///     Level::Session { min_revision: write.revision }
+/// }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Header {
     /// The cluster that answered.
@@ -267,6 +341,16 @@ pub struct Header {
 }
 
 /// The proof of a read's consistency: which guarantee it got, and how that was established.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// # use std::time::Duration;
+/// use quorate::Evidence;
+///
+/// fn is_fresh(evidence: &Evidence, max_age: Duration) -> bool {
+///     evidence.staleness_bound.is_some_and(|bound| bound <= max_age)
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Evidence {
     /// The level that the caller asked for.
@@ -308,6 +392,16 @@ pub struct Waited {
 }
 
 /// The answer to a range read.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::RangeAnswer;
+///
+/// fn report(answer: &RangeAnswer) {
+///     println!("{} keys at revision {}", answer.result.count, answer.header.revision);
+///     println!("served at level {}", answer.evidence.level_served);
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RangeAnswer {
     /// The member that answered, and the revision of the data.
@@ -319,6 +413,17 @@ pub struct RangeAnswer {
 }
 
 /// The position of a write in the Raft log.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::WriteEvidence;
+///
+/// fn report(write: WriteEvidence) {
+///     if write.deduplicated {
+///         println!("an earlier attempt had already been applied");
+///     }
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WriteEvidence {
     /// The index of the log entry.
@@ -330,6 +435,16 @@ pub struct WriteEvidence {
 }
 
 /// The answer to a write.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{DeleteResult, WriteAnswer};
+///
+/// fn report(answer: &WriteAnswer<DeleteResult>) {
+///     println!("{} keys deleted at revision {}", answer.result.deleted, answer.header.revision);
+///     println!("log entry {} of term {}", answer.write.log_index, answer.write.log_term);
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteAnswer<T> {
     /// The member that answered, and the revision after the write.

@@ -36,6 +36,20 @@ impl Watch {
 }
 
 /// A change to one key.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// # use {bytes::Bytes, std::collections::HashMap};
+/// use quorate::WatchEvent;
+///
+/// fn apply(cache: &mut HashMap<Bytes, Bytes>, event: WatchEvent) {
+///     if event.deleted {
+///         cache.remove(&event.kv.key);
+///     } else {
+///         cache.insert(event.kv.key, event.kv.value);
+///     }
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchEvent {
     /// Whether the key was deleted. If so, `kv` has only its key and `mod_revision` set.
@@ -47,6 +61,19 @@ pub struct WatchEvent {
 }
 
 /// An update from a watch. Revisions never decrease, and every event arrives exactly once.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Revision, WatchUpdate};
+///
+/// fn resume_at(update: &WatchUpdate) -> Option<Revision> {
+///     match update {
+///         // Events of earlier revisions may still follow.
+///         WatchUpdate::Created(_) => None,
+///         WatchUpdate::Events { header, .. } | WatchUpdate::Progress(header) => Some(header.revision + 1),
+///     }
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WatchUpdate {
     /// The watch has started. Only events after `header.revision` follow.

@@ -80,6 +80,21 @@ impl Node {
     ///
     /// The timeout applies to each part, not to the whole backup.
     ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node, mut file: std::fs::File)
+    /// # -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::io::Write;
+    /// use futures::TryStreamExt;
+    /// use quorate::{CallOptions, Consistency};
+    ///
+    /// let (_, _, mut parts) = node.backup(Consistency::default(), CallOptions::default()).await?;
+    /// while let Some(part) = parts.try_next().await? {
+    ///     file.write_all(&part)?;
+    /// }
+    /// file.sync_all()?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// [`Error::NoSpace`] if a snapshot might not fit on this member's disk. [`Error::Overloaded`] while
     /// another backup is running, because each backup can pin a whole snapshot on disk.

@@ -18,9 +18,31 @@ use super::{
 use crate::api::{Api, WatchStream};
 
 /// A stream that yields the current leader of an election, then every change. It ends after the first error.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use futures::TryStreamExt;
+/// use quorate_client::{recipes::Recipes, recipes::election::LeaderStream};
+///
+/// let mut leaders: LeaderStream = store.observe("scheduler", 0).await?;
+/// while let Some(change) = leaders.try_next().await? {
+///     println!("the scheduler is at {:?}", change.leader.map(|kv| kv.value));
+/// }
+/// # Ok(()) }
+/// ```
 pub type LeaderStream = Pin<Box<dyn Stream<Item = Result<ElectionLeader, Error>> + Send>>;
 
 /// Changes the leader's value.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client, leader: quorate_client::Guard)
+/// # -> Result<(), quorate_client::Error> {
+/// use quorate_client::{CallOptions, recipes::election};
+///
+/// // Any process that has the leader's guard can change the value.
+/// election::proclaim(store, leader, "10.0.0.1:9001".into(), CallOptions::default()).await?;
+/// # Ok(()) }
+/// ```
 ///
 /// # Errors
 /// `LockLost` if the leadership with this token has ended; `Invalid` if the key is not an election key.
@@ -39,6 +61,17 @@ pub async fn proclaim<A: Api>(
 
 /// Reads the current leader of an election.
 ///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::{CallOptions, recipes::election};
+///
+/// match election::leader(store, &"scheduler".into(), CallOptions::default()).await?.leader {
+///     Some(kv) => println!("the scheduler is at {:?}", kv.value),
+///     None => println!("the election has no leader"),
+/// }
+/// # Ok(()) }
+/// ```
+///
 /// # Errors
 /// `Invalid` for an empty name; any error from a linearizable read.
 pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<ElectionLeader, Error> {
@@ -54,6 +87,16 @@ pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Resu
 /// first change after that revision instead.
 ///
 /// Keeps the values of all candidates in memory. Resumes a watch that breaks.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::{CallOptions, recipes::election};
+///
+/// let name = "scheduler".into();
+/// let current = election::leader(store, &name, CallOptions::default()).await?;
+/// let changes = election::observe(store, &name, current.header.revision, CallOptions::default()).await?;
+/// # Ok(()) }
+/// ```
 ///
 /// # Errors
 /// `Invalid` for an empty name. `Compacted` and `FutureRevision` refer to `after` and may also end the

@@ -20,6 +20,15 @@ use super::{
 use crate::api::{Api, AsyncResult};
 
 /// Options for acquiring a lock or campaigning in an election.
+///
+/// ```
+/// # use std::time::Duration;
+/// use quorate_client::{LockMode, recipes::LockOptions};
+///
+/// let reader = LockOptions { mode: LockMode::Shared, ..LockOptions::new("schema") };
+/// assert_eq!(reader.ttl, Duration::from_secs(10));
+/// assert_eq!(reader.wait, None);
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockOptions {
     /// The name of the lock or election. Must not be empty.
@@ -49,8 +58,27 @@ impl LockOptions {
 }
 
 /// Locks and elections. Implemented for every [`Api`].
+///
+/// ```
+/// use quorate_client::{Error, recipes::{LockGuard, LockOptions, Recipes}};
+///
+/// // This function accepts a client or an embedded node.
+/// async fn lock_schema<A: Recipes>(store: &A) -> Result<LockGuard<A>, Error> {
+///     store.lock_with(LockOptions::new("schema")).await
+/// }
+/// ```
 pub trait Recipes: Api {
     /// Acquires a lock and keeps its lease alive. Dropping the future leaves the queue.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use std::time::Duration;
+    /// use quorate_client::recipes::{LockOptions, Recipes};
+    ///
+    /// let options = LockOptions { wait: Some(Duration::from_secs(30)), ..LockOptions::new("jobs/backup") };
+    /// let lock = store.lock_with(options).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `Deadline` if the lock is not granted within `options.wait`; any error from [`lock::acquire`] or from
@@ -62,6 +90,16 @@ pub trait Recipes: Api {
     /// Acquires a lock like [`Recipes::lock_with`], reports each [`Waiter::next`] to `on_progress`,
     /// and gives up when `stop` resolves. It then leaves the queue before it returns, unless the
     /// cluster does not answer.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::recipes::{LockOptions, Recipes};
+    ///
+    /// let options = LockOptions::new("jobs/backup");
+    /// let stop = async { tokio::signal::ctrl_c().await.expect("cannot listen for Ctrl-C") };
+    /// let lock = store.lock_until(options, stop, |progress| println!("{progress:?}")).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The same as for [`Recipes::lock_with`]. Also `Deadline` if `stop` resolves.
@@ -100,6 +138,17 @@ pub trait Recipes: Api {
     /// Acquires a lock if it is free, without waiting. Returns `None` if it is not. Ignores
     /// `options.wait`.
     ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::recipes::{LockOptions, Recipes};
+    ///
+    /// if let Some(lock) = store.try_lock(LockOptions::new("jobs/backup")).await? {
+    ///     store.put("backup/status", "running").guarded(&lock).await?;
+    ///     lock.release().await?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The same as for [`lock::try_acquire`].
     fn try_lock(&self, options: LockOptions) -> impl AsyncResult<Option<LockGuard<Self>>> {
@@ -120,6 +169,15 @@ pub trait Recipes: Api {
     /// Campaigns in an election and returns once this process is the leader. [`Leadership::proclaim`] changes
     /// the published value later.
     ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::recipes::{LockOptions, Recipes};
+    ///
+    /// let options = LockOptions { value: "10.0.0.1:9000".into(), ..LockOptions::new("scheduler") };
+    /// let leadership = store.campaign(options).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// The same as for [`Recipes::lock_with`].
     fn campaign(&self, options: LockOptions) -> impl AsyncResult<Leadership<Self>> {
@@ -128,6 +186,15 @@ pub trait Recipes: Api {
 
     /// Campaigns in an election until `stop` resolves. It then withdraws the candidacy before it
     /// returns, so a process that exits leaves no candidate in the queue.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::recipes::{LockOptions, Recipes};
+    ///
+    /// let stop = async { tokio::signal::ctrl_c().await.expect("cannot listen for Ctrl-C") };
+    /// let leadership = store.campaign_until(LockOptions::new("scheduler"), stop).await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The same as for [`Recipes::lock_with`]. Also `Deadline` if `stop` resolves.
@@ -144,6 +211,18 @@ pub trait Recipes: Api {
 
     /// Streams the leader of an election and its changes. If `after` is not 0, the stream starts
     /// with the first change after that revision.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use futures::TryStreamExt;
+    /// use quorate_client::recipes::Recipes;
+    ///
+    /// let mut leaders = store.observe("scheduler", 0).await?;
+    /// let current = leaders.try_next().await?;
+    /// // This waits until the leader or its value changes.
+    /// let next = leaders.try_next().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The same as for [`election::observe`].
@@ -174,6 +253,19 @@ async fn granted<A: Api>(
 /// The lock is held until its lease expires or is revoked. The process can be paused at any moment, so even
 /// right after [`LockGuard::is_held`] returns true, the lock may be lost. Protect writes to the store with
 /// [`LockGuard::guard`], and other resources with the fencing token: see docs/locks.md.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// let lock = store.lock("jobs/backup").await?;
+/// println!("{:?} has the fencing token {}", lock.owner_key(), lock.token());
+/// println!("confirmed by member {}", lock.held().header.member_id);
+/// if lock.is_held() && lock.remaining() > lock.ttl() / 2 {
+///     // The guard fences the write. The lease deletes the key when the lock ends.
+///     store.put("backup/status", "running").guarded(&lock).lease(lock.lease()).await?;
+/// }
+/// lock.release().await?;
+/// # Ok(()) }
+/// ```
 pub struct LockGuard<A: Api> {
     lease: KeptLease<A>,
     held: Held,
@@ -196,6 +288,15 @@ impl<A: Api> LockGuard<A> {
     }
 
     /// A guard for [`CallOptions::guards`]: a write that carries it fails once the lock is lost.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// let lock = store.lock("jobs/backup").await?;
+    /// // A guard does not borrow the lock, so it can move to another task.
+    /// let guard = lock.guard();
+    /// store.put("backup/status", "running").guarded(guard).await?;
+    /// # Ok(()) }
+    /// ```
     pub fn guard(&self) -> Guard {
         self.held.guard()
     }
@@ -228,11 +329,34 @@ impl<A: Api> LockGuard<A> {
     /// A token that is cancelled when the lock is lost, released or dropped. If the lock is lost,
     /// cancellation happens before another client can acquire the lock, unless this process or its machine is
     /// paused.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # async fn back_up() {}
+    /// let lock = store.lock("jobs/backup").await?;
+    /// match lock.lost().run_until_cancelled(back_up()).await {
+    ///     Some(()) => lock.release().await?,
+    ///     None => println!("the lock was lost, so the backup was cancelled"),
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn lost(&self) -> CancellationToken {
         self.lease.lost()
     }
 
     /// Releases the lock and revokes its lease in one write.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # let lock = store.lock("jobs/backup").await?;
+    /// use quorate_client::Error;
+    ///
+    /// match lock.release().await {
+    ///     Err(Error::LockLost { .. }) => println!("another process may have run the job too"),
+    ///     result => result?,
+    /// }
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// `LockLost` if the lock was already lost. If the write fails for any other reason, the lease is revoked
@@ -254,6 +378,15 @@ impl<A: Api> From<&LockGuard<A>> for Guard {
 }
 
 /// The leadership of an election. Dropping it resigns in the background.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// let leadership = store.elect("scheduler").await?;
+/// // A leadership dereferences to a `LockGuard`.
+/// println!("leading with the fencing token {}", leadership.token());
+/// store.put("jobs/42/worker", "worker-1").guarded(&leadership).await?;
+/// # Ok(()) }
+/// ```
 pub struct Leadership<A: Api> {
     guard: LockGuard<A>,
 }
@@ -270,6 +403,13 @@ impl<A: Api> Deref for Leadership<A> {
 impl<A: Api> Leadership<A> {
     /// Changes the published value.
     ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// let leadership = store.elect("scheduler").value("starting").await?;
+    /// leadership.proclaim("10.0.0.1:9000").await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `LockLost` if the leadership has ended.
     pub async fn proclaim(&self, value: impl Into<Bytes>) -> Result<(), Error> {
@@ -278,6 +418,14 @@ impl<A: Api> Leadership<A> {
     }
 
     /// Resigns, so that the next candidate becomes the leader.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// let leadership = store.elect("scheduler").await?;
+    /// // Resign before exiting, so that the next candidate does not wait for the lease to expire.
+    /// leadership.resign().await?;
+    /// # Ok(()) }
+    /// ```
     ///
     /// # Errors
     /// The same as for [`LockGuard::release`].

@@ -37,6 +37,19 @@ const REVOKE_ATTEMPTS: u32 = 3;
 /// After [`KeptLease::hold`], the lease is permanently lost when its deadline passes locally, and
 /// [`KeptLease::lost`] fires. Before that, for example while waiting in a queue, a late keep-alive
 /// does no harm: the lease lasts as long as the cluster accepts keep-alives.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// use quorate_client::{CallOptions, recipes::KeptLease};
+///
+/// let lease = KeptLease::grant(store, Duration::from_secs(10), CallOptions::default()).await?;
+/// lease.hold().await?;
+/// if lease.is_held() {
+///     println!("lease {} has {:?} of {:?} left", lease.id(), lease.remaining(), lease.ttl());
+/// }
+/// # Ok(()) }
+/// ```
 pub struct KeptLease<A: Api> {
     shared: Arc<Shared<A>>,
     runtime: Handle,
@@ -65,6 +78,17 @@ struct State {
 impl<A: Api> KeptLease<A> {
     /// Grants a lease and keeps it alive.
     ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use std::time::Duration;
+    /// use quorate_client::{CallOptions, recipes::KeptLease};
+    ///
+    /// // The key is deleted when `lease` is dropped, or about 10 s after this process dies.
+    /// let lease = KeptLease::grant(store, Duration::from_secs(10), CallOptions::default()).await?;
+    /// store.put("workers/1", "10.0.0.1:9000").lease(lease.id()).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `Invalid` if `ttl` is not between `limits.lease_ttl_min` and `limits.lease_ttl_max`; any error from a
     /// write.
@@ -75,6 +99,18 @@ impl<A: Api> KeptLease<A> {
     }
 
     /// Keeps a granted lease alive. `sent` is the moment before the grant was requested.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use std::time::Duration;
+    /// use quorate_client::{CallOptions, Grant, api::{Api, LeaseApi}, recipes::KeptLease};
+    ///
+    /// let grant = Grant { id: 42, ttl: Duration::from_secs(10), session: false };
+    /// let sent = store.env().now();
+    /// let granted = store.grant(grant, CallOptions::default()).await?.result;
+    /// let lease = KeptLease::keep(store, granted, sent);
+    /// # Ok(()) }
+    /// ```
     pub fn keep(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
         let Granted { id: lease, ttl } = granted;
         let shared = Arc::new(Shared {
@@ -103,6 +139,17 @@ impl<A: Api> KeptLease<A> {
     /// Declares that the caller relies on the lease. From then on, the lease is permanently lost
     /// when its deadline passes.
     ///
+    /// ```no_run
+    /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
+    /// # -> Result<(), quorate_client::Error> {
+    /// # async fn process_next_job() {}
+    /// lease.hold().await?;
+    /// while lease.is_held() {
+    ///     process_next_job().await;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `LeaseNotFound` if the lease no longer exists. If the deadline has already passed, a keep-alive is
     /// sent first, and any error from it is returned.
@@ -126,17 +173,42 @@ impl<A: Api> KeptLease<A> {
 
     /// A token that is cancelled when the lease is lost. This happens before the server can expire the lease,
     /// unless this process or its machine is paused.
+    ///
+    /// ```no_run
+    /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
+    /// # -> Result<(), quorate_client::Error> {
+    /// # async fn process_jobs() {}
+    /// lease.hold().await?;
+    /// lease.lost().run_until_cancelled(process_jobs()).await;
+    /// # Ok(()) }
+    /// ```
     pub fn lost(&self) -> CancellationToken {
         self.shared.lost.clone()
     }
 
     /// Resolves when the cluster reports that the lease no longer exists.
+    ///
+    /// ```no_run
+    /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
+    /// # -> Result<(), quorate_client::Error> {
+    /// lease.ended().await;
+    /// println!("lease {} has ended, so the worker must register again", lease.id());
+    /// # Ok(()) }
+    /// ```
     pub async fn ended(&self) {
         self.shared.ended.cancelled().await;
     }
 
     /// Revokes the lease and waits for the answer. If the cluster does not answer, the lease
     /// expires.
+    ///
+    /// ```no_run
+    /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
+    /// # -> Result<(), quorate_client::Error> {
+    /// // A process that exits may not complete the background revocation of a dropped lease.
+    /// lease.end().await;
+    /// # Ok(()) }
+    /// ```
     pub async fn end(mut self) {
         self.disarm();
         revoke(self.shared.clone()).await;

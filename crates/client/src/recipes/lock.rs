@@ -35,6 +35,19 @@ use super::{
 use crate::api::{Api, WatchStream};
 
 /// The value of `waiting_for` in [`Error::Deadline`] when the lock is not granted in time.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// use quorate_client::{Error, recipes::lock::THE_LOCK};
+///
+/// match store.lock("jobs/backup").wait(Duration::from_secs(1)).await {
+///     Ok(lock) => lock.release().await?,
+///     Err(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => println!("not granted"),
+///     Err(error) => return Err(error),
+/// }
+/// # Ok(()) }
+/// ```
 pub const THE_LOCK: &str = "the lock";
 
 /// A partitioned member cannot notify its watchers, so waiters also poll. A waiter multiplies this
@@ -61,6 +74,18 @@ const INSPECT_BYTES_MAX: usize = 2 << 20;
 /// Joins a lock's queue. If the session is already queued, its entry is reused and updated with the new
 /// value.
 ///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client, session: u64)
+/// # -> Result<(), quorate_client::Error> {
+/// use quorate_client::{Acquire, CallOptions, LockMode, recipes::lock};
+///
+/// // `session` is the id of a lease that the caller keeps alive.
+/// let request = Acquire { name: "schema".into(), session, mode: LockMode::Shared, value: "".into() };
+/// let mut waiter = lock::acquire(store, request, CallOptions::default()).await?;
+/// println!("{:?}", waiter.next().await?);
+/// # Ok(()) }
+/// ```
+///
 /// # Errors
 /// `Invalid` for an empty name, a session of 0, 0 permits, or a session that is already queued in another
 /// mode; `TooLarge` for more permits than `limits.lock_permits_max` or a name that makes the key too long;
@@ -71,6 +96,18 @@ pub async fn acquire<A: Api>(api: &A, acquire: Acquire, options: CallOptions) ->
 }
 
 /// Acquires a lock if it is free, without waiting. Returns `None` if it is not.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client, session: u64)
+/// # -> Result<(), quorate_client::Error> {
+/// use quorate_client::{Acquire, CallOptions, LockMode, recipes::lock};
+///
+/// let request = Acquire { name: "schema".into(), session, mode: LockMode::Exclusive, value: "".into() };
+/// if let (_, Some(held)) = lock::try_acquire(store, request, CallOptions::default()).await? {
+///     store.put("schema-version", "2").guarded(held.guard()).await?;
+/// }
+/// # Ok(()) }
+/// ```
 ///
 /// # Errors
 /// The same as for [`acquire`].
@@ -104,6 +141,16 @@ pub async fn try_acquire<A: Api>(
 
 /// Releases a lock, or leaves its queue, if the session still has this exact entry.
 ///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client, held: quorate_client::Held)
+/// # -> Result<(), quorate_client::Error> {
+/// use quorate_client::{CallOptions, recipes::lock};
+///
+/// // The session and its other locks are not affected.
+/// lock::release(store, held.guard(), CallOptions::default()).await?;
+/// # Ok(()) }
+/// ```
+///
 /// # Errors
 /// `LockLost` if the entry is gone (in which case nothing is deleted); `Invalid` if the key is not a lock
 /// key.
@@ -121,6 +168,16 @@ pub async fn release<A: Api>(
 
 /// Lists the holders and waiters of a lock. If there are more than 10,000, or their values exceed
 /// about 2 MiB, only the first ones are returned.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::{CallOptions, recipes::lock};
+///
+/// for entry in lock::inspect(store, &"jobs/backup".into(), CallOptions::default()).await?.entries {
+///     println!("{:?} {}", entry.kv.value, if entry.holds { "holds the lock" } else { "waits" });
+/// }
+/// # Ok(()) }
+/// ```
 ///
 /// # Errors
 /// `Invalid` for an empty name; any error from a linearizable read.
@@ -170,6 +227,19 @@ fn check_mode(entry: &Entry, acquire: &Acquire) -> Result<(), Error> {
 }
 
 /// An entry in a lock's queue that has not been granted yet. Dropping it deletes the entry in the background.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client, request: quorate_client::Acquire)
+/// # -> Result<(), quorate_client::Error> {
+/// use quorate_client::{CallOptions, LockProgress, recipes::lock};
+///
+/// let mut waiter = lock::acquire(store, request, CallOptions::default()).await?;
+/// match waiter.next().await? {
+///     LockProgress::Granted(held) => println!("granted with the token {}", held.fencing_token),
+///     LockProgress::Queued { .. } => waiter.give_up().await,
+/// }
+/// # Ok(()) }
+/// ```
 pub struct Waiter<A: Api> {
     api: A,
     acquire: Acquire,
@@ -283,6 +353,20 @@ impl<A: Api> Waiter<A> {
     /// notices, and finally the grant. Retries while the cluster is unavailable. Cancel-safe: the future can
     /// be dropped and the method called again.
     ///
+    /// ```no_run
+    /// # async fn example(mut waiter: quorate_client::recipes::lock::Waiter<quorate_client::Client>)
+    /// # -> Result<(), quorate_client::Error> {
+    /// use quorate_client::LockProgress;
+    ///
+    /// let held = loop {
+    ///     match waiter.next().await? {
+    ///         LockProgress::Queued { position, .. } => println!("{position} entries are ahead"),
+    ///         LockProgress::Granted(held) => break held,
+    ///     }
+    /// };
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Errors
     /// `LeaseNotFound` as soon as the session expires or is closed; `LockLost` if the entry is deleted while
     /// the session is still alive.
@@ -318,6 +402,18 @@ impl<A: Api> Waiter<A> {
     }
 
     /// Converts the progress into a stream that ends with the grant or the first error.
+    ///
+    /// ```no_run
+    /// # async fn example(waiter: quorate_client::recipes::lock::Waiter<quorate_client::Client>)
+    /// # -> Result<(), quorate_client::Error> {
+    /// use futures::TryStreamExt;
+    ///
+    /// let mut updates = std::pin::pin!(waiter.into_stream());
+    /// while let Some(progress) = updates.try_next().await? {
+    ///     println!("{progress:?}");
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn into_stream(self) -> impl Stream<Item = Result<LockProgress, Error>> + Send {
         stream::unfold(Some(self), |waiter| async {
             let mut waiter = waiter?;
@@ -330,6 +426,18 @@ impl<A: Api> Waiter<A> {
 
     /// Leaves the queue. Returns once the entry is deleted. If the cluster does not answer, the entry is
     /// deleted along with its session.
+    ///
+    /// ```no_run
+    /// # async fn example(mut waiter: quorate_client::recipes::lock::Waiter<quorate_client::Client>)
+    /// # -> Result<(), quorate_client::Error> {
+    /// use quorate_client::LockProgress;
+    ///
+    /// // With ten or more entries ahead, the wait would be too long.
+    /// if let LockProgress::Queued { position: 10.., .. } = waiter.next().await? {
+    ///     waiter.give_up().await;
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn give_up(mut self) {
         if let Some(deletion) = self.deletion() {
             self.state = State::Done;

@@ -23,6 +23,13 @@ const KIND_FILE: &str = "KIND";
 const KIND_FILE_TEMPORARY: &str = "KIND.tmp";
 
 /// The implementation of a log.
+///
+/// ```
+/// # use quorate_store::log::Kind as LogStoreKind;
+/// // A test that never restarts its member needs no durable log.
+/// let log_store = LogStoreKind::Memory;
+/// assert_eq!(log_store.name(), "memory");
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Kind {
