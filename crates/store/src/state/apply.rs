@@ -17,8 +17,8 @@ use super::{
     Applied, Command, Corruption, Outcome, Refusal,
     batch::ApplyBatch,
     block::{Record, RecordId, RecordMeta, RecordReader},
-    budget::Budget,
-    command::{Expire, ExpiredLease, GrantLease, Operation, SetAlarm},
+    budget::{Budget, KEYS_VISITED_MAX},
+    command::{Expire, ExpiredLease, GrantLease, Operation, SetAlarm, is_range},
     core::FoundKey,
     head::Head,
     leases::{LeaseOp, LeaseRecord},
@@ -206,6 +206,7 @@ impl Execution<'_> {
     }
 
     pub(super) fn delete(&mut self, delete: &Delete) -> Result<DeleteResult, Abort> {
+        self.charge_just_deleted(&delete.keys)?;
         let mut keys = Vec::new();
         for found in self.batch.range(&delete.keys, Revision::MAX) {
             self.budget.delete(1)?;
@@ -290,16 +291,36 @@ impl Execution<'_> {
 
     /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0
     /// means the newest, including this command's earlier changes.
+    ///
+    /// A range at an old revision also passes over keys that did not exist then. It is charged in advance for
+    /// all keys that are not compacted.
     pub(super) fn visit<'a>(
         &'a self,
         keys: &'a KeyRange,
         revision: Revision,
-    ) -> impl Iterator<Item = Result<FoundKey, Abort>> + 'a {
+    ) -> Result<impl Iterator<Item = Result<FoundKey, Abort>> + 'a, Refusal> {
         let revision = if revision == 0 { Revision::MAX } else { revision };
-        self.batch.range(keys, revision).map(|found| {
-            self.budget.visit()?;
+        let prepaid = revision < self.batch.head.revision && is_range(keys);
+        if prepaid {
+            self.budget.visit(self.batch.count_up_to(keys, KEYS_VISITED_MAX as usize + 1))?;
+        } else {
+            self.charge_just_deleted(keys)?;
+        }
+        Ok(self.batch.range(keys, revision).map(move |found| -> Result<FoundKey, Abort> {
+            if !prepaid {
+                self.budget.visit(1)?;
+            }
             Ok(found?)
-        })
+        }))
+    }
+
+    /// Charges for the keys in a range that this command has deleted. They stay in the index until the batch
+    /// is committed, so every later range passes over them.
+    fn charge_just_deleted(&self, keys: &KeyRange) -> Result<(), Refusal> {
+        if self.changes == 0 || !is_range(keys) {
+            return Ok(());
+        }
+        self.budget.visit(self.batch.count_just_deleted(keys))
     }
 
     /// Reads a record and charges it to the budget.
@@ -314,7 +335,7 @@ impl Execution<'_> {
         let mut reader = self.batch.record_reader();
         let limits = AnswerLimits { pairs: bytes / PAIR_OVERHEAD_BYTES, bytes };
         let read = |found: &FoundKey| self.read(&mut reader, found);
-        let mut result = range::select(range, limits, self.visit(&range.keys, range.revision), read)?;
+        let mut result = range::select(range, limits, self.visit(&range.keys, range.revision)?, read)?;
         // Even the first pair is dropped if earlier operations of the transaction have used up the
         // budget.
         let fits = result.kvs.iter().take_while(|pair| self.reserve(pair)).count();

@@ -13,7 +13,7 @@ use super::{
     block::{Record, RecordMeta, RecordReader},
     core::{Core, FoundKey, Walk},
     head::Head,
-    index::{Deleted, LeasedKeys},
+    index::{Deleted, Index, LeasedKeys},
     leases::{LeaseOp, Leases},
     times::RevisionTimes,
 };
@@ -186,25 +186,51 @@ impl ApplyBatch {
     }
 
     /// Returns the existing keys in a range, unordered, or `None` if it has more than `limit` keys.
-    ///
-    /// A deleted key counts until its deletion is compacted, even if this member has already
-    /// removed the record. This bounds the work, and all members reach the limit at the same point.
+    /// Deleted keys count as in [`ApplyBatch::uncompacted`].
     pub(super) fn find_up_to(&self, keys: &KeyRange, limit: usize) -> Option<Vec<(Bytes, RecordMeta)>> {
         let published = self.core.published.read();
-        let committed = published.index.range(keys, None, Revision::MAX, Deleted::Visit);
-        let committed = committed.filter(|(key, _)| !self.by_key.contains_key(*key));
-        let committed = committed.filter_map(|(key, newest)| Some((Bytes::copy_from_slice(key), newest?)));
-        let newest = |changes: &[usize]| Some(self.changes[*changes.last()?].meta);
-        let changed =
-            self.changed_keys(keys).filter_map(|(key, changes)| Some((key.clone(), newest(changes)?)));
-        let counts = |newest: &RecordMeta| !newest.tombstone || newest.main >= self.head.compact_revision;
-        let counted = committed.chain(changed).filter(|(_, newest)| counts(newest));
-        let mut found: Vec<_> = counted.take(limit + 1).collect();
+        let counted = self.uncompacted(&published.index, keys).take(limit + 1);
+        let mut found: Vec<_> = counted.map(|(key, newest)| (Bytes::copy_from_slice(key), newest)).collect();
         if found.len() > limit {
             return None;
         }
         found.retain(|(_, newest)| !newest.tombstone);
         Some(found)
+    }
+
+    /// Counts the keys in a range, up to `limit`. Deleted keys count as in [`ApplyBatch::uncompacted`].
+    pub(super) fn count_up_to(&self, keys: &KeyRange, limit: usize) -> usize {
+        let published = self.core.published.read();
+        self.uncompacted(&published.index, keys).take(limit).count()
+    }
+
+    /// Counts the keys in a range that the command being applied has deleted.
+    pub(super) fn count_just_deleted(&self, keys: &KeyRange) -> usize {
+        let newest = self.newest_changes(keys);
+        newest.filter(|(_, meta)| meta.tombstone && meta.main > self.head.revision).count()
+    }
+
+    /// Iterates over the keys in a range, unordered, each with its newest change.
+    ///
+    /// A deleted key is included until the compact revision passes its deletion, regardless of when this
+    /// member removes the record. All members therefore see the same keys.
+    fn uncompacted<'a>(
+        &'a self,
+        index: &'a Index,
+        keys: &'a KeyRange,
+    ) -> impl Iterator<Item = (&'a [u8], RecordMeta)> {
+        index
+            .range(keys, None, Revision::MAX, Deleted::Visit)
+            .filter(move |(key, _)| !self.by_key.contains_key(*key))
+            .filter_map(|(key, newest)| Some((key, newest?)))
+            .chain(self.newest_changes(keys))
+            .filter(move |(_, newest)| !newest.tombstone || newest.main >= self.head.compact_revision)
+    }
+
+    /// Iterates over the keys in a range that this batch has changed, each with its newest change.
+    fn newest_changes<'a>(&'a self, keys: &'a KeyRange) -> impl Iterator<Item = (&'a [u8], RecordMeta)> {
+        self.changed_keys(keys)
+            .filter_map(move |(key, changes)| Some((&key[..], self.changes[*changes.last()?].meta)))
     }
 
     fn changed_keys<'a>(&'a self, keys: &'a KeyRange) -> impl Iterator<Item = (&'a Bytes, &'a Vec<usize>)> {

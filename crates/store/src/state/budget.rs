@@ -14,7 +14,7 @@ use super::{
     core::{Core, Walk},
 };
 
-/// The maximum number of existing keys that one command's compares and range reads can visit. Visiting this
+/// The maximum number of keys that one command's compares and range reads can visit. Visiting this
 /// many takes about 25 ms.
 pub const KEYS_VISITED_MAX: u64 = 100_000;
 
@@ -38,9 +38,9 @@ pub(super) struct Budget {
 }
 
 impl Budget {
-    /// Counts a visited key.
-    pub fn visit(&self) -> Result<(), Refusal> {
-        spend(&self.visited, 1, work::KEYS_VISITED, KEYS_VISITED_MAX)
+    /// Counts visited keys.
+    pub fn visit(&self, keys: usize) -> Result<(), Refusal> {
+        spend(&self.visited, keys as u64, work::KEYS_VISITED, KEYS_VISITED_MAX)
     }
 
     /// Counts keys that the command deletes.
@@ -78,7 +78,7 @@ pub(super) fn check_certain_work(core: &Core, op: &Operation) -> Result<(), Refu
     for op in ops {
         match op {
             Op::Put(_) => {}
-            Op::Range(range) => visit(core, &range.keys, || budget.visit())?,
+            Op::Range(range) => visit(core, &range.keys, || budget.visit(1))?,
             Op::Delete(delete) => return visit(core, &delete.keys, || budget.delete(1)),
             Op::Txn(_) => return Ok(()),
         }

@@ -203,7 +203,7 @@ impl Execution<'_> {
         }
         if range.has_revision_bounds() {
             result.count = 0;
-            for found in self.visit(&range.keys, range.revision) {
+            for found in self.visit(&range.keys, range.revision)? {
                 found?;
                 result.count += 1;
             }

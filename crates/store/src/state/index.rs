@@ -133,7 +133,7 @@ impl LeasedKeys {
 /// All keys and their histories.
 ///
 /// Deleted keys remain until their deletion is compacted. They have their own tree, so that
-/// commands never visit them.
+/// reads of the newest revision never visit them.
 #[derive(Default)]
 pub(super) struct Index {
     /// The keys that exist at the newest revision.

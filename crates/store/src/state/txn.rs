@@ -44,7 +44,7 @@ impl Execution<'_> {
     /// for a key that does not exist.
     fn holds(&self, compare: &Compare) -> Result<bool, Abort> {
         let mut reader = self.batch.record_reader();
-        let mut keys = self.visit(&compare.keys, 0).peekable();
+        let mut keys = self.visit(&compare.keys, 0)?.peekable();
         if keys.peek().is_none() {
             return Ok(accepts(compare.operator, self.order(&mut reader, &compare.target, None)?));
         }

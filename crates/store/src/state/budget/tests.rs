@@ -3,12 +3,16 @@
 use std::sync::Arc;
 
 use quorate_types::{
-    Compare, CompareTarget, Delete, KeyRange, LeaseId, LogId, Op, Operator, Put, Range, Revoked, SortBy, Txn,
+    Compare, CompareTarget, Delete, KeyRange, LeaseId, LogId, Op, Operator, Put, Range, Revision, Revoked,
+    SortBy, Txn,
 };
 
 use super::{BYTES_READ_MAX, KEYS_DELETED_MAX, KEYS_VISITED_MAX};
 use crate::{
-    state::{Command, Expire, ExpiredLease, GrantLease, Operation, Outcome, Refusal, StateMachine},
+    state::{
+        Command, EtcdOp, EtcdRange, EtcdTxn, Expire, ExpiredLease, GrantLease, Operation, Outcome, Refusal,
+        StateMachine, testing,
+    },
     storage::MemoryEngine,
 };
 
@@ -88,6 +92,16 @@ fn repeated(op: Op, times: usize) -> Operation {
     Operation::Txn(Txn { then_ops, ..Txn::default() })
 }
 
+/// An etcd transaction that counts all keys at a revision the given number of times.
+fn etcd_counts(revision: Revision, times: usize) -> Operation {
+    let range = Range { revision, count_only: true, ..Range::new(KeyRange::prefix("k/")) };
+    etcd_repeated(EtcdOp::Range(EtcdRange { range, sorts_page: false }), times)
+}
+
+fn etcd_repeated(op: EtcdOp, times: usize) -> Operation {
+    Operation::EtcdTxn(EtcdTxn { then_ops: vec![op; times], ..EtcdTxn::default() })
+}
+
 fn compares(target: CompareTarget, times: usize) -> Operation {
     let compare = Compare { keys: KeyRange::prefix("k/"), operator: Operator::NotEqual, target };
     Operation::Txn(Txn { compares: vec![compare; times], ..Txn::default() })
@@ -147,4 +161,28 @@ fn a_large_lease_ends_in_steps() {
     assert_eq!(store.apply([expire(), expire()]), Outcome::Expire { leases: 1, deleted: 1 });
     assert_eq!((store.keys(), store.machine.reader().leases(0, 9).0), (0, vec![]));
     assert!(matches!(store.apply([grant(7)]), Outcome::Grant(_)));
+}
+
+#[test]
+fn a_range_at_an_old_revision_pays_for_newer_and_deleted_keys() {
+    let mut store = Store::with_keys(1000, 0);
+    assert_eq!(store.refused(etcd_counts(2, 100)), None);
+    assert_eq!(store.refused(etcd_counts(2, 101)), Some(KEYS_VISITED_MAX));
+    // The delete is revision 1002.
+    let batched = store.apply([delete(KeyRange::prefix("k/")), put(0, 0), put(0, 0), etcd_counts(1003, 101)]);
+    assert!(matches!(batched, Outcome::Refused(Refusal::TooMuchWork { .. })), "{batched:?}");
+    assert_eq!(store.apply([etcd_counts(1003, 101)]), batched);
+    assert_eq!(store.refused(etcd_counts(1004, 101)), None, "the newest revision skips deleted keys");
+    let compacted = store.apply([Operation::Compact(1003), etcd_counts(1003, 101)]);
+    assert!(matches!(compacted, Outcome::Txn(_)), "{compacted:?}");
+    testing::finish(&store.machine.compactor());
+    assert_eq!(store.apply([etcd_counts(1003, 101)]), compacted);
+}
+
+#[test]
+fn a_transaction_pays_for_passing_over_its_own_deletes() {
+    let mut store = Store::with_keys(1000, 0);
+    let all = EtcdOp::Delete(Delete { keys: KeyRange::prefix("k/"), prev_kv: false });
+    assert_eq!(store.refused(etcd_repeated(all.clone(), 102)), Some(KEYS_VISITED_MAX));
+    assert_eq!(store.refused(etcd_repeated(all, 101)), None);
 }
