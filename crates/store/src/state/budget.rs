@@ -9,7 +9,7 @@ use std::cell::Cell;
 use quorate_types::{KeyRange, Op, work};
 
 use super::{
-    Operation, Refusal,
+    EtcdOp, Operation, Refusal,
     block::Record,
     core::{Core, Walk},
 };
@@ -70,17 +70,36 @@ fn spend(spent: &Cell<u64>, amount: u64, what: &str, limit: u64) -> Result<(), R
 /// depends on a compare, a value, or an earlier delete in the same command is checked during apply.
 pub(super) fn check_certain_work(core: &Core, op: &Operation) -> Result<(), Refusal> {
     let budget = Budget::default();
-    let ops = match op {
-        Operation::Delete(delete) => return visit(core, &delete.keys, || budget.delete(1)),
-        Operation::Txn(txn) if txn.compares.is_empty() => &txn.then_ops,
-        _ => return Ok(()),
-    };
+    match op {
+        Operation::Delete(delete) => visit(core, &delete.keys, || budget.delete(1)),
+        Operation::Txn(txn) if txn.compares.is_empty() => check_ops(core, &txn.then_ops, &budget),
+        Operation::EtcdTxn(txn) if txn.compares.is_empty() => check_etcd_ops(core, &txn.then_ops, &budget),
+        _ => Ok(()),
+    }
+}
+
+fn check_ops(core: &Core, ops: &[Op], budget: &Budget) -> Result<(), Refusal> {
     for op in ops {
         match op {
             Op::Put(_) => {}
             Op::Range(range) => visit(core, &range.keys, || budget.visit(1))?,
             Op::Delete(delete) => return visit(core, &delete.keys, || budget.delete(1)),
             Op::Txn(_) => return Ok(()),
+        }
+    }
+    Ok(())
+}
+
+fn check_etcd_ops(core: &Core, ops: &[EtcdOp], budget: &Budget) -> Result<(), Refusal> {
+    for op in ops {
+        match op {
+            EtcdOp::Put(_) => {}
+            EtcdOp::Range(read) if read.range.revision == 0 => {
+                visit(core, &read.range.keys, || budget.visit(1))?
+            }
+            EtcdOp::Delete(delete) => return visit(core, &delete.keys, || budget.delete(1)),
+            // A specific revision may be compacted, and the client must then get that refusal.
+            EtcdOp::Range(_) | EtcdOp::Txn(_) => return Ok(()),
         }
     }
     Ok(())

@@ -186,3 +186,14 @@ fn a_transaction_pays_for_passing_over_its_own_deletes() {
     assert_eq!(store.refused(etcd_repeated(all.clone(), 102)), Some(KEYS_VISITED_MAX));
     assert_eq!(store.refused(etcd_repeated(all, 101)), None);
 }
+
+#[test]
+fn a_large_etcd_transaction_is_refused_before_it_enters_the_log() {
+    let mut store = Store::with_keys(KEYS_DELETED_MAX + 1, 0);
+    assert_eq!(store.machine.reader().check_work(&etcd_counts(0, 9)), Ok(()));
+    let all = EtcdOp::Delete(Delete { keys: KeyRange::prefix("k/"), prev_kv: false });
+    for op in [etcd_counts(0, 10), etcd_repeated(all, 1)] {
+        let refusal = store.machine.reader().check_work(&op).expect_err("too much work");
+        assert_eq!(store.apply([op]), Outcome::Refused(refusal));
+    }
+}
