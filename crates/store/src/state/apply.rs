@@ -161,7 +161,7 @@ impl Execution<'_> {
             Operation::Marker => Ok(Outcome::Marker),
             Operation::Grant(grant) => self.grant(at, grant),
             Operation::Revoke(lease) => self.revoke(*lease),
-            Operation::Expire(expire) => self.expire(at, expire),
+            Operation::Expire(expire) => Ok(self.expire(at, expire)),
             Operation::Time { unix_ms } => Ok(self.record_time(*unix_ms)),
             Operation::EtcdTxn(txn) => self.etcd_txn(txn).map(Outcome::Txn),
             Operation::SetAlarm(set) => self.set_alarm(*set),
@@ -209,8 +209,9 @@ impl Execution<'_> {
         self.charge_just_deleted(&delete.keys)?;
         let mut keys = Vec::new();
         for found in self.batch.range(&delete.keys, Revision::MAX) {
-            self.budget.delete(1)?;
-            keys.push(found?);
+            let found = found?;
+            self.budget.delete(&found.key)?;
+            keys.push(found);
         }
         let mut result = DeleteResult { deleted: keys.len() as u64, prev_kvs: Vec::new() };
         for found in keys {
@@ -241,23 +242,23 @@ impl Execution<'_> {
 
     fn revoke(&mut self, lease: LeaseId) -> Result<Outcome, Abort> {
         let record = self.batch.leases.get(lease).ok_or(Refusal::LeaseNotFound(lease))?;
-        Ok(Outcome::Revoke(Revoked { deleted: self.end_lease(record)? }))
+        Ok(Outcome::Revoke(Revoked { deleted: self.end_lease(record) }))
     }
 
     /// Expires leases, or deletes the next batch of keys from leases that are already ending. Has no effect
     /// if the leader has changed since the expiry was detected, because a new leader restarts all countdowns.
-    fn expire(&mut self, at: LogId, expire: &Expire) -> Result<Outcome, Abort> {
+    fn expire(&mut self, at: LogId, expire: &Expire) -> Outcome {
         if expire.term != at.term && !Mutant::ExpiredByOldLeader.is_on() {
-            return Ok(Outcome::Expire { leases: 0, deleted: 0 });
+            return Outcome::Expire { leases: 0, deleted: 0 };
         }
         let (mut leases, mut deleted) = (0, 0);
         for expired in &expire.leases {
             if let Some(record) = self.expired_lease(expired) {
                 leases += 1;
-                deleted += self.end_lease(record)?;
+                deleted += self.end_lease(record);
             }
         }
-        Ok(Outcome::Expire { leases, deleted })
+        Outcome::Expire { leases, deleted }
     }
 
     /// Looks up an expired lease. Returns `None` if it has since been removed, or if its id now belongs to a
@@ -274,19 +275,18 @@ impl Execution<'_> {
     ///
     /// If the lease has more keys than the command may delete, it stays in the table, marked as ending: no
     /// request can use it, and the leader proposes further commands to delete the remaining keys.
-    fn end_lease(&mut self, record: LeaseRecord) -> Result<u64, Abort> {
-        let (lease, limit) = (record.lease, self.budget.deletes_left());
-        let mut keys = self.batch.keys_of_lease(lease, limit + 1);
-        let has_more = keys.len() > limit;
-        keys.truncate(limit);
-        let deleted = keys.len() as u64;
-        self.budget.delete(deleted)?;
+    fn end_lease(&mut self, record: LeaseRecord) -> u64 {
+        let lease = record.lease;
+        let mut keys = self.batch.keys_of_lease(lease, self.budget.deletes_left());
+        let deleted = keys.iter().take_while(|key| self.budget.delete(key).is_ok()).count();
+        let has_more = deleted < keys.len();
+        keys.truncate(deleted);
         keys.into_iter().for_each(|key| self.remove(key));
         self.batch.push_lease_op(match has_more {
             true => LeaseOp::Grant(record.ending()),
             false => LeaseOp::End { lease },
         });
-        Ok(deleted)
+        deleted as u64
     }
 
     /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0

@@ -11,6 +11,7 @@ use quorate_types::{KeyRange, LeaseId, LogId, Revision};
 use super::{
     Corruption, Membership, ReadError,
     block::{Record, RecordMeta, RecordReader},
+    budget::deletable_and_next,
     core::{Core, FoundKey, Walk},
     head::Head,
     index::{Deleted, Index, LeasedKeys},
@@ -123,15 +124,15 @@ impl ApplyBatch {
         self.lease_ops.push(op);
     }
 
-    /// Returns the first `limit` keys attached to a lease, in order.
-    pub(super) fn keys_of_lease(&self, lease: LeaseId, limit: usize) -> Vec<Bytes> {
+    /// Returns the first keys attached to a lease, in order: those that a command can delete with
+    /// `deletes_left`, and the next one.
+    pub(super) fn keys_of_lease(&self, lease: LeaseId, deletes_left: u64) -> Vec<Bytes> {
         let published = self.core.published.read();
         let committed = published.index.leased.keys(lease).filter(|key| !self.by_key.contains_key(key));
-        let changed = self.leased.keys(lease).take(limit);
-        let mut keys: Vec<Bytes> = committed.take(limit).chain(changed).collect();
+        let changed = deletable_and_next(self.leased.keys(lease), deletes_left);
+        let mut keys: Vec<Bytes> = deletable_and_next(committed, deletes_left).chain(changed).collect();
         keys.sort();
-        keys.truncate(limit);
-        keys
+        deletable_and_next(keys.into_iter(), deletes_left).collect()
     }
 
     /// Returns a key, or `None` if it does not exist.

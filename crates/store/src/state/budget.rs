@@ -6,6 +6,7 @@
 
 use std::cell::Cell;
 
+use bytes::Bytes;
 use quorate_types::{KeyRange, Op, work};
 
 use super::{
@@ -21,6 +22,10 @@ pub const KEYS_VISITED_MAX: u64 = 100_000;
 /// The maximum number of keys that one command can delete. Deleting this many takes about 30 ms. A lease with
 /// more keys has them deleted in steps.
 pub const KEYS_DELETED_MAX: u64 = 10_000;
+
+/// A deleted key counts once for every this many bytes, rounded up, because its tombstone contains the key.
+/// One command therefore writes at most 10 MiB of deleted keys.
+const DELETED_KEY_BYTES: u64 = 1 << 10;
 
 /// The maximum number of key and value bytes that one command can read. Each record counts as at least
 /// `RECORD_BYTES_MIN`.
@@ -43,14 +48,14 @@ impl Budget {
         spend(&self.visited, keys as u64, work::KEYS_VISITED, KEYS_VISITED_MAX)
     }
 
-    /// Counts keys that the command deletes.
-    pub fn delete(&self, keys: u64) -> Result<(), Refusal> {
-        spend(&self.deleted, keys, work::KEYS_DELETED, KEYS_DELETED_MAX)
+    /// Counts a key that the command deletes.
+    pub fn delete(&self, key: &[u8]) -> Result<(), Refusal> {
+        spend(&self.deleted, delete_cost(key), work::KEYS_DELETED, KEYS_DELETED_MAX)
     }
 
-    /// Returns how many more keys the command may delete.
-    pub fn deletes_left(&self) -> usize {
-        KEYS_DELETED_MAX.saturating_sub(self.deleted.get()) as usize
+    /// Returns how many more short keys the command may delete.
+    pub fn deletes_left(&self) -> u64 {
+        KEYS_DELETED_MAX.saturating_sub(self.deleted.get())
     }
 
     /// Counts a record that was read.
@@ -58,6 +63,24 @@ impl Budget {
         let bytes = (record.key.len() + record.value.len()) as u64;
         spend(&self.read, bytes.max(RECORD_BYTES_MIN), work::BYTES_READ, BYTES_READ_MAX)
     }
+}
+
+/// Returns how many keys a deleted key counts as. Any single key can be deleted, however long it is.
+fn delete_cost(key: &[u8]) -> u64 {
+    (key.len() as u64).div_ceil(DELETED_KEY_BYTES).clamp(1, KEYS_DELETED_MAX)
+}
+
+/// Takes as many keys as a command can delete with `deletes_left`, and the first key that it cannot.
+pub(super) fn deletable_and_next(
+    keys: impl Iterator<Item = Bytes>,
+    deletes_left: u64,
+) -> impl Iterator<Item = Bytes> {
+    let mut cost = 0;
+    keys.take_while(move |key| {
+        let earlier_keys_fit = cost <= deletes_left;
+        cost += delete_cost(key);
+        earlier_keys_fit
+    })
 }
 
 fn spend(spent: &Cell<u64>, amount: u64, what: &str, limit: u64) -> Result<(), Refusal> {
@@ -71,7 +94,7 @@ fn spend(spent: &Cell<u64>, amount: u64, what: &str, limit: u64) -> Result<(), R
 pub(super) fn check_certain_work(core: &Core, op: &Operation) -> Result<(), Refusal> {
     let budget = Budget::default();
     match op {
-        Operation::Delete(delete) => visit(core, &delete.keys, || budget.delete(1)),
+        Operation::Delete(delete) => visit(core, &delete.keys, |key| budget.delete(key)),
         Operation::Txn(txn) if txn.compares.is_empty() => check_ops(core, &txn.then_ops, &budget),
         Operation::EtcdTxn(txn) if txn.compares.is_empty() => check_etcd_ops(core, &txn.then_ops, &budget),
         _ => Ok(()),
@@ -82,8 +105,8 @@ fn check_ops(core: &Core, ops: &[Op], budget: &Budget) -> Result<(), Refusal> {
     for op in ops {
         match op {
             Op::Put(_) => {}
-            Op::Range(range) => visit(core, &range.keys, || budget.visit(1))?,
-            Op::Delete(delete) => return visit(core, &delete.keys, || budget.delete(1)),
+            Op::Range(range) => visit(core, &range.keys, |_| budget.visit(1))?,
+            Op::Delete(delete) => return visit(core, &delete.keys, |key| budget.delete(key)),
             Op::Txn(_) => return Ok(()),
         }
     }
@@ -95,9 +118,9 @@ fn check_etcd_ops(core: &Core, ops: &[EtcdOp], budget: &Budget) -> Result<(), Re
         match op {
             EtcdOp::Put(_) => {}
             EtcdOp::Range(read) if read.range.revision == 0 => {
-                visit(core, &read.range.keys, || budget.visit(1))?
+                visit(core, &read.range.keys, |_| budget.visit(1))?
             }
-            EtcdOp::Delete(delete) => return visit(core, &delete.keys, || budget.delete(1)),
+            EtcdOp::Delete(delete) => return visit(core, &delete.keys, |key| budget.delete(key)),
             // A specific revision may be compacted, and the client must then get that refusal.
             EtcdOp::Range(_) | EtcdOp::Txn(_) => return Ok(()),
         }
@@ -107,10 +130,10 @@ fn check_etcd_ops(core: &Core, ops: &[EtcdOp], budget: &Budget) -> Result<(), Re
 
 /// Calls `count` for each existing key of a range. Stops early if the revision is compacted in the
 /// meantime.
-fn visit(core: &Core, keys: &KeyRange, count: impl Fn() -> Result<(), Refusal>) -> Result<(), Refusal> {
+fn visit(core: &Core, keys: &KeyRange, count: impl Fn(&[u8]) -> Result<(), Refusal>) -> Result<(), Refusal> {
     let revision = core.published.read().head.revision;
-    let mut found = Walk::new(core, keys, revision, None).take_while(Result::is_ok);
-    found.try_for_each(|_| count())
+    let mut found = Walk::new(core, keys, revision, None).map_while(Result::ok);
+    found.try_for_each(|found| count(&found.key))
 }
 
 #[cfg(test)]

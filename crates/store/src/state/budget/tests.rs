@@ -197,3 +197,20 @@ fn a_large_etcd_transaction_is_refused_before_it_enters_the_log() {
         assert_eq!(store.apply([op]), Outcome::Refused(refusal));
     }
 }
+
+#[test]
+fn a_long_key_counts_as_several_deletes() {
+    let long = |number: u64| {
+        let key = key(number).repeat(1024).into();
+        Operation::Put(Put { key, lease: 7, ..Put::default() })
+    };
+    let fit = KEYS_DELETED_MAX / 8;
+    let mut store = Store::with_keys(0, 7);
+    store.apply((1..=fit + 1).map(long));
+    let all = delete(KeyRange::prefix("k/"));
+    let refusal = store.machine.reader().check_work(&all).expect_err("too much work");
+    assert_eq!(store.apply([all]), Outcome::Refused(refusal));
+    assert_eq!(store.apply([long(0), Operation::Revoke(7)]), Outcome::Revoke(Revoked { deleted: fit }));
+    let expire = Expire { leases: vec![ExpiredLease { lease: 7, granted_at: 0 }], term: 1 };
+    assert_eq!(store.apply([Operation::Expire(expire)]), Outcome::Expire { leases: 1, deleted: 2 });
+}
