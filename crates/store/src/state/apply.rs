@@ -61,11 +61,7 @@ pub(super) fn apply(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Res
     let Some(request) = &command.session else { return apply_new(batch, at, command) };
     match batch.leases.look_up(request) {
         Ok(Some(stored)) => Ok(stored),
-        Ok(None) => {
-            let applied = apply_new(batch, at, command)?;
-            store_response(batch, request, &applied);
-            Ok(applied)
-        }
+        Ok(None) => apply_and_store(batch, at, command, request),
         Err(Abort::Refused(refusal)) => Ok(applied(batch, at, Outcome::Refused(refusal))),
         Err(Abort::Broken(corruption)) => Err(corruption),
     }
@@ -92,18 +88,38 @@ fn applied(batch: &ApplyBatch, at: LogId, outcome: Outcome) -> Applied {
     Applied { log_index: at.index, log_term: at.term, revision, outcome, deduplicated: false }
 }
 
-/// Stores the response in the request's session. A refusal caused by a limit is not stored, so that the
-/// client can retry the request under the same sequence number. If the command closed its own session, this
-/// has no effect.
-fn store_response(batch: &mut ApplyBatch, request: &SessionSeq, applied: &Applied) {
-    if matches!(applied.outcome, Outcome::Refused(Refusal::TooMany { .. })) {
-        return;
+/// Applies a new request of a session and stores its response. If the response does not fit, the command is
+/// rolled back and refused. A refusal caused by a limit is not stored, so that the client can retry the
+/// request under the same sequence number.
+fn apply_and_store(
+    batch: &mut ApplyBatch,
+    at: LogId,
+    command: &Command,
+    request: &SessionSeq,
+) -> Result<Applied, Corruption> {
+    let savepoint = batch.savepoint();
+    let answer = apply_new(batch, at, command)?;
+    if matches!(answer.outcome, Outcome::Refused(Refusal::TooMany { .. })) {
+        return Ok(answer);
     }
+    let response = answer.encode();
+    if let Err(refusal) = batch.leases.check_response(request, &response) {
+        batch.roll_back(savepoint);
+        return Ok(applied(batch, at, Outcome::Refused(refusal)));
+    }
+    // While the savepoint shares the lease table, changing the table copies its nodes.
+    drop(savepoint);
+    store_response(batch, request, response);
+    Ok(answer)
+}
+
+/// Stores the response in the request's session. If the command closed its own session, this has no effect.
+fn store_response(batch: &mut ApplyBatch, request: &SessionSeq, response: Bytes) {
     let SessionSeq { id: session, seq, ack_below } = *request;
     if ack_below > 0 {
         batch.push_lease_op(LeaseOp::Acknowledge { session, below: ack_below.min(seq) });
     }
-    batch.push_lease_op(LeaseOp::Respond { session, seq, response: applied.encode() });
+    batch.push_lease_op(LeaseOp::Respond { session, seq, response });
 }
 
 /// A guard holds if its key exists and its create revision equals the fencing token.

@@ -42,6 +42,7 @@ pub struct ApplyBatch {
 
 /// A point to which a batch can be rolled back.
 pub(super) struct Savepoint {
+    head: Head,
     changes: usize,
     lease_ops: usize,
     leases: Leases,
@@ -89,6 +90,7 @@ impl ApplyBatch {
 
     pub(super) fn savepoint(&self) -> Savepoint {
         Savepoint {
+            head: self.head,
             changes: self.changes.len(),
             lease_ops: self.lease_ops.len(),
             leases: self.leases.clone(),
@@ -96,6 +98,7 @@ impl ApplyBatch {
     }
 
     pub(super) fn roll_back(&mut self, savepoint: Savepoint) {
+        self.head = savepoint.head;
         self.lease_ops.truncate(savepoint.lease_ops);
         self.leases = savepoint.leases;
         while self.changes.len() > savepoint.changes {

@@ -26,13 +26,16 @@ use super::{
 /// exceed the limit.
 const SESSION_BYTES_MAX: u64 = 8 << 20;
 
-/// The limit on stored response bytes across all sessions, which every member keeps in memory. At this limit,
-/// sessions that store more than [`SESSION_BYTES_RESERVED`] stop accepting requests. The others are
-/// unaffected, so a few sessions with large responses cannot block the rest.
-const ALL_SESSIONS_BYTES_MAX: u64 = 256 << 20;
+/// The limit on stored response bytes across all sessions, which every member keeps in memory. Beyond it, a
+/// session can store only one small response: see [`Leases::check_response`]. With 20,000 sessions, the total
+/// stays below 100 MiB.
+const ALL_SESSIONS_BYTES_MAX: u64 = 60 << 20;
 
-/// The number of response bytes that a session can store regardless of the other sessions.
-const SESSION_BYTES_RESERVED: u64 = 16 << 10;
+/// The total at which large responses are refused, so that they cannot crowd out small ones.
+const LARGE_RESPONSES_BYTES_MAX: u64 = 48 << 20;
+
+/// The maximum cost of a response that counts as small.
+const SMALL_RESPONSE_BYTES_MAX: u64 = 2 << 10;
 
 /// Approximate memory that a response takes in addition to its own bytes.
 const RESPONSE_OVERHEAD_BYTES: u64 = 128;
@@ -223,7 +226,7 @@ impl Leases {
     }
 
     /// Looks up whether a request was applied before, and returns the stored response. If there is
-    /// none, checks that the response can be stored.
+    /// none, checks that the session is within its own limits.
     pub fn look_up(&self, request: &SessionSeq) -> Result<Option<Applied>, Abort> {
         let SessionSeq { id, seq, ack_below } = *request;
         let Some(session) = self.by_id.get(&id).and_then(|lease| lease.session.as_ref()) else {
@@ -240,13 +243,32 @@ impl Leases {
         // The request's own acknowledgement frees memory first.
         let mut acknowledged = session.clone();
         acknowledged.acknowledge(ack_below);
-        if acknowledged.bytes > SESSION_BYTES_RESERVED {
-            let total = self.response_bytes - session.bytes + acknowledged.bytes;
-            check_below("bytes of unacknowledged responses of all sessions", ALL_SESSIONS_BYTES_MAX, total)
-                .map_err(Abort::Refused)?;
-        }
         acknowledged.check_capacity().map_err(Abort::Refused)?;
         Ok(None)
+    }
+
+    /// Checks that the response to a new request fits into the memory that all sessions share.
+    ///
+    /// A small response to a session's oldest unacknowledged request always fits, so every session can make
+    /// progress. A session has at most one such response, because it must acknowledge it to get the next.
+    pub fn check_response(&self, request: &SessionSeq, response: &Bytes) -> Result<(), Refusal> {
+        let cost = response_cost(response);
+        let is_small = cost <= SMALL_RESPONSE_BYTES_MAX;
+        let limit = if is_small { ALL_SESSIONS_BYTES_MAX } else { LARGE_RESPONSES_BYTES_MAX };
+        if self.response_bytes + cost < limit {
+            return Ok(());
+        }
+        // A request that has closed its own session stores nothing.
+        let Some(session) = self.by_id.get(&request.id).and_then(|lease| lease.session.as_ref()) else {
+            return Ok(());
+        };
+        let mut acknowledged = session.clone();
+        acknowledged.acknowledge(request.ack_below.min(request.seq));
+        if is_small && request.seq == acknowledged.acknowledged_below.max(1) {
+            return Ok(());
+        }
+        let total = self.response_bytes - session.bytes + acknowledged.bytes + cost;
+        check_below("bytes of unacknowledged responses of all sessions", limit, total)
     }
 
     /// Applies an operation. It has no effect if its lease does not exist.
@@ -398,27 +420,28 @@ mod tests {
         leases.apply(&LeaseOp::Respond { session, seq, response: vec![0; bytes].into() });
     }
 
-    fn is_new(leases: &Leases, id: LeaseId, seq: u64, ack_below: u64) -> bool {
-        match leases.look_up(&SessionSeq { id, seq, ack_below }) {
-            Ok(stored) => stored.is_none(),
-            Err(Abort::Refused(_)) => false,
-            Err(Abort::Broken(corruption)) => panic!("{corruption}"),
-        }
+    fn fits(leases: &Leases, id: LeaseId, seq: u64, ack_below: u64, bytes: usize) -> bool {
+        leases.check_response(&SessionSeq { id, seq, ack_below }, &Bytes::from(vec![0; bytes])).is_ok()
     }
 
     #[test]
     fn sessions_with_large_responses_do_not_block_the_others() {
-        let mut leases = table(&(1..=42).collect::<Vec<_>>());
-        for hog in 1..=40 {
-            respond(&mut leases, hog, 1, 7 << 20);
-        }
-        respond(&mut leases, 41, 1, 100);
-        respond(&mut leases, 42, 1, SESSION_BYTES_RESERVED as usize);
-        assert!(leases.response_bytes > ALL_SESSIONS_BYTES_MAX);
-        assert!(is_new(&leases, 41, 2, 1), "it stores little");
-        assert!(!is_new(&leases, 42, 2, 1), "it stores more than is reserved for it");
-        assert!(is_new(&leases, 42, 2, 2), "its acknowledgement frees enough");
-        assert!(!is_new(&leases, 1, 2, 1));
+        let mut leases = table(&[1, 2]);
+        respond(&mut leases, 1, 1, LARGE_RESPONSES_BYTES_MAX as usize);
+        assert!(!fits(&leases, 2, 1, 1, 4096), "a first response counts, too");
+        assert!(fits(&leases, 2, 9, 1, 100), "small responses have room of their own");
+        assert!(fits(&leases, 1, 2, 2, 4096), "its acknowledgement frees enough");
+    }
+
+    #[test]
+    fn the_oldest_request_of_a_session_proceeds_when_memory_is_full() {
+        let mut leases = table(&[1, 2]);
+        respond(&mut leases, 2, 3, 4096);
+        respond(&mut leases, 1, 1, ALL_SESSIONS_BYTES_MAX as usize);
+        assert!(fits(&leases, 2, 1, 0, 100));
+        assert!(!fits(&leases, 2, 2, 1, 100));
+        assert!(fits(&leases, 2, 2, 2, 100));
+        assert!(!fits(&leases, 2, 2, 2, 4096));
     }
 
     #[test]

@@ -18,16 +18,21 @@ use super::{
 /// Maximum nesting of transaction results. The log codec refuses transactions that nest this deeply.
 const DEPTH_MAX: usize = 64;
 
+/// Enough room for a response without pairs.
+const TYPICAL_BYTES: usize = 32;
+
 const UNKNOWN: Malformed = Malformed("unknown kind in a stored response");
 
 impl Applied {
     /// Encodes the response. Whether it was deduplicated is not part of the encoding.
     pub fn encode(&self) -> Bytes {
-        let mut out = Vec::with_capacity(32);
+        let mut out = Vec::with_capacity(TYPICAL_BYTES);
         for number in [self.log_index, self.log_term, self.revision] {
             put_varint(&mut out, number);
         }
         put_outcome(&mut out, &self.outcome);
+        // Sessions are charged for the length of a response, but keep its whole allocation.
+        out.shrink_to(TYPICAL_BYTES);
         out.into()
     }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_types::{
     Compare, CompareTarget, Delete, KeyRange, LeaseId, LogId, Op, Operator, Put, Range, Revision, Revoked,
-    SortBy, Txn,
+    SessionSeq, SortBy, Txn,
 };
 
 use super::{BYTES_READ_MAX, KEYS_DELETED_MAX, KEYS_VISITED_MAX};
@@ -34,13 +34,13 @@ impl Store {
     }
 
     /// Applies operations in one batch. Returns the last outcome.
-    fn apply(&mut self, ops: impl IntoIterator<Item = Operation>) -> Outcome {
+    fn apply(&mut self, ops: impl IntoIterator<Item = impl Into<Command>>) -> Outcome {
         let mut batch = self.machine.begin();
         let mut last = Outcome::Marker;
         for op in ops {
             let at = LogId { term: 1, index: self.index };
             self.index += 1;
-            last = self.machine.apply(&mut batch, at, &Command::from(op)).expect("applied").outcome;
+            last = self.machine.apply(&mut batch, at, &op.into()).expect("applied").outcome;
         }
         self.machine.commit(batch).expect("committed");
         last
@@ -213,4 +213,30 @@ fn a_long_key_counts_as_several_deletes() {
     assert_eq!(store.apply([long(0), Operation::Revoke(7)]), Outcome::Revoke(Revoked { deleted: fit }));
     let expire = Expire { leases: vec![ExpiredLease { lease: 7, granted_at: 0 }], term: 1 };
     assert_eq!(store.apply([Operation::Expire(expire)]), Outcome::Expire { leases: 1, deleted: 2 });
+}
+
+#[test]
+fn a_write_whose_response_cannot_be_stored_is_rolled_back_and_can_be_retried() {
+    let large = Put { key: "k".into(), value: vec![7; 2 << 20].into(), lease: 0, prev_kv: false };
+    let then_ops = vec![Op::put("written", ""), Op::Range(Range::new(KeyRange::key("k")))];
+    let txn = Operation::Txn(Txn { then_ops, ..Txn::default() });
+    let request =
+        |id| Command { session: Some(SessionSeq { id, seq: 1, ack_below: 1 }), ..Command::from(txn.clone()) };
+    let open = GrantLease {
+        lease: 0,
+        ttl_ms: 1000,
+        session: true,
+        leases_max: 99,
+        sessions_max: 99,
+        generated_id_min: 0,
+    };
+    let mut store = Store::with_keys(0, 0);
+    store.apply([Operation::Put(large)]);
+    store.apply((1..=24).map(|lease| Operation::Grant(GrantLease { lease, ..open })));
+    let before = store.machine.reader().view().revision;
+    assert!(matches!(store.apply((1..=24).map(request)), Outcome::Refused(Refusal::TooMany { .. })));
+    assert_eq!(store.machine.reader().view().revision, before + 23);
+    store.apply([Operation::Revoke(1)]);
+    assert!(matches!(store.apply([request(24), request(24)]), Outcome::Txn(_)));
+    assert_eq!(store.machine.reader().view().revision, before + 24);
 }
