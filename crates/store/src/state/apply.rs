@@ -184,14 +184,17 @@ impl Execution<'_> {
         }
     }
 
-    /// Refuses operations that a raised alarm blocks. Markers, lease expiries and alarm changes are always
-    /// allowed.
+    /// Refuses operations that a raised alarm blocks. Markers, recorded times, lease expiries and alarm
+    /// changes are always allowed.
     fn check_alarms(&self, op: &Operation) -> Result<(), Refusal> {
         let refuse = |alarm, forbidden: bool| match forbidden && self.batch.leases.is_raised(alarm) {
             true => Err(Refusal::Alarm(alarm)),
             false => Ok(()),
         };
-        let is_own = matches!(op, Operation::Marker | Operation::Expire(_) | Operation::SetAlarm(_));
+        let is_own = matches!(
+            op,
+            Operation::Marker | Operation::Time { .. } | Operation::Expire(_) | Operation::SetAlarm(_)
+        );
         refuse(Alarm::Corrupt, !is_own)?;
         refuse(Alarm::NoSpace, op.adds_data())
     }

@@ -7,11 +7,14 @@ use std::{
 };
 
 use proptest::prelude::*;
-use quorate_types::{Delete, Guard, KeyRange, LeaseId, LockKey, LockMode, LogId, Op, Put, Revision, Txn};
+use quorate_types::{
+    Alarm, Delete, Guard, KeyRange, LeaseId, LockKey, LockMode, LogId, Op, Put, Revision, Txn,
+};
 
 use crate::{
     state::{
-        Applied, Command, Expire, ExpiredLease, GrantLease, Operation, Outcome, Refusal, StateMachine, Step,
+        Applied, Command, Expire, ExpiredLease, GrantLease, Operation, Outcome, Refusal, SetAlarm,
+        StateMachine, Step,
     },
     storage::MemoryEngine,
 };
@@ -134,6 +137,14 @@ fn a_refusal_names_the_holder_unless_the_queue_range_has_too_many_keys() {
         store.apply(&[data(1025)], batch_size);
         assert_eq!(refused_with_token(&mut store), Some(0));
     }
+}
+
+#[test]
+fn the_time_is_recorded_while_the_corrupt_alarm_is_raised() {
+    let raise = Operation::SetAlarm(SetAlarm { member: 1, alarm: Alarm::Corrupt, raised: true });
+    let answers =
+        Store::new().apply(&[Operation::Put(put("a", 0)), raise, Operation::Time { unix_ms: 9000 }], 1);
+    assert_eq!(answers[2].outcome, Outcome::Marker);
 }
 
 /// A follower that is catching up can apply all these expiries in one batch.
