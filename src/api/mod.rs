@@ -98,7 +98,7 @@ pub async fn services(
     let bytes_max = node.limits().request_bytes_max;
     let handlers = Handlers { node: node.clone(), connections: connections.clone() };
     let (health, health_service) = Health::new().await;
-    let others = Routes::new(health_service)
+    let others = Routes::new(health_service.max_decoding_message_size(bytes_max))
         .add_service(LeaseServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(SessionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(WatchServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
@@ -109,13 +109,13 @@ pub async fn services(
     let etcd = etcd::Etcd::new(node);
     let others = etcd.add_to(others);
     let kv = KvServer::new(handlers).max_decoding_message_size(message_bytes_max(node.limits()));
-    let services = Services { kv, etcd_kv: etcd.kv(), others: add_reflection(others).prepare() };
+    let services = Services { kv, etcd_kv: etcd.kv(), others: add_reflection(others, bytes_max).prepare() };
     let grpc = RequestService::new(node.config(), services);
     (Pages { grpc, node: node.clone(), connections, etcd }, health)
 }
 
 /// Adds both versions of server reflection, since many tools support only the older one.
-fn add_reflection(routes: Routes) -> Routes {
+fn add_reflection(routes: Routes, bytes_max: usize) -> Routes {
     const VALID: &str = "the compiled-in descriptors are valid";
     let builder = || {
         let health = "grpc.health.v1.Health";
@@ -128,6 +128,6 @@ fn add_reflection(routes: Routes) -> Routes {
         )
     };
     routes
-        .add_service(builder().build_v1().expect(VALID))
-        .add_service(builder().build_v1alpha().expect(VALID))
+        .add_service(builder().build_v1().expect(VALID).max_decoding_message_size(bytes_max))
+        .add_service(builder().build_v1alpha().expect(VALID).max_decoding_message_size(bytes_max))
 }

@@ -55,7 +55,7 @@ async fn channel() -> Channel {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("its address");
     let echo = MaintenanceServer::new(Echo).max_decoding_message_size(BYTES_MAX);
-    let services = super::add_reflection(Routes::new(echo)).prepare();
+    let services = super::add_reflection(Routes::new(echo), BYTES_MAX).prepare();
     let limits = Limits { connections_max: 8, bytes_name: "limits.test", bytes_max: 1 << 20 };
     let time = Duration::from_secs(5);
     let settings = Settings {
@@ -196,4 +196,20 @@ async fn reflection_lists_the_client_services_and_not_the_peer_service() {
     ]);
     expected.sort();
     assert_eq!(names, expected);
+}
+
+#[tokio::test]
+async fn reflection_does_not_answer_a_message_above_the_limit() {
+    use tonic_reflection::pb::v1::{
+        ServerReflectionRequest, server_reflection_client::ServerReflectionClient,
+        server_reflection_request::MessageRequest,
+    };
+    let padded = ServerReflectionRequest {
+        host: "x".repeat(BYTES_MAX),
+        message_request: Some(MessageRequest::ListServices(String::new())),
+    };
+    let mut client = ServerReflectionClient::new(channel().await);
+    let answers = client.server_reflection_info(futures::stream::iter([padded])).await;
+    let answer = answers.expect("the headers").into_inner().message().await;
+    assert!(!matches!(answer, Ok(Some(_))), "{answer:?}");
 }

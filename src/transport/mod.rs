@@ -58,7 +58,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 pub struct Settings {
     /// The maximum number of concurrent calls per connection. Further calls queue in the client.
     pub calls_max: u32,
-    /// The largest message that the services accept, in bytes.
+    /// The largest message that the services accept, in bytes. Every service must refuse larger ones,
+    /// because they are not charged to the memory budget.
     pub message_bytes_max: usize,
     /// How long a client can be silent before it is pinged.
     pub ping_interval: Duration,

@@ -165,3 +165,15 @@ async fn one_client_cannot_take_all_sessions() {
     assert_eq!(opened, 75);
     connect().await.expect("a connection").open(request).await.expect("another client gets one");
 }
+
+/// Regression: the health service accepted messages that were too large for the transport to count.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_health_service_refuses_a_message_above_the_limit() {
+    use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
+    let cluster = member(&[]).await;
+    let endpoint = tonic::transport::Channel::from_shared(format!("http://{}", cluster.client_addr(1)));
+    let mut health = HealthClient::new(endpoint.expect("a uri").connect().await.expect("a connection"));
+    let refused =
+        health.check(HealthCheckRequest { service: "x".repeat(3 << 20) }).await.expect_err("too large");
+    assert!(refused.message().contains("limits.request_bytes_max"), "{refused:?}");
+}
