@@ -139,7 +139,13 @@ impl CallMemory {
     /// Creates a call on its own connection, with no memory limit.
     #[cfg(test)]
     pub fn unlimited() -> Arc<CallMemory> {
-        let memory = Arc::new(Memory::new("limits.test", usize::MAX));
+        CallMemory::limited(usize::MAX)
+    }
+
+    /// Creates a call on the only connection of a port whose budget is `bytes_max`.
+    #[cfg(test)]
+    pub fn limited(bytes_max: usize) -> Arc<CallMemory> {
+        let memory = Arc::new(Memory::new("limits.test", bytes_max));
         CallMemory::new(Arc::new(Connection::new(memory, None)))
     }
 

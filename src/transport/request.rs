@@ -133,8 +133,8 @@ struct Messages {
     header_bytes: usize,
     /// Bytes of the message that have not arrived.
     missing: usize,
-    /// The bytes charged for the current message. They are released when the next message starts, because
-    /// only then has the service consumed this one. The last charge is released with the call.
+    /// The bytes charged for the largest message so far. They are released with the call, because
+    /// tonic never shrinks its receive buffer.
     held: usize,
     count: u64,
     bytes_max: usize,
@@ -169,11 +169,10 @@ impl Messages {
     fn begin(&mut self, memory: &CallMemory) -> Result<(), Error> {
         let [_, length @ ..] = self.header;
         let length = u32::from_be_bytes(length) as usize;
-        memory.release(mem::take(&mut self.held));
         (self.header_bytes, self.missing) = (0, length);
         self.count += 1;
-        if length > CALL_BYTES && length <= self.bytes_max {
-            memory.try_hold(length)?;
+        if length > CALL_BYTES.max(self.held) && length <= self.bytes_max {
+            memory.try_hold(length - self.held)?;
             self.held = length;
         }
         Ok(())
@@ -218,8 +217,18 @@ mod tests {
             assert_eq!((messages.count, messages.is_partial(), most, held()), (3, false, 2 * MIB, 2 * MIB));
             assert!(partial > stream.len() / cut - 4, "{partial}");
             messages.follow(&message(5 * MIB)[..HEADER_BYTES], &call).expect("tonic refuses it");
-            assert_eq!(held(), 0);
+            assert_eq!(held(), 2 * MIB);
         }
         assert_eq!(connection.share.held(), 0);
+    }
+
+    #[test]
+    fn a_stream_is_charged_for_its_largest_message() {
+        let call = CallMemory::limited(4 * MIB);
+        let mut messages = Messages { bytes_max: MIB, ..Messages::default() };
+        for length in [MIB, 10, MIB / 2, MIB, MIB] {
+            messages.follow(&message(length), &call).expect("the charges do not add up");
+            assert_eq!(call.connection().share.held(), CALL_BYTES + MIB);
+        }
     }
 }
