@@ -6,6 +6,7 @@
 
 mod refusals;
 mod snapshot;
+mod strangers;
 mod validate;
 
 use std::{
@@ -184,9 +185,12 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             http1: false,
             tls: self.tls.clone(),
         };
-        let service = peer_server::PeerServer::new(self)
+        let cluster_id = self.cluster_id.clone();
+        let members = peer_server::PeerServer::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let limited = members.clone().max_decoding_message_size(strangers::MESSAGE_BYTES_MAX);
+        let service = strangers::Router { cluster_id, members, strangers: limited };
         transport::serve(Connections::new(&LIMITS), settings, service, incoming, stop).await;
     }
 
