@@ -1,9 +1,15 @@
 //! `quorate.v1.Lease` and `quorate.v1.Session`. A session is a lease that stores the responses to
 //! its writes.
 
-use std::future::Future;
+use std::{
+    future::Future,
+    task::{Poll, ready},
+};
 
-use futures::{Stream, StreamExt};
+use futures::{
+    Stream, StreamExt,
+    stream::{self, FuturesUnordered},
+};
 use quorate_client::{
     api::LeaseApi,
     pb::{
@@ -21,6 +27,9 @@ use super::{Handlers, Messages, Reply, request::RpcContext};
 /// The maximum number of keep-alives per stream that are in flight or have unread responses. At
 /// this limit the member stops reading the stream.
 const IN_FLIGHT_MAX: usize = 256;
+
+/// The approximate memory of a keep-alive in flight, including its task.
+const KEEP_ALIVE_BYTES: usize = 4 << 10;
 
 #[tonic::async_trait]
 impl Lease for Handlers {
@@ -48,13 +57,14 @@ impl Lease for Handlers {
     ) -> Reply<Messages<v1::LeaseKeepAliveResponse>> {
         let (call, requests) = RpcContext::split(request)?;
         let node = self.node(&call);
-        let responses = respond_concurrently(requests, move |request: v1::LeaseKeepAliveRequest| {
-            let (node, call, id) = (node.clone(), call.clone(), request.id);
-            async move {
-                let renewed = node.keep_alive(id, call.part_options()).await;
-                renewed.map_or_else(|error| keep_alive_error(id, &error, &call), Into::into)
-            }
-        });
+        let responses =
+            respond_concurrently(call.clone(), requests, move |request: v1::LeaseKeepAliveRequest| {
+                let (node, call, id) = (node.clone(), call.clone(), request.id);
+                async move {
+                    let renewed = node.keep_alive(id, call.part_options()).await;
+                    renewed.map_or_else(|error| keep_alive_error(id, &error, &call), Into::into)
+                }
+            });
         Ok(Response::new(responses))
     }
 
@@ -107,11 +117,14 @@ impl Session for Handlers {
 }
 
 /// Handles up to [`IN_FLIGHT_MAX`] requests concurrently and returns the responses in any order.
+/// They are charged to the memory of `call`. While that is exhausted, they are handled one at a time
+/// rather than refused, so that leases stay alive.
 ///
 /// Each request runs in its own task. The response stream is polled only while the client reads, so
 /// a request driven by that stream could stall while holding its admission permit. Dropping the
 /// stream aborts the tasks.
 pub(super) fn respond_concurrently<Req, Resp, F>(
+    call: RpcContext,
     requests: impl Stream<Item = Result<Req, Status>> + Send + 'static,
     handle: impl Fn(Req) -> F + Send + 'static,
 ) -> Messages<Resp>
@@ -125,7 +138,26 @@ where
         let panicked = |panic: JoinError| convert::to_status(&Error::Stopped(panic.to_string()), "");
         async move { task?.await.map_err(panicked) }
     };
-    requests.map(respond).buffer_unordered(IN_FLIGHT_MAX).boxed()
+    let mut tasks = Box::pin(requests.map(respond)).fuse();
+    let mut running = FuturesUnordered::new();
+    stream::poll_fn(move |cx| {
+        while running.len() < IN_FLIGHT_MAX
+            && (running.is_empty() || call.memory().check(KEEP_ALIVE_BYTES).is_ok())
+            && let Poll::Ready(Some(task)) = tasks.poll_next_unpin(cx)
+        {
+            call.memory().hold(KEEP_ALIVE_BYTES);
+            running.push(task);
+        }
+        match ready!(running.poll_next_unpin(cx)) {
+            Some(response) => {
+                call.memory().release(KEEP_ALIVE_BYTES);
+                Poll::Ready(Some(response))
+            }
+            None if tasks.is_done() => Poll::Ready(None),
+            None => Poll::Pending,
+        }
+    })
+    .boxed()
 }
 
 fn keep_alive_error(id: u64, error: &Error, call: &RpcContext) -> v1::LeaseKeepAliveResponse {
@@ -142,17 +174,17 @@ fn keep_alive_error(id: u64, error: &Error, call: &RpcContext) -> v1::LeaseKeepA
 mod tests {
     use std::{sync::Arc, time::Duration};
 
-    use futures::stream;
     use tokio::{sync::Semaphore, task::yield_now, time::sleep};
 
     use super::*;
+    use crate::api::request::tests::{call, limited_call};
 
     #[tokio::test(start_paused = true)]
     async fn keep_alives_release_their_permits_although_no_response_is_read() {
         let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
         let start = Arc::new(Semaphore::new(0));
         let (all, started) = (permits.clone(), start.clone());
-        let mut responses = respond_concurrently(stream::iter((0..).map(Ok)), move |id: u64| {
+        let mut responses = respond_concurrently(call(), stream::iter((0..).map(Ok)), move |id: u64| {
             let (permits, started) = (permits.clone(), started.clone());
             async move {
                 let _permit = permits.acquire().await;
@@ -170,5 +202,19 @@ mod tests {
         sleep(Duration::from_millis(1)).await;
         assert_eq!(all.available_permits(), IN_FLIGHT_MAX);
         assert!(matches!(next.await, Some(Ok(0..256))));
+    }
+
+    #[tokio::test]
+    async fn keep_alives_are_counted_and_slow_down_when_memory_is_short() {
+        for (bytes_max, in_flight) in [(64 << 20, IN_FLIGHT_MAX), (0, 1)] {
+            let call = limited_call(bytes_max);
+            let held = || call.memory().connection().share.held();
+            let (idle, requests) = (held(), stream::iter((0..300).map(Ok)));
+            let mut responses = respond_concurrently(call.clone(), requests, std::future::ready::<u64>);
+            assert!(futures::poll!(responses.next()).is_pending(), "no task has run yet");
+            assert_eq!(held() - idle, in_flight * KEEP_ALIVE_BYTES);
+            assert_eq!(responses.count().await, 300);
+            assert_eq!(held(), idle);
+        }
     }
 }

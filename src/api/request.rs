@@ -425,6 +425,11 @@ pub(super) mod tests {
 
     use super::*;
 
+    /// Like [`call`], but on a port whose memory budget is `bytes_max`.
+    pub fn limited_call(bytes_max: usize) -> RpcContext {
+        RpcContext { memory: CallMemory::limited(bytes_max), ..call() }
+    }
+
     /// Returns a call with no metadata and an expired deadline.
     pub fn call() -> RpcContext {
         let timeouts = Timeouts { default: Duration::from_secs(5), max: Duration::from_secs(60) };

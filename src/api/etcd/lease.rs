@@ -142,7 +142,8 @@ impl pb::lease_server::Lease for Etcd {
     ) -> Reply<Self::LeaseKeepAliveStream> {
         let (call, requests) = Call::begin(request)?;
         let etcd = self.clone();
-        let responses = respond_concurrently(requests, move |request: pb::LeaseKeepAliveRequest| {
+        let context = call.context.clone();
+        let responses = respond_concurrently(context, requests, move |request: pb::LeaseKeepAliveRequest| {
             let (etcd, call) = (etcd.clone(), call.clone());
             async move { etcd.keep_alive(request.id, &call).await }
         });
