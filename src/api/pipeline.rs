@@ -144,6 +144,7 @@ async fn serve<M, F>(
     let mut stopping = pin!(stopping);
     let mut running = FuturesUnordered::new();
     while !calls.are_finished() {
+        calls.is_memory_short = calls.stream.memory().check(0).is_err();
         while let Some(call) = calls.next_call() {
             running.push(start(call, calls.arrived));
         }
@@ -231,6 +232,8 @@ struct Calls<M> {
     messages_ended: bool,
     /// Calls from the last message that have not started yet.
     waiting: vec::IntoIter<v1::PipelineCall>,
+    /// The size of the allocation behind `waiting`.
+    waiting_bytes: usize,
     /// When the last message arrived.
     arrived: Instant,
     /// The memory used by each call in flight, by call id.
@@ -243,6 +246,8 @@ struct Calls<M> {
     ready_bytes: usize,
     /// The bytes that are currently reported to the member's memory budget.
     reported_bytes: usize,
+    /// Whether the memory budget is exhausted. The stream then runs one call at a time.
+    is_memory_short: bool,
     stopping: bool,
     finished: bool,
     /// The error that terminates the stream after the last answer.
@@ -256,6 +261,7 @@ impl<M> Calls<M> {
             stream,
             messages_ended: false,
             waiting: Vec::new().into_iter(),
+            waiting_bytes: 0,
             arrived: Instant::now(),
             in_flight: HashMap::new(),
             in_flight_bytes: 0,
@@ -263,6 +269,7 @@ impl<M> Calls<M> {
             ready: VecDeque::new(),
             ready_bytes: 0,
             reported_bytes: 0,
+            is_memory_short: false,
             stopping: false,
             finished: false,
             error: None,
@@ -291,7 +298,13 @@ impl<M> Calls<M> {
             let what = "the calls of a pipeline message".to_owned();
             return self.end_with(self.stream.status(&Error::TooLarge { what, limit, actual }));
         }
-        self.waiting = message.calls.into_iter();
+        let bytes = message.calls.capacity() * size_of::<v1::PipelineCall>();
+        if bytes >= REPORTED_BYTES_MIN
+            && let Err(error) = self.stream.memory().check(bytes)
+        {
+            return self.end_with(self.stream.status(&error));
+        }
+        (self.waiting, self.waiting_bytes) = (message.calls.into_iter(), bytes);
     }
 
     /// Returns the next call if it may start now.
@@ -347,7 +360,12 @@ impl<M> Calls<M> {
     /// Reports the bytes of the calls and answers to the member's memory budget. They are all
     /// released when the stream ends.
     fn report_memory(&mut self) {
-        let (bytes, memory) = (self.in_flight_bytes + self.ready_bytes, self.stream.memory());
+        if self.waiting.as_slice().is_empty() {
+            // An exhausted iterator keeps its allocation.
+            (self.waiting, self.waiting_bytes) = (Vec::new().into_iter(), 0);
+        }
+        let ready_bytes = self.ready_bytes + self.ready.len() * size_of::<v1::PipelineAnswer>();
+        let (bytes, memory) = (self.waiting_bytes + self.in_flight_bytes + ready_bytes, self.stream.memory());
         if bytes.abs_diff(self.reported_bytes) < REPORTED_BYTES_MIN {
             return;
         }
@@ -359,7 +377,8 @@ impl<M> Calls<M> {
     }
 
     fn have_capacity(&self) -> bool {
-        self.in_flight.len() + self.ready.len() < CALLS_MAX && self.ready_bytes < READY_BYTES_MAX
+        let calls_max = if self.is_memory_short { 1 } else { CALLS_MAX };
+        self.in_flight.len() + self.ready.len() < calls_max && self.ready_bytes < READY_BYTES_MAX
     }
 
     fn can_read(&self) -> bool {
@@ -387,7 +406,7 @@ mod tests {
     use tokio::sync::Semaphore;
 
     use super::*;
-    use crate::api::request::tests::call;
+    use crate::api::request::tests::{call, limited_call};
 
     type Responses = Messages<v1::PipelineResponse>;
 
@@ -503,5 +522,25 @@ mod tests {
         let calls = Calls::new(stream::pending(), call());
         let responses = stream_from_task(|sender| serve(calls, start, sender, std::future::ready(())));
         assert!(collect(responses).await.is_empty());
+    }
+
+    #[test]
+    fn waiting_calls_are_counted() {
+        let mut calls = Calls::new((), call());
+        calls.accept(message(0..10_000).expect("a message"));
+        calls.report_memory();
+        assert!(calls.reported_bytes >= 10_000 * size_of::<v1::PipelineCall>());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn without_memory_calls_run_one_at_a_time_and_large_batches_are_refused() {
+        let start =
+            |call: v1::PipelineCall, _| std::future::ready(v1::PipelineAnswer { id: call.id, answer: None });
+        let calls = Calls::new(stream::iter([message(0..2), message(2..10_000)]), limited_call(0));
+        let responses =
+            collect(stream_from_task(|sender| serve(calls, start, sender, std::future::pending()))).await;
+        let [Ok(first), Ok(second), Err(status)] = &responses[..] else { panic!("{responses:?}") };
+        assert_eq!((first.answers.len(), second.answers.len()), (1, 1));
+        assert!(status.message().contains("overloaded"), "{status:?}");
     }
 }
