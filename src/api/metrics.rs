@@ -57,9 +57,10 @@ struct Figures {
 
 /// Renders the current metrics.
 pub async fn page(node: &Node, connections: &Connections) -> Result<String, fmt::Error> {
+    let usage = usage().await;
     let status = node.status().await;
     let figures = Figures {
-        gauges: gauges(&status, connections),
+        gauges: gauges(&status, connections, usage),
         counters: counters(&status),
         lag: status.lag.iter().map(|lag| (lag.id, lag.entries)).collect(),
         load: node.load(),
@@ -73,11 +74,10 @@ pub async fn page(node: &Node, connections: &Connections) -> Result<String, fmt:
     Ok(page)
 }
 
-fn gauges(status: &Status, connections: &Connections) -> Vec<Figure> {
+fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Figure> {
     let (bytes, seconds) = (Some(Unit::Bytes), Some(Unit::Seconds));
     let flag = |is: bool| f64::from(u8::from(is));
     let memory = connections.memory();
-    let (resident, descriptors) = process();
     let descriptors_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let pending = status.last_log_index.saturating_sub(status.commit_index);
     let mut gauges: Vec<Figure> = vec![
@@ -117,8 +117,8 @@ fn gauges(status: &Status, connections: &Connections) -> Vec<Figure> {
         ("quorate_session_memory", "The memory of sessions", bytes.clone(), status.session_bytes as f64),
         ("process_max_fds", "The limit on open file descriptors", None, descriptors_max as f64),
         ("quorate_uptime", "The time since the member started", seconds.clone(), status.uptime.as_secs_f64()),
-        ("process_resident_memory", "The memory of the process", bytes, resident),
-        ("process_open_fds", "The open file descriptors of the process", None, descriptors),
+        ("process_resident_memory", "The memory of the process", bytes, usage.resident_bytes),
+        ("process_open_fds", "The open file descriptors of the process", None, usage.descriptors),
     ];
     gauges.extend(status.backups.completed_at_ms.map(|unix_ms| {
         let help = "When the member completed its last periodic backup, since 1970";
@@ -140,14 +140,31 @@ fn counters(status: &Status) -> Vec<Figure> {
     ]
 }
 
-/// Returns this process's resident memory in bytes and its number of open file descriptors. Either
-/// is 0 if unavailable.
-fn process() -> (f64, f64) {
+/// This process's resident memory and its number of open file descriptors. Either is 0 if unavailable.
+#[derive(Default)]
+struct Usage {
+    resident_bytes: f64,
+    descriptors: f64,
+}
+
+/// Reads the usage on a blocking thread, because listing thousands of descriptors would delay
+/// heartbeats. Scrapes take turns, so they occupy at most one thread.
+async fn usage() -> Usage {
+    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let turn = TURN.lock().await;
+    let reading = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        read_usage()
+    });
+    reading.await.unwrap_or_default()
+}
+
+fn read_usage() -> Usage {
     let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
     let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
     let kib = resident.and_then(|rest| rest.trim().trim_end_matches(" kB").parse::<f64>().ok());
     let descriptors = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
-    (kib.unwrap_or(0.0) * 1024.0, descriptors as f64)
+    Usage { resident_bytes: kib.unwrap_or(0.0) * 1024.0, descriptors: descriptors as f64 }
 }
 
 impl Collector for Figures {
@@ -214,4 +231,25 @@ fn histogram(encoder: &mut MetricEncoder, label: (&str, &str), times: &Buckets) 
     let labels = [label];
     let mut encoder = encoder.encode_family(&labels)?;
     encoder.encode_histogram::<[(&str, &str); 0]>(times.sum, times.count, &times.counts, None)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{pin::pin, sync::mpsc::sync_channel};
+
+    use super::*;
+
+    #[test]
+    fn descriptors_are_listed_on_a_blocking_thread() {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().expect("a runtime");
+        let (release, released) = sync_channel::<()>(0);
+        let _busy = runtime.spawn_blocking(move || released.recv());
+        runtime.block_on(async {
+            let mut reading = pin!(usage());
+            assert!(futures::poll!(&mut reading).is_pending(), "the only blocking thread is busy");
+            drop(release);
+            assert!(reading.await.descriptors > 0.0);
+        });
+    }
 }

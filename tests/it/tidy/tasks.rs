@@ -7,6 +7,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("crates/store/src/log/wal.rs", "the writer joins the thread"),
     ("crates/store/src/storage/write_buffer.rs", "the next write or flush fails"),
     ("src/api/lease.rs", "the call waits for the task"),
+    ("src/api/metrics.rs", "the scrape waits for the task"),
     ("src/api/request.rs", "the call waits for the task"),
     ("src/node/admission.rs", "the read waits for the task"),
     ("src/node/backup/mod.rs", "the backup ends with an error"),
