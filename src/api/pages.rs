@@ -13,7 +13,7 @@ use futures::{
     future::{BoxFuture, Either},
 };
 use http::{Method, Request, Response, StatusCode, Version, header, request::Parts};
-use quorate_types::Level;
+use quorate_types::{Error, Level};
 use tonic::body::Body;
 use tower::Service;
 
@@ -66,9 +66,7 @@ where
         let (node, connections, etcd) = (self.node.clone(), self.connections.clone(), self.etcd.clone());
         let (head, _) = request.into_parts();
         let answering = async move {
-            // The transport only tracks memory; refusing calls over the limit is up to the service.
-            let memory = head.extensions.get::<Arc<CallMemory>>();
-            if let Some(Err(error)) = memory.map(|memory| memory.check(0)) {
+            if let Err(error) = check_memory(&head) {
                 return Ok(text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")));
             }
             let mut response = answer(&head, &node, &connections, &etcd).await;
@@ -78,6 +76,15 @@ where
             Ok(response)
         };
         Either::Right(answering.boxed())
+    }
+}
+
+/// Refuses a request if the memory budget is exhausted. `/livez` is exempt, because a failed probe
+/// would restart a healthy member.
+fn check_memory(request: &Parts) -> Result<(), Error> {
+    match request.extensions.get::<Arc<CallMemory>>() {
+        Some(memory) if request.uri.path() != "/livez" => memory.check(0),
+        _ => Ok(()),
     }
 }
 
@@ -161,4 +168,17 @@ fn with_type(status: StatusCode, content_type: &'static str, text: String) -> Re
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn livez_is_served_when_memory_is_exhausted() {
+        for (path, is_served) in [("/livez", true), ("/livez?verbose", true), ("/metrics", false)] {
+            let request = Request::get(path).extension(CallMemory::limited(0)).body(()).expect("a request");
+            assert_eq!(check_memory(&request.into_parts().0).is_ok(), is_served, "{path}");
+        }
+    }
 }
