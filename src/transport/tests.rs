@@ -16,7 +16,7 @@ use super::*;
 
 const MIB: usize = 1 << 20;
 
-const SETTINGS: Settings = Settings {
+pub(super) const SETTINGS: Settings = Settings {
     calls_max: 1024,
     message_bytes_max: 4 * MIB,
     ping_interval: Duration::from_secs(10),
@@ -66,7 +66,7 @@ fn message(length: usize) -> Bytes {
     message.into()
 }
 
-fn done() -> Ready<Answer> {
+pub(super) fn done() -> Ready<Answer> {
     ready(Ok(Response::new(Body::empty())))
 }
 
@@ -272,4 +272,16 @@ async fn an_unread_http1_answer_is_counted_and_dropped_when_memory_is_short() {
         sleep(Duration::from_secs(10)).await;
         assert_eq!((connections.count(), connections.memory().held()), (open, open * 4 * MIB));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_client_that_trickles_http1_headers_is_closed() {
+    use tokio::io::AsyncWriteExt;
+    let (mut client, connections) = served(64 * MIB, |_| done());
+    client.write_all(b"GET /livez HTTP/1.1\r\nhost: ").await.expect("sent");
+    for _ in 0..9 {
+        client.write_all(b"x").await.expect("open for a minute");
+        sleep(Duration::from_secs(7)).await;
+    }
+    assert_eq!(connections.count(), 0);
 }

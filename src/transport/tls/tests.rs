@@ -6,10 +6,20 @@ use quorate_client::{
 };
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use tempfile::TempDir;
-use tokio::io::AsyncReadExt;
+use tokio::{
+    io::AsyncReadExt,
+    time::{Instant, timeout},
+};
+use tokio_util::sync::CancellationToken;
 
 use super::{
-    super::{connections::Connection, memory::Memory},
+    super::{
+        Connections, Limits, Settings,
+        connection::serve,
+        connections::Connection,
+        memory::Memory,
+        tests::{SETTINGS, done},
+    },
     *,
 };
 
@@ -135,4 +145,21 @@ async fn new_files_are_used_and_damaged_ones_are_not() {
         assert_eq!(!Arc::ptr_eq(&last, &current), is_used, "{certificate}");
         last = current;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_handshake_is_closed() {
+    let ca = Ca::new("ours");
+    let acceptor = Acceptor::for_clients(ca.files("member", &ca)).expect("usable files");
+    let settings = Settings { tls: Some(Arc::new(acceptor)), ..SETTINGS };
+    let connections =
+        Connections::new(&Limits { connections_max: 4, bytes_name: "limits.test", bytes_max: 1 << 20 });
+    let admitted = connections.admit(None).expect("a free slot");
+    let (mut client, server) = tokio::io::duplex(1024);
+    client.write_all(TLS_BEGIN).await.expect("written");
+    let service = tower::service_fn(|_: http::Request<tonic::body::Body>| done());
+    let began = Instant::now();
+    let serving = serve(server, service, admitted, settings, CancellationToken::new());
+    timeout(Duration::from_secs(60), serving).await.expect("closed");
+    assert_eq!((began.elapsed(), connections.count()), (Duration::from_secs(5), 0));
 }

@@ -177,3 +177,11 @@ async fn the_health_service_refuses_a_message_above_the_limit() {
         health.check(HealthCheckRequest { service: "x".repeat(3 << 20) }).await.expect_err("too large");
     assert!(refused.message().contains("limits.request_bytes_max"), "{refused:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_raises_its_soft_limit_on_open_files() {
+    let cluster = Cluster::start(Spec { members: 1, open_files: Some(512), ..Spec::default() }).await;
+    let limits = std::fs::read_to_string(format!("/proc/{}/limits", cluster.pid(1))).expect("the limits");
+    let files = limits.lines().find_map(|line| line.strip_prefix("Max open files")).expect("a limit");
+    assert_eq!(files.split_whitespace().collect::<Vec<_>>(), ["512", "512", "files"]);
+}

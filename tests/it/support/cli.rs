@@ -44,10 +44,12 @@ pub fn command() -> Command {
     isolated(Command::new(binary()))
 }
 
-/// Like `command`, but limits the process to `files` open file descriptors.
+/// Like `command`, but limits the process to `files` open file descriptors. The soft limit
+/// starts at half of that.
 pub fn command_with_open_files(files: u32) -> Command {
     let mut command = isolated(Command::new("sh"));
-    command.args(["-c", "ulimit -n \"$0\" && exec \"$@\"", &files.to_string()]).arg(binary());
+    let script = "ulimit -n \"$0\" && ulimit -S -n $(($0 / 2)) && exec \"$@\"";
+    command.args(["-c", script, &files.to_string()]).arg(binary());
     command
 }
 
