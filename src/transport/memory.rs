@@ -24,7 +24,8 @@ pub const CALL_BYTES: usize = 8 << 10;
 /// counter for every call.
 const BLOCK_BYTES: usize = 16 << 10;
 
-/// Suggested delay before a client retries a refused request. Stalled calls are aborted by then.
+/// Suggested delay before a client retries a refused request. Most calls have released their memory by
+/// then, but aborting stalled ones takes longer.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// The memory budget for the calls on one port.
