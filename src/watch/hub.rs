@@ -10,18 +10,20 @@ use std::{
     },
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_client::env::blocking;
 use quorate_store::state::{Corruption, Event, HistoryBounds, HistoryPage, ReadError, StateReader};
 use quorate_types::{Error, KeyRange, Revision, Watch};
 use tokio::{
-    sync::{Notify, Semaphore, SetOnce},
+    sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce},
     task::yield_now,
 };
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    HISTORY_BYTES, HISTORY_READS_MAX, PROGRESS_INTERVAL_MIN, RETRY_AFTER, RING_COMMITS,
+    HISTORY_BYTES, HISTORY_READS_MAX, LONG_KEYS_BYTES_MAX, PROGRESS_INTERVAL_MIN, RETRY_AFTER, RING_COMMITS,
+    SHORT_KEYS_BYTES,
     budget::Budget,
     index::Index,
     ring::{Commit, Recent, Ring},
@@ -51,6 +53,8 @@ pub struct Shared {
     /// Each open watch holds one of `watches_max` permits.
     watch_permits: Arc<Semaphore>,
     watches_max: usize,
+    /// One permit per byte of [`LONG_KEYS_BYTES_MAX`].
+    key_permits: Arc<Semaphore>,
     next_id: AtomicU64,
     pub budget: Arc<Budget>,
     /// Limits the number of concurrent history reads.
@@ -78,6 +82,7 @@ impl Hub {
             closed: SetOnce::new(),
             watch_permits: Arc::new(Semaphore::new(watches_max.min(Semaphore::MAX_PERMITS))),
             watches_max,
+            key_permits: Arc::new(Semaphore::new(LONG_KEYS_BYTES_MAX)),
             next_id: AtomicU64::new(1),
             budget: Arc::default(),
             history_permits: Arc::new(Semaphore::new(HISTORY_READS_MAX)),
@@ -118,7 +123,7 @@ impl Hub {
     ///
     /// # Errors
     /// `Invalid` if the progress interval is too short, `Overloaded` if the member has too many
-    /// watches, or the reason why the hub was closed.
+    /// watches or no room for long keys, or the reason why the hub was closed.
     pub fn watch(&self, watch: Watch) -> Result<Watcher, Error> {
         if let Some(interval) = watch.progress_interval.filter(|interval| *interval < PROGRESS_INTERVAL_MIN) {
             return Err(Error::Invalid(format!(
@@ -130,7 +135,22 @@ impl Hub {
         let permit = self.shared.watch_permits.clone().try_acquire_owned().map_err(|_| {
             Error::Overloaded { what: "limits.watches_max".to_owned(), limit, retry_after: RETRY_AFTER }
         })?;
-        Ok(Watcher::new(self.shared.clone(), permit, watch))
+        let permits = [permit, self.reserve_keys(&watch.keys)?];
+        // The keys are slices of a request, and would keep all of it in memory.
+        let start = Bytes::copy_from_slice(&watch.keys.start);
+        let end = watch.keys.end.as_deref().map(Bytes::copy_from_slice);
+        Ok(Watcher::new(self.shared.clone(), permits, Watch { keys: KeyRange { start, end }, ..watch }))
+    }
+
+    /// Reserves memory for the keys of a watch. Always succeeds for short keys.
+    fn reserve_keys(&self, keys: &KeyRange) -> Result<OwnedSemaphorePermit, Error> {
+        let bytes = keys.start.len() + keys.end.as_ref().map_or(0, Bytes::len);
+        let excess = u32::try_from(bytes.saturating_sub(SHORT_KEYS_BYTES)).unwrap_or(u32::MAX);
+        self.shared.key_permits.clone().try_acquire_many_owned(excess).map_err(|_| Error::Overloaded {
+            what: "the memory for long keys of watches".to_owned(),
+            limit: LONG_KEYS_BYTES_MAX as u64,
+            retry_after: RETRY_AFTER,
+        })
     }
 
     /// Ends all watches with the error `reason`, and refuses new ones with it.

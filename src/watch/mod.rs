@@ -67,6 +67,14 @@ const INBOX_BYTES_MAX: usize = 256 << 10;
 /// memory.
 const WATCHES_BYTES_MAX: usize = 64 << 20;
 
+/// Bytes of its range's start and end that every watch may hold. Only `limits.watches_max` bounds
+/// them, so that watches with long keys cannot lock out ordinary ones.
+const SHORT_KEYS_BYTES: usize = 512;
+
+/// Maximum bytes of keys that all watches together hold beyond [`SHORT_KEYS_BYTES`] each. A watch
+/// that needs more is refused.
+const LONG_KEYS_BYTES_MAX: usize = 16 << 20;
+
 /// Bytes of history per read. It bounds the memory of a watch that is catching up, and how long the
 /// read blocks compaction.
 const HISTORY_BYTES: usize = 256 << 10;
@@ -93,5 +101,5 @@ const INLINE_READS_MAX: usize = 8;
 /// Shortest progress interval that a client may ask for.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Suggested delay before a client retries a watch that exceeded `limits.watches_max`.
+/// Suggested delay before a client retries a watch that exceeded a limit of the member.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

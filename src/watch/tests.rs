@@ -472,3 +472,23 @@ fn the_index_finds_exactly_the_subscriptions_that_contain_a_key() {
     subscriptions.iter().for_each(|subscription| index.remove(subscription));
     assert!(index.is_empty());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_does_not_keep_its_request_in_memory() {
+    let store = Store::new();
+    let request = bytes::Bytes::from(b"ab and padding".to_vec());
+    let _watcher = store.watch(Watch::new(KeyRange::interval(request.slice(..1), Some(request.slice(1..2)))));
+    assert!(request.is_unique());
+}
+
+#[tokio::test(start_paused = true)]
+async fn long_keys_are_bounded_and_do_not_lock_out_short_ones() {
+    let store = Store::new();
+    let long =
+        || Watch::new(KeyRange::interval(vec![b'k'; SHORT_KEYS_BYTES + LONG_KEYS_BYTES_MAX / 64], None));
+    let mut open: Vec<_> = (0..64).map(|_| store.watch(long())).collect();
+    assert!(matches!(store.hub.watch(long()), Err(Error::Overloaded { .. })));
+    assert!(store.hub.watch(Watch::new(KeyRange::key("short"))).is_ok());
+    drop(open.pop());
+    assert!(store.hub.watch(long()).is_ok());
+}

@@ -51,7 +51,8 @@ pub struct Watcher {
     last_sent: Instant,
     /// Whether the watch has taken a catch-up step since the last output.
     tried_to_catch_up: bool,
-    _permit: OwnedSemaphorePermit,
+    /// Count the watch and its keys against the member's limits.
+    _permits: [OwnedSemaphorePermit; 2],
 }
 
 /// A revision that may have been partially sent.
@@ -68,7 +69,7 @@ enum Step {
 }
 
 impl Watcher {
-    pub(super) fn new(hub: Arc<Shared>, permit: OwnedSemaphorePermit, watch: Watch) -> Watcher {
+    pub(super) fn new(hub: Arc<Shared>, permits: [OwnedSemaphorePermit; 2], watch: Watch) -> Watcher {
         let present = hub.state.view().revision;
         let next = if watch.start_revision == 0 { present + 1 } else { watch.start_revision };
         let subscription = hub.subscription(watch, next);
@@ -81,7 +82,7 @@ impl Watcher {
             sent_revision: present.min(next - 1),
             last_sent: Instant::now(),
             tried_to_catch_up: false,
-            _permit: permit,
+            _permits: permits,
         }
     }
 
