@@ -22,8 +22,8 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    HISTORY_BYTES, HISTORY_READS_MAX, LONG_KEYS_BYTES_MAX, PROGRESS_INTERVAL_MIN, RETRY_AFTER, RING_COMMITS,
-    SHORT_KEYS_BYTES,
+    FAN_OUT_STEPS_MAX, HISTORY_BYTES, HISTORY_READS_MAX, LONG_KEYS_BYTES_MAX, PROGRESS_INTERVAL_MIN,
+    RETRY_AFTER, RING_COMMITS, SHORT_KEYS_BYTES,
     budget::Budget,
     index::Index,
     ring::{Commit, Recent, Ring},
@@ -313,8 +313,17 @@ impl Synced {
     fn deliver(&mut self, events: &[Event]) {
         // Ordered by id, so that a simulation is deterministic.
         let mut matches: BTreeMap<u64, (Arc<Subscription>, Vec<usize>)> = BTreeMap::new();
+        let mut steps = 0;
         for (at, event) in events.iter().enumerate() {
-            for subscription in self.index.matching(&event.kv.key).filter(|one| one.wants(event)) {
+            if steps > FAN_OUT_STEPS_MAX {
+                return self.deliver_by_range(event.kv.mod_revision, events);
+            }
+            steps += self.index.lookup_steps();
+            for subscription in self.index.matching(&event.kv.key) {
+                steps += 1;
+                if !subscription.wants(event) {
+                    continue;
+                }
                 let (_, indexes) =
                     matches.entry(subscription.id).or_insert_with(|| (subscription.clone(), Vec::new()));
                 indexes.push(at);
@@ -330,6 +339,39 @@ impl Synced {
                 false => indexes.iter().map(|at| all[*at].clone()).collect(),
             };
             if Group::new(selected).is_some_and(|group| !subscription.offer(group)) {
+                self.index.remove(&subscription);
+            }
+        }
+    }
+
+    /// Delivers a revision with many events to many subscriptions. Each subscription costs two binary
+    /// searches, and subscriptions that select the same events share them.
+    fn deliver_by_range(&mut self, revision: Revision, events: &[Event]) {
+        let mut by_key: Vec<(usize, Event)> = events.iter().map(copy_event).enumerate().collect();
+        by_key.sort_by(|(_, one), (_, other)| one.kv.key.cmp(&other.kv.key));
+        let position = |key: &Bytes| by_key.partition_point(|(_, event)| event.kv.key < *key);
+        let mut groups: BTreeMap<_, Option<Group>> = BTreeMap::new();
+        let mut steps = 0;
+        for subscription in self.index.all() {
+            let Watch { keys, no_put, no_delete, .. } = &subscription.watch;
+            let (start, end) = (position(&keys.start), keys.end.as_ref().map_or(events.len(), position));
+            if start >= end {
+                continue;
+            }
+            let selection = (start, end, *no_put, *no_delete);
+            if steps > events.len() + FAN_OUT_STEPS_MAX && !groups.contains_key(&selection) {
+                subscription.unsync(revision);
+                self.index.remove(&subscription);
+                continue;
+            }
+            let group = groups.entry(selection).or_insert_with(|| {
+                steps += end - start;
+                let mut wanted: Vec<_> =
+                    by_key[start..end].iter().filter(|(_, event)| subscription.wants(event)).collect();
+                wanted.sort_unstable_by_key(|(at, _)| *at);
+                Group::new(wanted.into_iter().map(|(_, event)| event.clone()).collect())
+            });
+            if group.as_ref().is_some_and(|group| !subscription.offer(group.share())) {
                 self.index.remove(&subscription);
             }
         }

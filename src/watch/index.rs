@@ -80,13 +80,23 @@ impl Index {
         exact.chain(prefixes).flat_map(Subscriptions::values).chain(ranges)
     }
 
+    /// Returns the number of hashes and comparisons that prefixes and ranges add to each lookup.
+    pub fn lookup_steps(&self) -> usize {
+        self.prefixes.len() + self.ranges.len()
+    }
+
+    /// Returns all subscriptions, ordered by id.
+    pub fn all(&self) -> Vec<Arc<Subscription>> {
+        let prefixes = self.prefixes.values().flat_map(HashMap::values);
+        let maps = self.keys.values().chain(prefixes).chain([&self.ranges]);
+        let mut all: Vec<_> = maps.flat_map(Subscriptions::values).cloned().collect();
+        all.sort_unstable_by_key(|subscription| subscription.id);
+        all
+    }
+
     /// Empties the index and returns its subscriptions, ordered by id.
     pub fn drain(&mut self) -> Vec<Arc<Subscription>> {
-        let Index { keys, prefixes, ranges } = std::mem::take(self);
-        let prefixes = prefixes.into_values().flat_map(HashMap::into_values);
-        let mut all: Subscriptions = ranges;
-        all.extend(keys.into_values().chain(prefixes).flatten());
-        all.into_values().collect()
+        std::mem::take(self).all()
     }
 }
 

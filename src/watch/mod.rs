@@ -75,6 +75,10 @@ const SHORT_KEYS_BYTES: usize = 512;
 /// that needs more is refused.
 const LONG_KEYS_BYTES_MAX: usize = 16 << 20;
 
+/// Maximum steps for matching the events of one revision through the index. Beyond it the dispatcher
+/// matches by range, with about as many steps again. Subscriptions that need more become unsynced.
+const FAN_OUT_STEPS_MAX: usize = 1 << 17;
+
 /// Bytes of history per read. It bounds the memory of a watch that is catching up, and how long the
 /// read blocks compaction.
 const HISTORY_BYTES: usize = 256 << 10;

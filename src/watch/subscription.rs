@@ -32,6 +32,11 @@ impl Group {
         Some(Group { revision, events, bytes, _charge: None })
     }
 
+    /// Returns a group for another watch, without copying or measuring the events again.
+    pub fn share(&self) -> Group {
+        Group { revision: self.revision, events: self.events.clone(), bytes: self.bytes, _charge: None }
+    }
+
     fn charged(self, budget: &Arc<Budget>) -> Group {
         Group { _charge: Some(budget.charge(self.bytes)), ..self }
     }

@@ -492,3 +492,28 @@ async fn long_keys_are_bounded_and_do_not_lock_out_short_ones() {
     drop(open.pop());
     assert!(store.hub.watch(long()).is_ok());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_wide_fan_out_is_bounded_and_loses_no_event() {
+    let mut store = Store::new().dispatching();
+    let key = |n: usize| format!("{n:04}");
+    store.commit((0..1000).map(|n| put(&key(n), "")).collect());
+    let mut watchers = Vec::new();
+    for first in (0..200).chain([0]) {
+        let mut watcher = store.watch(Watch::new(KeyRange::interval(key(first), None)));
+        assert_eq!(output(&mut watcher).await, "created 1001");
+        assert_eq!(output(&mut watcher).await, "nothing");
+        watchers.push((first, watcher));
+    }
+    store.commit(vec![Operation::Delete(Delete { keys: KeyRange::prefix("0"), prev_kv: false })]);
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    let [distinct, repeated] = [199, 200].map(|at: usize| watchers[at].1.progress_request().subscription);
+    assert_eq!(distinct.inbox.lock().sync, subscription::SyncState::Unsynced { next: 1002 });
+    assert_eq!(repeated.inbox.lock().sync, subscription::SyncState::Synced { from: 1002 });
+    store.put("z", "1");
+    for (first, mut watcher) in watchers {
+        let deleted: Vec<_> = (first..1000).map(|n| format!("-{}", key(n))).collect();
+        assert_eq!(output(&mut watcher).await, format!("1002: {}", deleted.join(" ")));
+        assert_eq!(output(&mut watcher).await, "1003: z=1");
+    }
+}
