@@ -1,7 +1,7 @@
 //! The watch hub receives every commit and delivers its events to the subscriptions.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, VecDeque},
     fmt,
     future::Future,
     sync::{
@@ -26,6 +26,7 @@ use super::{
     RETRY_AFTER, RING_COMMITS, SHORT_KEYS_BYTES,
     budget::Budget,
     index::Index,
+    overdraft::{Overdraft, Slot},
     ring::{Commit, Recent, Ring},
     subscription::{Found, Group, Subscription, SyncState, copy_event},
     watcher::Watcher,
@@ -57,6 +58,7 @@ pub struct Shared {
     key_permits: Arc<Semaphore>,
     next_id: AtomicU64,
     pub budget: Arc<Budget>,
+    overdraft: Arc<Mutex<Overdraft>>,
     /// Limits the number of concurrent history reads.
     history_permits: Arc<Semaphore>,
 }
@@ -85,6 +87,7 @@ impl Hub {
             key_permits: Arc::new(Semaphore::new(LONG_KEYS_BYTES_MAX)),
             next_id: AtomicU64::new(1),
             budget: Arc::default(),
+            overdraft: Arc::default(),
             history_permits: Arc::new(Semaphore::new(HISTORY_READS_MAX)),
         };
         Hub { shared: Arc::new(shared) }
@@ -235,10 +238,12 @@ impl Shared {
     /// Reads a chunk of history for a watch that is catching up, as soon as a permit is free.
     ///
     /// This runs in a separate task, because a watch is polled only while its reader consumes
-    /// events: a permit held by an unread watch would never be released.
+    /// events: a permit held by an unread watch would never be released. If the [`Overdraft`] has
+    /// discarded the events in the meantime, the result is empty and continues at `from`.
     pub async fn history(&self, subscription: Arc<Subscription>, from: Revision) -> Result<Found, ReadError> {
         let (state, permits, budget) =
             (self.state.clone(), self.history_permits.clone(), self.budget.clone());
+        let overdraft = self.overdraft.clone();
         let reading = AbortOnDropHandle::new(tokio::spawn(async move {
             // The semaphore is never closed, so this cannot fail.
             let permit = permits.acquire_owned().await;
@@ -248,11 +253,19 @@ impl Shared {
                     HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: budget.catch_up_bytes() };
                 let HistoryPage { events, next, .. } =
                     state.history(&subscription.watch.keys, from, bounds)?;
-                Ok(subscription.find([&Commit::new(next, events)], from))
+                let found = subscription.find([&Commit::new(next, events)], from);
+                let bytes: usize = found.groups.iter().map(|group| group.bytes).sum();
+                let slot = Arc::new(Slot::new(Some(found)));
+                if bytes > 0 && !budget.has_room(0) {
+                    overdraft.lock().push(&slot, bytes);
+                }
+                Ok(slot)
             });
             reading.await.unwrap_or_else(read_failed)
         }));
-        reading.await.unwrap_or_else(read_failed)
+        let slot: Arc<Slot> = reading.await.unwrap_or_else(read_failed)?;
+        let found = slot.lock().take();
+        Ok(found.unwrap_or_else(|| Found { groups: VecDeque::new(), next: from }))
     }
 
     /// Reads a chunk of the history of all keys for the dispatcher. It needs no permit, so that it

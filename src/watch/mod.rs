@@ -34,6 +34,7 @@
 mod budget;
 mod hub;
 mod index;
+mod overdraft;
 mod ring;
 mod subscription;
 #[cfg(test)]
@@ -78,6 +79,10 @@ const LONG_KEYS_BYTES_MAX: usize = 16 << 20;
 /// Maximum steps for matching the events of one revision through the index. Beyond it the dispatcher
 /// matches by range, with about as many steps again. Subscriptions that need more become unsynced.
 const FAN_OUT_STEPS_MAX: usize = 1 << 17;
+
+/// While [`WATCHES_BYTES_MAX`] is exceeded, the result of a history read is discarded unless its
+/// watch takes it before this many more bytes are read. The watch then repeats the read.
+const OVERDRAFT_BYTES_MAX: usize = 32 << 20;
 
 /// Bytes of history per read. It bounds the memory of a watch that is catching up, and how long the
 /// read blocks compaction.

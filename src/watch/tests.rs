@@ -517,3 +517,29 @@ async fn a_wide_fan_out_is_bounded_and_loses_no_event() {
         assert_eq!(output(&mut watcher).await, "1003: z=1");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn unread_watches_do_not_each_hold_a_large_revision_from_history() {
+    let mut store = Store::new().dispatching();
+    store.put("a", &"v".repeat(1 << 20));
+    store.flood();
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    let bytes_max = WATCHES_BYTES_MAX + OVERDRAFT_BYTES_MAX;
+    let mut watchers: Vec<_> =
+        (0..(bytes_max >> 20) + 10).map(|_| store.watch(from(KeyRange::key("a"), 2))).collect();
+    let mut unread = Vec::new();
+    for watcher in &mut watchers {
+        assert_eq!(output(watcher).await, "created 1");
+        let mut next = Box::pin(watcher.next());
+        assert!(futures::poll!(&mut next).is_pending());
+        unread.push(next);
+    }
+    // The paused clock advances only after all reads have finished.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(store.hub.buffered_bytes() <= bytes_max, "{}", store.hub.buffered_bytes());
+    // In this order, the discarded reads are repeated while the budget is still full.
+    for next in unread.into_iter().rev() {
+        assert!(matches!(next.await, Ok(Output::Events { revision: 2, .. })));
+    }
+    assert_eq!(store.hub.buffered_bytes(), 0);
+}
