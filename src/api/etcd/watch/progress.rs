@@ -87,8 +87,10 @@ impl Progress {
 
     /// Answers the request once all watches have reported.
     fn answer(&mut self) -> Vec<(i64, Revision)> {
-        let lowest = self.reached.values().min().copied();
-        match lowest.filter(|_| self.waiting.is_empty()) {
+        if !self.waiting.is_empty() {
+            return Vec::new();
+        }
+        match self.reached.values().min().copied() {
             None => Vec::new(),
             Some(lowest) if lowest >= self.sent_revision => {
                 self.sent_revision = lowest;
