@@ -192,7 +192,7 @@ impl Inner {
         if self.staleness(&self.state.view()).is_some_and(|age| age <= max_age) {
             return Ok(());
         }
-        let until = call.deadline.min(Instant::now() + self.config.staleness_interval.max(max_age));
+        let until = Instant::now() + self.config.staleness_interval.max(max_age).min(call.left());
         let refresh = async {
             let index = self.wait_for_read_index(Proof::Quorum, call).await?;
             self.applied.wait_for(index, call).await

@@ -24,6 +24,9 @@ pub(super) const REQUEST_ID: &str = "x-request-id";
 /// The longest request id that members accept, in characters.
 const REQUEST_ID_MAX: usize = 64;
 
+/// Longer timeouts are cut to this, so that they cannot overflow an `Instant`.
+pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
+
 /// The parameters shared by all attempts of a call.
 pub(super) struct Plan {
     pub kind: Kind,
@@ -61,8 +64,7 @@ impl Client {
     pub(super) fn plan(&self, kind: Kind, route: Route, options: CallOptions) -> Result<Plan, Error> {
         let timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
         let request_id = options.request_id.unwrap_or_else(|| self.inner.settings.env.request_id());
-        // Keeps a huge timeout from overflowing `Instant`.
-        let deadline = Instant::now() + timeout.min(Duration::from_secs(24 * 3600));
+        let deadline = Instant::now() + timeout.min(TIMEOUT_MAX);
         Ok(Plan { kind, route, deadline, request_id: parse_request_id(&request_id)? })
     }
 

@@ -27,6 +27,7 @@ pub(super) use self::stream::SharedStream;
 use self::{cursor::Cursor, mailbox::Interruption, stream::Subscription};
 use super::{
     Client,
+    call::TIMEOUT_MAX,
     retry::{self, Kind, Retry},
 };
 use crate::{
@@ -59,7 +60,7 @@ struct ResumingWatch {
 
 impl ResumingWatch {
     fn new(client: Client, watch: Watch) -> ResumingWatch {
-        let start_deadline = Instant::now() + client.inner.settings.timeout;
+        let start_deadline = Instant::now() + client.inner.settings.timeout.min(TIMEOUT_MAX);
         let cursor = Cursor::new(&watch);
         ResumingWatch { client, watch, cursor, subscription: None, start_deadline, failures: 0 }
     }
@@ -136,5 +137,19 @@ impl ResumingWatch {
         tracing::debug!(%error, ?pause, next = self.cursor.next, "resuming a watch");
         sleep(pause.max(least)).await;
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_types::KeyRange;
+
+    use super::*;
+    use crate::ClientBuilder;
+
+    #[tokio::test]
+    async fn a_huge_timeout_does_not_overflow_the_start_deadline() {
+        let client = ClientBuilder::new(["127.0.0.1:1"]).timeout(Duration::MAX).build().expect("a client");
+        assert!(client.watch_with(Watch::new(KeyRange::all())).await.is_ok());
     }
 }
