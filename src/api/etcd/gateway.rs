@@ -15,8 +15,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, request::Parts};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
-use prost::Message;
-use prost_reflect::{DynamicMessage, MethodDescriptor};
+use prost_reflect::{MessageDescriptor, MethodDescriptor};
 use quorate_client::env::blocking;
 use quorate_types::Error;
 use tokio::time::timeout;
@@ -33,8 +32,11 @@ const REQUEST_BYTES_MAX: usize = 3 << 20;
 /// The timeout for receiving a request body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Messages above this size are translated on a blocking thread so that they do not delay heartbeats.
+/// Translations above this size run on a blocking thread so that they do not delay heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// An answer and its JSON together take about this many times the encoded size.
+const FORMAT_FACTOR: usize = 4;
 
 /// Headers that become metadata under a different name. Clients send their authentication token as
 /// `authorization`.
@@ -79,43 +81,70 @@ async fn call<S>(
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
-    let parsed = method.clone();
-    let requests = stream::iter(translate(body.len(), move || json::parse(&body, &parsed)).await??);
-    let request = tonic::Request::from_parts(metadata(&head.headers), memory_of(&head), requests);
+    let memory = head.extensions.get::<Arc<CallMemory>>().cloned();
+    let memory = memory.ok_or_else(|| Status::internal("the gateway runs without its transport"))?;
+    let requests = stream::iter(parse(&memory, method.clone(), body).await?);
+    let mut extensions = Extensions::default();
+    extensions.insert(memory.clone());
+    let request = tonic::Request::from_parts(metadata(&head.headers), extensions, requests);
     // The services limit the size of their answers.
     let mut grpc = Grpc::new(services).max_decoding_message_size(usize::MAX);
-    let called = grpc.streaming(request, codec::path(&method), Codec::new(&method)).await?;
+    let called = grpc.streaming(request, codec::path(&method), Codec).await?;
     let headers = own_headers(called.metadata());
     let mut messages = called.into_inner();
     let mut response = if method.is_server_streaming() {
-        respond(StatusCode::OK, lines(messages))
+        respond(StatusCode::OK, lines(memory, method.output(), messages))
     } else {
         let message = messages.message().await?.ok_or_else(|| Status::unknown("there is no answer"))?;
-        let bytes = message.encoded_len();
-        let memory = head.extensions.get::<Arc<CallMemory>>();
-        // Charge the message to the memory budget while it waits for a thread.
-        memory.inspect(|memory| memory.hold(bytes));
-        let text = format(message).await;
-        memory.inspect(|memory| memory.release(bytes));
-        respond(StatusCode::OK, Body::new(text?))
+        let text = format(memory, method.output(), message).await?;
+        respond(StatusCode::OK, Body::new(text))
     };
     response.headers_mut().extend(headers);
     Ok(response)
 }
 
-/// Runs `work` inline for a small message, or on a blocking thread for a large one.
+/// Runs `work` inline for a small message, or on a blocking thread for a large one. `bytes` are charged to
+/// the memory budget until the work ends, even if the client has left.
 async fn translate<T: Send + 'static>(
+    memory: Arc<CallMemory>,
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
+    memory.hold(bytes);
+    let work = move || {
+        let translated = work();
+        memory.release(bytes);
+        translated
+    };
     if bytes <= INLINE_BYTES_MAX {
         return Ok(work());
     }
     blocking(work).await.map_err(|panic| Status::internal(panic.to_string()))
 }
 
-async fn format(message: DynamicMessage) -> Result<String, Status> {
-    translate(message.encoded_len(), move || json::format(&message)).await
+async fn parse(
+    memory: &Arc<CallMemory>,
+    method: MethodDescriptor,
+    body: Bytes,
+) -> Result<Vec<Bytes>, Status> {
+    let bytes = body.len() + json::parsed_bytes(&body)?;
+    memory.check(bytes).map_err(refused)?;
+    let messages = translate(memory.clone(), bytes, move || json::parse(&body, &method)).await??;
+    // The contents of the messages replace the body, which is already charged.
+    memory.hold(messages.capacity() * size_of::<Bytes>());
+    Ok(messages)
+}
+
+async fn format(
+    memory: Arc<CallMemory>,
+    descriptor: MessageDescriptor,
+    message: Bytes,
+) -> Result<String, Status> {
+    translate(memory, message.len() * FORMAT_FACTOR, move || json::format(descriptor, &message)).await?
+}
+
+fn refused(error: Error) -> Status {
+    Status::resource_exhausted(error.to_string())
 }
 
 fn own_headers(metadata: &MetadataMap) -> HeaderMap {
@@ -126,7 +155,6 @@ fn own_headers(metadata: &MetadataMap) -> HeaderMap {
 /// Reads a request body and charges it to the call's memory budget until the call completes.
 async fn read(head: &Parts, mut body: Body) -> Result<Bytes, Status> {
     let memory = head.extensions.get::<Arc<CallMemory>>();
-    let refused = |error: Error| Status::resource_exhausted(error.to_string());
     let mut read = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
@@ -137,14 +165,6 @@ async fn read(head: &Parts, mut body: Body) -> Result<Bytes, Status> {
         read.extend_from_slice(&data);
     }
     Ok(read.freeze())
-}
-
-fn memory_of(head: &Parts) -> Extensions {
-    let mut extensions = Extensions::default();
-    if let Some(memory) = head.extensions.get::<Arc<CallMemory>>() {
-        extensions.insert(memory.clone());
-    }
-    extensions
 }
 
 fn metadata(headers: &HeaderMap) -> MetadataMap {
@@ -160,8 +180,9 @@ fn metadata(headers: &HeaderMap) -> MetadataMap {
 }
 
 /// Formats each message of a stream as a line. An error, if any, becomes the last line.
-fn lines(messages: Streaming<DynamicMessage>) -> Body {
-    let lines = messages.and_then(format).map(|message| {
+fn lines(memory: Arc<CallMemory>, descriptor: MessageDescriptor, messages: Streaming<Bytes>) -> Body {
+    let texts = messages.and_then(move |message| format(memory.clone(), descriptor.clone(), message));
+    let lines = texts.map(|message| {
         let line = match message {
             Ok(message) => format!("{{\"result\":{message}}}\n"),
             Err(status) => {

@@ -1,8 +1,8 @@
-//! Encodes and decodes messages whose types are known only from their descriptors.
+//! Passes encoded messages through unchanged. A codec runs on a runtime thread, so it must not decode them.
 
+use bytes::{Buf, BufMut, Bytes};
 use http::uri::PathAndQuery;
-use prost::Message;
-use prost_reflect::{DynamicMessage, MessageDescriptor, MethodDescriptor};
+use prost_reflect::MethodDescriptor;
 use tonic::{
     Status,
     codec::{DecodeBuf, Decoder, EncodeBuf, Encoder},
@@ -14,51 +14,39 @@ pub fn path(method: &MethodDescriptor) -> PathAndQuery {
     PathAndQuery::try_from(path).expect("names in protobuf are valid in a path")
 }
 
-/// The client's codec for one method.
-pub struct Codec {
-    response: MessageDescriptor,
-}
-
-impl Codec {
-    pub fn new(method: &MethodDescriptor) -> Codec {
-        Codec { response: method.output() }
-    }
-}
+/// The client's codec for all methods.
+pub struct Codec;
 
 impl tonic::codec::Codec for Codec {
-    type Encode = DynamicMessage;
-    type Decode = DynamicMessage;
-    type Encoder = DynamicEncoder;
-    type Decoder = DynamicDecoder;
+    type Encode = Bytes;
+    type Decode = Bytes;
+    type Encoder = Codec;
+    type Decoder = Codec;
 
-    fn encoder(&mut self) -> DynamicEncoder {
-        DynamicEncoder
+    fn encoder(&mut self) -> Codec {
+        Codec
     }
 
-    fn decoder(&mut self) -> DynamicDecoder {
-        DynamicDecoder(self.response.clone())
-    }
-}
-
-pub struct DynamicEncoder;
-
-impl Encoder for DynamicEncoder {
-    type Item = DynamicMessage;
-    type Error = Status;
-
-    fn encode(&mut self, message: DynamicMessage, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
-        message.encode(buffer).map_err(|error| Status::internal(error.to_string()))
+    fn decoder(&mut self) -> Codec {
+        Codec
     }
 }
 
-pub struct DynamicDecoder(MessageDescriptor);
-
-impl Decoder for DynamicDecoder {
-    type Item = DynamicMessage;
+impl Encoder for Codec {
+    type Item = Bytes;
     type Error = Status;
 
-    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<DynamicMessage>, Status> {
-        let message = DynamicMessage::decode(self.0.clone(), buffer);
-        message.map(Some).map_err(|error| Status::internal(error.to_string()))
+    fn encode(&mut self, message: Bytes, buffer: &mut EncodeBuf<'_>) -> Result<(), Status> {
+        buffer.put_slice(&message);
+        Ok(())
+    }
+}
+
+impl Decoder for Codec {
+    type Item = Bytes;
+    type Error = Status;
+
+    fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
+        Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
 }

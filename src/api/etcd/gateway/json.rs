@@ -1,22 +1,44 @@
 //! JSON as etcd's gateway reads and writes it: names as in the protobuf files, bytes in base64, and 64-bit
 //! numbers as strings. Zero values are omitted.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
-use prost_reflect::{DeserializeOptions, DynamicMessage, MethodDescriptor, SerializeOptions};
+use prost::{
+    DecodeError, Message,
+    encoding::{DecodeContext, decode_key, decode_varint, skip_field},
+};
+use prost_reflect::{
+    DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
+};
 use quorate_types::MESSAGE_PARTS_MAX;
+use serde::ser::{Error as _, Serialize, SerializeMap, Serializer};
 use serde_json::{Deserializer, json};
 use tonic::Status;
 
 const READ: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
 const WRITTEN: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
 
-/// Parses the messages of a request. Only a stream may have several. An empty body is an empty message.
-pub fn parse(body: &Bytes, method: &MethodDescriptor) -> Result<Vec<DynamicMessage>, Status> {
-    // An empty object takes two bytes here, but hundreds in memory.
-    let objects = body.iter().filter(|byte| **byte == b'{').count();
-    if objects > MESSAGE_PARTS_MAX {
-        return Err(Status::invalid_argument(format!("the request has {objects} objects: that is too many")));
+/// The approximate size of a parsed object, which takes only a few bytes as JSON. Other values are smaller.
+const VALUE_BYTES: usize = 768;
+
+/// Messages up to this size are decoded whole. Larger ones are decoded one nested message at a time.
+const WHOLE_BYTES_MAX: usize = 4 << 10;
+
+/// Estimates the memory that [`parse`] needs for the values of a request. Fails if there are too many.
+pub fn parsed_bytes(body: &[u8]) -> Result<usize, Status> {
+    // Every field and every list element follows one of these characters. Base64 contains none of them.
+    let values = body.iter().filter(|byte| matches!(**byte, b'{' | b'[' | b',')).count();
+    if values > MESSAGE_PARTS_MAX {
+        let why = format!("the request has {values} values: the limit is {MESSAGE_PARTS_MAX}");
+        return Err(Status::invalid_argument(why));
     }
+    Ok(values * VALUE_BYTES)
+}
+
+/// Converts a request into encoded messages. Only a stream may have several. An empty body is an empty
+/// message.
+pub fn parse(body: &[u8], method: &MethodDescriptor) -> Result<Vec<Bytes>, Status> {
     let invalid = |error: serde_json::Error| Status::invalid_argument(error.to_string());
     let mut json = Deserializer::from_slice(body);
     let mut messages = Vec::new();
@@ -25,19 +47,70 @@ pub fn parse(body: &Bytes, method: &MethodDescriptor) -> Result<Vec<DynamicMessa
             return Err(Status::invalid_argument("there is something after the request"));
         }
         let message = DynamicMessage::deserialize_with_options(method.input(), &mut json, &READ);
-        messages.push(message.map_err(invalid)?);
+        messages.push(Bytes::from(message.map_err(invalid)?.encode_to_vec()));
     }
     if messages.is_empty() {
-        messages.push(DynamicMessage::new(method.input()));
+        messages.push(Bytes::new());
     }
     Ok(messages)
 }
 
-pub fn format(message: &DynamicMessage) -> String {
-    let mut json = Vec::new();
-    let written = message.serialize_with_options(&mut serde_json::Serializer::new(&mut json), &WRITTEN);
-    written.expect("a message can be written to memory");
-    String::from_utf8(json).expect("JSON is UTF-8")
+/// Converts an encoded message into JSON.
+pub fn format(descriptor: MessageDescriptor, bytes: &[u8]) -> Result<String, Status> {
+    serde_json::to_string(&Encoded { descriptor, bytes }).map_err(|error| Status::internal(error.to_string()))
+}
+
+/// A message that is decoded while it is serialized. Decoded whole, a range of small pairs would take about
+/// thirty times its encoded size.
+struct Encoded<'a> {
+    descriptor: MessageDescriptor,
+    bytes: &'a [u8],
+}
+
+/// The messages nested in another, by field number.
+type Nested<'a> = BTreeMap<u32, Vec<Encoded<'a>>>;
+
+impl<'a> Encoded<'a> {
+    /// Decodes the scalar fields, and leaves the nested messages encoded.
+    fn split(&self) -> Result<(DynamicMessage, Nested<'a>), DecodeError> {
+        let (mut scalars, mut nested) = (DynamicMessage::new(self.descriptor.clone()), Nested::new());
+        let mut rest = self.bytes;
+        while !rest.is_empty() {
+            let (number, wire_type) = decode_key(&mut rest)?;
+            match self.descriptor.get_field(number).map(|field| field.kind()) {
+                Some(Kind::Message(descriptor)) => {
+                    let mut field = rest;
+                    skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
+                    let length = decode_varint(&mut field)? as usize;
+                    nested.entry(number).or_default().push(Encoded { descriptor, bytes: &field[..length] });
+                }
+                _ => scalars.merge_field(number, wire_type, &mut rest, DecodeContext::default())?,
+            }
+        }
+        Ok((scalars, nested))
+    }
+}
+
+impl Serialize for Encoded<'_> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.bytes.len() <= WHOLE_BYTES_MAX {
+            let message = DynamicMessage::decode(self.descriptor.clone(), self.bytes);
+            return message.map_err(S::Error::custom)?.serialize_with_options(serializer, &WRITTEN);
+        }
+        let (scalars, nested) = self.split().map_err(S::Error::custom)?;
+        let scalars = scalars.serialize_with_options(serde_json::value::Serializer, &WRITTEN);
+        let scalars = scalars.map_err(S::Error::custom)?;
+        let mut object = serializer.serialize_map(None)?;
+        for field in self.descriptor.fields() {
+            match (nested.get(&field.number()), scalars.get(field.name())) {
+                (Some(messages), _) if field.is_list() => object.serialize_entry(field.name(), messages)?,
+                (Some(messages), _) => object.serialize_entry(field.name(), &messages.last())?,
+                (None, Some(scalar)) => object.serialize_entry(field.name(), scalar)?,
+                (None, None) => {}
+            }
+        }
+        object.end()
+    }
 }
 
 /// Formats an error response. Older clients read `error`; newer ones read `message`.
@@ -63,9 +136,9 @@ mod tests {
     use super::*;
     use crate::api::etcd::gateway::routes;
 
-    fn parsed(path: &str, body: &'static str) -> Result<Vec<String>, Status> {
+    fn parsed(path: &str, body: &str) -> Result<Vec<String>, Status> {
         let method = routes::method(path).expect("a route");
-        Ok(parse(&Bytes::from_static(body.as_bytes()), &method)?.iter().map(format).collect())
+        parse(body.as_bytes(), &method)?.iter().map(|message| format(method.input(), message)).collect()
     }
 
     #[test]
@@ -88,10 +161,19 @@ mod tests {
     }
 
     #[test]
-    fn a_request_with_too_many_objects_is_refused_before_it_is_parsed() {
-        let body = format!(r#"{{"success":[{}{{}}]}}"#, "{},".repeat(MESSAGE_PARTS_MAX));
-        let method = routes::method("/v3/kv/txn").expect("a route");
-        let refused = parse(&body.into(), &method).expect_err("too many");
-        assert!(refused.message().contains("32770 objects"), "{refused}");
+    fn a_request_with_too_many_values_is_refused_before_it_is_parsed() {
+        for value in ["{}", "0,"] {
+            assert_eq!(parsed_bytes(value.repeat(9).as_bytes()).expect("few"), 9 * VALUE_BYTES);
+            let refused = parsed_bytes(value.repeat(MESSAGE_PARTS_MAX + 1).as_bytes()).expect_err("too many");
+            assert!(refused.message().contains("32769 values"), "{refused}");
+        }
+    }
+
+    #[test]
+    fn a_large_message_is_formatted_like_a_small_one() {
+        let put = json!({ "request_put": { "key": "YQ==", "value": "YWFh".repeat(WHOLE_BYTES_MAX) } });
+        let txn = json!({ "compare": [{ "version": "0" }], "success": [put, {}, put] });
+        let written = parsed("/v3/kv/txn", &txn.to_string()).expect("valid");
+        assert_eq!(serde_json::from_str::<serde_json::Value>(&written[0]).expect("JSON"), txn);
     }
 }
