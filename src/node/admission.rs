@@ -77,6 +77,7 @@ pub struct Admission {
     reads: Arc<Gate>,
     writes: Arc<Gate>,
     large_reads: Arc<Turns>,
+    hashes: Arc<Turns>,
     range_writes: Arc<Turns>,
     pub grants: Grants,
 }
@@ -139,6 +140,7 @@ impl Admission {
             reads: Gate::new("limits.inflight_reads_max", limits.inflight_reads_max),
             writes: Gate::new("limits.inflight_writes_max", limits.inflight_writes_max),
             large_reads: Turns::new(LARGE_READS_MAX),
+            hashes: Turns::new(1),
             range_writes: Turns::new(RANGE_WRITES_MAX),
             grants: Grants::default(),
         }
@@ -210,6 +212,13 @@ impl Admission {
         }));
         let reading = starting.await.map_err(|panic| Error::Stopped(panic.to_string())).flatten()?;
         Ok(reading.map(|done| done.map_err(|panic| Error::Stopped(panic.to_string())).flatten()))
+    }
+
+    /// Waits until no other hash is running. A hash reads the whole state and cannot be cancelled, so hashes
+    /// must not take all turns of the large reads. Hold the returned turn until the work finishes.
+    pub async fn hash(&self, permit: &Permit, call: &Call) -> Result<Turn, Error> {
+        permit.0.is_large.store(true, Ordering::Relaxed);
+        call.within("its turn among the hashes", self.hashes.next(call.origin)).await
     }
 
     /// Refuses new requests. Running ones may finish.

@@ -192,14 +192,18 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Compacted`] or [`Error::FutureRevision`] if the revision cannot be read.
-    /// [`Error::Deadline`] if the request is queued behind other large reads for longer than
+    /// [`Error::Deadline`] if the request is queued behind other hashes or large reads for longer than
     /// [`Config::default_timeout`](crate::Config::default_timeout).
     pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
         let node = &self.inner;
         let call = self.begin(CallOptions::default());
         let permit = node.admission.read(&call)?;
         let state = node.state.clone();
-        let hash = move || (state.hash(revision), state.leases_hash());
+        let turn = node.admission.hash(&permit, &call).await?;
+        let hash = move || {
+            let _turn = turn;
+            (state.hash(revision), state.leases_hash())
+        };
         let hashing = node.admission.large_read(permit, call.deadline, hash).await?;
         let (hashed, (leases_hash, view)) = hashing.await?;
         let RevisionHash { hash, revision, keys, .. } = hashed.map_err(|e| node.unreadable(e))?;

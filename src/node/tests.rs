@@ -366,6 +366,22 @@ fn large_reads_are_limited_and_do_not_block_small_ones() {
     });
 }
 
+#[test]
+fn abandoned_hashes_leave_a_turn_for_ranges() {
+    with_few_threads(async {
+        let cluster = Cluster::start(1, |_| ()).await;
+        let node = &cluster.nodes[0];
+        let blocked = BlockedThreads::new().await;
+        for _ in 0..2 {
+            tokio::time::timeout(SHORT, node.state_hash(0)).await.expect_err("no thread is free");
+        }
+        let read = read_all(node, SHORT).await;
+        assert!(!format!("{read:?}").contains("among the large reads"), "{read:?}");
+        drop(blocked);
+        node.state_hash(0).await.expect("a hash");
+    });
+}
+
 /// Writes `kib` values of 1 KiB.
 async fn fill(node: &Node, kib: usize) {
     for _ in 0..kib {
