@@ -150,6 +150,12 @@ impl CallMemory {
         CallMemory::new(Arc::new(Connection::new(memory, None)))
     }
 
+    /// Returns the bytes that are charged to the call.
+    #[cfg(test)]
+    pub fn charged_bytes(&self) -> usize {
+        self.held.load(Relaxed)
+    }
+
     /// The connection of the call.
     pub fn connection(&self) -> &Connection {
         &self.connection

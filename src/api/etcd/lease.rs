@@ -88,24 +88,25 @@ impl Etcd {
         })
     }
 
-    /// Reads the keys that did not fit into the first page.
+    /// Reads the keys that did not fit into the first page. All pages are charged until the call ends.
     async fn with_all_keys(&self, mut info: LeaseInfo, call: &Call) -> Result<LeaseInfo, Error> {
+        call.context.memory().try_hold(keys_bytes(&info.keys))?;
         while info.more {
-            let bytes = info.keys.iter().map(Bytes::len).sum();
-            call.context.memory().check(bytes)?;
             let after = info.keys.last().cloned();
             let page = self.node(call).time_to_live(info.id, after, call.options()?).await?;
+            call.context.memory().try_hold(keys_bytes(&page.keys))?;
             info.keys.extend(page.keys);
             info.more = page.more;
         }
         Ok(info)
     }
 
-    /// Lists all leases except those that are being revoked.
+    /// Lists all leases except those that are being revoked. All pages are charged until the call ends.
     async fn list(&self, call: &Call) -> Result<pb::LeaseLeasesResponse, EtcdError> {
         let mut page = self.node(call).leases(0, 0, call.options()?).await?;
         let mut leases = Vec::new();
         loop {
+            call.context.memory().try_hold(page.leases.len() * size_of::<pb::LeaseStatus>())?;
             let last = page.leases.last().map(|lease| lease.id);
             let status = |lease: &LeaseSummary| pb::LeaseStatus { id: lease.id as i64 };
             leases.extend(page.leases.iter().filter(|lease| !lease.ttl.is_zero()).map(status));
@@ -115,6 +116,11 @@ impl Etcd {
             }
         }
     }
+}
+
+/// Returns the memory that a list of keys takes.
+fn keys_bytes(keys: &[Bytes]) -> usize {
+    size_of_val(keys) + keys.iter().map(Bytes::len).sum::<usize>()
 }
 
 /// Rounds up to whole seconds, so that a live lease never reports 0.
@@ -161,5 +167,45 @@ impl pb::lease_server::Lease for Etcd {
     async fn lease_leases(&self, request: Request<pb::LeaseLeasesRequest>) -> Reply<pb::LeaseLeasesResponse> {
         let (call, _) = Call::begin(request)?;
         call.reply(self.list(&call).await)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::api::KvApi;
+    use quorate_lab::torture::cluster::ports;
+    use quorate_types::{CallOptions, Put};
+    use tonic::body::Body;
+
+    use super::*;
+    use crate::{
+        api::{RequestService, etcd::gateway},
+        config::Config,
+        node::Node,
+        transport::CallMemory,
+    };
+
+    /// Returns the memory that a call about lease 7 holds when its answer is ready.
+    async fn charged_bytes(node: &Node, path: &str) -> usize {
+        let service = RequestService::new(node.config(), pb::lease_server::LeaseServer::new(Etcd::new(node)));
+        let (memory, body) = (CallMemory::unlimited(), Body::new(r#"{"ID":7,"keys":true}"#.to_owned()));
+        let request = http::Request::post(path).extension(memory.clone()).body(body).unwrap();
+        assert_eq!(gateway::answer(service, request).await.status(), http::StatusCode::OK);
+        memory.charged_bytes()
+    }
+
+    #[tokio::test]
+    async fn listed_leases_and_keys_are_charged_to_the_call() {
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config { advertise_peer: ports::free_addr().unwrap(), ..Config::standalone(dir.path()) };
+        let node = Node::start(config).await.unwrap();
+        node.put("ready", "").await.unwrap();
+        let empty = charged_bytes(&node, "/v3/lease/leases").await;
+        let grant = Grant { id: 7, ttl: Duration::from_secs(60), session: false };
+        node.etcd_grant(grant, CallOptions::default()).await.unwrap();
+        let put = Put { key: "k".into(), lease: 7, ..Put::default() };
+        node.put_with(put, CallOptions::default()).await.unwrap();
+        assert!(charged_bytes(&node, "/v3/lease/leases").await > empty);
+        assert!(charged_bytes(&node, "/v3/lease/timetolive").await > empty);
     }
 }
