@@ -27,9 +27,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay after a failed attempt. The usual cause is a leader change.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The number of attempts to delete the entry of a client that has given up. If all fail, the entry is
-/// deleted with its lease.
-const DELETE_ATTEMPTS: u32 = 5;
+/// The number of attempts to delete the entry of a client that has given up. The pauses grow, and add up to
+/// about 16 minutes. If all attempts fail, the entry is deleted with its lease.
+const DELETE_ATTEMPTS: u32 = 100;
 
 /// Returns the range of a queue's keys.
 pub fn keys(name: &[u8]) -> KeyRange {
@@ -176,7 +176,7 @@ impl Entry {
     /// Deletes this entry, unless it is shared and the oldest. The client may have retried on another member
     /// and acquired the lock through the same entry; deleting it would then give the lock to a second client.
     fn deletion(&self) -> impl Future<Output = ()> + Send + 'static {
-        let (node, key) = (self.node.clone(), self.key.clone());
+        let (node, key, lease) = (self.node.clone(), self.key.clone(), self.lease);
         let compares = vec![is_entry(key.clone(), self.created)];
         let delete = Txn { compares, then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
         let target = CompareTarget::CreateRevision(self.created - 1);
@@ -186,14 +186,29 @@ impl Entry {
             false => delete,
         };
         async move {
-            for _ in 0..DELETE_ATTEMPTS {
-                if node.txn_with(txn.clone(), CallOptions::default()).await.is_ok() {
-                    return;
-                }
-                sleep(RETRY_PAUSE).await;
+            let deleted = retry_deletion(|| node.txn_with(txn.clone(), CallOptions::default())).await;
+            if let Err(error) = deleted {
+                tracing::warn!(lease, %error, "an abandoned lock entry may remain until its lease ends");
             }
         }
     }
+}
+
+/// Repeats a deletion until it succeeds, cannot succeed, or has failed [`DELETE_ATTEMPTS`] times.
+async fn retry_deletion<T, F>(mut delete: impl FnMut() -> F) -> Result<(), Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    for attempt in 1..DELETE_ATTEMPTS {
+        let Err(error) = delete().await else { return Ok(()) };
+        let is_stopping = matches!(error, Error::ShuttingDown | Error::Stopped(_));
+        let may_succeed = is_temporary(&error) || error.maybe_committed();
+        if is_stopping || !may_succeed {
+            return Err(error);
+        }
+        sleep(RETRY_PAUSE * attempt).await;
+    }
+    delete().await.map(drop)
 }
 
 impl Drop for Entry {
@@ -204,7 +219,7 @@ impl Drop for Entry {
     }
 }
 
-/// Returns whether a read or a watch that failed with this error can succeed later.
+/// Returns whether a request that failed with this error can succeed later.
 fn is_temporary(error: &Error) -> bool {
     error.retryable() || matches!(error, Error::Deadline { .. } | Error::Compacted { .. })
 }
@@ -236,5 +251,14 @@ mod tests {
         assert_eq!(other.blocker().await.unwrap().1.as_ref(), Some(&abandoned.key));
         other.deletion().await;
         assert_eq!(other.blocker().await, Err(Error::LeaseNotFound(other.lease)), "a waiter leaves");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deletion_outlasts_overload_but_not_the_member() {
+        let overloaded = Error::Overloaded { what: "writes".into(), limit: 1, retry_after: RETRY_PAUSE };
+        for last in [Ok(()), Err(Error::ShuttingDown)] {
+            let mut answers = std::iter::repeat_n(Err(overloaded.clone()), 50).chain([last.clone()]);
+            assert_eq!(retry_deletion(|| std::future::ready(answers.next().unwrap())).await, last);
+        }
     }
 }

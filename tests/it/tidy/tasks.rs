@@ -6,6 +6,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("crates/store/src/log/queue.rs", "the log fails, which the node checks every second"),
     ("crates/store/src/log/wal.rs", "the writer joins the thread"),
     ("crates/store/src/storage/write_buffer.rs", "the next write or flush fails"),
+    ("src/api/etcd/queue.rs", "the task logs its failure, and the entry ends with its lease"),
     ("src/api/lease.rs", "the call waits for the task"),
     ("src/api/metrics.rs", "the scrape waits for the task"),
     ("src/api/request.rs", "the call waits for the task"),
@@ -15,6 +16,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("src/node/shutdown.rs", "the shutdown waits for the task"),
     ("src/raft/runtime.rs", "the member fails"),
     ("src/raft/service/snapshot.rs", "the leader waits for the task, and tries again"),
+    ("src/raft/snapshots.rs", "the scope joins the thread"),
     ("src/server/mod.rs", "the server waits for the listener; the other task only logs"),
     ("src/telemetry/lossy.rs", "the thread calls nothing that panics"),
     ("src/transport/connection.rs", "the client sees the end of the call"),
@@ -23,7 +25,8 @@ const SUPERVISED: &[(&str, &str)] = &[
 ];
 
 /// Source patterns that indicate a spawned task or thread.
-const SPAWNS: [&str; 7] = [
+const SPAWNS: [&str; 8] = [
+    ".spawn(",
     "tokio::spawn(",
     "spawn_blocking(",
     "thread::spawn(",
@@ -36,6 +39,7 @@ const SPAWNS: [&str; 7] = [
 /// Reports a file that spawns tasks but is not in [`SUPERVISED`], or vice versa. Test code is exempt.
 pub fn check(path: &str, text: &str) -> Option<String> {
     let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let code = code.replace("lifecycle.spawn(", "");
     let mut lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
     let spawns = lines.any(|line| SPAWNS.iter().any(|spawn| line.contains(spawn)));
     let is_test = path.ends_with("tests.rs") || path.contains("/tests/");
@@ -56,4 +60,6 @@ fn only_listed_files_may_start_tasks() {
     assert!(check("src/node/new/tests.rs", spawns).is_none());
     assert!(check("src/node/lifecycle.rs", spawns).is_none());
     assert!(check("src/node/lifecycle.rs", "").is_some(), "a row that is no longer needed");
+    assert!(check("src/node/new.rs", "runtime.spawn(g());").is_some());
+    assert!(check("src/node/new.rs", "lifecycle.spawn(name, g());").is_none());
 }
