@@ -72,6 +72,11 @@ impl Call {
         Ok(CallOptions { session: self.session, guards: self.guards.clone(), ..options })
     }
 
+    /// Returns this call without its session, for a second write. A sequence number covers only one.
+    pub fn without_session(&self) -> Call {
+        Call { session: None, ..self.clone() }
+    }
+
     /// Awaits `work` that depends on other clients. Only the client's own deadline limits the wait.
     pub async fn patiently<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, EtcdError> {
         match self.context.own_deadline() {

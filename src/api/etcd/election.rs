@@ -38,7 +38,7 @@ impl Etcd {
         let (key, rev, lease) = (entry.key.clone(), entry.created as i64, entry.lease as i64);
         let leader = LeaderKey { name, key, rev, lease };
         if entry.old_value.as_ref().is_some_and(|old| *old != value) {
-            self.set_value(&leader, value, call).await?;
+            self.set_value(&leader, value, &call.without_session()).await?;
         }
         call.patiently(entry.wait()).await?;
         let response = CampaignResponse { header: Some(header(&entry.header)), leader: Some(leader) };

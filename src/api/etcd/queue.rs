@@ -67,7 +67,7 @@ pub struct Entry {
     /// The value, if the lease already had an entry.
     pub old_value: Option<Bytes>,
     is_waiting: bool,
-    /// Whether the client knows the lease, so that a retry would find this entry.
+    /// Whether a retry would use the same lease, and so find this entry.
     is_shared: bool,
     runtime: Handle,
 }
@@ -77,12 +77,16 @@ impl Entry {
     pub async fn enter(
         node: Node,
         name: &[u8],
-        lease: LeaseId,
+        mut lease: LeaseId,
         value: Bytes,
-        options: CallOptions,
+        mut options: CallOptions,
     ) -> Result<Entry, Error> {
-        let is_shared = lease != 0;
-        let lease = if is_shared { lease } else { new_lease(&node, options.clone()).await? };
+        let is_shared = lease != 0 || options.session.is_some();
+        if lease == 0 {
+            lease = new_lease(&node, options.clone()).await?;
+            // The grant has used the sequence number. A retry gets the same lease, and so the same entry.
+            options.session = None;
+        }
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
         let put = Put { key: key.clone(), value, lease, prev_kv: false };
         let txn = Txn {
@@ -232,15 +236,20 @@ async fn new_lease(node: &Node, options: CallOptions) -> Result<LeaseId, Error> 
 #[cfg(test)]
 mod tests {
     use quorate_lab::torture::cluster::ports;
+    use quorate_types::SessionSeq;
 
     use super::*;
     use crate::config::Config;
 
-    #[tokio::test]
-    async fn an_abandoned_call_does_not_release_the_lock_of_its_retry() {
+    async fn start() -> (tempfile::TempDir, Node) {
         let dir = tempfile::tempdir().unwrap();
         let config = Config { advertise_peer: ports::free_addr().unwrap(), ..Config::standalone(dir.path()) };
-        let node = Node::start(config).await.unwrap();
+        (dir, Node::start(config).await.unwrap())
+    }
+
+    #[tokio::test]
+    async fn an_abandoned_call_does_not_release_the_lock_of_its_retry() {
+        let (_dir, node) = start().await;
         let enter = async |lease| {
             Entry::enter(node.clone(), b"m", lease, "".into(), CallOptions::default()).await.unwrap()
         };
@@ -260,5 +269,18 @@ mod tests {
             let mut answers = std::iter::repeat_n(Err(overloaded.clone()), 50).chain([last.clone()]);
             assert_eq!(retry_deletion(|| std::future::ready(answers.next().unwrap())).await, last);
         }
+    }
+
+    #[tokio::test]
+    async fn a_retry_in_a_session_finds_its_entry_without_a_lease() {
+        let (_dir, node) = start().await;
+        let grant = Grant { id: 0, ttl: LEASE_TTL, session: true };
+        let id = node.etcd_grant(grant, CallOptions::default()).await.unwrap().result.id;
+        let session = Some(SessionSeq { id, seq: 1, ack_below: 0 });
+        let options = CallOptions { session, ..CallOptions::default() };
+        let enter = || Entry::enter(node.clone(), b"m", 0, "".into(), options.clone());
+        let (first, retry) = (enter().await.unwrap(), enter().await.unwrap());
+        assert_eq!((&first.key, first.created), (&retry.key, retry.created));
+        assert!(first.is_shared);
     }
 }
