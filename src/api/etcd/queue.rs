@@ -124,7 +124,9 @@ impl Entry {
                     self.is_waiting = false;
                     return Ok(header);
                 }
-                Ok((header, Some(blocker))) => self.wait_for_deletion(blocker, header.revision).await,
+                Ok((header, Some(blocker))) => {
+                    self.wait_for_deletion(blocker, header.revision, POLL_INTERVAL).await
+                }
                 Err(error) => Err(error),
             };
             match waited {
@@ -158,23 +160,33 @@ impl Entry {
         Ok((answer.header, newest.next()))
     }
 
-    /// Waits up to [`POLL_INTERVAL`] for `blocker` or this entry to be deleted.
-    async fn wait_for_deletion(&self, blocker: Bytes, after: Revision) -> Result<(), Error> {
+    /// Waits until `blocker` or this entry is deleted. A poll reads only `blocker`: if every waiter read the
+    /// whole queue, the work would grow with the square of its length.
+    async fn wait_for_deletion(
+        &self,
+        blocker: Bytes,
+        after: Revision,
+        poll_interval: Duration,
+    ) -> Result<(), Error> {
         let watch = |key: &Bytes| {
             let keys = KeyRange::key(key.clone());
             self.node.watch_with(Watch { start_revision: after + 1, no_put: true, ..Watch::new(keys) })
         };
         let mut deletions = stream::select(watch(&blocker).await?, watch(&self.key).await?);
-        let deleted = async {
-            loop {
-                match deletions.next().await {
-                    Some(Ok(WatchUpdate::Events { .. })) | None => return Ok(()),
-                    Some(Err(error)) => return Err(error),
-                    Some(Ok(_)) => {}
-                }
+        loop {
+            match timeout(poll_interval, deletions.next()).await {
+                Ok(Some(Ok(WatchUpdate::Events { .. })) | None) => return Ok(()),
+                Ok(Some(Err(error))) => return Err(error),
+                Ok(Some(Ok(_))) => continue,
+                Err(_) => {}
             }
-        };
-        timeout(POLL_INTERVAL, deleted).await.unwrap_or(Ok(()))
+            let range = Range { count_only: true, ..Range::new(KeyRange::key(blocker.clone())) };
+            match self.node.range_with(range, Level::Linearizable.into(), CallOptions::default()).await {
+                Ok(answer) if answer.result.count == 0 => return Ok(()),
+                Err(error) if !is_temporary(&error) => return Err(error),
+                _ => {}
+            }
+        }
     }
 
     /// Deletes this entry, unless it is shared and the oldest. The client may have retried on another member
@@ -282,5 +294,17 @@ mod tests {
         let (first, retry) = (enter().await.unwrap(), enter().await.unwrap());
         assert_eq!((&first.key, first.created), (&retry.key, retry.created));
         assert!(first.is_shared);
+    }
+
+    #[tokio::test]
+    async fn a_waiter_reads_the_queue_again_only_after_a_deletion() {
+        let (_dir, node) = start().await;
+        let enter = || Entry::enter(node.clone(), b"m", 0, "".into(), CallOptions::default());
+        let (holder, waiter) = (enter().await.unwrap(), enter().await.unwrap());
+        let interval = Duration::from_millis(1);
+        let mut waiting = Box::pin(waiter.wait_for_deletion(holder.key.clone(), waiter.created, interval));
+        timeout(50 * interval, &mut waiting).await.expect_err("the holder is still there");
+        holder.deletion().await;
+        waiting.await.expect("the holder has left");
     }
 }
