@@ -3,7 +3,7 @@
 //! 1. *Copy.* All keys are read at one revision, page by page. Each page is written together with the position
 //!    that it reaches ([`position`]), so a later run resumes exactly there.
 //! 2. *Follow.* A watch starting at the next revision delivers every change. Each revision is written as one
-//!    transaction, again with its position.
+//!    transaction, or as several if it is large. The last one advances the position.
 //!
 //! Leases keep their ids. While the import runs, it renews those that etcd still has ([`leases`]).
 //! They may expire between runs, so a resumed import starts by copying the leased keys again.
@@ -35,7 +35,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The maximum number of operations per transaction, excluding the position update. Members allow 128.
 const OPS_MAX: usize = 100;
 
-/// The maximum size of a transaction during the copy. A single pair can exceed it.
+/// The maximum size of the keys and values in a transaction. A single pair can exceed it.
 const TXN_BYTES_MAX: usize = 512 << 10;
 
 pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<ExitCode, Failure> {
@@ -144,8 +144,8 @@ impl Import<'_> {
     /// Writes the changes of one revision. Only the last transaction advances the position.
     async fn apply(&mut self, revision: u64, mut changes: Vec<Change>) -> Result<(), Failure> {
         let line = format!("following etcd at revision {revision}");
-        while changes.len() > OPS_MAX {
-            let rest = changes.split_off(OPS_MAX);
+        while let Some(at) = split_point(&changes) {
+            let rest = changes.split_off(at);
             self.write(changes, &line).await?;
             changes = rest;
         }
@@ -171,5 +171,33 @@ impl Import<'_> {
         self.target.txn_with(txn, CallOptions::default()).await?;
         self.progress.print(&format!("{line}: {} changes written", self.written), false);
         Ok(())
+    }
+}
+
+/// Returns the index of the first change that does not fit into one transaction. The first always fits.
+fn split_point(changes: &[Change]) -> Option<usize> {
+    let mut bytes = 0;
+    changes.iter().enumerate().position(|(index, change)| {
+        bytes += match change {
+            Change::Put(put) => put.key.len() + put.value.len(),
+            Change::Delete(key) => key.len(),
+        };
+        index == OPS_MAX || (index > 0 && bytes > TXN_BYTES_MAX)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revision_is_split_by_operations_and_by_bytes() {
+        let split = |count: usize, bytes: usize| {
+            let put = |_| Change::Put(Put { value: vec![0_u8; bytes].into(), ..Put::default() });
+            split_point(&(0..count).map(put).collect::<Vec<_>>())
+        };
+        assert_eq!((split(OPS_MAX, 1), split(OPS_MAX + 1, 1)), (None, Some(OPS_MAX)));
+        assert_eq!(split(3, TXN_BYTES_MAX / 2), Some(2));
+        assert_eq!((split(1, TXN_BYTES_MAX + 1), split(2, TXN_BYTES_MAX + 1)), (None, Some(1)));
     }
 }
