@@ -130,10 +130,10 @@ impl Inner {
             held = Some(Arc::new((turn, held)));
             self.check_work(&proposal).await.map_err(Attempt::Final)?;
         }
-        let _writing = self.accept(&proposal).map_err(Attempt::Final)?;
+        let space = self.accept(&proposal).map_err(Attempt::Final)?;
         debug!(request_id = %call.request_id, "proposing");
         let began = Instant::now();
-        let (responder, result) = Responder::new(held);
+        let (responder, result) = Responder::new(held, space);
         let sent =
             call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));
         let stopped = |why: String| Attempt::Final(Error::UnknownOutcome(why));
@@ -193,7 +193,7 @@ impl Inner {
 
     /// Refuses a command that an older member cannot read, or for which this leader or a quorum has no disk
     /// space.
-    fn accept(&self, proposal: &Proposal) -> Result<InFlight<'_>, Error> {
+    fn accept(&self, proposal: &Proposal) -> Result<InFlight, Error> {
         self.members.check_format(&proposal.command().op)?;
         let purpose = Purpose::of(proposal);
         self.followers.check(purpose, || self.voters())?;

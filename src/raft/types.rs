@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use super::{
     codec::{self, CodecError},
     runtime::Runtime,
+    space::InFlight,
 };
 
 /// The type parameters of openraft.
@@ -171,18 +172,22 @@ pub type Held = Arc<dyn Any + Send + Sync>;
 pub struct Responder<T> {
     result: oneshot::Sender<T>,
     _held: Option<Held>,
+    space: InFlight,
 }
 
 impl<T> Responder<T> {
-    /// Creates a responder and its receiver. `held` is dropped when openraft is done with the write.
-    pub fn new(held: Option<Held>) -> (Responder<T>, oneshot::Receiver<T>) {
+    /// Creates a responder and its receiver. `held` and `space` are dropped when openraft is done with the
+    /// write, even if the caller stops waiting earlier.
+    pub fn new(held: Option<Held>, space: InFlight) -> (Responder<T>, oneshot::Receiver<T>) {
         let (result, receiver) = oneshot::channel();
-        (Responder { result, _held: held }, receiver)
+        (Responder { result, _held: held, space }, receiver)
     }
 }
 
 impl<T: Send + 'static> openraft::raft::responder::Responder<TypeConfig, T> for Responder<T> {
     fn on_complete(self, result: T) {
+        // The caller's next write may need the space.
+        drop(self.space);
         let _ = self.result.send(result);
     }
 }

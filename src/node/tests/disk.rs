@@ -1,9 +1,11 @@
 //! Tests of full disks, using clusters with simulated free space.
 
+use futures::FutureExt;
 use quorate_client::api::LeaseApi;
 use quorate_types::{Compare, CompareTarget, Delete, Grant, Operator, Txn};
 
 use super::*;
+use crate::raft::space::Purpose;
 
 /// A disk with `mib` MiB free. The default reserve is 128 MiB.
 fn mib(mib: u64) -> FreeSpace {
@@ -146,4 +148,23 @@ async fn a_low_disk_keeps_no_log_that_a_snapshot_covers() {
     cluster.disks[&1].set_free(mib(100));
     let purged = || node.inner.raft.metrics().borrow_watched().purged.map(|at| at.index());
     assert!(eventually("the log is purged", purged).await > 10);
+}
+
+/// Sets the free space of the only member, and has the member measure it.
+fn set_measured(cluster: &Cluster, free: FreeSpace) {
+    cluster.disks[&1].set_free(free);
+    cluster.nodes[0].inner.space.measure().expect("measured");
+}
+
+#[tokio::test]
+async fn a_cancelled_write_keeps_its_space_until_it_is_applied() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    set_measured(&cluster, mib(137));
+    let large = Put { value: vec![0; 1 << 20].into(), ..put("k") };
+    // Raft runs on this thread, so it cannot apply the write before the next await.
+    assert!(node.put_with(large, within(SOON)).now_or_never().is_none());
+    let reserve = || node.inner.space.accept(Purpose::Add, 1 << 20).ok();
+    assert!(reserve().is_none(), "there is space for only one such write");
+    eventually("the space is released", reserve).await;
 }

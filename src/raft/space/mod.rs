@@ -16,7 +16,10 @@ mod purpose;
 
 use std::{
     fmt, io,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use quorate_types::{Error, NodeId};
@@ -122,8 +125,10 @@ pub struct DiskSpace {
     bytes_reserve: u64,
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
-    /// The total size of the entries being written.
-    in_flight: AtomicU64,
+    /// The total size of the entries that this member has proposed, until Raft applies or discards them.
+    proposed: Arc<AtomicU64>,
+    /// The total size of the leader's entries that this member is appending.
+    appending: Arc<AtomicU64>,
     /// The total size of the entries accepted since the last measurement.
     unmeasured: AtomicU64,
 }
@@ -141,7 +146,8 @@ impl DiskSpace {
             bytes_reserve,
             free_bytes: AtomicU64::new(bytes),
             free_inodes: AtomicU64::new(inodes),
-            in_flight: AtomicU64::new(0),
+            proposed: Arc::default(),
+            appending: Arc::default(),
             unmeasured: AtomicU64::new(0),
         }
     }
@@ -167,7 +173,12 @@ impl DiskSpace {
 
     /// Checks whether an entry may be written.
     pub fn check(&self, purpose: Purpose) -> Result<(), Shortage> {
-        self.reserves().iter().try_for_each(|reserve| reserve.check(purpose))
+        let reserves = match purpose {
+            // A former leader's proposals must not block the appends that commit or discard them.
+            Purpose::Follow => self.reserves_beside(self.appending.load(Ordering::Relaxed)),
+            _ => self.reserves(),
+        };
+        reserves.iter().try_for_each(|reserve| reserve.check(purpose))
     }
 
     /// Checks whether there is space for a snapshot, or a copy of the state, of this size. It may
@@ -181,10 +192,11 @@ impl DiskSpace {
 
     /// Reserves space for entries of this size, or fails if there is not enough. Hold the returned
     /// guard until they are written.
-    pub fn accept(&self, purpose: Purpose, bytes: usize) -> Result<InFlight<'_>, Shortage> {
+    pub fn accept(&self, purpose: Purpose, bytes: usize) -> Result<InFlight, Shortage> {
         let bytes = bytes as u64;
-        self.in_flight.fetch_add(bytes, Ordering::Relaxed);
-        let accepted = InFlight { space: self, bytes };
+        let total = if purpose == Purpose::Follow { &self.appending } else { &self.proposed };
+        total.fetch_add(bytes, Ordering::Relaxed);
+        let accepted = InFlight { total: total.clone(), bytes };
         if self.unmeasured.fetch_add(bytes, Ordering::Relaxed) + bytes >= MEASURE_BYTES {
             // If this fails, the last measurement remains valid, and the periodic one logs the
             // error.
@@ -201,11 +213,11 @@ impl DiskSpace {
     }
 
     fn reserves(&self) -> [Reserve; 2] {
-        self.reserves_beside(self.in_flight.load(Ordering::Relaxed).saturating_mul(COPIES))
+        self.reserves_beside(self.proposed.load(Ordering::Relaxed) + self.appending.load(Ordering::Relaxed))
     }
 
     fn reserves_beside(&self, in_flight: u64) -> [Reserve; 2] {
-        let bytes = self.free_bytes().saturating_sub(in_flight);
+        let bytes = self.free_bytes().saturating_sub(in_flight.saturating_mul(COPIES));
         let inodes = self.free_inodes.load(Ordering::Relaxed);
         [
             Reserve { unit: Unit::Bytes, free: bytes, reserve: self.bytes_reserve },
@@ -216,14 +228,14 @@ impl DiskSpace {
 
 /// Entries that were accepted and are not written yet. Their bytes count as used until this is
 /// dropped.
-pub struct InFlight<'a> {
-    space: &'a DiskSpace,
+pub struct InFlight {
+    total: Arc<AtomicU64>,
     bytes: u64,
 }
 
-impl Drop for InFlight<'_> {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.space.in_flight.fetch_sub(self.bytes, Ordering::Relaxed);
+        self.total.fetch_sub(self.bytes, Ordering::Relaxed);
     }
 }
 

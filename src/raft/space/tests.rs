@@ -107,6 +107,14 @@ fn entries_in_flight_count_as_used() {
 }
 
 #[test]
+fn the_proposals_of_a_former_leader_do_not_block_appends() {
+    let disk = disk(with_mib(200));
+    let _proposed = disk.accept(Purpose::Add, 20 << 20).expect("100 MiB remain");
+    let _appending = disk.accept(Purpose::Follow, 20 << 20).expect("proposals do not count");
+    disk.accept(Purpose::Follow, 20 << 20).map(drop).expect_err("other appends count");
+}
+
+#[test]
 fn a_snapshot_must_leave_an_eighth_of_the_reserve() {
     let disk = disk(with_mib(80));
     assert_eq!(disk.check_snapshot(67 << 20), Ok(()));
