@@ -125,7 +125,7 @@ impl Inner {
     /// Proposes a command if this member leads.
     pub async fn propose_here(&self, proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
         let mut held = call.permit.as_ref().map(Permit::held);
-        if proposal.command().op.has_ranges() {
+        if proposal.command().op.is_expensive() {
             let turn = self.admission.range_write(call).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
             self.check_work(&proposal).await.map_err(Attempt::Final)?;
@@ -194,10 +194,14 @@ impl Inner {
     /// Refuses a command that an older member cannot read, or for which this leader or a quorum has no disk
     /// space.
     fn accept(&self, proposal: &Proposal) -> Result<InFlight, Error> {
-        self.members.check_format(&proposal.command().op)?;
+        let op = &proposal.command().op;
+        self.members.check_format(op)?;
         let purpose = Purpose::of(proposal);
         self.followers.check(purpose, || self.voters())?;
-        self.space.accept(purpose, proposal.size()).map_err(|shortage| shortage.on(self.config.id))
+        // Earlier entries may still change the values to copy, so assume the largest size.
+        let copied_bytes = op.copied_values().saturating_mul(self.config.limits.value_bytes_max);
+        let bytes = proposal.size() + copied_bytes.min(state::BYTES_READ_MAX as usize);
+        self.space.accept(purpose, bytes).map_err(|shortage| shortage.on(self.config.id))
     }
 }
 

@@ -203,11 +203,12 @@ impl Writer {
         let began = Instant::now();
         let mut batch = self.machine.begin();
         let mut responses = Vec::with_capacity(entries.len());
+        let mut command_bytes = 0;
         for (entry, responder) in entries.by_ref() {
             if let EntryPayload::Normal(proposal) = &entry.payload {
                 let index = entry.log_id().index();
                 debug!(request_id = %proposal.command().request_id, index, "applying");
-                self.applied_bytes.fetch_add(proposal.size() as u64, Ordering::Relaxed);
+                command_bytes += proposal.size();
             }
             let response = apply_entry(&mut self.machine, &self.members, &mut batch, entry)?;
             responses.extend(responder.map(|responder| (responder, response)));
@@ -216,6 +217,9 @@ impl Writer {
             }
         }
         let committed = self.machine.commit(batch).map_err(io::Error::other)?;
+        // A command that copies values writes more than its own size.
+        let value_bytes: usize = committed.events.iter().map(|event| event.kv.value.len()).sum();
+        self.applied_bytes.fetch_add(value_bytes.max(command_bytes) as u64, Ordering::Relaxed);
         let view = self.machine.reader().view();
         self.sink.committed(committed, &view);
         self.log.stages().record(Stage::Apply, began.elapsed());
@@ -250,7 +254,7 @@ fn takes_long(state: &StateReader, payload: &EntryPayload) -> bool {
     match &proposal.command().op {
         Operation::Revoke(lease) => is_large(*lease),
         Operation::Expire(expire) => expire.leases.iter().any(|expired| is_large(expired.lease)),
-        op => op.has_ranges(),
+        op => op.is_expensive(),
     }
 }
 

@@ -2,6 +2,7 @@
 
 use futures::FutureExt;
 use quorate_client::api::LeaseApi;
+use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, Operator, Txn};
 
 use super::*;
@@ -167,4 +168,21 @@ async fn a_cancelled_write_keeps_its_space_until_it_is_applied() {
     let reserve = || node.inner.space.accept(Purpose::Add, 1 << 20).ok();
     assert!(reserve().is_none(), "there is space for only one such write");
     eventually("the space is released", reserve).await;
+}
+
+#[tokio::test]
+async fn copied_values_count_toward_snapshots_and_the_reserve() {
+    let cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 64 << 10).await;
+    let node = &cluster.nodes[0];
+    let large = Put { value: vec![0; 40 << 10].into(), ..put("k") };
+    node.put_with(large, within(SOON)).await.expect("a write");
+    let copy = EtcdOp::Put(EtcdPut { put: put("k"), keep_value: true, keep_lease: false });
+    let txn = EtcdTxn { then_ops: vec![copy], ..EtcdTxn::default() };
+    node.etcd_txn(txn.clone(), within(SOON)).await.expect("a copy");
+    eventually("80 of 64 KiB", || node.inner.snapshots.newest().ok().flatten()).await;
+
+    set_measured(&cluster, mib(130));
+    write(node).await.expect("control: a small write fits");
+    let copied = node.etcd_txn(txn, within(SOON)).await.map(drop);
+    assert!(is_refused_for(1)(&copied), "{copied:?}");
 }

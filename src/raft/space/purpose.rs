@@ -17,7 +17,7 @@
 use quorate_store::state::{Command, EtcdOp, Operation};
 use quorate_types::{Op, Txn};
 
-use super::Unit;
+use super::{MEASURE_BYTES, Unit};
 use crate::raft::types::{AppendEntriesRequest, Entry, EntryPayload, Proposal};
 
 /// The maximum size of a command that does not count as adding data. It is enough for a delete with
@@ -70,13 +70,17 @@ impl Purpose {
     }
 
     /// The purpose of the entries of an append, and their size.
+    ///
+    /// An append that copies values counts as large enough to have the free space measured again. Reserving
+    /// the largest size for each value could keep a follower from ever accepting a long append.
     pub fn of_append(append: &AppendEntriesRequest) -> (Purpose, usize) {
         let sized = |entry: &Entry| match &entry.payload {
             EntryPayload::Normal(proposal) => (Purpose::Follow, proposal.size()),
             EntryPayload::Blank | EntryPayload::Membership(_) => (Purpose::Lead, 0),
         };
         let all = append.entries.iter().map(sized);
-        all.fold((Purpose::Lead, 0), |(purpose, bytes), (next, size)| (purpose.max(next), bytes + size))
+        let extra = if append.entries.iter().any(copies_values) { MEASURE_BYTES as usize } else { 0 };
+        all.fold((Purpose::Lead, extra), |(purpose, bytes), (next, size)| (purpose.max(next), bytes + size))
     }
 
     /// The amount that must be free, given the reserve.
@@ -90,6 +94,10 @@ impl Purpose {
             Purpose::Lead => 0,
         }
     }
+}
+
+fn copies_values(entry: &Entry) -> bool {
+    matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.command().op.copied_values() > 0)
 }
 
 /// Whether a transaction adds data: it puts a key, or its response is stored and can contain key-value pairs.

@@ -69,6 +69,17 @@ impl Operation {
             _ => false,
         }
     }
+
+    /// The maximum number of stored values that the operation writes again. The command does not contain
+    /// these values, so its size does not reflect their cost.
+    pub fn copied_values(&self) -> usize {
+        if let Operation::EtcdTxn(txn) = self { txn.copied_values() } else { 0 }
+    }
+
+    /// Whether the operation has ranges or copies values, and can therefore take long even if it is small.
+    pub fn is_expensive(&self) -> bool {
+        self.has_ranges() || self.copied_values() > 0
+    }
 }
 
 pub(super) fn is_range(keys: &KeyRange) -> bool {

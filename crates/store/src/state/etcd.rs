@@ -112,6 +112,16 @@ impl EtcdTxn {
             })
     }
 
+    /// Counts the puts that keep their value, in both branches and at any depth.
+    pub(super) fn copied_values(&self) -> usize {
+        let copied = |op: &EtcdOp| match op {
+            EtcdOp::Put(put) => usize::from(put.keep_value),
+            EtcdOp::Txn(nested) => nested.copied_values(),
+            EtcdOp::Delete(_) | EtcdOp::Range(_) => 0,
+        };
+        self.then_ops.iter().chain(&self.else_ops).map(copied).sum()
+    }
+
     fn branch(&self, succeeded: bool) -> &[EtcdOp] {
         if succeeded { &self.then_ops } else { &self.else_ops }
     }
