@@ -79,6 +79,7 @@ pub struct Admission {
     large_reads: Arc<Turns>,
     hashes: Arc<Turns>,
     range_writes: Arc<Turns>,
+    compactions: Arc<Turns>,
     pub grants: Grants,
 }
 
@@ -142,6 +143,7 @@ impl Admission {
             large_reads: Turns::new(LARGE_READS_MAX),
             hashes: Turns::new(1),
             range_writes: Turns::new(RANGE_WRITES_MAX),
+            compactions: Turns::new(1),
             grants: Grants::default(),
         }
     }
@@ -179,6 +181,15 @@ impl Admission {
     /// `Deadline`. Nothing was written.
     pub async fn range_write(&self, call: &Call) -> Result<Turn, Error> {
         call.within("its turn among the writes with ranges", self.range_writes.next(call.origin)).await
+    }
+
+    /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so that
+    /// the leader can tell whether the next one frees any space.
+    ///
+    /// # Errors
+    /// `Deadline`. Nothing was written.
+    pub async fn compaction(&self, call: &Call) -> Result<Turn, Error> {
+        call.within("its turn among the compactions", self.compactions.next(call.origin)).await
     }
 
     /// Starts `work`, the blocking part of an admitted read, when it is the client's turn. `permit` is held

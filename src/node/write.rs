@@ -129,6 +129,9 @@ impl Inner {
             let turn = self.admission.range_write(call).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
             self.check_work(&proposal).await.map_err(Attempt::Final)?;
+        } else if matches!(proposal.command().op, Operation::Compact(_)) {
+            let turn = self.admission.compaction(call).await.map_err(Attempt::Final)?;
+            held = Some(Arc::new((turn, held)));
         }
         let space = self.accept(&proposal).map_err(Attempt::Final)?;
         debug!(request_id = %call.request_id, "proposing");
@@ -196,7 +199,7 @@ impl Inner {
     fn accept(&self, proposal: &Proposal) -> Result<InFlight, Error> {
         let op = &proposal.command().op;
         self.members.check_format(op)?;
-        let purpose = Purpose::of(proposal);
+        let purpose = Purpose::of(proposal, || self.state.view());
         self.followers.check(purpose, || self.voters())?;
         // Earlier entries may still change the values to copy, so assume the largest size.
         let copied_bytes = op.copied_values().saturating_mul(self.config.limits.value_bytes_max);

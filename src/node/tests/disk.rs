@@ -186,3 +186,15 @@ async fn copied_values_count_toward_snapshots_and_the_reserve() {
     let copied = node.etcd_txn(txn, within(SOON)).await.map(drop);
     assert!(is_refused_for(1)(&copied), "{copied:?}");
 }
+
+#[tokio::test]
+async fn only_one_of_several_equal_compactions_uses_the_reserve() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    fill(node, 2).await;
+    set_measured(&cluster, mib(40));
+    let revision = node.inner.state.view().revision;
+    let compactions = (0..3).map(|_| KvApi::compact(node, revision, within(SOON)));
+    let answers = futures::future::join_all(compactions).await;
+    assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 1);
+}

@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | adds data, or is large | the reserve | an eighth of it, at most 16 MiB |
 //! | is small, and deletes, revokes a lease, or changes nothing | half of it, at most 64 MiB | the same eighth |
-//! | compacts, or expires leases | a quarter of it, at most 32 MiB | the same eighth |
+//! | is certain to compact more history, or expires leases | a quarter of it, at most 32 MiB | the same eighth |
 //! | is internal to Raft: a leader's first entry, or a membership | nothing | nothing |
 //!
 //! A follower stores whatever the leader has accepted, because it cannot skip an entry: if it refused
@@ -14,7 +14,7 @@
 //! The last part of the reserve is for files that grow regardless: the log has segments of up to 16
 //! MiB, and the state is written a few seconds later than the log.
 
-use quorate_store::state::{Command, EtcdOp, Operation};
+use quorate_store::state::{Command, EtcdOp, Operation, View};
 use quorate_types::{Op, Txn};
 
 use super::{MEASURE_BYTES, Unit};
@@ -47,14 +47,20 @@ pub enum Purpose {
 }
 
 impl Purpose {
-    /// The purpose of a command.
-    pub fn of(proposal: &Proposal) -> Purpose {
-        let Command { session, op, .. } = &**proposal.command();
+    /// The purpose of a command. `view` returns the position of the leader's state.
+    pub fn of(proposal: &Proposal, view: impl FnOnce() -> View) -> Purpose {
+        let Command { session, guards, op, .. } = &**proposal.command();
         // A session stores the answers to its writes.
         let stores_answer = session.is_some();
         match op {
             _ if proposal.size() > SMALL_BYTES_MAX => Purpose::Add,
-            Operation::Compact(_) | Operation::Expire(_) => Purpose::Reclaim,
+            Operation::Expire(_) => Purpose::Reclaim,
+            // A session or a guard can have the command refused any number of times.
+            Operation::Compact(_) if session.is_some() || !guards.is_empty() => Purpose::Keep,
+            Operation::Compact(to) => {
+                let View { compact_revision, revision, .. } = view();
+                if compact_revision < *to && *to <= revision { Purpose::Reclaim } else { Purpose::Keep }
+            }
             Operation::Put(_) | Operation::Grant(_) => Purpose::Add,
             Operation::Delete(delete) if stores_answer && delete.prev_kv => Purpose::Add,
             Operation::Txn(txn) if adds(txn, stores_answer) => Purpose::Add,

@@ -1,16 +1,19 @@
 use std::{sync::Arc, time::Duration};
 
-use quorate_store::state::{Command, Expire, GrantLease, Operation};
-use quorate_types::{Compare, CompareTarget, Delete, KeyRange, Op, Operator, Put, Range, SessionSeq, Txn};
+use quorate_store::state::{Command, Expire, GrantLease, Operation, View};
+use quorate_types::{
+    Compare, CompareTarget, Delete, Guard, KeyRange, Op, Operator, Put, Range, SessionSeq, Txn,
+};
 
 use super::*;
 use crate::raft::types::Proposal;
 
 const SESSION: Option<SessionSeq> = Some(SessionSeq { id: 1, seq: 1, ack_below: 1 });
+const VIEW: View = View { revision: 9, compact_revision: 5, applied: None, keys: 0 };
 
 fn purpose(op: Operation, session: Option<SessionSeq>) -> Purpose {
     let command = Command { session, ..Command::from(op) };
-    Purpose::of(&Proposal::new(command).expect("a command"))
+    Purpose::of(&Proposal::new(command).expect("a command"), || VIEW)
 }
 
 fn delete(prev_kv: bool) -> Delete {
@@ -46,7 +49,7 @@ fn only_small_commands_that_add_nothing_may_use_the_reserve() {
         (Operation::Marker, None, Purpose::Keep),
         (Operation::Revoke(1), None, Purpose::Keep),
         (Operation::Time { unix_ms: 1 }, None, Purpose::Keep),
-        (Operation::Compact(1), None, Purpose::Reclaim),
+        (Operation::Compact(9), None, Purpose::Reclaim),
         (Operation::Expire(Expire { leases: Vec::new(), term: 1 }), None, Purpose::Reclaim),
         (compares_with(vec![0; 100], vec![Op::Delete(delete(false))]), None, Purpose::Keep),
         (compares_with(vec![0; 100], vec![nested]), None, Purpose::Add),
@@ -57,6 +60,16 @@ fn only_small_commands_that_add_nothing_may_use_the_reserve() {
         let text = format!("{op:.200?} in session {session:?}");
         assert_eq!(purpose(op, session), expected, "{text}");
     }
+}
+
+#[test]
+fn a_compaction_that_may_be_refused_reclaims_nothing() {
+    for (revision, session) in [(4, None), (5, None), (10, None), (9, SESSION)] {
+        assert_eq!(purpose(Operation::Compact(revision), session), Purpose::Keep, "{revision}");
+    }
+    let guards = vec![Guard { owner_key: "k".into(), fencing_token: 1 }];
+    let guarded = Proposal::new(Command { guards, ..Operation::Compact(9).into() }).expect("a command");
+    assert_eq!(Purpose::of(&guarded, || VIEW), Purpose::Keep);
 }
 
 /// A disk with a reserve of 100 MiB.
