@@ -25,7 +25,7 @@ use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
-use self::plan::{Current, Plan};
+use self::plan::{Current, Plan, check_syntax};
 pub use self::upkeep::{announce, complete_changes, stop_when_removed};
 use super::{Inner, Node, bootstrap::identify, call::Call, leadership::Leader, write};
 use crate::raft::{
@@ -127,6 +127,7 @@ impl Inner {
     pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
         let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id } = request;
         if self.members.peer_addr(member_id).is_some_and(|known| known != peer_addr) {
+            check_syntax([&peer_addr, &client_addr])?;
             self.check_reachable(member_id, &peer_addr).await?;
             self.members.use_announced(member_id, peer_addr.clone());
         }

@@ -13,6 +13,10 @@ use crate::raft::{
 /// The maximum number of members, read replicas included. The leader sends every entry to each of them.
 const MEMBERS_MAX: usize = 32;
 
+/// The maximum length of an address. It is enough for any DNS name and port, and keeps a membership entry far
+/// below the size limit of a peer message.
+const ADDRESS_BYTES_MAX: usize = 512;
+
 /// A membership change in the form that Raft needs.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Plan {
@@ -42,7 +46,8 @@ impl Current<'_> {
     ///
     /// # Errors
     /// [`Error::MemberNotFound`] for an unknown id. [`Error::Invalid`] for an address that cannot be used,
-    /// and for a change that would leave no voter. [`Error::TooLarge`] if there are too many members.
+    /// and for a change that would leave no voter. [`Error::TooLarge`] if there are too many members, or an
+    /// address is too long.
     pub fn plan(&self, change: &MemberChange) -> Result<Plan, Error> {
         match change {
             MemberChange::Add(member) => self.add(member, Joined::Expected, LOG_FORMAT),
@@ -97,6 +102,7 @@ impl Current<'_> {
                  (quorate member remove {id})"
             )));
         }
+        check_syntax([&member.peer_addr, &member.client_addr])?;
         Ok(self.set(*id, Peer { joined, format, client_addr: member.client_addr.clone(), ..peer.clone() }))
     }
 
@@ -219,7 +225,11 @@ impl Current<'_> {
 }
 
 /// Checks the syntax of a member's peer and client addresses. Only the client address may be empty.
-fn check_syntax([peer_addr, client_addr]: [&String; 2]) -> Result<(), Error> {
+pub fn check_syntax([peer_addr, client_addr]: [&String; 2]) -> Result<(), Error> {
+    let longest = peer_addr.len().max(client_addr.len());
+    if longest > ADDRESS_BYTES_MAX {
+        return Err(Error::too_large("member address", ADDRESS_BYTES_MAX, longest));
+    }
     if peer_addr.is_empty() {
         return Err(Error::Invalid("a member needs a peer address".to_owned()));
     }
@@ -335,6 +345,23 @@ mod tests {
         let current = Current { membership: &alone, log_id: None, highest_id: 1 };
         for change in [MemberChange::Remove(1), MemberChange::Demote(1)] {
             assert!(matches!(current.plan(&change), Err(Error::Invalid(_))), "{change:?}");
+        }
+    }
+
+    #[test]
+    fn no_change_accepts_an_overlong_address() {
+        let peers = BTreeMap::from([(1, peer(1)), (2, Peer { joined: Joined::Expected, ..peer(2) })]);
+        let membership = Membership::new(vec![[1].into()], peers).expect("a membership");
+        let current = Current { membership: &membership, log_id: None, highest_id: 2 };
+        let long = format!("{}:1", "m".repeat(ADDRESS_BYTES_MAX));
+        let member = |id| NewMember { client_addr: long.clone(), ..new_member(id) };
+        let update = MemberChange::Update { id: 1, peer_addr: long.clone(), client_addr: String::new() };
+        for plan in [
+            current.plan(&update),
+            current.plan(&MemberChange::Add(member(3))),
+            current.join(&member(2), 7, LOG_FORMAT),
+        ] {
+            assert!(matches!(plan, Err(Error::TooLarge { .. })), "{plan:?}");
         }
     }
 }
