@@ -31,6 +31,7 @@ use super::{Inner, Node, bootstrap::identify, call::Call, leadership::Leader, wr
 use crate::raft::{
     format::LOG_FORMAT,
     peer_clients::{PeerClient, PeerClients},
+    space::Purpose,
     types::{Membership, StoredMembership, TypeConfig},
     wire::{JoinReply, JoinRequest},
 };
@@ -60,8 +61,8 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// [`Error::ChangeRefused`], [`Error::MemberNotFound`], [`Error::Invalid`]. After an error with
-    /// [`Error::maybe_committed`], the change may still take effect: list the members to find out.
+    /// [`Error::ChangeRefused`], [`Error::MemberNotFound`], [`Error::Invalid`], [`Error::NoSpace`]. After an
+    /// error with [`Error::maybe_committed`], the change may still take effect: list the members to find out.
     pub async fn change_members(
         &self,
         change: MemberChange,
@@ -94,6 +95,9 @@ impl Inner {
         let plan = self.current(|current| current.plan(change))?;
         if let MemberChange::Lead(to) = change {
             return self.hand_over_to(*to, call).await;
+        }
+        if plan.change.is_some() {
+            self.check_space(purpose(change))?;
         }
         self.check_versions(*change == MemberChange::Upgrade).await?;
         let voters: BTreeSet<_> = self.membership().voter_ids().collect();
@@ -146,6 +150,7 @@ impl Inner {
         })?;
         let id = plan.id;
         if plan.change.is_some() {
+            self.check_space(Purpose::Follow)?;
             if member_id == 0 {
                 self.check_versions(false).await?;
             }
@@ -202,6 +207,12 @@ impl Inner {
 
     fn changed(&self, id: NodeId) -> ChangedMembers {
         ChangedMembers { header: None, id, members: self.list_members() }
+    }
+
+    /// Checks that this leader and a quorum have disk space for a membership entry.
+    fn check_space(&self, purpose: Purpose) -> Result<(), Error> {
+        self.followers.check(purpose, || self.voters())?;
+        self.space.check(purpose).map_err(|shortage| shortage.on(self.config.id))
     }
 
     /// Checks that a member answers at the address that it announces.
@@ -274,6 +285,17 @@ impl Inner {
         let matched = metrics.replication.as_ref().and_then(|matched| matched.get(&id).cloned().flatten());
         let lag = matched.map(|at| metrics.last_log_index.unwrap_or(0).saturating_sub(at.index()));
         has_answered(metrics, id, silence_max) && lag.is_some_and(|lag| lag <= LAG_MAX)
+    }
+}
+
+/// Decides how much of the disk reserve a change may use.
+fn purpose(change: &MemberChange) -> Purpose {
+    match change {
+        // These cannot add entries forever unless members are also added or demoted.
+        MemberChange::Remove(_) | MemberChange::Promote(_) | MemberChange::Lead(_) => Purpose::Lead,
+        // A member with a larger disk is a remedy for low space.
+        MemberChange::Add(_) => Purpose::Follow,
+        MemberChange::Update { .. } | MemberChange::Demote(_) | MemberChange::Upgrade => Purpose::Keep,
     }
 }
 

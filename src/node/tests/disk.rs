@@ -3,7 +3,7 @@
 use futures::FutureExt;
 use quorate_client::api::LeaseApi;
 use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn};
-use quorate_types::{Compare, CompareTarget, Delete, Grant, Operator, Txn};
+use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};
 
 use super::*;
 use crate::raft::space::Purpose;
@@ -197,4 +197,20 @@ async fn only_one_of_several_equal_compactions_uses_the_reserve() {
     let compactions = (0..3).map(|_| KvApi::compact(node, revision, within(SOON)));
     let answers = futures::future::join_all(compactions).await;
     assert_eq!(answers.iter().filter(|answer| answer.is_ok()).count(), 1);
+}
+
+#[tokio::test]
+async fn on_a_low_disk_a_member_can_be_replaced_or_removed_but_not_updated() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    write(node).await.expect("a write");
+    set_measured(&cluster, mib(20));
+    let member = NewMember { peer_addr: "127.0.0.1:1".into(), replaces: 1, ..NewMember::default() };
+    let id = node.change_members(MemberChange::Add(member), false, within(SOON)).await.expect("added").id;
+    eventually("the member is listed", || (node.members().len() == 2).then_some(())).await;
+    let update = MemberChange::Update { id, peer_addr: "127.0.0.1:2".into(), client_addr: String::new() };
+    let updated = node.change_members(update, false, within(SOON)).await.map(drop);
+    assert!(is_refused_for(1)(&updated), "{updated:?}");
+    set_measured(&cluster, mib(1));
+    node.change_members(MemberChange::Remove(id), false, within(SOON)).await.expect("removed");
 }

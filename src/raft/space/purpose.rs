@@ -5,7 +5,9 @@
 //! | adds data, or is large | the reserve | an eighth of it, at most 16 MiB |
 //! | is small, and deletes, revokes a lease, or changes nothing | half of it, at most 64 MiB | the same eighth |
 //! | is certain to compact more history, or expires leases | a quarter of it, at most 32 MiB | the same eighth |
-//! | is internal to Raft: a leader's first entry, or a membership | nothing | nothing |
+//! | updates, demotes or upgrades members | the same half | nothing |
+//! | adds a member, or records the addresses that it announces | the same eighth | nothing |
+//! | is a leader's first entry, or promotes or removes a member | nothing | nothing |
 //!
 //! A follower stores whatever the leader has accepted, because it cannot skip an entry: if it refused
 //! a delete, the compaction after it could not free any space. Followers therefore need less free
@@ -36,7 +38,7 @@ const EIGHTH_BYTES_MAX: u64 = 16 << 20;
 pub enum Purpose {
     /// Raft needs the entry to establish a leader or change the membership.
     Lead,
-    /// A follower is storing an entry that the leader has already accepted.
+    /// A follower is storing an entry that the leader has already accepted, or a member is joining.
     Follow,
     /// The entry frees space. The number of such entries is bounded by the amount of data to remove.
     Reclaim,
