@@ -16,6 +16,7 @@ use super::{
 };
 
 /// `shutdown_timeout` divided by this value is the time reserved for stopping Raft and syncing the disk.
+/// The second half of that time is for the sync alone.
 const RESERVED_FRACTION: u32 = 4;
 /// The minimum time to wait for a new leader during a handover. The election involves disk syncs, however
 /// short the election timeout is.
@@ -35,12 +36,13 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// [`Error::Stopped`] if Raft or the log did not close cleanly. Acknowledged writes are safe,
-    /// and the member recovers at its next start.
+    /// [`Error::Stopped`] if Raft or the log did not close cleanly, or the disk was not synced in time.
+    /// Acknowledged writes are safe, and the member recovers at its next start.
     pub async fn shutdown(&self) -> Result<(), Error> {
         let (node, timeout) = (&self.inner, self.inner.config.shutdown_timeout);
         let deadline = Instant::now() + timeout;
         let drained_by = deadline - timeout / RESERVED_FRACTION;
+        let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
         node.lifecycle.set_unready();
         node.watches.close(Error::ShuttingDown);
         if let Err(error) = node.hand_over(None, drained_by).await {
@@ -54,9 +56,11 @@ impl Node {
             warn!("some requests are still running: their callers will not learn the outcome");
         }
         node.lifecycle.stop();
-        node.stop_raft(deadline).await?;
-        let _ = timeout_at(deadline, node.lifecycle.stopped()).await;
-        node.sync().await?;
+        node.stop_raft(stopped_by).await?;
+        let _ = timeout_at(stopped_by, node.lifecycle.stopped()).await;
+        let synced = timeout_at(deadline, node.sync()).await;
+        synced
+            .map_err(|_| Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()))??;
         info!("member has stopped");
         Ok(())
     }

@@ -382,6 +382,16 @@ fn abandoned_hashes_leave_a_turn_for_ranges() {
     });
 }
 
+#[test]
+fn a_shutdown_does_not_wait_forever_for_the_disk() {
+    with_few_threads(async {
+        let cluster = Cluster::start(1, |config| config.shutdown_timeout = Duration::from_millis(100)).await;
+        let _blocked = BlockedThreads::new().await;
+        let stopped = tokio::time::timeout(SOON, cluster.nodes[0].shutdown()).await.expect("in time");
+        assert!(matches!(stopped, Err(Error::Stopped(_))), "{stopped:?}");
+    });
+}
+
 /// Writes `kib` values of 1 KiB.
 async fn fill(node: &Node, kib: usize) {
     for _ in 0..kib {
