@@ -520,3 +520,10 @@ async fn old_history_is_compacted_automatically() {
     let read = node.range_with(get("k"), Consistency::from(Level::Linearizable), within(SOON)).await;
     assert_eq!(read.expect("a read").result.count, 1);
 }
+
+#[test]
+fn automatic_compaction_is_on_by_default() {
+    for config in [Config::default(), Config::standalone("data")] {
+        assert_eq!(config.history_kept, Duration::from_secs(3600));
+    }
+}
