@@ -82,6 +82,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
         }
         was_low = low.is_some();
         if was_low {
+            node.snapshots.speed_up();
             node.purge_log().await;
             if handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL) && node.should_not_lead() {
                 handed_over = Some(Instant::now());
@@ -165,6 +166,11 @@ impl Inner {
         if let Some(file) = existing()? {
             return Ok(file);
         }
+        let _throttle = self.snapshots.throttle();
+        // If either happens later, the disk check or the shutdown ends the throttling.
+        if self.space.measured_shortage().is_some() || !self.lifecycle.is_ready() {
+            self.snapshots.speed_up();
+        }
         let mut checked = None;
         loop {
             // Each new snapshot changes the free space. A snapshot in progress is covered by the previous
@@ -176,7 +182,6 @@ impl Inner {
                 measured.map_err(|error| Error::NotReady(format!("it cannot measure its disk: {error}")))?;
                 self.space.check_snapshot(size).map_err(|shortage| shortage.on(self.config.id))?;
                 checked = Some(newest);
-                self.snapshots.write_next_gently();
             }
             // Raft ignores this while it is taking another snapshot, which may be too old.
             let triggered = self.raft.trigger().snapshot().await;

@@ -21,7 +21,7 @@ const RESERVED_FRACTION: u32 = 4;
 /// The minimum time to wait for a new leader during a handover. The election involves disk syncs, however
 /// short the election timeout is.
 const HANDOVER_MIN: Duration = Duration::from_secs(1);
-/// How often to check whether requests are still running.
+/// How often to check whether requests or snapshots are still running.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Node {
@@ -44,6 +44,7 @@ impl Node {
         let drained_by = deadline - timeout / RESERVED_FRACTION;
         let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
         node.lifecycle.set_unready();
+        node.snapshots.speed_up();
         node.watches.close(Error::ShuttingDown);
         if let Err(error) = node.hand_over(None, drained_by).await {
             info!(%error, "leadership was not handed over");
@@ -61,6 +62,10 @@ impl Node {
         let synced = timeout_at(deadline, node.sync()).await;
         synced
             .map_err(|_| Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()))??;
+        // Raft does not wait for a running snapshot, which keeps the state's files open.
+        while node.snapshots.is_writing() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
         info!("member has stopped");
         Ok(())
     }

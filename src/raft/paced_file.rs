@@ -6,13 +6,14 @@
 use std::{
     fs::File,
     io::{self, Write},
+    sync::atomic::{AtomicBool, Ordering},
     thread,
     time::Instant,
 };
 
 /// Limits the disk bandwidth and CPU time used to write a file.
 #[derive(Clone, Copy)]
-pub struct Pace {
+struct Pace {
     /// The number of bytes written between syncs.
     step_bytes: usize,
     /// The pause after a step, as a multiple of the step's duration.
@@ -21,30 +22,32 @@ pub struct Pace {
 
 impl Pace {
     /// Full speed, for a snapshot that must keep up with the log.
-    pub const FULL: Pace = Pace { step_bytes: 8 << 20, pause_factor: 0 };
+    const FULL: Pace = Pace { step_bytes: 8 << 20, pause_factor: 0 };
     /// A throttled pace, for a snapshot that is not urgent.
-    pub const GENTLE: Pace = Pace { step_bytes: 512 << 10, pause_factor: 3 };
+    const GENTLE: Pace = Pace { step_bytes: 512 << 10, pause_factor: 3 };
 }
 
 /// A file that is synced in steps. The caller must sync the last step.
-pub struct PacedFile {
+pub struct PacedFile<'a> {
     file: File,
-    pace: Pace,
+    /// Selects the pace. It can change while the file is being written.
+    is_gentle: &'a AtomicBool,
     unsynced_bytes: usize,
     step_began: Instant,
 }
 
-impl PacedFile {
-    pub fn new(file: File, pace: Pace) -> PacedFile {
-        PacedFile { file, pace, unsynced_bytes: 0, step_began: Instant::now() }
+impl<'a> PacedFile<'a> {
+    pub fn new(file: File, is_gentle: &'a AtomicBool) -> Self {
+        PacedFile { file, is_gentle, unsynced_bytes: 0, step_began: Instant::now() }
     }
 }
 
-impl Write for PacedFile {
+impl Write for PacedFile<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.unsynced_bytes >= self.pace.step_bytes {
+        let pace = if self.is_gentle.load(Ordering::Relaxed) { Pace::GENTLE } else { Pace::FULL };
+        if self.unsynced_bytes >= pace.step_bytes {
             self.file.sync_data()?;
-            thread::sleep(self.step_began.elapsed() * self.pace.pause_factor);
+            thread::sleep(self.step_began.elapsed() * pace.pause_factor);
             (self.unsynced_bytes, self.step_began) = (0, Instant::now());
         }
         self.file.write(bytes).inspect(|written| self.unsynced_bytes += written)
@@ -52,5 +55,24 @@ impl Write for PacedFile {
 
     fn flush(&mut self) -> io::Result<()> {
         self.file.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gentle_file_can_be_sped_up() -> io::Result<()> {
+        let is_gentle = AtomicBool::new(true);
+        let mut file = PacedFile::new(tempfile::tempfile()?, &is_gentle);
+        let step = vec![0; Pace::GENTLE.step_bytes];
+        file.write_all(&step)?;
+        file.write_all(&step)?;
+        assert_eq!(file.unsynced_bytes, step.len());
+        is_gentle.store(false, Ordering::Relaxed);
+        file.write_all(&step)?;
+        assert_eq!(file.unsynced_bytes, 2 * step.len());
+        Ok(())
     }
 }

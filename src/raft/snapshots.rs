@@ -16,6 +16,7 @@ use std::{
     thread,
 };
 
+use parking_lot::RwLock;
 use quorate_store::{
     atomic_file::sync_dir,
     state::{
@@ -29,7 +30,7 @@ use tracing::error;
 
 use super::{
     codec::{self, raft_log_id},
-    paced_file::{Pace, PacedFile},
+    paced_file::PacedFile,
     types::{SnapshotMeta, StoredMembership},
 };
 
@@ -150,7 +151,18 @@ pub struct SnapshotStore {
     dir: PathBuf,
     next: AtomicU64,
     needs_replacement: AtomicBool,
-    is_next_gentle: AtomicBool,
+    is_gentle: AtomicBool,
+    /// Each snapshot holds a read lock while it is being written.
+    writing: RwLock<()>,
+}
+
+/// Returns snapshots to full speed when it is dropped.
+pub struct Throttle<'a>(&'a SnapshotStore);
+
+impl Drop for Throttle<'_> {
+    fn drop(&mut self) {
+        self.0.speed_up();
+    }
 }
 
 impl SnapshotStore {
@@ -161,7 +173,8 @@ impl SnapshotStore {
             dir,
             next: AtomicU64::new(0),
             needs_replacement: AtomicBool::new(false),
-            is_next_gentle: AtomicBool::new(false),
+            is_gentle: AtomicBool::new(false),
+            writing: RwLock::new(()),
         };
         for path in store.files(UNFINISHED)? {
             fs::remove_file(path)?;
@@ -191,9 +204,21 @@ impl SnapshotStore {
         self.dir.join(format!("{number}{UNFINISHED}"))
     }
 
-    /// Throttles the next snapshot to minimize its impact on clients.
-    pub fn write_next_gently(&self) {
-        self.is_next_gentle.store(true, Ordering::Relaxed);
+    /// Throttles snapshots to minimize their impact on clients, until the guard is dropped or
+    /// [`SnapshotStore::speed_up`] is called.
+    pub fn throttle(&self) -> Throttle<'_> {
+        self.is_gentle.store(true, Ordering::SeqCst);
+        Throttle(self)
+    }
+
+    /// Ends the throttling, also for a snapshot that is being written.
+    pub fn speed_up(&self) {
+        self.is_gentle.store(false, Ordering::SeqCst);
+    }
+
+    /// Whether a snapshot is being written.
+    pub fn is_writing(&self) -> bool {
+        self.writing.is_locked()
     }
 
     /// Writes and publishes a snapshot of `pinned`, whose last applied entry is `last`.
@@ -203,10 +228,10 @@ impl SnapshotStore {
     /// the snapshot.
     pub fn write(&self, pinned: &PinnedSnapshot, last: LogId) -> io::Result<SnapshotFile> {
         let path = self.temporary_path();
-        let pace = if self.is_next_gentle.swap(false, Ordering::Relaxed) { Pace::GENTLE } else { Pace::FULL };
+        let _writing = self.writing.read();
         let write = || -> io::Result<()> {
             pinned.flush().map_err(io::Error::other)?;
-            let mut out = PacedFile::new(File::create(&path)?, pace);
+            let mut out = PacedFile::new(File::create(&path)?, &self.is_gentle);
             pinned.write(&mut out).map(drop).map_err(io::Error::other)
         };
         let published = write().and_then(|()| self.publish(&path, last));
@@ -470,5 +495,15 @@ mod tests {
         assert_eq!(applied_after_a_kill(&state), None, "control: the state is not flushed yet");
         open(&dir).write(&machine.pin(), at(1, 0)).expect("a snapshot");
         assert_eq!(applied_after_a_kill(&state), Some(0));
+    }
+
+    #[test]
+    fn a_cancelled_backup_does_not_throttle_later_snapshots() {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let store = open(&dir);
+        let throttle = store.throttle();
+        assert!(store.is_gentle.load(Ordering::SeqCst));
+        drop(throttle);
+        assert!(!store.is_gentle.load(Ordering::SeqCst));
     }
 }
