@@ -201,12 +201,15 @@ impl Inner {
 /// A snapshot that might not fit on the disk is postponed, because a full disk would stop this member.
 pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> String {
     check_newest_snapshot(node.snapshots.clone()).await;
-    let (mut taken_at, mut is_waiting) = (0, false);
+    let mut is_waiting = false;
     loop {
         sleep(CHECK_INTERVAL).await;
-        let applied = applied_bytes.load(Ordering::Relaxed);
+        // Raft ignores the trigger while it is taking a snapshot.
+        if node.snapshots.is_writing() {
+            continue;
+        }
+        let log_bytes = applied_bytes.load(Ordering::Relaxed);
         let last_size = node.snapshots.newest().ok().flatten().map_or(0, |file| file.size());
-        let log_bytes = applied - taken_at;
         let must_replace = node.snapshots.needs_replacement() && node.state.view().applied.is_some();
         let due = node.config.snapshot_log_bytes.max(last_size);
         let due = if node.space.low().is_some() { due.min(LOW_LOG_BYTES) } else { due };
@@ -223,7 +226,7 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
             continue;
         }
         info!(log_bytes, last_size, "taking a snapshot");
-        (taken_at, is_waiting) = (applied, false);
+        is_waiting = false;
         if let Err(fatal) = node.raft.trigger().snapshot().await {
             return fatal.to_string();
         }

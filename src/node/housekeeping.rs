@@ -42,8 +42,7 @@ const COMPACTION_BYTES_LAGGING: usize = 256 << 10;
 const HOLD_MAX: Duration = Duration::from_secs(60);
 
 impl Inner {
-    /// Starts the background tasks. `applied_bytes` counts the command bytes applied since the last
-    /// snapshot taken before startup.
+    /// Starts the background tasks. `applied_bytes` counts the bytes applied since the last snapshot.
     pub fn spawn_housekeeping(self: &Arc<Self>, compactor: Compactor, applied_bytes: Arc<AtomicU64>) {
         let lifecycle = &self.lifecycle;
         lifecycle.spawn("staleness bounds", renew_staleness_bound(self.clone()));

@@ -126,7 +126,7 @@ impl Applier {
         self.writer.lock().progress.subscribe()
     }
 
-    /// Counts the bytes of applied commands.
+    /// Counts the bytes that were applied since this member last began a snapshot.
     pub fn applied_bytes(&self) -> Arc<AtomicU64> {
         self.writer.lock().applied_bytes.clone()
     }
@@ -293,7 +293,9 @@ impl RaftStateMachine<TypeConfig> for Applier {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder { pinned: Some(self.writer.lock().machine.pin()), snapshots: self.snapshots.clone() }
+        let writer = self.writer.lock();
+        writer.applied_bytes.store(0, Ordering::Relaxed);
+        SnapshotBuilder { pinned: Some(writer.machine.pin()), snapshots: self.snapshots.clone() }
     }
 
     /// Replaces the state with a snapshot. At startup, openraft calls this if this member's own

@@ -214,3 +214,16 @@ async fn on_a_low_disk_a_member_can_be_replaced_or_removed_but_not_updated() {
     set_measured(&cluster, mib(1));
     node.change_members(MemberChange::Remove(id), false, within(SOON)).await.expect("removed");
 }
+
+#[tokio::test]
+async fn the_next_snapshot_is_due_relative_to_the_last_one_that_began() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    fill(node, 4).await;
+    let counter =
+        node.inner.raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.applied_bytes())));
+    let applied_bytes: Arc<AtomicU64> = counter.await.expect("raft runs");
+    assert!(applied_bytes.load(Ordering::Relaxed) >= 4 << 10);
+    node.inner.open_snapshot(0).await.expect("a snapshot");
+    assert!(applied_bytes.load(Ordering::Relaxed) < 1 << 10);
+}
