@@ -48,6 +48,9 @@ const KEEPALIVE: Duration = Duration::from_millis(500);
 /// How long a client may leave a part unread. An abandoned backup would keep others from starting.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(60);
 
+/// The lowest rate at which a client must read. It may fall behind this rate by [`UNREAD_TIME_MAX`].
+const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
+
 /// The retry delay suggested to a rejected client.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
@@ -56,7 +59,7 @@ pub type BackupStream = Pin<Box<dyn Stream<Item = Result<Bytes, Error>> + Send>>
 
 /// The running backup and the results of periodic backups.
 pub struct Backups {
-    /// The running backup holds the only permit.
+    /// A requested backup holds the only permit. Periodic backups need none, so clients cannot prevent them.
     turn: Arc<Semaphore>,
     scheduled: Mutex<ScheduledBackups>,
 }
@@ -78,7 +81,8 @@ impl Node {
     /// Streams this member's state as a backup file. The backup is taken at a single revision, no older than
     /// the one in the header. Parts are empty while the member prepares the file.
     ///
-    /// The timeout applies to each part, not to the whole backup.
+    /// The timeout applies to each part, not to the whole backup. The backup fails if the caller falls a minute
+    /// behind a rate of 128 KiB per second.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node, mut file: std::fs::File)
@@ -97,18 +101,28 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::NoSpace`] if a snapshot might not fit on this member's disk. [`Error::Overloaded`] while
-    /// another backup is running, because each backup can pin a whole snapshot on disk.
+    /// another caller's backup is running, because each backup can pin a whole snapshot on disk.
     pub async fn backup(
         &self,
         consistency: Consistency,
         options: CallOptions,
     ) -> Result<(Header, Evidence, BackupStream), Error> {
-        let node = &self.inner;
-        let turn = node.backups.turn.clone().try_acquire_owned().map_err(|_| Error::Overloaded {
+        let turn = self.inner.backups.turn.clone().try_acquire_owned().map_err(|_| Error::Overloaded {
             what: "backups of a member at the same time".to_owned(),
             limit: 1,
             retry_after: RETRY_AFTER,
         })?;
+        self.start_backup(consistency, options, Some(turn)).await
+    }
+
+    /// Starts a backup, which holds `turn` until it ends.
+    async fn start_backup(
+        &self,
+        consistency: Consistency,
+        options: CallOptions,
+        turn: Option<OwnedSemaphorePermit>,
+    ) -> Result<(Header, Evidence, BackupStream), Error> {
+        let node = &self.inner;
         let call = self.begin(options);
         let part_timeout = call.left();
         let _permit = node.admission.read(&call)?;
@@ -128,14 +142,19 @@ impl Node {
     }
 }
 
-/// Produces the parts in a separate task, which also detects when the client stops reading.
+/// Produces the parts in a separate task, which also detects when the client reads too slowly.
 fn read_ahead(parts: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) -> BackupStream {
     let (sender, received) = mpsc::channel(1);
     let producing = tokio::spawn(async move {
         let mut parts = pin!(parts);
+        let mut patience = UNREAD_TIME_MAX;
         while let Some(part) = parts.next().await {
-            match timeout(UNREAD_TIME_MAX, sender.send(part)).await {
-                Ok(Ok(())) => {}
+            let bytes = part.as_ref().map_or(0, Bytes::len) as u64;
+            let earned = Duration::from_millis(bytes * 1000 / BYTES_PER_SECOND_MIN);
+            patience = UNREAD_TIME_MAX.min(patience + earned);
+            let began = Instant::now();
+            match timeout(patience, sender.send(part)).await {
+                Ok(Ok(())) => patience = patience.saturating_sub(began.elapsed()),
                 // The client has disconnected.
                 Ok(Err(_)) => break,
                 Err(_) => return Err(Error::deadline("the client to read the backup")),
@@ -157,7 +176,7 @@ struct Backup {
     source: Source,
     /// The newest revision that this backup has seen, and when it was first seen.
     last_write: (Revision, Instant),
-    _turn: OwnedSemaphorePermit,
+    _turn: Option<OwnedSemaphorePermit>,
 }
 
 enum Source {
@@ -212,4 +231,26 @@ fn read_part(file: &File) -> io::Result<Bytes> {
     let mut part = Vec::new();
     file.take(PART_BYTES).read_to_end(&mut part)?;
     Ok(part.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Reads a backup of 100 parts, and pauses after each.
+    async fn read_with_pauses(pause: Duration) -> Result<(), Error> {
+        let part = Bytes::from(vec![0; PART_BYTES as usize]);
+        let mut parts = read_ahead(stream::repeat(part).take(100).map(Ok));
+        while parts.next().await.transpose()?.is_some() {
+            sleep(pause).await;
+        }
+        Ok(())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_client_that_barely_reads_loses_its_backup() {
+        read_with_pauses(Duration::from_secs(3)).await.expect("control: a slow link");
+        let ended = read_with_pauses(Duration::from_secs(59)).await;
+        assert!(matches!(ended, Err(Error::Deadline { .. })), "{ended:?}");
+    }
 }
