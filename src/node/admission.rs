@@ -183,8 +183,8 @@ impl Admission {
         call.within("its turn among the writes with ranges", self.range_writes.next(call.origin)).await
     }
 
-    /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so that
-    /// the leader can tell whether the next one frees any space.
+    /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so
+    /// that the leader can tell whether the next one frees any space.
     ///
     /// # Errors
     /// `Deadline`. Nothing was written.

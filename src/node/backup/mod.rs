@@ -81,8 +81,8 @@ impl Node {
     /// Streams this member's state as a backup file. The backup is taken at a single revision, no older than
     /// the one in the header. Parts are empty while the member prepares the file.
     ///
-    /// The timeout applies to each part, not to the whole backup. The backup fails if the caller falls a minute
-    /// behind a rate of 128 KiB per second.
+    /// The timeout applies to each part, not to the whole backup. The backup fails if the caller falls a
+    /// minute behind a rate of 128 KiB per second.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node, mut file: std::fs::File)

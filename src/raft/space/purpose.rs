@@ -4,7 +4,7 @@
 //! |---|---|---|
 //! | adds data, or is large | the reserve | an eighth of it, at most 16 MiB |
 //! | is small, and deletes, revokes a lease, or changes nothing | half of it, at most 64 MiB | the same eighth |
-//! | is certain to compact more history, or expires leases | a quarter of it, at most 32 MiB | the same eighth |
+//! | compacts more history, or expires leases | a quarter of it, at most 32 MiB | the same eighth |
 //! | updates, demotes or upgrades members | the same half | nothing |
 //! | adds a member, or records the addresses that it announces | the same eighth | nothing |
 //! | is a leader's first entry, or promotes or removes a member | nothing | nothing |
