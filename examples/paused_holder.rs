@@ -118,7 +118,7 @@ async fn demonstrate() -> Result<(), Box<dyn Error>> {
     let client = Client::connect(cluster.endpoints.clone())?;
     let endpoints = cluster.endpoints.join(",");
     let unguarded = pause_first_worker(&client, UNGUARDED, &endpoints).await?;
-    println!("  the balance is {unguarded}: the 50 of worker 2 are lost, and no worker noticed\n");
+    println!("  the balance is {unguarded}: worker 2's deposit of 50 is lost, and no worker noticed\n");
     let guarded = pause_first_worker(&client, GUARDED, &endpoints).await?;
     println!("  the balance is {guarded}: nothing is lost, and worker 1 knows that it must start again");
     assert_eq!((unguarded, guarded), (110, 150));

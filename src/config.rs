@@ -287,7 +287,7 @@ impl Config {
             }
             for address in [&addr.peer, &addr.client].into_iter().filter(|address| !address.is_empty()) {
                 if let Some(other) = taken.insert(address, id) {
-                    return Err(format!("address {address} is given to member {other} and to member {id}"));
+                    return Err(format!("address {address} is used by both member {other} and member {id}"));
                 }
             }
         }
@@ -296,10 +296,10 @@ impl Config {
 
     fn check_join(&self) -> Result<(), String> {
         if self.id != 0 || !self.members.is_empty() {
-            return Err("a member that joins a cluster gets its id there: leave out id and members".into());
+            return Err("the cluster assigns the id of a joining member: omit id and members".into());
         }
         if let Some(address) = self.join.iter().find(|address| !address.contains(':')) {
-            return Err(format!("join has the address {address:?}, which is not of the form host:port"));
+            return Err(format!("join address {address:?} is not of the form host:port"));
         }
         match self.advertise_peer.contains(':') {
             true => Ok(()),
@@ -394,7 +394,10 @@ impl Config {
             ));
         }
         if self.lease(self.promise()).is_zero() {
-            return Err(format!("lease_margin is {:?}: it leaves nothing of the lease", self.lease_margin));
+            return Err(format!(
+                "lease_margin is {:?}: it must be shorter than the lease",
+                self.lease_margin
+            ));
         }
         let largest = self.limits.value_bytes_max.saturating_add(self.limits.key_bytes_max);
         if self.limits.request_bytes_max < largest {

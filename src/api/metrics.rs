@@ -82,11 +82,11 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Figur
     let pending = status.last_log_index.saturating_sub(status.commit_index);
     let mut gauges: Vec<Figure> = vec![
         ("quorate_ready", "1 if the member can serve linearizable reads", None, flag(status.ready)),
-        ("quorate_is_leader", "1 if the member leads", None, flag(status.role == MemberRole::Leader)),
+        ("quorate_is_leader", "1 if the member is the leader", None, flag(status.role == MemberRole::Leader)),
         ("quorate_has_leader", "1 if the member knows a leader", None, flag(status.leader_id.is_some())),
         ("quorate_term", "The current term: it grows with each election", None, status.header.term as f64),
         ("quorate_revision", "The newest revision of the state", None, status.header.revision as f64),
-        ("quorate_compact_revision", "The oldest revision to read", None, status.compact_revision as f64),
+        ("quorate_compact_revision", "The oldest readable revision", None, status.compact_revision as f64),
         ("quorate_keys", "The number of keys", None, status.keys as f64),
         ("quorate_log_first_index", "The first entry in the log", None, status.first_log_index as f64),
         ("quorate_log_last_index", "The last entry in the log", None, status.last_log_index as f64),
@@ -95,33 +95,33 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Figur
         ("quorate_disk_free", "The free disk space", bytes.clone(), status.free_disk_bytes as f64),
         (
             "quorate_disk_low",
-            "1 if writes that add data lack disk space",
+            "1 if disk space is too low for writes that add data",
             None,
             flag(status.low_space.is_some()),
         ),
-        ("quorate_client_connections", "The connections of clients", None, connections.count() as f64),
+        ("quorate_client_connections", "The number of client connections", None, connections.count() as f64),
         ("quorate_client_connections_max", "The limit on connections", None, connections.max() as f64),
-        ("quorate_client_memory", "The memory that calls hold", bytes.clone(), memory.held() as f64),
-        (
-            "quorate_client_memory_max",
-            "The limit on the memory of calls",
-            bytes.clone(),
-            memory.bytes_max() as f64,
-        ),
+        ("quorate_client_memory", "The memory used by calls", bytes.clone(), memory.held() as f64),
+        ("quorate_client_memory_max", "The memory limit for calls", bytes.clone(), memory.bytes_max() as f64),
         ("quorate_is_learner", "1 if the member has no vote", None, flag(status.role == MemberRole::Learner)),
         ("quorate_log_format", "The log format that the cluster writes", None, status.log_format.into()),
         ("quorate_entries_pending", "The log entries that are not committed", None, pending as f64),
         ("quorate_leases", "The number of leases and sessions", None, status.leases as f64),
         ("quorate_watches", "The number of open watches", None, status.watches as f64),
-        ("quorate_watch_memory", "The memory of unsent events", bytes.clone(), status.watch_bytes as f64),
-        ("quorate_session_memory", "The memory of sessions", bytes.clone(), status.session_bytes as f64),
+        (
+            "quorate_watch_memory",
+            "The memory used by unsent events",
+            bytes.clone(),
+            status.watch_bytes as f64,
+        ),
+        ("quorate_session_memory", "The memory used by sessions", bytes.clone(), status.session_bytes as f64),
         ("process_max_fds", "The limit on open file descriptors", None, descriptors_max as f64),
         ("quorate_uptime", "The time since the member started", seconds.clone(), status.uptime.as_secs_f64()),
         ("process_resident_memory", "The memory of the process", bytes, usage.resident_bytes),
         ("process_open_fds", "The open file descriptors of the process", None, usage.descriptors),
     ];
     gauges.extend(status.backups.completed_at_ms.map(|unix_ms| {
-        let help = "When the member completed its last periodic backup, since 1970";
+        let help = "When the member completed its last periodic backup, in Unix time";
         ("quorate_backup_completed_time", help, Some(Unit::Seconds), unix_ms as f64 / 1000.0)
     }));
     gauges.extend(status.leader_contact_age.map(|age| {
@@ -209,7 +209,7 @@ impl Figures {
         for (kind, load) in load() {
             figure.encode_family(&[("kind", kind)])?.encode_gauge(&load.in_progress)?;
         }
-        let help = "The limit on requests in progress, which follows the time that they take";
+        let help = "The limit on requests in progress, which adapts to their latency";
         let mut figure = encoder.encode_descriptor("quorate_requests_max", help, None, MetricType::Gauge)?;
         for (kind, load) in load() {
             figure.encode_family(&[("kind", kind)])?.encode_gauge(&load.limit)?;

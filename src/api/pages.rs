@@ -112,7 +112,7 @@ async fn answer(request: &Parts, node: &Node, connections: &Connections, etcd: &
             let page = gateway::page(etcd, path, request.uri.query().unwrap_or_default()).await;
             page.unwrap_or_else(|| {
                 let known = "/livez, /readyz, /metrics, /health and /version";
-                text(StatusCode::NOT_FOUND, format!("no page {path}: there are {known}\n"))
+                text(StatusCode::NOT_FOUND, format!("no page {path}: try {known}\n"))
             })
         }
     }

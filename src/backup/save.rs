@@ -28,7 +28,7 @@ pub enum SaveError {
     #[error(transparent)]
     Receive(#[from] Error),
     /// The backup failed verification.
-    #[error("the member has sent a damaged backup: {0}")]
+    #[error("the member sent a damaged backup: {0}")]
     Damaged(#[from] SnapshotError),
     /// The backup could not be written to its location.
     #[error(transparent)]

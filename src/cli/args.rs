@@ -100,7 +100,7 @@ where
 {
     let value = move |name: String| values.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
     PossibleValuesParser::new(values.map(|(name, _)| name))
-        .try_map(move |name| value(name).ok_or("this name is unknown"))
+        .try_map(move |name| value(name).ok_or("unknown name"))
 }
 
 /// Parses the id of a lease. Scripts that read JSON numbers as doubles may print it with a `.0`.

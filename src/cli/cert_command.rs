@@ -114,7 +114,7 @@ impl FileArgs {
     /// Signs a certificate with the CA.
     fn sign(&self, name: &str, mut params: CertificateParams) -> Made {
         if name.is_empty() || name == CA || name.contains('/') || name.ends_with("-key") {
-            return Err(format!("{name:?} cannot name a file: choose another name").into());
+            return Err(format!("{name:?} is not a valid file name: choose another name").into());
         }
         let ca_key = self.key_path(CA);
         if !ca_key.exists() {

@@ -27,10 +27,10 @@ Without --id, --member and --join it starts a cluster of one member on 127.0.0.1
 
 Every option under Configuration, TLS, Timing, Storage, Backups and Limits is also a field of the TOML \
 file and a QUORATE_* variable. Precedence: options, variables, file, defaults. On SIGTERM or SIGINT the \
-member hands over leadership and stops; a second signal ends it immediately.
+member hands over leadership and stops; a second signal terminates it immediately.
 
 To add a member to a running cluster, start it with --join and the address of any member. The cluster \
-assigns its id, and gives it a vote once it has caught up. The same command restarts it later.
+assigns its id, and promotes it to voter once it has caught up. The same command restarts it later.
 
 Exit codes: 0 stopped by a signal, 2 invalid configuration, 3 failed to start or failed while \
 running, 4 removed from the cluster.
@@ -105,7 +105,7 @@ Write one statement per line, or separate statements by semicolons. # starts a c
   then del KEYS [prev]
   else …                          the same operations, applied if a condition fails
 
-KEYS is KEY, prefix KEY, or range KEY END. Quote text that contains blanks or symbols:
+KEYS is KEY, prefix KEY, or range KEY END. Quote text that contains spaces or symbols:
   \"a b\", \"line\\n\", \"\\xff\".
 With --json the transaction is a JSON object, which may also contain nested transactions. Exit \
 code 1 if a condition failed.
@@ -193,7 +193,7 @@ Examples:
 pub(super) const OBSERVE: &str = "\
 Prints one line for the current leader and one for each change of leader or value, in order: \
 revision, token and value, or - if there is no leader; with -o json {\"revision\": …, \"leader\": \
-{…}}. Runs until a signal.
+{…}}. Runs until interrupted.
 
 Examples:
   quorate observe scheduler
@@ -215,8 +215,8 @@ the revisions (COMPACTED to REVISION) and times (FROM to TO) that can be restore
 file is damaged.
 
 FILE is a path or a URL: file:///…, or in a build with `--features cloud` also s3://BUCKET/…, gs://… \
-and az://…. Credentials come from the vendor's variables, such as AWS_ACCESS_KEY_ID. Members make \
-backups on their own with `quorate serve --backup-to URL`.
+and az://…. Credentials come from the vendor's variables, such as AWS_ACCESS_KEY_ID. Schedule \
+automatic backups with `quorate serve --backup-to URL`.
 
 Examples:
   quorate backup save monday.backup
@@ -232,7 +232,7 @@ to live. The data directory must be empty. Exit code 2 if it is not, or if the b
 
 --revision and --time restore the keys as they were earlier; `quorate backup inspect` prints the \
 possible values. While clients write, the time is recorded every 5 seconds, and less often in a long \
-history. The last record at or before TIME counts. Leases \
+history. The last record at or before TIME is used. Leases \
 have no history: those that have ended since are granted again for 60 seconds, with their keys.
 
 Examples:
@@ -245,12 +245,12 @@ Examples:
   quorate restore monday.backup --config member1.toml";
 
 pub(super) const RECOVER: &str = "\
-Only for a cluster that has lost a majority of its members for good. Stop the survivors, run this on each, \
+Only for a cluster that has lost a majority of its members permanently. Stop the survivors, run this on each, \
 and answer no: it prints the last entry of the member's log. Recover the member whose last entry has the \
 highest term, and among equal terms the highest index. Writes that it lacks are lost. The new cluster has \
 only this member, with its old id and addresses; others can join it. It gets a new cluster id, and \
 revisions far above the old ones, which are compacted. The other old members must never run again. The \
-former data stays in DIR/before-recovery.
+old data is kept in DIR/before-recovery.
 
 Examples:
   quorate recover --data-dir data
@@ -259,8 +259,8 @@ Examples:
 pub(super) const IMPORT: &str = "\
 Copies all keys at one revision, and then every later change. Leases keep their ids, and are renewed \
 while etcd has them. Run the command again to continue after an interruption. To switch over, stop \
-the clients of etcd, wait until the import has caught up, stop it, and point the clients at Quorate. \
-Revisions differ from those of etcd, so clients must start their watches again.
+the etcd clients, wait until the import has caught up, stop it, and point the clients at Quorate. \
+Revisions differ from those of etcd, so clients must restart their watches.
 
 Examples:
   quorate import --from-etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379";
@@ -291,7 +291,7 @@ Examples:
 
 pub(super) const MEMBER: &str = "\
 The leader makes one change at a time. It refuses a change that would leave the voters without a majority \
-that is reachable and up to date; --force makes it anyway. Exit code 1 if there is no member with this id.
+that is reachable and up to date; --force overrides this check. Exit code 1 if there is no member with this id.
 
 Examples:
   quorate member list
@@ -301,7 +301,7 @@ Examples:
   quorate member promote 5";
 
 pub(super) const TRANSFER_LEADER: &str = "\
-The new leader must be a voter that answers. Writes wait for a moment, but none is lost.
+The new leader must be a voter that answers. Writes pause briefly, but none is lost.
 
 Examples:
   quorate transfer-leader
@@ -326,7 +326,7 @@ Examples:
 pub(super) const CERT: &str = "\
 Each command writes NAME.pem and the private key NAME-key.pem, which only you can read. To renew a \
 certificate, run the command again: members and clients use the new file within a second. Keep \
-ca-key.pem off the members: whoever has it can make certificates that the cluster accepts.
+ca-key.pem off the members: anyone who has it can issue certificates that the cluster accepts.
 
 Example, for a member at 10.0.0.1 that clients also know as db1:
   quorate cert ca --dir certs

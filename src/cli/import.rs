@@ -63,8 +63,8 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
     };
     import.progress.clear();
     let (revision, key) = (import.position.revision, position::key(cluster));
-    note(format!("stopped at revision {revision} of etcd; run the command again to continue from there"));
-    note(format!("when all clients use Quorate, delete the position of the import: quorate del {key}"));
+    note(format!("stopped at etcd revision {revision}; run the command again to continue from there"));
+    note(format!("when all clients use Quorate, delete the import position: quorate del {key}"));
     ended.map(|()| ExitCode::SUCCESS)
 }
 
@@ -129,7 +129,7 @@ impl Import<'_> {
                 Ok(mut revisions) => loop {
                     match revisions.try_next().await {
                         Ok(Some((revision, changes))) => self.apply(revision, changes).await?,
-                        Ok(None) => break Error::NotReady("etcd has ended the watch".to_owned()),
+                        Ok(None) => break Error::NotReady("etcd closed the watch".to_owned()),
                         Err(error @ Error::Compacted { .. }) => return Err(error.into()),
                         Err(error) => break error,
                     }

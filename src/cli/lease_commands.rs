@@ -55,8 +55,8 @@ async fn revoke(context: &mut Context<'_>, id: LeaseId) -> Result<ExitCode, Fail
     let answer = context.client.revoke(id, context.options()).await?;
     let object = |revoked: Revoked| LeaseRevokeObject { deleted: revoked.deleted };
     context.print_write(answer, object, |context, answer| {
-        let (deleted, revision) = (answer.result.deleted, answer.header.revision);
-        writeln!(context.out, "revoked, {deleted} keys deleted, revision {revision}")
+        let (deleted, revision) = (count_keys(answer.result.deleted), answer.header.revision);
+        writeln!(context.out, "revoked, {deleted} deleted, revision {revision}")
     })?;
     Ok(ExitCode::SUCCESS)
 }
@@ -125,8 +125,12 @@ async fn ttl(context: &mut Context<'_>, id: LeaseId, keys_after: Option<Bytes>) 
 fn print_info(out: &mut dyn Write, info: &LeaseInfo) -> io::Result<()> {
     let kind = if info.session { "session" } else { "lease" };
     let LeaseInfo { id, ttl, remaining, key_count, .. } = info;
-    writeln!(out, "{kind} {id}: {remaining:.1?} left of {ttl:?}, {key_count} keys")?;
+    writeln!(out, "{kind} {id}: {remaining:.1?} left of {ttl:?}, {}", count_keys(*key_count))?;
     info.keys.iter().try_for_each(|key| writeln!(out, "{}", output::bytes(key)))
+}
+
+fn count_keys(count: u64) -> String {
+    if count == 1 { "1 key".to_owned() } else { format!("{count} keys") }
 }
 
 fn note_if_cut(LeaseInfo { keys, key_count, more, .. }: &LeaseInfo) {

@@ -123,7 +123,7 @@ fn inherited_pipe() -> io::Result<(PipeReader, PipeWriter)> {
 pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
     let mut starts = File::open(format!("/proc/self/fd/{}", args.start))?;
     if starts.read(&mut [0])? == 0 {
-        return Err(Failure::new(3, "the holder of the lock has died"));
+        return Err(Failure::new(3, "the lock holder died"));
     }
     close(args.start).map_err(io::Error::from)?;
     let (program, arguments) = args.command.split_first().ok_or_else(|| Failure::usage("no command"))?;
@@ -135,7 +135,7 @@ pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
 pub(super) async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     // Only the holder may terminate this process.
     let _ignored = Signals::all()?;
-    let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is no process group"))?;
+    let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is not a valid process group"))?;
     let reports = pipe::OpenOptions::new().open_receiver(format!("/proc/self/fd/{}", args.lifeline))?;
     let mut holder = Holder { reports, deadline: SystemClock.now() + args.ttl };
     holder.fails(args.ttl / TERM_FRACTION).await;

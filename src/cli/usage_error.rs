@@ -33,7 +33,7 @@ fn wants_json(args: &[OsString]) -> bool {
 /// Returns clap's message on one line, without the usage and the pointer to `--help`.
 fn one_line(error: &clap::Error) -> String {
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
-        return "no command is given".to_owned();
+        return "no command specified".to_owned();
     }
     let text = error.render().to_string();
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());

@@ -98,11 +98,11 @@ impl Watched {
         };
         tokio::select! {
             () = sleep(time_max) => {
-                error!(?time_max, "the process should have ended by now: ending it");
+                error!(?time_max, "shutdown timed out: forcing exit");
                 HUNG
             }
             signal = self.signals.next() => {
-                warn!(signal, "second signal: ending the process");
+                warn!(signal, "second signal: exiting immediately");
                 INTERRUPTED
             }
         }

@@ -201,7 +201,7 @@ impl Bootstrap {
         match present.iter().find(|peer| peer.initialized) {
             None => Ok(()),
             Some(peer) => Err(Error::Invalid(format!(
-                "data directory {} is new, but member {} says that cluster {} exists already: member {} \
+                "data directory {} is new, but member {} says that cluster {} already exists: member {} \
                  has lost its data and must not come back under its old id (docs/runbook.md, \
                  \"Wiped voter\"), or these addresses belong to another cluster",
                 self.dir.path().display(),
@@ -222,7 +222,7 @@ impl Bootstrap {
         match identify(&peers, id, &former).await {
             Some(member) if Some(member.cluster_id) == cluster_id && member.process != self.process => {
                 Err(Error::Invalid(format!(
-                    "member {id} still runs at {former}: never start a copy of its data directory"
+                    "member {id} is still running at {former}: never start a copy of its data directory"
                 )))
             }
             _ => Ok(()),

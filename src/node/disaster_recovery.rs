@@ -58,7 +58,7 @@ impl Survivor {
         dir.refuse_former_data()?;
         let identity = dir.stored_identity()?;
         let identity = identity
-            .ok_or_else(|| Error::Invalid(format!("{} has no data of a member", data_dir.display())))?;
+            .ok_or_else(|| Error::Invalid(format!("{} contains no member data", data_dir.display())))?;
         let config = Config { id: identity.node_id, log_store: identity.log_store, ..config };
         let recovered = recover(&Disks, &config, &dir, &identity).map_err(|error| error.explain(&dir))?;
         Ok(Survivor { config, identity, recovered, dir })

@@ -220,7 +220,7 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
         if let Err(shortage) = node.space.check_snapshot(size) {
             if !is_waiting {
                 let why = shortage.on(node.config.id);
-                warn!(%why, log_bytes, "no space for a snapshot: the log grows until there is");
+                warn!(%why, log_bytes, "no space for a snapshot: the log will grow until space is freed");
             }
             is_waiting = true;
             continue;

@@ -83,16 +83,16 @@ impl Inner {
     async fn end_leases(&self, leases: Vec<ExpiredLease>, term: u64) {
         while self.leading_term() == Some(term) {
             match self.propose_end(leases.clone(), term).await {
-                Ok(applied) => return debug!(outcome = ?applied.outcome, term, "leases have ended"),
+                Ok(applied) => return debug!(outcome = ?applied.outcome, term, "leases expired"),
                 Err(Attempt::NotAppended(error)) => {
-                    debug!(%error, term, "the end of leases was not proposed");
+                    debug!(%error, term, "cannot propose lease expiry");
                     self.deadlines.put_back(&leases);
                     return sleep(POLL_INTERVAL).await;
                 }
                 Err(Attempt::Final(_)) if Mutant::ExpiryOutcomeIgnored.is_on() => {
                     return self.deadlines.put_back(&leases);
                 }
-                Err(Attempt::Final(error)) => debug!(%error, term, "unknown whether leases have ended"),
+                Err(Attempt::Final(error)) => debug!(%error, term, "the outcome of lease expiry is unknown"),
             }
             sleep(POLL_INTERVAL).await;
         }

@@ -180,7 +180,7 @@ impl DataDir {
         }
         let moved = move_all(DATA.into_iter().chain([IDENTITY]), &former, &self.path);
         moved.and_then(|()| remove_dir(&former)).map_err(|error| {
-            Error::Invalid(format!("cannot move the former data back from {}: {error}", former.display()))
+            Error::Invalid(format!("cannot move the old data back from {}: {error}", former.display()))
         })
     }
 
@@ -259,7 +259,7 @@ impl DataDir {
     /// Adds recovery advice to an error caused by a full disk.
     pub fn explain(&self, why: String) -> String {
         match NO_SPACE.iter().any(|text| why.contains(text)) {
-            true => format!("disk full under {}: make space, then start again ({why})", self.path.display()),
+            true => format!("disk full under {}: free up space and restart ({why})", self.path.display()),
             false => why,
         }
     }

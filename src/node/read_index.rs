@@ -330,7 +330,7 @@ mod tests {
         );
         assert!(!two_are_a_quorum(&voters([&[1, 2, 3], &[1, 3, 4]]), [1, 2]), "2 is in one set only");
         assert!(!two_are_a_quorum(&voters([&[1, 2, 3]]), [1, 4]), "4 is a learner");
-        assert!(!two_are_a_quorum(&voters([&[1, 2, 3]]), [1, 1]), "one member is not two");
+        assert!(!two_are_a_quorum(&voters([&[1, 2, 3]]), [1, 1]), "a member must not be counted twice");
     }
 
     /// A fake leader that confirms one batch per permit and returns the batch number as the read index.

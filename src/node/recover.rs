@@ -141,8 +141,8 @@ fn check_space(dir: &DataDir) -> Result<(), String> {
     let free = dir.free_space().map_err(|e| format!("cannot read the free space under {dir_name}: {e}"))?;
     let check = |unit, free, needed| match free < needed {
         true => Err(format!(
-            "disk full under {dir_name}: {free} {unit} are free, a start needs {needed}: make space, then \
-             start again"
+            "disk full under {dir_name}: {free} {unit} are free, startup requires {needed}: free up space and \
+             restart"
         )),
         false => Ok(()),
     };
@@ -226,7 +226,7 @@ fn check_reaches(log: &dyn RaftLog, at: Option<LogId>, what: &str) -> Result<(),
     let LogState { vote, purged, last, .. } = log.state();
     let voted = vote.map_or(0, |vote| vote.term);
     if voted < at.term {
-        return lost(format!("the last vote in the log is of term {voted}"));
+        return lost(format!("the last vote in the log is from term {voted}"));
     }
     if last.is_none_or(|last| last.index < at.index) {
         return lost(end_of_log(last));

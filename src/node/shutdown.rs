@@ -145,7 +145,7 @@ impl Inner {
         if let Some(to) = to {
             voters.retain(|id| *id == to);
             if voters.is_empty() {
-                return Err(Error::Invalid(format!("member {to} is no voter, so it cannot lead")));
+                return Err(Error::Invalid(format!("member {to} is not a voter, so it cannot lead")));
             }
             // Raft refuses all requests until a new leader is elected, and a lagging candidate would lose the
             // election.

@@ -83,7 +83,7 @@ mod tests {
         assert!(staleness.kept.lock().len() <= KEPT_MAX);
         let age = |applied| staleness.staleness(at(1000), applied).map(|age| age.as_millis());
         assert_eq!(age(10), Some(1000), "the applied one is kept");
-        assert!(age(510).is_some_and(|age| (500..600).contains(&age)), "one from about then is kept");
+        assert!(age(510).is_some_and(|age| (500..600).contains(&age)), "one from around that time is kept");
         assert!(age(2000).is_some_and(|age| age < 100), "a new one is kept");
     }
 }

@@ -130,7 +130,7 @@ impl Node {
             stop: lifecycle.stopping(),
         };
         let serving = service.serve(listening.incoming);
-        lifecycle.spawn_last("listener for peers", serving.map(|()| Some("it has ended".to_owned())));
+        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it has ended".to_owned())));
         let starting = Starting { stores, env, config, dir, bootstrap, lifecycle: lifecycle.clone() };
         let node = starting.start_raft(&context).await;
         if node.is_err() {

@@ -75,9 +75,9 @@ impl Node {
             return Err(refusal.into());
         }
         let result = result(outcome).ok_or_else(|| match deduplicated {
-            true => {
-                Error::Invalid("this seq of the session was used for a request of another kind".to_owned())
-            }
+            true => Error::Invalid(
+                "this session already used this seq for a different kind of request".to_owned(),
+            ),
             false => Error::Protocol("the state machine returned the result of another request".to_owned()),
         })?;
         // The header reports the write's revision and index. This member's own state may be behind or ahead
@@ -148,7 +148,7 @@ impl Inner {
                 self.log.stages().record(Stage::Propose, began.elapsed());
                 Ok(applied)
             }
-            Response::Internal => Err(Attempt::Final(Error::Protocol("a command gave no result".into()))),
+            Response::Internal => Err(Attempt::Final(Error::Protocol("a command returned no result".into()))),
         }
     }
 

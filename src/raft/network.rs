@@ -228,7 +228,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 async fn check_rejected(snapshots: Arc<SnapshotStore>, file: SnapshotFile) {
     let checked = on_disk(move || snapshots.set_aside_if_damaged(&file, SnapshotFile::verify)).await;
     if let Err(error) = checked {
-        warn!(%error, "cannot read the snapshot that the receiver calls damaged");
+        warn!(%error, "cannot read the snapshot that the receiver reported as damaged");
     }
 }
 

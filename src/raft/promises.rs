@@ -53,7 +53,7 @@ impl Promises {
         received.insert(member, Received { promise, at: Instant::now() });
         if promise != self.own {
             let own = self.own;
-            warn!(member, ?promise, ?own, "election_timeout_max differs: leases rest on the shortest");
+            warn!(member, ?promise, ?own, "election_timeout_max differs: leases use the shortest");
         }
     }
 

@@ -54,7 +54,7 @@ fn listen_address(config: &Config) -> Option<ListenAddress> {
 
 /// Resolves the host name and binds the first available address.
 async fn bind_any(address: &str) -> io::Result<TcpSocket> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
     for address in lookup_host(address).await? {
         match bind_one(address) {
             Ok(socket) => return Ok(socket),

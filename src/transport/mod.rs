@@ -130,7 +130,7 @@ async fn accept<IO, F>(
             logged = Some(Instant::now());
             tracing::warn!(
                 failure,
-                "cannot accept a connection; similar failures are not logged for a while"
+                "cannot accept a connection; similar failures are temporarily suppressed"
             );
         }
     }

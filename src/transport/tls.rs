@@ -108,7 +108,7 @@ impl Acceptor {
     {
         if self.log.allows() {
             let client = io.connection.address.map(tracing::field::display);
-            tracing::warn!(client, %error, "refused a connection; similar failures are not logged for a while");
+            tracing::warn!(client, %error, "refused a connection; similar failures are temporarily suppressed");
         }
         // The client may have already closed the connection.
         let _ = io.shutdown().await;

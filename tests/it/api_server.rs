@@ -211,7 +211,7 @@ async fn a_large_deletion_cancels_a_watch_without_fragments_with_the_reason() {
     assert_eq!((limit.name.contains("without fragment"), limit.limit), (true, 4 << 20), "{limit:?}");
     assert!(limit.actual > 4 << 20, "{limit:?}");
     let message = format!(
-        "one revision has at least {} bytes; the limit of a watch without fragment is 4194304",
+        "one revision has at least {} bytes; the limit on a watch without fragment is 4194304",
         limit.actual
     );
     assert_eq!(end.cancel_message, message);

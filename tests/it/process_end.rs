@@ -26,7 +26,7 @@ async fn a_member_that_hangs_ends_after_a_signal() {
     let mut member =
         command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the program starts");
     let mut lines = BufReader::new(member.stdout.take().expect("a pipe")).lines();
-    lines.next().expect("the first line, once the member takes signals").expect("text");
+    lines.next().expect("the first line, once the member handles signals").expect("text");
     let watchdog = cli::Watchdog::over(member.id());
     signal(member.id(), Signal::TERM);
     let ended = member.wait().expect("its exit status");

@@ -116,7 +116,7 @@ async fn a_member_moves_and_a_copy_of_a_running_one_is_refused() {
     cluster.launch(3, &[]);
     cluster.wait_ready(3).await;
     let refused = cli::finish(cluster.serve_command_on(copy.path(), 3, &moved));
-    assert!(refused.stderr.contains("still runs at"), "{refused:?}");
+    assert!(refused.stderr.contains("is still running at"), "{refused:?}");
 
     cluster.stop(3);
     cluster.launch(3, &moved);

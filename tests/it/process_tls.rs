@@ -104,7 +104,7 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
     for (options, why) in [
         (&[][..], "this port accepts only TLS"),
         (&[ca], "the other side requires a certificate"),
-        (&[ca, other_cert, other_key], "does not trust the CA that has signed this side's certificate"),
+        (&[ca, other_cert, other_key], "does not trust the CA that signed this side's certificate"),
         (&[other_ca, other_cert, other_key], "was signed by another CA"),
     ] {
         let options: Vec<_> = options.iter().map(|option| option.as_str()).collect();
@@ -129,7 +129,7 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
     }
     certs.client(&cluster).put("k", "v").await.expect("the other two are a quorum");
     let members = certs.client(&cluster).members(CallOptions::default()).await.expect("a list").members;
-    assert_eq!(members.len(), 3, "the stranger has not joined");
+    assert_eq!(members.len(), 3, "the untrusted member has not joined");
 }
 
 #[tokio::test]

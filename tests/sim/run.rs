@@ -197,7 +197,9 @@ pub fn drive(sim: &mut Sim<'static>, mut between: impl FnMut(&mut Sim<'static>))
     loop {
         match catch_unwind(AssertUnwindSafe(|| sim.step())) {
             Ok(Ok(true)) => return Ok(()),
-            Ok(Ok(false)) if sim.elapsed() > patience => return Err("the simulation does not end".to_owned()),
+            Ok(Ok(false)) if sim.elapsed() > patience => {
+                return Err("the simulation did not terminate".to_owned());
+            }
             Ok(Ok(false)) => between(sim),
             Ok(Err(error)) => return Err(format!("a host failed: {error}")),
             Err(panic) => {

@@ -234,7 +234,7 @@ fn show(coverage: &BTreeMap<String, u64>) {
 
 /// Prints, for each kind of fault, how many calls completed during it, and how many of those succeeded.
 fn show_calls(coverage: &BTreeMap<String, u64>) {
-    println!("\n  calls during a fault: answered of all");
+    println!("\n  calls during a fault (answered/total)");
     println!("  {:<15}{}", "", CALLS.map(|call| format!("{:>15}", short(call))).concat());
     for fault in FAULTS {
         let cell = |call: &str| {

@@ -145,7 +145,7 @@ fn check_exclusion(name: &str, holds: &mut [Hold], promises: &mut Promises) {
             let until = other.end.unwrap_or(0).min(end);
             let (one, two) = (other.acquired, hold.acquired);
             let why = format!(
-                "operations {} and {} both held {name} from {begin} ns on, until {until} ns",
+                "operations {} and {} both held {name} from {begin} ns to {until} ns",
                 one.index, two.index
             );
             let mut operations = vec![one.index, other.by.index, two.index, hold.by.index];
@@ -189,7 +189,7 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
         }
         if let Some((before, higher)) = highest.filter(|(_, higher)| *higher > token) {
             let why = format!(
-                "operation {} got token {token} of {name}, although operation {} had already got {higher}",
+                "operation {} got token {token} of {name}, although operation {} had already received {higher}",
                 operation.index, before.index
             );
             promises.broken("token-order", broken("token-order", why, vec![before.index, operation.index]));

@@ -66,7 +66,7 @@ impl Client {
         let request = || v1::BackupRequest { consistency: Some(consistency.into()) };
         let answered = self.call(&plan, request, send).await?;
         let (first, stream) = answered.message;
-        let first = first.ok_or_else(|| Error::Protocol("a backup without a first message".into()))?;
+        let first = first.ok_or_else(|| Error::Protocol("the backup stream is empty".into()))?;
         let proof = (first.header, first.evidence);
         let (header, evidence) = self.begin_stream(&answered.endpoint, proof, consistency.level)?;
         let rest = Rest { stream, endpoint: answered.endpoint, chunk_timeout };

@@ -239,7 +239,7 @@ impl ClientBuilder {
             }
         }
         if unique.is_empty() {
-            return Err(Error::Invalid("no endpoint is given".into()));
+            return Err(Error::Invalid("no endpoints specified".into()));
         }
         if unique.len() > ENDPOINTS_MAX {
             return Err(Error::too_large("endpoints", ENDPOINTS_MAX, unique.len()));

@@ -220,7 +220,7 @@ async fn deliver_answers(mut answers: Streaming<v1::PipelineResponse>, unanswere
             Ok(Some(response)) => {
                 let mut unanswered = unanswered.lock();
                 for v1::PipelineAnswer { id, answer } in response.answers {
-                    let answer = answer.ok_or_else(|| Status::data_loss("an answer without content"));
+                    let answer = answer.ok_or_else(|| Status::data_loss("the answer is empty"));
                     if let Some(sender) = unanswered.by_id.remove(&id) {
                         // Fails if the caller has dropped its future.
                         let _ = sender.send(answer);

@@ -211,7 +211,7 @@ impl ClusterView {
         if cluster == known {
             return Ok(());
         }
-        let why = format!("{address} belongs to cluster {cluster}, but this client to {known}");
+        let why = format!("{address} belongs to cluster {cluster}, but this client uses cluster {known}");
         Err(Error::WrongCluster(why))
     }
 

@@ -72,7 +72,7 @@ impl Client {
         };
         let answered = self.call(&plan, || request.clone(), send).await?;
         let (first, stream) = answered.message;
-        let first = first.ok_or_else(|| Error::Protocol("a scan without a first chunk".into()))?;
+        let first = first.ok_or_else(|| Error::Protocol("the scan stream is empty".into()))?;
         let proof = (first.header, first.evidence);
         let (header, evidence) = self.begin_stream(&answered.endpoint, proof, consistency.level)?;
         let rest = Rest { stream, endpoint: answered.endpoint, chunk_timeout }.into_chunks();

@@ -76,7 +76,7 @@ impl TlsFiles {
                 let key = PrivateKeyDer::from_pem_file(&self.key);
                 Some((certificates(&self.cert)?, key.map_err(|error| unreadable(&self.key, &error))?))
             }
-            _ => return Err("a certificate and its private key belong together: give both".to_owned()),
+            _ => return Err("a certificate and its private key must be specified together".to_owned()),
         };
         Ok(Certificates { ca, identity })
     }
@@ -224,7 +224,7 @@ impl TlsNet {
     /// Fails if there is no CA, or a file cannot be used.
     pub fn new(net: Arc<dyn Net>, files: TlsFiles) -> Result<TlsNet, String> {
         if is_none(&files.ca) {
-            return Err("no CA is given (--tls-ca), so no certificate could be checked".to_owned());
+            return Err("a CA (--tls-ca) is required to verify certificates".to_owned());
         }
         Ok(TlsNet { net, config: Reloaded::new(files, configure)?, log: Arc::default() })
     }
@@ -262,7 +262,7 @@ impl Net for TlsNet {
             if let Err(error) = &opened
                 && log.allows()
             {
-                tracing::warn!(to = named, %error, "cannot open a TLS connection; similar failures are not logged for a while");
+                tracing::warn!(to = named, %error, "cannot open a TLS connection; similar failures are temporarily suppressed");
             }
             opened.map(BoxIo::new)
         })
@@ -292,15 +292,15 @@ pub fn explain(error: io::Error) -> io::Error {
     let tls = error.get_ref().and_then(|cause| cause.downcast_ref::<rustls::Error>());
     let why = match tls {
         Some(rustls::Error::InvalidMessage(_)) => "the other side does not speak TLS",
-        Some(rustls::Error::NoCertificatesPresented) => "the other side has presented no certificate",
+        Some(rustls::Error::NoCertificatesPresented) => "the other side presented no certificate",
         Some(rustls::Error::InvalidCertificate(
             CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        )) => "the certificate of the other side was signed by another CA",
+        )) => "the other side's certificate was signed by another CA",
         Some(rustls::Error::AlertReceived(AlertDescription::CertificateRequired)) => {
             "the other side requires a certificate (--tls-cert, --tls-key)"
         }
         Some(rustls::Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError)) => {
-            "the other side does not trust the CA that has signed this side's certificate"
+            "the other side does not trust the CA that signed this side's certificate"
         }
         _ => return error,
     };

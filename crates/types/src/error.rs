@@ -83,7 +83,9 @@ pub enum Error {
     SessionExpired(u64),
     /// The session has already acknowledged the response to this write, so the retry is not
     /// applied.
-    #[error("request {seq} was not applied: its session has acknowledged all below {acknowledged_below}")]
+    #[error(
+        "request {seq} was not applied: its session has acknowledged all requests below {acknowledged_below}"
+    )]
     SessionSeq {
         /// The request's sequence number.
         seq: u64,
@@ -344,7 +346,10 @@ fn excess(what: &str, limit: u64, actual: u64) -> String {
         "of a watch without fragment" | "of a watch with prev_kv" => ("one revision has at least", " bytes"),
         _ => return format!("{what}: {actual} exceeds the limit of {limit}"),
     };
-    format!("{subject} {actual}{unit}; the limit {what} is {limit}")
+    match what.strip_prefix("of ") {
+        Some(limited) => format!("{subject} {actual}{unit}; the limit on {limited} is {limit}"),
+        None => format!("{subject} {actual}{unit}; {what} is {limit}"),
+    }
 }
 
 /// The length at which [`printable`] truncates a key.
@@ -394,38 +399,32 @@ mod tests {
     fn a_limit_of_any_name_has_a_sensible_message() {
         let message = |what: &str| Error::too_large(what, 64, 70).to_string();
         for (what, expected) in [
-            ("limits.key_bytes_max", "the key has 70 bytes; the limit limits.key_bytes_max is 64"),
-            ("limits.value_bytes_max", "the value has 70 bytes; the limit limits.value_bytes_max is 64"),
-            (
-                "limits.request_bytes_max",
-                "the request has 70 bytes; the limit limits.request_bytes_max is 64",
-            ),
-            ("limits.txn_ops_max", "the transaction has 70 operations; the limit limits.txn_ops_max is 64"),
-            (
-                "limits.txn_depth_max",
-                "the transaction is nested 70 deep; the limit limits.txn_depth_max is 64",
-            ),
+            ("limits.key_bytes_max", "the key has 70 bytes; limits.key_bytes_max is 64"),
+            ("limits.value_bytes_max", "the value has 70 bytes; limits.value_bytes_max is 64"),
+            ("limits.request_bytes_max", "the request has 70 bytes; limits.request_bytes_max is 64"),
+            ("limits.txn_ops_max", "the transaction has 70 operations; limits.txn_ops_max is 64"),
+            ("limits.txn_depth_max", "the transaction is nested 70 deep; limits.txn_depth_max is 64"),
             (
                 work::KEYS_VISITED,
-                "the write visits at least 70 keys; the limit of keys visited by one write is 64",
+                "the write visits at least 70 keys; the limit on keys visited by one write is 64",
             ),
             (
                 work::KEYS_DELETED,
                 "the write deletes at least 70 keys, which takes several writes; \
-                 the limit of keys deleted by one write is 64",
+                 the limit on keys deleted by one write is 64",
             ),
             (
                 work::BYTES_READ,
-                "the write reads at least 70 bytes; the limit of bytes read by one write is 64",
+                "the write reads at least 70 bytes; the limit on bytes read by one write is 64",
             ),
-            ("of a message", "the message has at least 70 operations; the limit of a message is 64"),
+            ("of a message", "the message has at least 70 operations; the limit on a message is 64"),
             (
                 "of a watch with prev_kv",
-                "one revision has at least 70 bytes; the limit of a watch with prev_kv is 64",
+                "one revision has at least 70 bytes; the limit on a watch with prev_kv is 64",
             ),
             (
                 "of a watch without fragment",
-                "one revision has at least 70 bytes; the limit of a watch without fragment is 64",
+                "one revision has at least 70 bytes; the limit on a watch without fragment is 64",
             ),
         ] {
             assert_eq!(message(what), expected);

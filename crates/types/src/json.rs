@@ -43,7 +43,7 @@ impl<'de> Deserialize<'de> for Number {
             type Value = Number;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a number from 0")
+                f.write_str("a non-negative number")
             }
 
             fn visit_u64<E: de::Error>(self, number: u64) -> Result<Number, E> {
@@ -120,7 +120,7 @@ mod tests {
     fn a_number_is_not_negative_and_has_only_digits() {
         for text in ["-1", "1.5", "\"\"", "\"-1\"", "\"0x1\"", "true", "\"18446744073709551616\""] {
             let read = serde_json::from_str::<Number>(text);
-            assert!(read.is_err_and(|error| error.to_string().contains("a number from 0")), "{text}");
+            assert!(read.is_err_and(|error| error.to_string().contains("a non-negative number")), "{text}");
         }
     }
 }

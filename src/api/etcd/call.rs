@@ -222,7 +222,7 @@ fn session(text: &str) -> Result<SessionSeq, String> {
         match name {
             "seq" => session.seq = number(SESSION, value)?,
             "ack-below" => session.ack_below = number(SESSION, value)?,
-            _ => return Err(format!("{SESSION} has no field {name:?}: there are seq and ack-below")),
+            _ => return Err(format!("{SESSION} has no field {name:?}: expected seq or ack-below")),
         }
     }
     Ok(session)

@@ -75,7 +75,7 @@ impl Source {
                     .http2_keep_alive_interval(SILENCE_MAX)
                     .keep_alive_timeout(SILENCE_MAX)
             });
-            endpoint.map_err(|why| Error::Invalid(format!("endpoint {address:?} of etcd: {why}")))
+            endpoint.map_err(|why| Error::Invalid(format!("etcd endpoint {address:?}: {why}")))
         };
         let parsed = endpoints.iter().map(endpoint).collect::<Result<Vec<_>, _>>()?;
         let channels = parsed.iter().map(Endpoint::connect_lazy).collect();
@@ -220,7 +220,7 @@ impl Source {
 fn failed(endpoints: &str, status: &Status) -> Error {
     match status.code() {
         Code::OutOfRange => Error::Invalid(format!(
-            "etcd has compacted what is left to copy ({}): delete the imported keys, and begin again",
+            "etcd has compacted revisions not yet copied ({}): delete the imported keys and start over",
             status.message()
         )),
         _ => Error::Connection {

@@ -230,7 +230,7 @@ fn print(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
         let torture::HostileImpact { quiet_p99_ms, hostile_p99_ms, peak_mib } = impact;
         writeln!(
             out,
-            "p99 of reads and writes: {quiet_p99_ms:.1} ms, beside hostile clients {hostile_p99_ms:.1} ms; \
+            "p99 of reads and writes: {quiet_p99_ms:.1} ms, with hostile clients {hostile_p99_ms:.1} ms; \
              a member used at most {peak_mib} MiB"
         )?;
     }

@@ -60,7 +60,7 @@ fn skip_blanks(text: &str) -> &str {
 
 fn symbol(text: &str) -> Result<&'static str, String> {
     if text.starts_with("<=") || text.starts_with(">=") {
-        return Err(format!("there is no {}, only =, !=, < and >", &text[..2]));
+        return Err(format!("unsupported operator {}: use =, !=, < or >", &text[..2]));
     }
     let symbol = ["(", ")", "=", "!=", "<", ">"].into_iter().find(|symbol| text.starts_with(symbol));
     symbol.ok_or_else(|| "expected != here".to_owned())
@@ -80,7 +80,7 @@ fn quoted(text: &str) -> Result<(Kind, usize), (usize, &'static str)> {
             c => bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
         }
     }
-    Err((0, "this quote is not closed"))
+    Err((0, "unterminated quote"))
 }
 
 /// Parses an escape after its backslash.

@@ -27,7 +27,7 @@ fn the_message_is_one_line_and_keeps_claps_tip() {
         "unrecognized subcommand 'gett'; tip: a similar subcommand exists: 'get'"
     );
     assert_eq!(message("quorate get"), "the following required arguments were not provided: <KEY>");
-    assert_eq!(message("quorate"), "no command is given");
+    assert_eq!(message("quorate"), "no command specified");
     let level = message("quorate get k --consistency perfect");
     assert!(
         level.starts_with("invalid value 'perfect' for '--consistency <LEVEL>' [possible values:"),

@@ -108,7 +108,7 @@ impl Node {
         options: CallOptions,
     ) -> Result<(Header, Evidence, BackupStream), Error> {
         let turn = self.inner.backups.turn.clone().try_acquire_owned().map_err(|_| Error::Overloaded {
-            what: "backups of a member at the same time".to_owned(),
+            what: "concurrent backups per member".to_owned(),
             limit: 1,
             retry_after: RETRY_AFTER,
         })?;

@@ -123,7 +123,7 @@ impl Node {
                 scheduled.completed_at_ms = Some(self.inner.since_1970().as_millis() as u64);
             }
             Err(error) => {
-                warn!(%error, "a periodic backup has failed: a member will try again in the next turn");
+                warn!(%error, "a periodic backup has failed: will retry at the next interval");
                 scheduled.failed += 1;
                 scheduled.error = Some(error.to_string());
             }

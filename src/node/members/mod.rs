@@ -108,7 +108,7 @@ impl Inner {
             self.hand_over(None, call.deadline).await?;
             return Err(self.not_leader());
         }
-        info!(?change, force, "changing the members");
+        info!(?change, force, "changing the membership");
         self.carry_out(plan, call).await
     }
 
@@ -154,7 +154,7 @@ impl Inner {
             if member_id == 0 {
                 self.check_versions(false).await?;
             }
-            info!(id, change = ?plan.change, "a member joins or announces its addresses");
+            info!(id, change = ?plan.change, "a member is joining or announcing its addresses");
             self.carry_out(plan, &self.begin_own(JOIN_TIMEOUT)).await?;
         }
         Ok(JoinReply { cluster_id: self.cluster_id, member_id: id, leader_addr: String::new() })
@@ -269,8 +269,8 @@ impl Inner {
             return Ok(());
         }
         Err(Error::ChangeRefused(format!(
-            "the voters would be {}, without a majority that can continue. No recent answer, or too few log \
-             entries: {}. Start these members first, or use --force and risk that the cluster stops working",
+            "the voters would be {}, without a working majority. No recent answer, or too few log \
+             entries: {}. Start these members first, or use --force and risk an outage",
             listed(&plan.voters),
             listed(&lagging)
         )))

@@ -118,7 +118,7 @@ impl Current<'_> {
             }
             if let Some((id, _)) = self.membership.nodes().find(|(_, peer)| peer.replaces == replaces) {
                 return Err(Error::Invalid(format!(
-                    "member {id} replaces member {replaces} already: if it is lost, remove it first (quorate \
+                    "member {id} already replaces member {replaces}: if it is lost, remove it first (quorate \
                      member remove {id})"
                 )));
             }

@@ -62,7 +62,7 @@ impl Inner {
         for id in membership.learner_ids().filter(awaits_vote) {
             match self.change_members_here(&MemberChange::Promote(id), false, &call).await {
                 Ok(_) => {
-                    info!(id, "a new member has caught up and now has a vote");
+                    info!(id, "a new member has caught up and is now a voter");
                     return Ok(());
                 }
                 Err(error) => refused = Err(error),

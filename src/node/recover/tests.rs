@@ -86,7 +86,7 @@ fn an_entry_of_a_later_term_than_the_vote_proves_that_the_log_lost_a_vote() {
     log.append(vec![Record { at: at(1, 1), payload: Bytes::new() }], Box::new(|_| ())).expect("an entry");
     assert_eq!(
         lost(0, &*log),
-        "its log had reached entry 1 (term 1), but the last vote in the log is of term 0"
+        "its log had reached entry 1 (term 1), but the last vote in the log is from term 0"
     );
 }
 

@@ -38,7 +38,7 @@ impl Refusals {
         if self.is_due(from) {
             warn!(
                 from,
-                cluster, error, "refused a call at the peer port; similar calls are not logged for a while"
+                cluster, error, "refused a call at the peer port; similar calls are temporarily suppressed"
             );
         }
     }

@@ -132,7 +132,7 @@ fn check_entries(request: &AppendEntriesRequest) -> Result<Option<RaftLogId>, St
             return Err(format!("the entries are not consecutive: {} is not {next}", entry.log_id.index()));
         }
         if Some(entry.log_id) < last {
-            return Err(format!("the entries' terms go back: {}", log_id(entry.log_id)));
+            return Err(format!("the entries' terms decrease: {}", log_id(entry.log_id)));
         }
         last = Some(entry.log_id);
     }
@@ -146,7 +146,7 @@ fn check_position(what: &str, position: Option<RaftLogId>, term: u64) -> Result<
         return Err(format!("{what} is {position}: no log reaches index {INDEX_MAX}"));
     }
     if position.term > term {
-        return Err(format!("{what} is {position}, of a later term than the sender's, {term}"));
+        return Err(format!("{what} is {position}, from a later term than the sender's, {term}"));
     }
     Ok(())
 }

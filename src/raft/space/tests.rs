@@ -186,7 +186,7 @@ async fn while_the_voters_change_a_majority_of_both_sets_needs_space() {
     for member in [4, 5] {
         followers.record(member, LOW);
     }
-    assert_eq!(followers.check(Purpose::Add, voters), Ok(()), "they are no voters");
+    assert_eq!(followers.check(Purpose::Add, voters), Ok(()), "they are not voters");
     let joint = || vec![[1, 2, 3].into(), [1, 4, 5].into()];
     followers.check(Purpose::Add, joint).expect_err("the new voters have no space");
 }

@@ -104,13 +104,13 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     // The member refuses writes or stops. Either way it must report the full disk, and start again
     // once there is space.
     eventually("the full disk is reported", SOON, async || {
-        let reported = cluster.log(1).contains("make space, then start again");
+        let reported = cluster.log(1).contains("free up space and restart");
         if reported { Ok(()) } else { Err("not in the log".to_owned()) }
     })
     .await;
     cluster.kill(1);
     let refused = cli::finish(cluster.serve_command(1, &[])).expect(3).stderr;
-    assert!(refused.contains("disk full under ") && refused.contains("make space"), "{refused}");
+    assert!(refused.contains("disk full under ") && refused.contains("free up space"), "{refused}");
     assert_eq!(damaged(&cluster), Vec::<String>::new(), "the full disk was mistaken for damage");
     disk.grow_to("256m");
     cluster.launch(1, &[]);

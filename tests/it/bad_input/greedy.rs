@@ -120,7 +120,7 @@ async fn unread_scans_hold_no_permits() {
         let answer = greedy.ask("Kv/Scan", &scan).await.expect("sent").await.expect("the first page is read");
         unread.push(answer.into_body());
     }
-    cluster.node(1).get("blob0", Level::Linearizable).await.expect("a read beside 12 unread scans");
+    cluster.node(1).get("blob0", Level::Linearizable).await.expect("a read alongside 12 unread scans");
 }
 
 /// HTTP/2 libraries close a connection that carries many small frames or cancelled calls.

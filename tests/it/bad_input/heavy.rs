@@ -43,7 +43,7 @@ async fn the_command_line_deletes_many_keys_in_several_revisions() {
     let cluster = member().await;
     fill(&cluster, short_keys(), 0).await;
     let refused = cluster.cli(&["del", "k/", "--prefix", "--prev-kv"]).expect(2);
-    assert!(refused.stderr.contains("the limit of keys deleted by one write is 10000"), "{refused:?}");
+    assert!(refused.stderr.contains("the limit on keys deleted by one write is 10000"), "{refused:?}");
     assert_eq!(count(&cluster).await, MANY as u64);
     let deleted = cluster.cli(&["del", "k/", "--prefix"]).expect(0);
     assert!(deleted.stdout.starts_with("10001 deleted"), "{deleted:?}");

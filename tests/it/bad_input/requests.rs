@@ -55,9 +55,9 @@ async fn invalid_writes_are_refused_with_limit_and_actual_value() {
         (
             "a long key",
             put(vec![b'k'; 8193], "v"),
-            ("too_large", "has 8193 bytes; the limit limits.key_bytes_max is 8192"),
+            ("too_large", "has 8193 bytes; limits.key_bytes_max is 8192"),
         ),
-        ("a big value", put("k", vec![0; (1536 << 10) + 1]), ("too_large", "has 1572865 bytes; the limit")),
+        ("a big value", put("k", vec![0; (1536 << 10) + 1]), ("too_large", "has 1572865 bytes; limits.")),
         ("an unknown lease", v1::PutRequest { lease: 77, ..put("k", "v") }, ("lease_not_found", "77")),
     ];
     for (name, request, expected) in cases {
@@ -95,7 +95,7 @@ async fn invalid_transactions_are_refused_as_a_whole() {
     let unset = v1::Compare { keys: key("k"), operator: compare::Operator::Equal as i32, target: None };
     let without_target = v1::Txn { compares: vec![unset], ..v1::Txn::default() };
     let cases = [
-        ("129 operations", then(many(129)), ("too_large", "has 129 operations; the limit")),
+        ("129 operations", then(many(129)), ("too_large", "has 129 operations; limits.")),
         (
             "129, two of them nested",
             then([many(127), vec![nested(then(many(2)))]].concat()),

@@ -26,7 +26,7 @@ fn h6_unworkable_timings_are_refused_with_field_and_value() {
         (refusal(|c| c.default_timeout = Duration::ZERO), "default_timeout is 0ns"),
         (refusal(|c| c.engine_cache_bytes = 1000), "engine_cache_bytes is 1000"),
         (refusal(|c| c.limits.inflight_reads_max = 0), "limits.inflight_reads_max is 0"),
-        (refusal(|c| drop(c.members.insert(2, c.members[&1].clone()))), "given to member 1 and to member 2"),
+        (refusal(|c| drop(c.members.insert(2, c.members[&1].clone()))), "used by both member 1 and member 2"),
         (refusal(|c| c.election_timeout_max = 150 * MS), "election_timeout_max is 150ms"),
         (refusal(|c| c.clock_drift_max = 0.5), "clock_drift_max is 0.5"),
         (refusal(|c| c.lease_margin = 340 * MS), "lease_margin is 340ms"),

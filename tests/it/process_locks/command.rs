@@ -190,7 +190,7 @@ async fn a_command_does_not_outlive_a_holder_that_is_killed_or_stopped() {
         signal(holder.0.id(), sent);
         let status = format!("/proc/{descendant}/status");
         let next = cluster.cli(&["lock", &name, "--", "grep", "-s", "State:.[^Z]", &status]);
-        assert_ne!(next.code, Some(0), "it is running beside the next holder: {next:?}");
+        assert_ne!(next.code, Some(0), "it is running alongside the next holder: {next:?}");
     }
 }
 

@@ -253,7 +253,7 @@ impl Readers {
             let (reader, received, mut its) = ended.expect("a reader does not panic");
             assert!(
                 received == history.with_prefix(&prefix(reader)),
-                "reader {reader} received other events than the history has"
+                "reader {reader} received events that differ from the history"
             );
             events += its.len();
             latencies.append(&mut its);
@@ -262,7 +262,7 @@ impl Readers {
         let (received, _) = tokio::time::timeout(Duration::from_secs(300), receiving)
             .await
             .expect("the idle watch catches up");
-        assert!(received == history.0, "the idle watch received other events than the history has");
+        assert!(received == history.0, "the idle watch received events that differ from the history");
         let Written { keys, latencies: mut puts, failed, took } = written;
         let rate = puts.len() as f64 / took.as_secs_f64();
         println!(

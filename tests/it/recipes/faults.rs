@@ -43,7 +43,7 @@ async fn a_waiter_survives_members_that_are_shutting_down() {
     let waiter = wait_in_queue(&nodes, &store, "ends").await;
     store.set_shutting_down(true);
     nodes.release(&holder).await.expect("the lock is held");
-    eventually("the waiter has met the fault", SOON, async || match store.refused() {
+    eventually("the waiter has hit the fault", SOON, async || match store.refused() {
         0 | 1 => Err("not yet".to_owned()),
         _ => Ok(()),
     })

@@ -43,7 +43,7 @@ pub fn check(history: &workload::History, clocks: bool) -> Vec<String> {
     let mut violations: Vec<String> = findings.violations.iter().map(describe).collect();
     for (tier, found) in &findings.tiers {
         if found.verdict == Verdict::Unknown {
-            violations.push(format!("undecided: {tier} does not know: {:?}", found.note));
+            violations.push(format!("undecided: {tier} is inconclusive: {:?}", found.note));
         }
     }
     violations

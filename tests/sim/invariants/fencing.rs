@@ -32,7 +32,7 @@ pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String
         }
         if let Some(until) = earlier.held_until.filter(|until| clocks && *until > later.granted) {
             violations.push(format!(
-                "mutual exclusion: c{} was sure of {} until {until:?}, c{} got it at {:?}",
+                "mutual exclusion: c{} believed it held {} until {until:?}, c{} got it at {:?}",
                 earlier.client, later.name, later.client, later.granted
             ));
         }

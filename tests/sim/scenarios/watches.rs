@@ -82,7 +82,7 @@ async fn hear(
     let mut deadline = None;
     while *until.borrow() == 0 || watched.until < *until.borrow() {
         if *until.borrow() > 0 && now() > *deadline.get_or_insert(now() + PATIENCE) {
-            return Err("it does not come to its end".to_owned());
+            return Err("it never caught up".to_owned());
         }
         let _ = reading.wait_for(|reads| *reads).await;
         let Ok(update) = tokio::time::timeout(ms(200), updates.next()).await else { continue };

@@ -52,7 +52,7 @@ pub async fn work(clients: Arc<Clients>, prefix: &'static str, slow: bool) {
             Err(error) => clients.world.cover(format!("watch {}", super::Outcome::of(error).name())),
         }
         if now() > deadline {
-            return clients.world.trace.violation("liveness: a watch does not come to its end".to_owned());
+            return clients.world.trace.violation("liveness: a watch never caught up".to_owned());
         }
         tokio::time::sleep(ms(200)).await;
     }

@@ -15,7 +15,8 @@ use crate::{
 pub(super) fn check(lists: &Lists, findings: &mut Findings) {
     let mut found = Direct { lists, findings };
     for (txn, key) in &lists.internal {
-        let why = format!("{} reads from {key} what contradicts its own earlier steps", found.name(*txn));
+        let why =
+            format!("{} read a value from {key} that contradicts its own earlier steps", found.name(*txn));
         found.violated("internal", why, &[*txn]);
     }
     for key in lists.keys.iter().filter(|key| !key.repeated) {

@@ -118,7 +118,7 @@ impl Check<'_, '_, '_> {
     fn not_early(&mut self) {
         let mut gone: Vec<(Nanos, Vec<u64>, String)> = vec![];
         for operation in &self.lease.ended {
-            let evidence = format!("a keep-alive reported its end by {} ns", operation.ret);
+            let evidence = format!("a keep-alive reported it gone by {} ns", operation.ret);
             gone.push((operation.ret, vec![operation.index], evidence));
         }
         for missing in &self.observations.missing {

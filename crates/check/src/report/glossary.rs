@@ -8,9 +8,12 @@ use crate::history::{Action, FaultKind, Operation};
 /// writes, then locks and leases.
 pub const CLASSES: [(&str, &str); 10] = [
     ("linearizable", "Sees every write that was acknowledged before the read began. Relies on no clock."),
-    ("log", "As linearizable, but sends a marker through the log. It serves as the baseline for costs."),
-    ("lease", "As linearizable, if clock rates differ by less than a bound. The leader answers alone."),
-    ("lease-or-index", "As lease. If the lease has expired, the leader asks a quorum."),
+    ("log", "Like linearizable, but sends a marker through the log. It serves as the baseline for costs."),
+    (
+        "lease",
+        "Like linearizable, provided that clock rates differ by less than a bound. The leader answers alone.",
+    ),
+    ("lease-or-index", "Like lease. If the lease has expired, the leader asks a quorum."),
     ("bounded", "Sees every write that was acknowledged at least max_age before the read began."),
     ("session", "A client sees its own writes and never goes back in time. Other writes may appear late."),
     ("leader-local", "The state of a member that believes it is the leader. The belief may be wrong."),
@@ -55,7 +58,7 @@ const GUARANTEES: [(&str, &str); 9] = [
     ("stated-bound", "A read is no older than the staleness bound in its answer."),
     ("read-your-writes", "A client sees its own acknowledged writes."),
     ("monotonic-reads", "A client never sees an older state than before."),
-    ("monotonic-writes", "The writes of a client take effect in the order in which it made them."),
+    ("monotonic-writes", "A client's writes take effect in the order it issued them."),
     ("writes-follow-reads", "A write takes effect after everything that its client had read."),
     ("monotonic-per-member", "A member never returns an older state than before to the same client."),
     ("consistent-prefix", "A read returns a single state of the store, never a mix of two."),
@@ -80,7 +83,7 @@ const PROMISES: [(&str, &str, &str); 18] = [
     ("watches", "version", "Versions and create revisions match the earlier events."),
     ("watches", "cancel", "Nothing is delivered after a cancellation, and its reason is true."),
     ("leases", "not-early", "A lease lives for its full TTL after each acknowledged keep-alive."),
-    ("leases", "not-late", "The keys of a lease are deleted soon after its time."),
+    ("leases", "not-late", "A lease's keys are deleted soon after it expires."),
     ("leases", "not-revived", "A lease that has ended is not extended again."),
     ("leases", "at-once", "All keys of a lease are deleted in one revision."),
     ("locks", "mutual-exclusion", "No two clients hold the same lock at the same time."),
@@ -129,7 +132,7 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("stale-beyond-bound", "A read was older than its staleness bound allows."),
     ("missed-own-write", "A client did not see its own acknowledged write."),
     ("non-monotonic-read", "A client saw an older state than before."),
-    ("non-monotonic-write", "A client's write took effect before an earlier one of the same client."),
+    ("non-monotonic-write", "A client's write took effect before an earlier write by the same client."),
     ("write-before-read", "A write took effect before something that its client had already read."),
     ("member-went-back", "A member returned an older state than before."),
     // Transactions, with Adya's names.
@@ -148,7 +151,7 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("internal", "A transaction did not see its own earlier steps."),
     ("incompatible-order", "Two reads found the elements of a list in different orders."),
     ("phantom", "A list contains an element that was never appended."),
-    ("duplicate-elements", "A list or a set contains an element twice that was added once."),
+    ("duplicate-elements", "An element that was added once appears twice in a list or set."),
     // Watches.
     ("watch-gap", "A watch missed an event, but delivered later ones."),
     ("watch-duplicate", "A watch delivered an event twice."),
@@ -162,9 +165,9 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("watch-cancel", "A watch was cancelled as compacted, although its events were available."),
     ("watch-after-cancel", "A watch delivered something after it was cancelled."),
     // Leases, locks and elections.
-    ("lease-early", "A lease ended before its time."),
-    ("lease-late", "The keys of a lease still existed long after its time."),
-    ("lease-revived", "A lease was extended after its end."),
+    ("lease-early", "A lease expired early."),
+    ("lease-late", "A lease's keys still existed long after its TTL had elapsed."),
+    ("lease-revived", "A lease was renewed after it had ended."),
     ("lease-split", "The keys of a lease were deleted in several revisions."),
     ("split-brain-lock", "Two clients held the same lock at the same time."),
     ("release-without-lock", "A lock was released although no client held it."),
@@ -209,8 +212,8 @@ pub fn fault(kind: FaultKind) -> &'static str {
         FaultKind::Transfer => "Leadership was transferred.",
         FaultKind::Compact => "Old revisions were compacted.",
         FaultKind::Hostile => {
-            "Clients opened silent connections, sent half requests, left answers unread, and read everything."
+            "Clients opened silent connections, sent partial requests, left answers unread, and read everything."
         }
-        FaultKind::Members => "members got or lost their votes",
+        FaultKind::Members => "Members were promoted or demoted.",
     }
 }

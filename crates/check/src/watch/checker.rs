@@ -167,7 +167,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         if !fits {
             let why = format!(
                 "says that {key} has version {version} and create revision {create} at revision {revision}, \
-                 which contradicts the events before"
+                 which contradicts earlier events"
             );
             self.contradiction("version", "watch-version", why);
         }

@@ -119,7 +119,7 @@ impl dyn Net {
     /// # Errors
     /// Returns the last error if no address accepts.
     pub async fn dial_any(&self, addrs: &[String]) -> io::Result<(usize, BoxIo)> {
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
         let mut waiting = addrs.iter().enumerate();
         let mut attempts = FuturesUnordered::new();
         loop {

@@ -195,7 +195,7 @@ pub async fn inspect<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Res
 pub(super) fn session_of(owner_key: &Bytes) -> Result<u64, Error> {
     let key = LockKey::decode(owner_key);
     key.map(|key| key.session)
-        .ok_or_else(|| Error::Invalid(format!("{} is not the key of a lock", printable(owner_key))))
+        .ok_or_else(|| Error::Invalid(format!("{} is not a lock key", printable(owner_key))))
 }
 
 pub(super) fn check_name(name: &Bytes) -> Result<(), Error> {
@@ -526,7 +526,7 @@ impl<A: Api> Waiter<A> {
             for attempt in 0..DELETE_ATTEMPTS {
                 match api.txn_with(txn.clone(), CallOptions::default()).await {
                     Ok(_) => return,
-                    Err(error) => tracing::debug!(%error, attempt, "cannot leave the queue of a lock"),
+                    Err(error) => tracing::debug!(%error, attempt, "cannot leave the lock queue"),
                 }
                 sleep(PAUSE_MIN * 2_u32.pow(attempt)).await;
             }

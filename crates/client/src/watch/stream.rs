@@ -130,7 +130,7 @@ async fn receive(
             }
         }
     };
-    tracing::debug!(endpoint = stream.endpoint, %error, "the stream of the watches is lost");
+    tracing::debug!(endpoint = stream.endpoint, %error, "the watch stream was lost");
     let Some(client) = client.upgrade().map(|inner| Client { inner }) else { return };
     if matches!(error, Error::Connection { .. }) {
         client.inner.pool.remove(&stream.endpoint);

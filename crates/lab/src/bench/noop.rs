@@ -80,7 +80,7 @@ impl NoopServer {
         }
         match server.address.parse::<SocketAddr>() {
             Ok(_) => Ok(server),
-            Err(_) => Err(BenchError::Invalid("the no-op server ended before it listened".into())),
+            Err(_) => Err(BenchError::Invalid("the no-op server exited before listening".into())),
         }
     }
 

@@ -253,7 +253,7 @@ fn create_out_dir(out: &Path) -> Result<(), TortureError> {
     match entries.next() {
         None => Ok(()),
         Some(_) => {
-            Err(TortureError::Invalid(format!("{} is not empty: name another directory", out.display())))
+            Err(TortureError::Invalid(format!("{} is not empty: choose another directory", out.display())))
         }
     }
 }

@@ -111,7 +111,7 @@ fn kind_of(dir: &Path, asked: Kind) -> io::Result<Option<Kind>> {
     match fs::read_to_string(dir.join(KIND_FILE)) {
         Ok(found) => {
             let kind = [Kind::Wal, Kind::Sled].into_iter().find(|kind| kind.name() == found.trim());
-            let unknown = || damaged(format!("{KIND_FILE} holds {found:?}, not a kind of log"));
+            let unknown = || damaged(format!("{KIND_FILE} holds {found:?}, which is not a known log kind"));
             kind.ok_or_else(unknown).map(Some)
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {

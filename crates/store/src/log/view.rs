@@ -155,7 +155,7 @@ impl View {
         let rank = |vote: Vote| (vote.term, vote.committed);
         match self.state.vote {
             Some(current) if rank(vote) < rank(current) => {
-                Err(refused(format!("cannot replace {current:?} by the older {vote:?}")))
+                Err(refused(format!("cannot replace {current:?} with the older {vote:?}")))
             }
             _ => Ok(()),
         }

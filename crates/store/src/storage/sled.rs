@@ -64,7 +64,7 @@ impl Engine for SledEngine {
     }
 
     fn floor(&self, key: &[u8]) -> Result<Option<Pair>, EngineError> {
-        let found = guarded("floor", || self.db.range(..=key).next_back().transpose())?;
+        let found = guarded("search", || self.db.range(..=key).next_back().transpose())?;
         Ok(found.map(|(key, value)| (to_bytes(key), to_bytes(value))))
     }
 
@@ -112,7 +112,7 @@ impl Drop for Directory {
             && let Err(error) = fs::remove_dir_all(&self.path)
         {
             let path = self.path.display();
-            tracing::warn!(%path, %error, "cannot remove the files of a former state: the next start tries again");
+            tracing::warn!(%path, %error, "cannot remove the old state files: will retry on the next start");
         }
     }
 }

@@ -44,7 +44,7 @@ pub fn parse(body: &[u8], method: &MethodDescriptor) -> Result<Vec<Bytes>, Statu
     let mut messages = Vec::new();
     while json.end().is_err() {
         if !messages.is_empty() && !method.is_client_streaming() {
-            return Err(Status::invalid_argument("there is something after the request"));
+            return Err(Status::invalid_argument("trailing data after the request"));
         }
         let message = DynamicMessage::deserialize_with_options(method.input(), &mut json, &READ);
         messages.push(Bytes::from(message.map_err(invalid)?.encode_to_vec()));

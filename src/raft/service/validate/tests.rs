@@ -98,7 +98,7 @@ fn appends_that_no_leader_sends_are_refused() {
         (|m| set(&mut m.vote, |vote| vote.term = 1 << 40), "at most"),
         (|m| drop(m.entries.remove(0)), "not consecutive"),
         (|m| m.prev = None, "not consecutive"),
-        (|m| m.prev = Some(at(2, 7)), "go back"),
+        (|m| m.prev = Some(at(2, 7)), "terms decrease"),
         (|m| (m.prev, m.entries) = (Some(at(1, u64::MAX)), vec![]), "no log reaches"),
         (|m| m.commit = Some(at(3, u64::MAX)), "no log reaches"),
         (|m| m.commit = Some(at(4, 20)), "later term"),

@@ -39,7 +39,7 @@ pub(super) fn choose(members: &[Member], options: &Options) -> Result<Vec<String
     match (chosen.is_empty(), route) {
         (false, _) => Ok(chosen),
         (true, Route::Leader) => Err(Error::NoLeader.into()),
-        (true, route) => Err(BenchError::Invalid(format!("no member that answered fits --route {route}"))),
+        (true, route) => Err(BenchError::Invalid(format!("no member that answered matches --route {route}"))),
     }
 }
 

@@ -31,7 +31,7 @@ impl Certificates {
                 true => Ok(()),
                 false => Err(io::Error::other(String::from_utf8_lossy(&done.stderr).into_owned())),
             });
-            made.map_err(TortureError::io("cannot make certificates"))?;
+            made.map_err(TortureError::io("cannot generate certificates"))?;
         }
         Ok(Certificates(dir))
     }

@@ -174,7 +174,7 @@ pub fn decode(body: Bytes) -> io::Result<Vec<Item>> {
             COMMITTED => Item::Op(Op::Committed(reader.log_id()?)),
             TRUNCATE => Item::Op(Op::Truncate(read_option(&mut reader, Reader::log_id)?)),
             PURGE => Item::Op(Op::Purge(reader.log_id()?)),
-            other => return Err(damaged(format!("unknown type of record: {other}"))),
+            other => return Err(damaged(format!("unknown record type: {other}"))),
         });
     }
     Ok(items)

@@ -130,7 +130,8 @@ pub fn numbers(dir: &Path, others: &[&str]) -> io::Result<Vec<u64>> {
             Some(number) => numbers.push(number),
             None if others.iter().any(|other| found == **other) => {}
             None => {
-                let text = format!("{} is not a file of this log (of another version?)", found.display());
+                let text =
+                    format!("{} is not a file of this log (written by another version?)", found.display());
                 return Err(damaged(text));
             }
         }

@@ -261,7 +261,7 @@ fn flipped_bit_after_the_last_frame_is_harmless() {
     let log = open(dir.path(), ROOMY).unwrap();
     assert_eq!(read_all(&log).len(), 4);
     log.close().unwrap();
-    assert_eq!(fs::read(&file).unwrap().last(), Some(&0), "it was made zero again");
+    assert_eq!(fs::read(&file).unwrap().last(), Some(&0), "it was zeroed again");
 }
 
 #[test]

@@ -70,7 +70,7 @@ pub fn read_head(source: &mut impl Read) -> Result<ClusterId, SnapshotError> {
         return Err(damaged("this is not a backup"));
     }
     if codec::crc32([&fields[..]]) != u32::from_le_bytes(checksum) {
-        return Err(damaged("the head has a wrong checksum"));
+        return Err(damaged("the head has an invalid checksum"));
     }
     let (mut format, mut cluster_id) = ([0; 4], [0; 8]);
     format.copy_from_slice(&rest[..4]);

@@ -239,7 +239,7 @@ impl<R: Read> SnapshotReader<R> {
         }
         let body = self.take(length as usize)?;
         if codec::crc32([&[kind][..], &length.to_le_bytes(), &body]) != expected {
-            return Err(self.damaged("a frame has a wrong checksum"));
+            return Err(self.damaged("a frame has an invalid checksum"));
         }
         self.frames += 1;
         Ok((kind, body))

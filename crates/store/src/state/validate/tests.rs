@@ -39,10 +39,10 @@ fn keys_and_values() {
     assert_eq!(check_put("k", 1536 << 10), "ok");
     assert_eq!(check_put("", 0), "key is empty");
     assert_eq!(check_put(vec![1; 8192], 0), "ok");
-    assert_eq!(check_put(vec![1; 8193], 0), "the key has 8193 bytes; the limit limits.key_bytes_max is 8192");
+    assert_eq!(check_put(vec![1; 8193], 0), "the key has 8193 bytes; limits.key_bytes_max is 8192");
     assert_eq!(
         check_put("k", (1536 << 10) + 1),
-        "the value has 1572865 bytes; the limit limits.value_bytes_max is 1572864"
+        "the value has 1572865 bytes; limits.value_bytes_max is 1572864"
     );
     assert_eq!(check(Operation::Compact(0)), "revision 0 cannot be compacted: the first revision is 1");
     assert_eq!(check(Operation::Compact(1)), "ok");
@@ -52,7 +52,7 @@ fn keys_and_values() {
 #[test]
 fn ranges() {
     let empty = "range is empty: its end is not above its start";
-    let too_long = "the key has 8194 bytes; the limit limits.key_bytes_max is 8192";
+    let too_long = "the key has 8194 bytes; limits.key_bytes_max is 8192";
     assert_eq!(check_delete(KeyRange::all()), "ok");
     assert_eq!(check_delete(KeyRange::key("")), "key is empty");
     assert_eq!(check_delete(KeyRange::interval("b", Some("a".into()))), empty);
@@ -94,7 +94,7 @@ fn errors_truncate_long_keys() {
 #[test]
 fn operations_are_counted_through_nesting() {
     let gets = |count| vec![get("a", 0); count];
-    let too_many = "the transaction has 129 operations; the limit limits.txn_ops_max is 128";
+    let too_many = "the transaction has 129 operations; limits.txn_ops_max is 128";
     assert_eq!(check_txn(txn(gets(128), vec![])), "ok");
     assert_eq!(check_txn(txn(gets(100), gets(29))), too_many);
     assert_eq!(check_txn(txn(vec![Op::Txn(txn(gets(64), gets(64)))], vec![])), too_many);
@@ -111,7 +111,7 @@ fn operations_are_counted_through_nesting() {
 fn depth_is_bounded() {
     let deep = |depth| (1..depth).fold(txn(vec![], vec![]), |inner, _| txn(vec![Op::Txn(inner)], vec![]));
     assert_eq!(check_txn(deep(8)), "ok");
-    assert_eq!(check_txn(deep(9)), "the transaction is nested 9 deep; the limit limits.txn_depth_max is 8");
+    assert_eq!(check_txn(deep(9)), "the transaction is nested 9 deep; limits.txn_depth_max is 8");
 }
 
 #[test]
@@ -127,5 +127,5 @@ fn nested_operations_are_validated() {
         target: CompareTarget::Value(vec![0; (1536 << 10) + 1].into()),
     };
     let txn = Txn { compares: vec![compare], ..Txn::default() };
-    assert_eq!(check_txn(txn), "the value has 1572865 bytes; the limit limits.value_bytes_max is 1572864");
+    assert_eq!(check_txn(txn), "the value has 1572865 bytes; limits.value_bytes_max is 1572864");
 }
