@@ -71,11 +71,16 @@ pub mod transport;
 #[doc(hidden)]
 pub mod watch;
 
+#[doc(no_inline)]
+pub use bytes::Bytes;
 #[doc(inline)]
 pub use quorate_client::{
-    Client, ClientBuilder, GetAnswer, TlsFiles,
+    BackupAnswer, BackupStream, Client, ClientBuilder, GetAnswer, ScanAnswer, ScanStream, TlsFiles,
     api::{KvApi, LeaseApi, WatchApi, WatchStream},
-    pb::v1::{ChangeMembersResponse as ChangedMembers, Member, status_response::Lag},
+    pb::v1::{
+        ChangeMembersResponse as ChangedMembers, Member,
+        status_response::{Lag, Stage},
+    },
     recipes::{self, Leadership, LockGuard},
     requests,
 };
@@ -83,16 +88,18 @@ pub use quorate_client::{
 pub use quorate_store::log::Kind as LogStoreKind;
 #[doc(inline)]
 pub use quorate_types::{
-    CallOptions, Compare, CompareTarget, Consistency, DeleteResult, Error, Evidence, Grant, Guard, Header,
-    KeyRange, KeyValue, LeaseId, Level, Limits, LockMode, Mechanism, MemberChange, MemberRole, NewMember,
-    NodeId, Op, OpResult, Operator, RangeAnswer, RangeResult, Revision, Route, TxnResult, WatchEvent,
-    WatchUpdate, WriteAnswer, WriteEvidence,
+    Acquire, Alarm, CallOptions, ClusterId, Compare, CompareTarget, Consistency, Delete, DeleteResult,
+    ElectionLeader, Error, Evidence, Grant, Granted, Guard, Header, Held, KeptAlive, KeyRange, KeyValue,
+    LeaseId, LeaseInfo, LeaseList, LeaseSummary, Level, Limits, LockEntry, LockMode, LockProgress, LockState,
+    Mechanism, MemberChange, MemberRole, NewMember, NodeId, Op, OpResult, Operator, Put, Range, RangeAnswer,
+    RangeResult, Revision, Revoked, Route, Scan, SessionSeq, SortBy, Txn, TxnResult, Waited, Watch,
+    WatchEvent, WatchUpdate, WriteAnswer, WriteEvidence,
 };
 
 #[doc(inline)]
 pub use self::{
     config::{Config, MemberAddr},
     discovery::discover,
-    node::{Node, Status},
+    node::{Node, ScheduledBackups, StateHash, Status},
     server::{ServerError, run as serve},
 };

@@ -25,8 +25,7 @@ impl Node {
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
     /// use futures::TryStreamExt;
-    /// use quorate::{CallOptions, Consistency, KeyRange};
-    /// use quorate_client::Scan;
+    /// use quorate::{CallOptions, Consistency, KeyRange, Scan};
     ///
     /// let users = Scan { keys: KeyRange::prefix("users/"), revision: 0, keys_only: false };
     /// let (header, _, mut pages) = node.scan(users, Consistency::default(), CallOptions::default()).await?;

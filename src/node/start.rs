@@ -95,18 +95,7 @@ impl Node {
 
     /// Starts a member with injected storage, clock, network and source of random numbers. Its
     /// identity and snapshots are always files in the data directory.
-    ///
-    /// ```no_run
-    /// # async fn example(simulated_net: std::sync::Arc<dyn quorate_client::env::Net>)
-    /// # -> Result<(), quorate::Error> {
-    /// # use std::sync::Arc;
-    /// use quorate::{Config, Node, node::Disks};
-    /// use quorate_client::env::Env;
-    ///
-    /// let env = Env::real().with_net(simulated_net);
-    /// let node = Node::start_on(Arc::new(Disks), env, Config::standalone("data")).await?;
-    /// # Ok(()) }
-    /// ```
+    #[doc(hidden)]
     pub async fn start_on(stores: Arc<dyn Stores>, env: Env, config: Config) -> Result<Node, Error> {
         config.validate()?;
         let (env, tls) = tls::secure(env, &config)?;

@@ -83,6 +83,14 @@ pub struct Status {
 }
 
 /// A hash of all keys and values that are visible at a revision.
+///
+/// ```
+/// use quorate::StateHash;
+///
+/// fn have_diverged(a: &StateHash, b: &StateHash) -> bool {
+///     a.revision == b.revision && a.hash != b.hash
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateHash {
     /// The identity and the position of the member.

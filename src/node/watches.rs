@@ -34,8 +34,7 @@ pub struct RevisionLimit {
 
 impl WatchApi for Node {
     /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 64
-    /// MiB, previous pairs included. [`Node::open_watch`] has no such limit, since it sends large
-    /// revisions in parts.
+    /// MiB, previous pairs included.
     async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let (outputs, _) = self.open_watch(watch)?;
@@ -81,8 +80,7 @@ impl Node {
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
     /// use futures::TryStreamExt;
-    /// use quorate::KeyRange;
-    /// use quorate_client::Watch;
+    /// use quorate::{KeyRange, Watch};
     ///
     /// let (mut outputs, progress) = node.open_watch(Watch::new(KeyRange::prefix("users/")))?;
     /// progress.send();
@@ -95,6 +93,7 @@ impl Node {
     /// # Errors
     /// `Invalid` or `TooLarge` for a bad request; `Overloaded` if this member has too many watches;
     /// `NotReady` until it has recovered its state after a restart; `ShuttingDown`; `Stopped`.
+    #[doc(hidden)]
     pub fn open_watch(&self, watch: Watch) -> Result<(WatchOutputs, ProgressRequest), Error> {
         let node = &self.inner;
         state::validate_range(&Range::new(watch.keys.clone()), &node.config.limits)?;

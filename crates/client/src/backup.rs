@@ -16,6 +16,15 @@ use super::{
 use crate::pb::v1::{self, maintenance_client::MaintenanceClient};
 
 /// A backup in progress. Returned by [`Client::backup`].
+///
+/// ```
+/// # use quorate_client as quorate;
+/// use quorate::{BackupAnswer, Revision};
+///
+/// fn covers(backup: &BackupAnswer, write: Revision) -> bool {
+///     backup.header.revision >= write
+/// }
+/// ```
 pub struct BackupAnswer {
     /// The member serving the backup. The backup is at least as recent as `header.revision`.
     pub header: Header,
@@ -27,6 +36,16 @@ pub struct BackupAnswer {
 }
 
 /// The parts of a backup, up to 1 MiB each. The stream ends after the first error.
+///
+/// ```
+/// # use quorate_client as quorate;
+/// use futures::TryStreamExt;
+/// use quorate::{BackupStream, Bytes, Error};
+///
+/// async fn read_all(parts: BackupStream) -> Result<Vec<Bytes>, Error> {
+///     parts.try_collect().await
+/// }
+/// ```
 pub type BackupStream = Pin<Box<dyn Stream<Item = Result<Bytes, Error>> + Send>>;
 
 impl Client {

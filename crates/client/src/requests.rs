@@ -76,7 +76,8 @@ macro_rules! call_methods {
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// use quorate_client::{KeyRange, Level, Route};
+/// # use quorate_client as quorate;
+/// use quorate::{KeyRange, Level, Route};
 ///
 /// let request = store.get("prices/tea").at(Level::Eventual).route(Route::Nearest);
 /// let answer = request.timeout(Duration::from_millis(200)).request_id("checkout-42").await?;
@@ -99,7 +100,8 @@ pub struct ReadRequest<'a, A, T> {
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::Level;
+/// # use quorate_client as quorate;
+/// use quorate::Level;
 ///
 /// // Any member may answer, once it has applied the write.
 /// let min_revision = store.put("greeting", "hello").await?.header.revision;
@@ -112,7 +114,8 @@ pub type GetRequest<'a, A> = ReadRequest<'a, A, GetAnswer>;
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::KeyRange;
+/// # use quorate_client as quorate;
+/// use quorate::KeyRange;
 ///
 /// let page = store.range(KeyRange::prefix("users/")).keys_only().limit(100).await?.result;
 /// if page.more {
@@ -227,7 +230,8 @@ pub type DeleteRequest<'a, A> = WriteRequest<'a, A, Delete>;
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::{Compare, Op};
+/// # use quorate_client as quorate;
+/// use quorate::{Compare, Op};
 ///
 /// let swap = store.txn().when(Compare::value("seat", "ann")).then(Op::put("seat", "bob"));
 /// let answer = swap.or_else(Op::get("seat")).await?;
@@ -329,7 +333,8 @@ impl<'a, A: KvApi> IntoFuture for TxnRequest<'a, A> {
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::KeyRange;
+/// # use quorate_client as quorate;
+/// use quorate::KeyRange;
 ///
 /// // No change is lost between the read and the watch.
 /// let users = store.range(KeyRange::prefix("users/")).await?;
@@ -378,7 +383,8 @@ impl<'a, A: WatchApi> IntoFuture for WatchRequest<'a, A> {
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// use quorate_client::LockMode;
+/// # use quorate_client as quorate;
+/// use quorate::LockMode;
 ///
 /// let request = store.lock("schema").mode(LockMode::Shared).value("worker-1");
 /// let lock = request.ttl(Duration::from_secs(5)).wait(Duration::from_secs(30)).await?;
@@ -395,7 +401,8 @@ pub struct AcquireRequest<'a, A, G> {
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-/// use quorate_client::LockMode;
+/// # use quorate_client as quorate;
+/// use quorate::LockMode;
 ///
 /// // At most three processes upload at once.
 /// let permit = store.lock("uploads").mode(LockMode::Permits(3)).await?;
@@ -477,7 +484,8 @@ macro_rules! request_methods {
             ///
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// use quorate_client::Level;
+            /// # use quorate_client as quorate;
+            /// use quorate::Level;
             ///
             /// let answer = store.get("greeting").at(Level::Lease).await?;
             /// println!("{:?}, proved by {:?}", answer.value(), answer.evidence.mechanism);
@@ -495,7 +503,8 @@ macro_rules! request_methods {
             ///
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// use quorate_client::KeyRange;
+            /// # use quorate_client as quorate;
+            /// use quorate::KeyRange;
             ///
             /// let answer = store.range(KeyRange::prefix("users/")).limit(100).await?;
             /// println!("{} of {} users", answer.result.kvs.len(), answer.result.count);
@@ -538,7 +547,8 @@ macro_rules! request_methods {
             ///
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// use quorate_client::KeyRange;
+            /// # use quorate_client as quorate;
+            /// use quorate::KeyRange;
             ///
             /// store.delete("greeting").await?;
             /// let answer = store.delete(KeyRange::prefix("users/")).await?;
@@ -562,7 +572,8 @@ macro_rules! request_methods {
             ///
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
-            /// use quorate_client::{Compare, Op};
+            /// # use quorate_client as quorate;
+            /// use quorate::{Compare, Op};
             ///
             /// let answer = store.txn().when(Compare::missing("seat")).then(Op::put("seat", "ann")).await?;
             /// println!("the seat was free: {}", answer.result.succeeded);
@@ -581,7 +592,8 @@ macro_rules! request_methods {
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
             /// use futures::StreamExt;
-            /// use quorate_client::{KeyRange, WatchUpdate};
+            /// # use quorate_client as quorate;
+            /// use quorate::{KeyRange, WatchUpdate};
             ///
             /// let mut updates = store.watch(KeyRange::prefix("users/")).await?;
             /// while let Some(update) = updates.next().await {

@@ -17,6 +17,15 @@ use crate::pb::{
 };
 
 /// A scan in progress. Returned by [`Client::scan`].
+///
+/// ```
+/// # use quorate_client as quorate;
+/// use quorate::{Revision, ScanAnswer};
+///
+/// fn watch_from(scan: &ScanAnswer) -> Revision {
+///     scan.header.revision + 1
+/// }
+/// ```
 pub struct ScanAnswer {
     /// The member serving the scan. `revision` is the revision of the whole scan.
     pub header: Header,
@@ -27,6 +36,16 @@ pub struct ScanAnswer {
 }
 
 /// The chunks of a scan, about 1 MiB each. The stream ends after the first error.
+///
+/// ```
+/// # use quorate_client as quorate;
+/// use futures::TryStreamExt;
+/// use quorate::{Error, KeyValue, ScanStream};
+///
+/// async fn read_all(chunks: ScanStream) -> Result<Vec<KeyValue>, Error> {
+///     chunks.try_concat().await
+/// }
+/// ```
 pub type ScanStream = Pin<Box<dyn Stream<Item = Result<Vec<KeyValue>, Error>> + Send>>;
 
 impl Client {

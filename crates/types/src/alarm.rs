@@ -2,6 +2,15 @@ use std::fmt;
 
 /// A condition that blocks writes until an operator clears it. Alarms are part of the replicated state.
 /// Clients of the etcd API raise and clear them.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::Alarm;
+///
+/// fn needs_cleanup(alarm: Alarm) -> bool {
+///     matches!(alarm, Alarm::NoSpace)
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {
     /// A member is out of disk space. Puts and new leases are refused; reads and deletes still work.

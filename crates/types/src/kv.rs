@@ -152,6 +152,13 @@ pub struct KeyValue {
 }
 
 /// A request to set a key.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::Put;
+///
+/// let put = Put { key: "greeting".into(), value: "hello".into(), ..Put::default() };
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Put {
     /// The key: non-empty and at most `Limits::key_bytes_max` bytes.
@@ -166,6 +173,13 @@ pub struct Put {
 }
 
 /// A request to delete keys.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Delete, KeyRange};
+///
+/// let delete = Delete { keys: KeyRange::prefix("users/"), prev_kv: true };
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delete {
     /// The keys to delete.
@@ -175,6 +189,13 @@ pub struct Delete {
 }
 
 /// The sort order of a range read. Pairs that compare equal are ordered by key.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{KeyRange, Range, SortBy};
+///
+/// let oldest_first = Range { sort_by: SortBy::CreateRevision, ..Range::new(KeyRange::all()) };
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SortBy {
     /// By key, as bytes.
@@ -191,6 +212,13 @@ pub enum SortBy {
 }
 
 /// A request to read a range of keys.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{KeyRange, Range};
+///
+/// let first_ten = Range { limit: 10, ..Range::new(KeyRange::prefix("users/")) };
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {
     /// The keys to read.
@@ -272,6 +300,13 @@ pub struct RangeResult {
 }
 
 /// A request to stream a range of any size, read at a single revision.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{KeyRange, Scan};
+///
+/// let names = Scan { keys: KeyRange::prefix("users/"), revision: 0, keys_only: true };
+/// ```
 #[derive(Clone, Debug)]
 pub struct Scan {
     /// The keys to read.
@@ -439,6 +474,17 @@ impl Op {
 
 /// A transaction: `then_ops` run if all `compares` hold, `else_ops` otherwise. All changes share
 /// one revision.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Compare, Op, Txn};
+///
+/// let claim = Txn {
+///     compares: vec![Compare::missing("seat")],
+///     then_ops: vec![Op::put("seat", "ann")],
+///     else_ops: vec![Op::get("seat")],
+/// };
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
     /// The conditions. Without any, `then_ops` run.

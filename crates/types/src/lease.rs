@@ -30,6 +30,15 @@ pub struct Grant {
 }
 
 /// A lease that was granted.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Granted, Put};
+///
+/// fn attach(put: Put, lease: &Granted) -> Put {
+///     Put { lease: lease.id, ..put }
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Granted {
     /// The id of the lease.
@@ -39,6 +48,15 @@ pub struct Granted {
 }
 
 /// The result of revoking a lease.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::Revoked;
+///
+/// fn had_keys(lease: &Revoked) -> bool {
+///     lease.deleted > 0
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Revoked {
     /// The number of keys that were deleted at the revision of the answer. If the lease has more
@@ -48,6 +66,15 @@ pub struct Revoked {
 
 /// The answer to a keep-alive. The leader renewed the lease after a quorum had confirmed its
 /// leadership.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::KeptAlive;
+///
+/// fn renew_after(lease: &KeptAlive) -> std::time::Duration {
+///     lease.ttl / 3
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptAlive {
     /// The member that answered.
@@ -60,6 +87,15 @@ pub struct KeptAlive {
 }
 
 /// The current state of a lease.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::LeaseInfo;
+///
+/// fn expires_soon(lease: &LeaseInfo) -> bool {
+///     lease.remaining < lease.ttl / 3
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseInfo {
     /// The member that answered.
@@ -81,6 +117,15 @@ pub struct LeaseInfo {
 }
 
 /// An element of a [`LeaseList`].
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::LeaseSummary;
+///
+/// fn is_unused(lease: &LeaseSummary) -> bool {
+///     !lease.session && lease.key_count == 0
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LeaseSummary {
     /// The id of the lease.
@@ -95,6 +140,15 @@ pub struct LeaseSummary {
 }
 
 /// One page of the list of all leases.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::LeaseList;
+///
+/// fn count_sessions(page: &LeaseList) -> usize {
+///     page.leases.iter().filter(|lease| lease.session).count()
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaseList {
     /// The member that answered.
@@ -110,6 +164,15 @@ pub const SESSION_RESPONSES_MAX: usize = 1024;
 
 /// Identifies a write within a session. A retry with the same `seq` is not applied again: it gets
 /// the stored response.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{LeaseId, SessionSeq};
+///
+/// fn first_request(session: LeaseId) -> SessionSeq {
+///     SessionSeq { id: session, seq: 1, ack_below: 1 }
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionSeq {
     /// The id of the session.
@@ -178,6 +241,15 @@ impl fmt::Display for LockMode {
 }
 
 /// A request for a lock.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Acquire, LeaseId, LockMode};
+///
+/// fn read_lock(session: LeaseId) -> Acquire {
+///     Acquire { name: "ledger".into(), session, mode: LockMode::Shared, value: "ann".into() }
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Acquire {
     /// The name of the lock: a key prefix without the trailing `/`.
@@ -191,6 +263,15 @@ pub struct Acquire {
 }
 
 /// A lock that was granted.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{CallOptions, Held};
+///
+/// fn fenced(lock: &Held) -> CallOptions {
+///     CallOptions { guards: vec![lock.guard()], ..CallOptions::default() }
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Held {
     /// The key that represents the holder in the lock's queue.
@@ -210,6 +291,15 @@ impl Held {
 }
 
 /// The progress of a lock request.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::LockProgress;
+///
+/// fn is_waiting(progress: &LockProgress) -> bool {
+///     matches!(progress, LockProgress::Queued { .. })
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LockProgress {
     /// The request is waiting in the lock's queue.
@@ -224,6 +314,15 @@ pub enum LockProgress {
 }
 
 /// An entry in a lock's queue: a session that holds the lock or waits for it.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{LockEntry, LockMode};
+///
+/// fn holds_exclusively(entry: &LockEntry) -> bool {
+///     entry.holds && matches!(entry.mode, LockMode::Exclusive)
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockEntry {
     /// The entry's key and value. `lease` is the session, `create_revision` the fencing token.
@@ -235,6 +334,15 @@ pub struct LockEntry {
 }
 
 /// The holders and waiters of a lock.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::LockState;
+///
+/// fn is_free(lock: &LockState) -> bool {
+///     lock.entries.is_empty()
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LockState {
     /// The member that answered, and the revision of this state.
@@ -246,6 +354,15 @@ pub struct LockState {
 }
 
 /// The leader of an election.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::ElectionLeader;
+///
+/// fn address(election: &ElectionLeader) -> Option<&[u8]> {
+///     election.leader.as_ref().map(|leader| &leader.value[..])
+/// }
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectionLeader {
     /// The member that answered. To resume observing, pass `header.revision`.

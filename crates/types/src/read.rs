@@ -18,6 +18,15 @@ use super::{RangeResult, Revision};
 pub type NodeId = u64;
 
 /// The id of a cluster: positive, and chosen at random when the cluster is created.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{ClusterId, Header};
+///
+/// fn is_from(header: &Header, cluster: ClusterId) -> bool {
+///     header.cluster_id == cluster
+/// }
+/// ```
 pub type ClusterId = u64;
 
 /// The consistency level of a read: which writes it is guaranteed to see.
@@ -381,6 +390,15 @@ pub struct Evidence {
 }
 
 /// The time that a read spent waiting, by cause.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::Waited;
+///
+/// fn total(waited: &Waited) -> std::time::Duration {
+///     waited.queue + waited.quorum + waited.apply
+/// }
+/// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Waited {
     /// Waiting for the proof: a quorum, the leader's answer, or a staleness bound.

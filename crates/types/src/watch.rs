@@ -3,6 +3,13 @@ use std::time::Duration;
 use super::{Header, KeyRange, KeyValue, Revision};
 
 /// A request to watch a range of keys.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{KeyRange, Watch};
+///
+/// let deletions = Watch { no_put: true, ..Watch::new(KeyRange::prefix("users/")) };
+/// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watch {
     /// The keys to watch.

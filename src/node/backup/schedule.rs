@@ -30,9 +30,19 @@ use crate::{
 const STEP_MAX: Duration = Duration::from_secs(30);
 
 /// The results of this member's periodic backups since it started.
+///
+/// ```
+/// use quorate::ScheduledBackups;
+///
+/// fn are_failing(backups: &ScheduledBackups) -> bool {
+///     backups.error.is_some()
+/// }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ScheduledBackups {
+    /// The number of backups that were saved.
     pub completed: u64,
+    /// The number of attempts that failed.
     pub failed: u64,
     /// When the last backup was completed, in milliseconds since the Unix epoch.
     pub completed_at_ms: Option<u64>,
