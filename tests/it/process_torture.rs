@@ -81,6 +81,15 @@ fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
 }
 
 #[test]
+fn hostile_clients_cause_no_violation_and_their_impact_is_reported() {
+    let arguments = ["--nemesis", "hostile", "--workload", "register", "--duration", "10s", "--seed", "1"];
+    let (done, answer, _) = torture(&arguments);
+    done.expect(0);
+    assert!(answer["faults_landed"].as_u64() >= Some(1), "{answer:#}");
+    assert!(answer["hostile"]["hostile_p99_ms"].is_number(), "{answer:#}");
+}
+
+#[test]
 fn a_run_without_enough_traffic_is_void() {
     let (done, answer, _) =
         torture(&["--duration", "5s", "--nemesis", "none", "--rate", "1", "--workload", "set"]);

@@ -58,7 +58,7 @@ const CELLS: [&str; 39] = [
     "register read ok",
 ];
 
-const FAULTS: [&str; 21] = [
+const FAULTS: [&str; 22] = [
     "isolated",
     "pair",
     "one-way",
@@ -80,6 +80,7 @@ const FAULTS: [&str; 21] = [
     "flip-log",
     "flip-engine",
     "flip-snapshot",
+    "lying",
 ];
 
 /// Calls that must succeed at least once during each kind of fault in a large sweep.

@@ -40,7 +40,9 @@ async fn the_data_directory_of_another_member_is_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_data_directory_in_use_is_refused() {
     let cluster = one_member().await;
-    refuses(cluster.serve_command(1, &[]), FAILED, &[]);
+    // Use different ports, so that only the directory conflicts.
+    let other = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    refuses(other.serve_command_on(&cluster.data_dir(1), 1, &[]), FAILED, &["in use by another process"]);
     super::assert_serving(&cluster).await;
 }
 

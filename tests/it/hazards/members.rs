@@ -181,7 +181,11 @@ pub struct Recorder {
 
 impl Recorder {
     fn note<T>(&self) -> Result<Response<T>, Status> {
-        self.campaign.send_if_modified(|first| first.replace(Instant::now()).is_none());
+        self.campaign.send_if_modified(|first| {
+            let is_first = first.is_none();
+            first.get_or_insert_with(Instant::now);
+            is_first
+        });
         silent()
     }
 }

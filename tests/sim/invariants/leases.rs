@@ -6,9 +6,9 @@ use std::time::Duration;
 use super::replay::Replayed;
 use crate::workload::History;
 
-/// How much faster than real time a leader's clock may run: half of the allowed drift between two
-/// clocks.
-const FAST: f64 = 0.95;
+/// The fraction of its TTL that a lease must last in real time. A leader's clock may run fast by up
+/// to the allowed drift of 5 %.
+const TTL_FRACTION_MIN: f64 = 0.95;
 
 /// How late an abandoned lease may expire once its TTL has elapsed and all faults are healed. This
 /// allows for the leader's check interval and for elections, each of which resets the TTL (at most
@@ -18,7 +18,7 @@ const LATEST: Duration = Duration::from_secs(8);
 pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {
     let mut violations = Vec::new();
     for leased in &history.leases {
-        let least = leased.alive_from + leased.ttl.mul_f64(FAST);
+        let least = leased.alive_from + leased.ttl.mul_f64(TTL_FRACTION_MIN);
         match replayed.ended.get(&leased.id) {
             Some(ended) if *ended < least => violations.push(format!(
                 "leases: {} of {:?}, alive at {:?}, ended at {ended:?}",
