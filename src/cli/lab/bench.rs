@@ -205,6 +205,7 @@ async fn against_noop(mut options: Options, report: &Report) -> Result<Baseline,
     let child = tokio::task::spawn_blocking(move || NoopServer::start(value_bytes)).await;
     let child = child.map_err(io::Error::from)?.map_err(bench_failed)?;
     options.endpoints = vec![child.address().to_owned()];
+    options.tls = None; // The no-op server does not speak TLS.
     options.server_pids = vec![child.pid()];
     options.data.loaded = true;
     options.consistency.route = Route::Any;
