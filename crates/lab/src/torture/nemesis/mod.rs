@@ -34,11 +34,11 @@ use quorate_types::NodeId;
 pub enum Nemesis {
     /// Kills a member and restarts it.
     Kill,
-    /// Kills all members and restarts them.
+    /// Kills all founding members and restarts them. Members that joined later are spared.
     KillAll,
     /// Terminates a member and restarts it.
     Restart,
-    /// Terminates and restarts all members, one after another.
+    /// Terminates and restarts all founding members, one after another.
     RollingRestart,
     /// Pauses a process.
     Pause,
@@ -139,7 +139,7 @@ impl Nemesis {
         )
     }
 
-    /// Whether the fault can disable all members. Such a fault never overlaps another disabling
+    /// Whether the fault can disable all founding members. Such a fault never overlaps another disabling
     /// fault.
     fn disables_all_members(self) -> bool {
         matches!(self, Nemesis::KillAll | Nemesis::RollingRestart)
