@@ -24,3 +24,17 @@ async fn a_member_does_useful_work_under_overload_and_recovers() {
     assert!(burst > before / 4.0, "{before}/s before, {burst}/s with 8,000 clients");
     assert!(after > before / 4.0, "{before}/s before, {after}/s after the burst");
 }
+
+/// Regression: each waiter read all entries ahead of it, so handovers slowed down as the queue grew.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_queue_does_not_stall_its_lock() {
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let bench = |clients, duration| {
+        let fixed = ["--timeout", "60s", "bench", "lock", "--warmup", "0s", "-o", "json"];
+        let report =
+            cluster.cli(&[&fixed[..], &["--clients", clients, "--duration", duration]].concat()).json();
+        report["ops_per_s"].as_f64().unwrap_or(0.0)
+    };
+    let (short, long) = (bench("50", "2s"), bench("1000", "8s"));
+    assert!(long > short / 10.0, "{short} handovers per second with 50 waiters, {long} with 1,000");
+}

@@ -8,12 +8,10 @@ use tokio::time::timeout_at;
 use super::Shared;
 use crate::bench::connection::Connection;
 
-const NAME: &str = "bench";
-
 pub(super) async fn run(shared: Arc<Shared>, connection: Connection, number: usize) {
     let Ok(client) = connection.client() else { return };
     while Instant::now() < shared.window.end {
-        match timeout_at(shared.window.end.into(), client.lock(NAME)).await {
+        match timeout_at(shared.window.end.into(), client.lock(shared.lock_name.clone())).await {
             Ok(Ok(guard)) => hand_over(&shared, guard, number).await,
             Ok(Err(error)) => shared.record(number, Instant::now(), Err(error.into())).await,
             Err(_) => return,

@@ -45,6 +45,8 @@ pub(super) struct Shared {
     keys: Keys,
     /// The number of the next key to bulk-load.
     next_key: AtomicU64,
+    /// Unique to this run. The waiters of an earlier run stay in their queue until their leases expire.
+    lock_name: String,
     /// When the lock was last released. The next holder measures the handover from this time.
     lock_released: Mutex<Option<Instant>>,
 }
@@ -60,6 +62,7 @@ impl Shared {
             keys,
             options,
             next_key: AtomicU64::new(0),
+            lock_name: format!("bench-{:x}", quorate_client::env::random()),
             lock_released: Mutex::new(None),
         }
     }
