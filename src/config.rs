@@ -154,8 +154,9 @@ pub struct Config {
     pub log_entries_kept: u64,
     /// Size of the cache of decoded recent log entries, in bytes. Default: 16 MiB.
     pub entry_cache_bytes: usize,
-    /// Size of the storage engine's page cache, in bytes. The newest values of recently used keys have a
-    /// separate cache of 32 MiB. Raise this if clients often read more than that. Default: 8 MiB.
+    /// Bytes that the storage engine reads or writes before it evicts a page from its cache. Random reads load
+    /// whole pages, so they can keep about ten times as much in memory. The newest values of recently used
+    /// keys have a separate cache of 32 MiB. Raise this if clients often read more than that. Default: 8 MiB.
     pub engine_cache_bytes: u64,
     /// Disk space to keep free, in bytes. A leader with less free space rejects writes that add data
     /// with [`Error::NoSpace`]. Deletes and compaction may use part of the reserve (docs/runbook.md,
@@ -252,6 +253,7 @@ impl Config {
         self.check_members()
             .and_then(|()| self.check_tls())
             .and_then(|()| self.check_minimums())
+            .and_then(|()| self.check_maximums())
             .and_then(|()| self.check_relations())
             .and_then(|()| self.check_backups())
             .and_then(|()| self.limits.validate())
@@ -358,8 +360,7 @@ impl Config {
         Some(&self.backup_to).filter(|to| !to.is_empty()).and_then(|to| Location::parse(to).ok())
     }
 
-    /// Checks lower bounds. Below them, a timer would fire constantly, or sled would reject its
-    /// cache size.
+    /// Checks lower bounds. Below them, a timer would fire constantly, or the engine's cache would thrash.
     fn check_minimums(&self) -> Result<(), String> {
         let ms = Duration::from_millis;
         at_least("heartbeat", self.heartbeat, ms(10))?;
@@ -372,6 +373,25 @@ impl Config {
         }
         at_least("snapshot_log_bytes", self.snapshot_log_bytes, 1 << 10)?;
         at_least("engine_cache_bytes", self.engine_cache_bytes, 1 << 20)
+    }
+
+    /// Rejects durations that could overflow when they are added to the current time.
+    fn check_maximums(&self) -> Result<(), String> {
+        const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+        let durations = [
+            ("heartbeat", self.heartbeat),
+            ("election_timeout_max", self.election_timeout_max),
+            ("staleness_interval", self.staleness_interval),
+            ("default_timeout", self.default_timeout),
+            ("timeout_max", self.timeout_max),
+            ("shutdown_timeout", self.shutdown_timeout),
+            ("history_kept", self.history_kept),
+            ("backup_every", self.backup_every),
+        ];
+        match durations.into_iter().find(|(_, duration)| *duration > DURATION_MAX) {
+            Some((field, duration)) => Err(format!("{field} is {duration:?}: it must be at most 100 years")),
+            None => Ok(()),
+        }
     }
 
     fn check_relations(&self) -> Result<(), String> {

@@ -202,7 +202,7 @@ struct StorageFlags {
     /// Size of the cache of recent log entries [default: 16MiB]
     #[arg(long, env = "QUORATE_ENTRY_CACHE_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     entry_cache_bytes: Option<u64>,
-    /// Size of the storage engine's page cache [default: 8MiB]
+    /// Data that the storage engine reads or writes before it evicts a cached page [default: 8MiB]
     #[arg(long, env = "QUORATE_ENGINE_CACHE_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     engine_cache_bytes: Option<u64>,
     /// Disk space to keep free. Below it, writes that add data are refused [default: 128MiB]

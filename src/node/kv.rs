@@ -67,7 +67,7 @@ impl Node {
         call.check_time("its turn to be read")?;
         let at_revision = range.revision != 0;
         // The data and the position are read at the same instant.
-        let read = if range.keys.single().is_some() {
+        let read = if node.state.is_cheap(&range) {
             node.state.range(&range, limits)
         } else {
             let (state, limits) = (node.state.clone(), limits.clone());

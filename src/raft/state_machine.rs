@@ -254,7 +254,8 @@ fn takes_long(state: &StateReader, payload: &EntryPayload) -> bool {
     match &proposal.command().op {
         Operation::Revoke(lease) => is_large(*lease),
         Operation::Expire(expire) => expire.leases.iter().any(|expired| is_large(expired.lease)),
-        op => op.is_expensive(),
+        Operation::Put(put) if !put.prev_kv => false,
+        op => op.is_expensive() || state.has_slow_reads(),
     }
 }
 

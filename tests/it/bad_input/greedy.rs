@@ -54,6 +54,15 @@ async fn idle_connections_leave_files_for_the_member() {
     assert_serving(&cluster).await;
 }
 
+/// Regression: sled never evicted large values, so a member kept all of them in memory.
+#[tokio::test(flavor = "multi_thread")]
+async fn stored_values_do_not_fill_the_memory() {
+    let cluster = member(&[]).await;
+    write_blobs(&cluster, 400).await;
+    let peak = cluster.peak_mib(1);
+    assert!(peak < 300, "{peak} MiB for 400 MB of values");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn half_sent_requests_do_not_fill_the_memory() {
     let cluster = member(&["--client-bytes-max", "16MiB"]).await;

@@ -24,6 +24,7 @@ fn h6_unworkable_timings_are_refused_with_field_and_value() {
         (refusal(|c| c.heartbeat = Duration::ZERO), "heartbeat is 0ns"),
         (refusal(|c| c.staleness_interval = Duration::ZERO), "staleness_interval is 0ns"),
         (refusal(|c| c.default_timeout = Duration::ZERO), "default_timeout is 0ns"),
+        (refusal(|c| c.timeout_max = Duration::MAX), "must be at most 100 years"),
         (refusal(|c| c.engine_cache_bytes = 1000), "engine_cache_bytes is 1000"),
         (refusal(|c| c.limits.inflight_reads_max = 0), "limits.inflight_reads_max is 0"),
         (refusal(|c| drop(c.members.insert(2, c.members[&1].clone()))), "used by both member 1 and member 2"),

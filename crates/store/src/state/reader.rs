@@ -125,6 +125,23 @@ impl StateReader {
         budget::check_certain_work(&self.shared.core(), op)
     }
 
+    /// Returns whether reading even one uncached value can take milliseconds.
+    pub fn has_slow_reads(&self) -> bool {
+        self.shared.core().engine.has_slow_reads()
+    }
+
+    /// Returns whether [`StateReader::range`] is expected to take only microseconds, so that it can run on an
+    /// async runtime's thread.
+    pub fn is_cheap(&self, range: &Range) -> bool {
+        let Some(key) = range.keys.single() else { return false };
+        let core = self.shared.core();
+        if !core.engine.has_slow_reads() {
+            return true;
+        }
+        let published = core.published.read();
+        range.revision == 0 && (published.cache.get(key).is_some() || published.index.newest(key).is_none())
+    }
+
     /// Reads a range. Pairs beyond `limits` are counted but not returned. The view reflects the instant at
     /// which the revision was picked. Check the request with [`super::validate_range`] first.
     pub fn range(&self, range: &Range, limits: &Limits) -> Result<(RangeResult, View), ReadError> {

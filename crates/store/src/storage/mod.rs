@@ -7,6 +7,7 @@
 //! The engine is a materialized view that can be rebuilt from the newest snapshot and the log at
 //! any time.
 
+mod eviction;
 mod generations;
 mod keys;
 mod memory;
@@ -86,6 +87,11 @@ pub trait Engine: Send + Sync + 'static {
     /// Applies a batch atomically. After a crash, the engine holds the effects of a prefix of all
     /// batches.
     fn write(&self, batch: &Batch) -> Result<(), EngineError>;
+
+    /// Whether reading a single pair can take milliseconds.
+    fn has_slow_reads(&self) -> bool {
+        false
+    }
 
     /// Whether the engine can take a batch without blocking on earlier ones.
     fn has_capacity(&self) -> bool {

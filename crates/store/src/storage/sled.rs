@@ -23,33 +23,57 @@ use bytes::Bytes;
 use quorate_types::error::panic_text;
 use sled::{Db, IVec};
 
-use super::{Batch, Engine, EngineError, Pair, Pairs};
+use super::{
+    Batch, Engine, EngineError, Pair, Pairs,
+    eviction::{Evictor, NO_CAPACITY},
+};
 use crate::sled_lock;
 
 /// The size of sled's log segments. sled moves a page that is larger than a quarter of a segment to a
 /// separate file, which it rewrites on every change. A page holds up to 17 of the state's 4 KiB blocks.
 const SEGMENT_BYTES: usize = 2 << 20;
 
+/// sled reads whole pages. A page with values above this size can take a millisecond or more.
+const LARGE_VALUE_BYTES: usize = 32 << 10;
+
 /// A sled database in its own directory.
 pub struct SledEngine {
-    // Must come before `directory`, so that the database is closed before its files are removed.
     db: Db,
+    evictor: Evictor,
+    /// Opening the state reads every block, so this covers values written before a restart.
+    has_large_values: AtomicBool,
+    // Must come last, so that the database is closed before its files are removed.
     directory: Directory,
 }
 
 impl SledEngine {
-    /// Opens or creates the database in the directory `path`. `cache_bytes` is the approximate size
-    /// of sled's page cache.
+    /// Opens or creates the database in the directory `path`. A page stays in sled's cache until at most
+    /// `cache_bytes` of other data have been read or written.
     pub fn open(path: &Path, cache_bytes: u64) -> Result<SledEngine, EngineError> {
         sled_lock::wait(path).map_err(super::failed("open the state"))?;
         let config = sled::Config::new()
             .path(path)
-            .cache_capacity(cache_bytes)
+            .cache_capacity(NO_CAPACITY)
             .segment_size(SEGMENT_BYTES)
             .flush_every_ms(None);
         let db = guarded("open", || config.open())?;
         let directory = Directory { path: path.to_owned(), remove: AtomicBool::new(false) };
-        Ok(SledEngine { db, directory })
+        let evictor = guarded("open", || Evictor::open(&db, cache_bytes))?;
+        Ok(SledEngine { db, evictor, has_large_values: AtomicBool::new(false), directory })
+    }
+
+    /// Accounts for a value that passes through sled's cache.
+    fn record(&self, value: &[u8]) -> Result<(), EngineError> {
+        if value.len() > LARGE_VALUE_BYTES {
+            self.has_large_values.store(true, Ordering::Relaxed);
+        }
+        guarded("trim the cache of", || self.evictor.record(value.len()))
+    }
+
+    /// Accounts for a pair that was read, and converts it without copying.
+    fn loaded(&self, (key, value): (IVec, IVec)) -> Result<Pair, EngineError> {
+        self.record(&value)?;
+        Ok((Bytes::from_owner(key), Bytes::from_owner(value)))
     }
 
     /// Sets whether dropping the engine removes its directory.
@@ -60,12 +84,13 @@ impl SledEngine {
 
 impl Engine for SledEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        Ok(guarded("get", || self.db.get(key))?.map(to_bytes))
+        let found = guarded("get", || self.db.get(key))?;
+        found.map(|value| self.record(&value).map(|()| Bytes::from_owner(value))).transpose()
     }
 
     fn floor(&self, key: &[u8]) -> Result<Option<Pair>, EngineError> {
         let found = guarded("search", || self.db.range(..=key).next_back().transpose())?;
-        Ok(found.map(|(key, value)| (to_bytes(key), to_bytes(value))))
+        found.map(|pair| self.loaded(pair)).transpose()
     }
 
     fn scan(&self, from: &[u8], to: &[u8]) -> Pairs<'_> {
@@ -75,7 +100,7 @@ impl Engine for SledEngine {
         let mut pairs = self.db.range(from.to_vec()..to.to_vec());
         Box::new(std::iter::from_fn(move || {
             let pair = guarded("scan", || pairs.next().transpose()).transpose()?;
-            Some(pair.map(|(key, value)| (to_bytes(key), to_bytes(value))))
+            Some(pair.and_then(|pair| self.loaded(pair)))
         }))
     }
 
@@ -87,7 +112,12 @@ impl Engine for SledEngine {
                 None => writes.remove(&key[..]),
             }
         }
-        guarded("write", || self.db.apply_batch(writes))
+        guarded("write", || self.db.apply_batch(writes))?;
+        batch.ops().iter().filter_map(|(_, value)| value.as_ref()).try_for_each(|value| self.record(value))
+    }
+
+    fn has_slow_reads(&self) -> bool {
+        self.has_large_values.load(Ordering::Relaxed)
     }
 
     fn flush(&self) -> Result<(), EngineError> {
@@ -149,17 +179,24 @@ fn panicked(what: &str, message: &str) -> EngineError {
     }
 }
 
-/// Converts sled's buffer without copying it.
-fn to_bytes(bytes: IVec) -> Bytes {
-    Bytes::from_owner(bytes)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     fn is_io(error: EngineError) -> bool {
         matches!(error, EngineError::Io { .. })
+    }
+
+    #[test]
+    fn reads_count_as_slow_once_there_is_a_large_value() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let engine = SledEngine::open(dir.path(), 1 << 20).expect("sled opens");
+        for (bytes, is_slow) in [(LARGE_VALUE_BYTES, false), (LARGE_VALUE_BYTES + 1, true)] {
+            let mut batch = Batch::default();
+            batch.put("key", vec![0; bytes]);
+            engine.write(&batch).expect("written");
+            assert_eq!(engine.has_slow_reads(), is_slow);
+        }
     }
 
     #[test]

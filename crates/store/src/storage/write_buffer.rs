@@ -243,6 +243,10 @@ impl Engine for WriteBuffer {
         Ok(())
     }
 
+    fn has_slow_reads(&self) -> bool {
+        self.shared.engine.has_slow_reads()
+    }
+
     fn has_capacity(&self) -> bool {
         self.shared.buffer.lock().bytes < BUFFER_BYTES_MAX / 2
     }
