@@ -66,7 +66,15 @@ impl KvApi for Client {
     async fn compact(&self, revision: Revision, options: CallOptions) -> Result<WriteAnswer<()>, Error> {
         let send = |to: Transport, request| async move { service(to.channel).compact(request).await };
         let request = |write_options| v1::CompactRequest { revision, write_options };
-        self.write(options, request, send, answer::compact).await
+        if !options.guards.is_empty() {
+            return self.write(options, request, send, answer::compact).await;
+        }
+        // Compacting twice is harmless, and a cluster that is low on disk space would refuse a session.
+        let plan = self.plan(Kind::IdempotentWrite, Route::Leader, options.clone())?;
+        let answered = self.call(&plan, || request(convert::write_options(&options)), send).await?;
+        let answer = answer::compact(answered.message)?;
+        self.learn_term(&answered.endpoint, &answer.header)?;
+        Ok(answer)
     }
 }
 

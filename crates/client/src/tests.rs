@@ -147,8 +147,14 @@ impl Kv for Member {
         Err(Status::unimplemented("not scripted"))
     }
 
-    async fn compact(&self, _: Request<v1::CompactRequest>) -> Result<Response<v1::CompactResponse>, Status> {
-        Err(Status::unimplemented("not scripted"))
+    async fn compact(
+        &self,
+        request: Request<v1::CompactRequest>,
+    ) -> Result<Response<v1::CompactResponse>, Status> {
+        let session =
+            request.get_ref().write_options.as_ref().and_then(|write_options| write_options.session);
+        let header = self.act(&request, (0, session)).await?;
+        Ok(Response::new(WriteAnswer { header, result: (), write: Default::default() }.into()))
     }
 
     async fn pipeline(
@@ -283,6 +289,16 @@ async fn a_write_whose_answer_is_lost_is_not_retried() {
     let error = client.put_with(put(), within(5000)).await.expect_err("lost");
     assert!(matches!(error, Error::Connection { maybe_committed: true, .. }), "{error:?}");
     assert_eq!(member.received().len(), 0, "no other member was asked");
+}
+
+#[tokio::test]
+async fn a_compaction_is_sent_and_retried_without_a_session() {
+    let unknown = Act::Fail(Error::UnknownOutcome("the leader changed".into()));
+    let (member, address) = Member::start(1, [unknown]).await;
+    let client = ClientBuilder::new([address]).sessions(true).build().expect("a client");
+    client.compact(5, within(5000)).await.expect("compacted");
+    let sessions: Vec<_> = member.received().iter().map(|received| received.session).collect();
+    assert_eq!(sessions, [None, None]);
 }
 
 /// Options with a sequence number in a session.
