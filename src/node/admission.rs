@@ -45,6 +45,9 @@ use crate::{
 /// queue until their deadline. The queue is bounded because each read already holds a permit.
 const LARGE_READS_MAX: usize = 2;
 
+/// Maximum number of slow reads of a single key that run at once. Each can load a page of many megabytes.
+const POINT_READS_MAX: usize = 2;
+
 /// Maximum number of range writes that a leader proposes at once. Each can take about 25 ms to apply, which
 /// delays all other writes and lease renewals.
 const RANGE_WRITES_MAX: usize = 32;
@@ -77,6 +80,7 @@ pub struct Admission {
     reads: Arc<Gate>,
     writes: Arc<Gate>,
     large_reads: Arc<Turns>,
+    point_reads: Arc<Turns>,
     hashes: Arc<Turns>,
     range_writes: Arc<Turns>,
     compactions: Arc<Turns>,
@@ -141,6 +145,7 @@ impl Admission {
             reads: Gate::new("limits.inflight_reads_max", limits.inflight_reads_max),
             writes: Gate::new("limits.inflight_writes_max", limits.inflight_writes_max),
             large_reads: Turns::new(LARGE_READS_MAX),
+            point_reads: Turns::new(POINT_READS_MAX),
             hashes: Turns::new(1),
             range_writes: Turns::new(RANGE_WRITES_MAX),
             compactions: Turns::new(1),
@@ -194,17 +199,37 @@ impl Admission {
 
     /// Starts `work`, the blocking part of an admitted read, when it is the client's turn. `permit` is held
     /// until the work finishes.
-    ///
-    /// The wait runs in its own task. The caller may be a stream that is not polled while its client is not
-    /// reading. At the head of the queue, such a stream would block every read behind it.
     pub async fn large_read<T: Send + 'static>(
         &self,
         permit: Permit,
         deadline: Instant,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<impl Future<Output = Result<T, Error>>, Error> {
+        Self::start_read(self.large_reads.clone(), permit, deadline, work).await
+    }
+
+    /// Starts a slow read of a single key, like [`Admission::large_read`]. Such reads have their own queue, so
+    /// that they do not wait for ranges and hashes.
+    pub async fn point_read<T: Send + 'static>(
+        &self,
+        permit: Permit,
+        deadline: Instant,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<impl Future<Output = Result<T, Error>>, Error> {
+        Self::start_read(self.point_reads.clone(), permit, deadline, work).await
+    }
+
+    /// Waits for one of `turns`, and then starts `work` on a blocking thread.
+    ///
+    /// The wait runs in its own task. The caller may be a stream that is not polled while its client is not
+    /// reading. At the head of the queue, such a stream would block every read behind it.
+    async fn start_read<T: Send + 'static>(
+        turns: Arc<Turns>,
+        permit: Permit,
+        deadline: Instant,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<impl Future<Output = Result<T, Error>>, Error> {
         permit.0.is_large.store(true, Ordering::Relaxed);
-        let turns = self.large_reads.clone();
         let starting = AbortOnDropHandle::new(tokio::spawn(async move {
             let turn = timeout_at(deadline, turns.next(permit.0.origin)).await;
             let turn = Arc::new(turn.map_err(|_| Error::deadline("its turn among the large reads"))?);

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures::future::Either;
 use quorate_client::api::KvApi;
 use quorate_store::state::{self, Operation, Outcome, View};
 use quorate_types::{
@@ -71,8 +72,13 @@ impl Node {
             node.state.range(&range, limits)
         } else {
             let (state, limits) = (node.state.clone(), limits.clone());
+            let is_point = range.keys.single().is_some();
             let read = move || state.range(&range, &limits);
-            let reading = node.admission.large_read(admitted.clone(), call.deadline, read).await?;
+            let reading = if is_point {
+                Either::Left(node.admission.point_read(admitted.clone(), call.deadline, read).await?)
+            } else {
+                Either::Right(node.admission.large_read(admitted.clone(), call.deadline, read).await?)
+            };
             call.within("the data to be read", reading).await??
         };
         let (result, view) = read.map_err(|error| node.unreadable(error))?;

@@ -367,6 +367,21 @@ fn large_reads_are_limited_and_do_not_block_small_ones() {
 }
 
 #[test]
+fn a_slow_read_of_one_key_does_not_queue_behind_ranges() {
+    with_few_threads(async {
+        let cluster = Cluster::start(1, |_| ()).await;
+        let node = &cluster.nodes[0];
+        let uncached = Put { value: vec![0; 600 << 10].into(), ..put("k") };
+        node.put_with(uncached, within(SOON)).await.expect("a write");
+        eventually("the read is slow", || (!node.inner.state.is_cheap(&get("k"))).then_some(())).await;
+        let _blocked = BlockedThreads::new().await;
+        futures::future::join_all((0..2).map(|_| read_all(node, SHORT))).await;
+        let read = node.range_with(get("k"), Consistency::from(Level::Eventual), within(SHORT)).await;
+        assert!(!format!("{read:?}").contains("among the large reads"), "{read:?}");
+    });
+}
+
+#[test]
 fn abandoned_hashes_leave_a_turn_for_ranges() {
     with_few_threads(async {
         let cluster = Cluster::start(1, |_| ()).await;
