@@ -9,7 +9,7 @@ use std::{any::TypeId, marker::PhantomData};
 use bytes::Buf;
 use prost::{
     Message,
-    encoding::{WireType, decode_key, decode_varint},
+    encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
 };
 use quorate_types::{Error, MESSAGE_PARTS_MAX as PARTS_MAX};
 use tonic::{
@@ -155,7 +155,11 @@ fn count(mut message: &[u8], shape: &Shape, depth: usize, parts: &mut usize) -> 
             WireType::LengthDelimited => decode_varint(&mut message).ok()? as usize,
             WireType::ThirtyTwoBit => 4,
             WireType::SixtyFourBit => 8,
-            WireType::StartGroup | WireType::EndGroup => 0,
+            // The decoder skips a group, so its contents must not end the count.
+            WireType::StartGroup | WireType::EndGroup => {
+                skip_field(wire_type, number, &mut message, DecodeContext::default()).ok()?;
+                continue;
+            }
         };
         let (field, rest) = message.split_at_checked(length)?;
         message = rest;
@@ -220,5 +224,14 @@ mod tests {
         let endless: Vec<u8> = [0x0a, 0xff, 0xff, 0x03].repeat(100_000);
         assert_eq!(check(&endless, &TXN_REQUEST), Ok(()));
         assert_eq!(check(&[0xff; 100], &TXN_REQUEST), Ok(()));
+    }
+
+    #[test]
+    fn a_group_does_not_hide_the_parts_after_it() {
+        // The unknown group 9 contains what looks like a malformed compare.
+        let mut message: Vec<u8> = vec![0x4b, 0x0a, 0x01, 0xff, 0x4c];
+        message.extend(txn(PARTS_MAX + 1).encode_to_vec());
+        assert!(v1::Txn::decode(message.as_slice()).is_ok());
+        assert!(check(&message, &TXN).is_err());
     }
 }
