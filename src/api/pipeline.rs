@@ -543,4 +543,27 @@ mod tests {
         assert_eq!((first.answers.len(), second.answers.len()), (1, 1));
         assert!(status.message().contains("overloaded"), "{status:?}");
     }
+
+    #[tokio::test]
+    async fn calls_do_not_pin_the_buffer_of_a_large_pipeline_message() {
+        let mut frames: Vec<u8> = Vec::new();
+        for bytes in [1, 1 << 20, 1] {
+            let put = v1::PutRequest { value: vec![0_u8; bytes].into(), ..v1::PutRequest::default() };
+            let request = Some(Request::Put(put));
+            let calls = vec![v1::PipelineCall { request, ..v1::PipelineCall::default() }];
+            let message = v1::PipelineRequest { calls }.encode_to_vec();
+            frames.push(0);
+            frames.extend((message.len() as u32).to_be_bytes());
+            frames.extend(message);
+        }
+        let mut codec = quorate_client::pb::codec::Codec::<(), v1::PipelineRequest>::default();
+        let decoder = tonic::codec::Codec::decoder(&mut codec);
+        let body = http_body_util::Full::new(bytes::Bytes::from(frames));
+        let mut messages = tonic::Streaming::new_request(decoder, body, None, None);
+        for is_copied in [false, true, true] {
+            let message = messages.message().await.unwrap().unwrap();
+            let Some(Request::Put(put)) = &message.calls[0].request else { panic!("not a put") };
+            assert_eq!(put.value.is_unique(), is_copied);
+        }
+    }
 }

@@ -23,6 +23,10 @@ use super::{convert::to_status, v1};
 /// Smaller messages are not checked. Their parts take less than 1 MiB.
 const CHECKED_BYTES_MIN: usize = 8 << 10;
 
+/// Decoded keys and values keep their whole receive buffer alive, so one slow call could pin megabytes. Once
+/// a pipeline has carried a message above this size, they are copied. The Rust client sends no such message.
+const SHARED_BYTES_MAX: usize = 32 << 10;
+
 /// Messages nested deeper than this are not counted, because prost refuses them.
 const DEPTH_MAX: usize = 100;
 
@@ -113,12 +117,17 @@ where
     }
 
     fn decoder(&mut self) -> Self::Decoder {
-        CheckedDecoder(ProstDecoder::default(), PhantomData)
+        CheckedDecoder { prost: ProstDecoder::default(), must_copy: false, shapes: PhantomData }
     }
 }
 
 /// Decodes messages that have at most [`PARTS_MAX`] parts.
-pub struct CheckedDecoder<U, S>(ProstDecoder<U>, PhantomData<S>);
+pub struct CheckedDecoder<U, S> {
+    prost: ProstDecoder<U>,
+    /// Whether the receive buffer is too large to share with the decoded messages.
+    must_copy: bool,
+    shapes: PhantomData<S>,
+}
 
 impl<U: Message + Default + 'static, S: Shapes> Decoder for CheckedDecoder<U, S> {
     type Item = U;
@@ -128,7 +137,15 @@ impl<U: Message + Default + 'static, S: Shapes> Decoder for CheckedDecoder<U, S>
         if let Some(shape) = S::of::<U>() {
             check(message.chunk(), shape).map_err(|error| to_status(&error, ""))?;
         }
-        self.0.decode(message)
+        let bytes = message.remaining();
+        self.must_copy |=
+            bytes > SHARED_BYTES_MAX && TypeId::of::<U>() == TypeId::of::<v1::PipelineRequest>();
+        if !self.must_copy {
+            return self.prost.decode(message);
+        }
+        let copied = U::decode(message.chunk()).map_err(|error| Status::internal(error.to_string()))?;
+        message.advance(bytes);
+        Ok(Some(copied))
     }
 }
 
