@@ -224,6 +224,38 @@ fn request_bytes(call: &v1::PipelineCall) -> usize {
     }
 }
 
+/// Returns the memory of a call's operations, compares and guards. Each may take two bytes on the wire.
+fn parts_bytes(call: &v1::PipelineCall) -> usize {
+    match &call.request {
+        Some(Request::Put(put)) => guards_bytes(put.write_options.as_ref()),
+        Some(Request::Delete(delete)) => guards_bytes(delete.write_options.as_ref()),
+        Some(Request::Txn(txn)) => {
+            guards_bytes(txn.write_options.as_ref()) + txn.txn.as_ref().map_or(0, txn_bytes)
+        }
+        Some(Request::Range(_)) | None => 0,
+    }
+}
+
+fn txn_bytes(txn: &v1::Txn) -> usize {
+    use v1::op::Op;
+    let nested = txn.then_ops.iter().chain(&txn.else_ops).map(|op| match &op.op {
+        Some(Op::Put(put)) => guards_bytes(put.write_options.as_ref()),
+        Some(Op::Delete(delete)) => guards_bytes(delete.write_options.as_ref()),
+        Some(Op::Txn(txn)) => txn_bytes(txn),
+        Some(Op::Range(_)) | None => 0,
+    });
+    let ops = allocated_bytes(&txn.then_ops) + allocated_bytes(&txn.else_ops);
+    allocated_bytes(&txn.compares) + ops + nested.sum::<usize>()
+}
+
+fn guards_bytes(options: Option<&v1::WriteOptions>) -> usize {
+    options.map_or(0, |options| allocated_bytes(&options.guards))
+}
+
+fn allocated_bytes<T>(items: &Vec<T>) -> usize {
+    items.capacity() * size_of::<T>()
+}
+
 /// The calls of one stream and their answers.
 struct Calls<M> {
     messages: M,
@@ -232,7 +264,7 @@ struct Calls<M> {
     messages_ended: bool,
     /// Calls from the last message that have not started yet.
     waiting: vec::IntoIter<v1::PipelineCall>,
-    /// The size of the allocation behind `waiting`.
+    /// The decoded size of the last message, excluding keys and values.
     waiting_bytes: usize,
     /// When the last message arrived.
     arrived: Instant,
@@ -298,7 +330,7 @@ impl<M> Calls<M> {
             let what = "the calls of a pipeline message".to_owned();
             return self.end_with(self.stream.status(&Error::TooLarge { what, limit, actual }));
         }
-        let bytes = message.calls.capacity() * size_of::<v1::PipelineCall>();
+        let bytes = allocated_bytes(&message.calls) + message.calls.iter().map(parts_bytes).sum::<usize>();
         if bytes >= REPORTED_BYTES_MIN
             && let Err(error) = self.stream.memory().check(bytes)
         {
@@ -565,5 +597,17 @@ mod tests {
             let Some(Request::Put(put)) = &message.calls[0].request else { panic!("not a put") };
             assert_eq!(put.value.is_unique(), is_copied);
         }
+    }
+
+    #[test]
+    fn the_operations_of_a_waiting_transaction_are_counted() {
+        let txn = |then_ops| v1::Txn { then_ops, ..v1::Txn::default() };
+        let nested = v1::Op { op: Some(v1::op::Op::Txn(txn(vec![v1::Op::default(); 10_000]))) };
+        let request =
+            Some(Request::Txn(v1::TxnRequest { txn: Some(txn(vec![nested])), write_options: None }));
+        let mut calls = Calls::new((), call());
+        calls.accept(v1::PipelineRequest { calls: vec![v1::PipelineCall { request, ..Default::default() }] });
+        calls.report_memory();
+        assert!(calls.reported_bytes >= 10_000 * size_of::<v1::Op>());
     }
 }
