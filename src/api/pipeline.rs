@@ -68,6 +68,10 @@ const CALL_BYTES: usize = 2 << 10;
 /// add noticeable overhead.
 const REPORTED_BYTES_MIN: usize = 32 << 10;
 
+/// A batch is accepted beyond the memory budget if it and the connection's other streams hold at most this
+/// much. Ending the stream would leave the client with an unknown outcome for every call that it has sent.
+const OVERDRAFT_BYTES_MAX: usize = 512 << 10;
+
 /// During shutdown, a stream is closed after being idle for this long. Calls that arrive before
 /// then are refused with `ShuttingDown`.
 const IDLE_MAX: Duration = Duration::from_millis(100);
@@ -331,7 +335,9 @@ impl<M> Calls<M> {
             return self.end_with(self.stream.status(&Error::TooLarge { what, limit, actual }));
         }
         let bytes = allocated_bytes(&message.calls) + message.calls.iter().map(parts_bytes).sum::<usize>();
+        let others = self.stream.memory().connection().share.held().saturating_sub(self.reported_bytes);
         if bytes >= REPORTED_BYTES_MIN
+            && bytes + others > OVERDRAFT_BYTES_MAX
             && let Err(error) = self.stream.memory().check(bytes)
         {
             return self.end_with(self.stream.status(&error));
@@ -609,5 +615,15 @@ mod tests {
         calls.accept(v1::PipelineRequest { calls: vec![v1::PipelineCall { request, ..Default::default() }] });
         calls.report_memory();
         assert!(calls.reported_bytes >= 10_000 * size_of::<v1::Op>());
+    }
+
+    #[test]
+    fn without_memory_an_ordinary_batch_is_refused_only_on_a_greedy_connection() {
+        for (others, is_refused) in [(0, false), (OVERDRAFT_BYTES_MAX, true)] {
+            let mut calls = Calls::new((), limited_call(0));
+            calls.stream.memory().hold(others);
+            calls.accept(message(0..256).expect("a message"));
+            assert_eq!(calls.error.is_some(), is_refused);
+        }
     }
 }
