@@ -13,6 +13,9 @@ use tonic::{Request, Response, Streaming};
 
 use super::{Handlers, Messages, Reply, pipeline, request::RpcContext};
 
+/// Answers up to this size are never dropped, because the error would take about as much memory.
+const SMALL_ANSWER_BYTES_MAX: usize = 512;
+
 /// Unary calls and pipelined calls share these methods.
 impl Handlers {
     pub(super) async fn range(
@@ -23,7 +26,7 @@ impl Handlers {
         let range = Range::try_from(convert::required("query", request.query)?)?;
         let consistency = convert::consistency(request.consistency)?;
         let answer = self.node(call).range_with(range, consistency, call.options()?).await?;
-        call.memory().check(bytes(&answer.result.kvs))?;
+        check_answer(call, bytes(&answer.result.kvs))?;
         Ok(answer.into())
     }
 
@@ -100,11 +103,16 @@ fn bytes(kvs: &[KeyValue]) -> usize {
     kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
 }
 
+/// Checks that an answer is small or fits in the memory budget.
+pub(super) fn check_answer(call: &RpcContext, bytes: usize) -> Result<(), Error> {
+    if bytes <= SMALL_ANSWER_BYTES_MAX { Ok(()) } else { call.memory().check(bytes) }
+}
+
 /// Checks that the response to a write fits in the memory budget. If it does not, the client gets
 /// an unknown-outcome error.
 fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
     let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped, {error}"));
-    call.memory().check(bytes).map_err(lost)
+    check_answer(call, bytes).map_err(lost)
 }
 
 #[tonic::async_trait]
@@ -150,5 +158,18 @@ impl v1::kv_server::Kv for Handlers {
         let options = call.write_options(request.write_options);
         let compact = async { self.node(&call).compact(request.revision, options?).await };
         call.respond(compact.await)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::api::request::tests::limited_call;
+
+    #[test]
+    fn without_memory_a_small_answer_is_still_sent() {
+        let call = limited_call(0);
+        assert_eq!(check_written(&call, 0), Ok(()));
+        assert!(matches!(check_written(&call, SMALL_ANSWER_BYTES_MAX + 1), Err(Error::UnknownOutcome(_))));
     }
 }

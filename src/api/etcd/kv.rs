@@ -11,7 +11,7 @@ use quorate_types::{
 use tonic::{Request, Response};
 
 use super::{
-    super::{Messages, Reply},
+    super::{Messages, Reply, kv::check_answer},
     Etcd,
     call::{Call, with_deduplication, with_evidence},
     convert,
@@ -55,7 +55,7 @@ impl Etcd {
         if is_empty {
             answer.result = RangeResult::default();
         }
-        call.context.memory().check(bytes(&answer.result.kvs))?;
+        check_answer(&call.context, bytes(&answer.result.kvs))?;
         let RangeAnswer { header: at, result: RangeResult { kvs, count, more }, evidence } = answer;
         let kvs = convert::pairs(kvs);
         let response = pb::RangeResponse { header: Some(header(&at)), kvs, more, count: count as i64 };
@@ -283,7 +283,7 @@ fn bytes(kvs: &[KeyValue]) -> usize {
 /// an unknown-outcome error.
 fn check_written(call: &Call, bytes: usize) -> Result<(), Error> {
     let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped, {error}"));
-    call.context.memory().check(bytes).map_err(lost)
+    check_answer(&call.context, bytes).map_err(lost)
 }
 
 #[tonic::async_trait]
