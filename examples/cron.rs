@@ -51,7 +51,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
             println!("           {name} fails");
         }
     }
-    println!("{PERIODS} periods, each ran once, none was skipped");
+    println!("{PERIODS} periods: each ran once and none was skipped");
     Ok(())
 }
 
@@ -62,7 +62,7 @@ async fn schedule(
     report: &mpsc::Sender<JobRun>,
 ) -> Result<(), quorate::Error> {
     let leadership = client.elect("cron/report").ttl(Duration::from_secs(2)).value(name).await?;
-    println!("{name} leads, epoch {}", leadership.token());
+    println!("{name} is the leader, epoch {}", leadership.token());
     let lost = leadership.lost();
     loop {
         tokio::select! {

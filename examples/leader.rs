@@ -4,7 +4,7 @@
 //!
 //! This program spawns three copies of itself as `leader serve NAME ENDPOINTS`. The leader publishes its
 //! address, and this program observes the election. It first terminates one leader, which resigns, and then
-//! kills the next one, whose lease has to expire before another process can lead.
+//! kills the next one, whose lease has to expire before another process can take over.
 
 use std::{
     error::Error,
@@ -52,7 +52,7 @@ async fn serve(name: &str, endpoints: &str) -> Result<(), Box<dyn Error>> {
     let lost = leadership.lost();
     tokio::select! {
         _ = terminated.recv() => leadership.resign().await?,
-        () = lost.cancelled() => eprintln!("{name} no longer leads"),
+        () = lost.cancelled() => eprintln!("{name} is no longer the leader"),
     }
     Ok(())
 }
@@ -91,17 +91,17 @@ async fn measure_failovers() -> Result<(), Box<dyn Error>> {
     let mut leaders = client.observe(ELECTION, 0).await?;
     let service = Service::start(&cluster.endpoints.join(","))?;
     let first = next_leader(&mut leaders).await?;
-    println!("{first} leads");
+    println!("{first} is the leader");
 
     let began = Instant::now();
     service.signal(&first, Signal::TERM)?;
     let second = next_leader(&mut leaders).await?;
-    println!("{first} was terminated and resigned: {second} leads after {:.0?}", began.elapsed());
+    println!("{first} was terminated and resigned: {second} took over after {:.0?}", began.elapsed());
 
     let began = Instant::now();
     service.signal(&second, Signal::KILL)?;
     let third = next_leader(&mut leaders).await?;
-    println!("{second} was killed: {third} leads after {:.2?} (lease of {TTL:?})", began.elapsed());
+    println!("{second} was killed: {third} took over after {:.2?} (lease of {TTL:?})", began.elapsed());
     Ok(())
 }
 
@@ -112,5 +112,5 @@ async fn next_leader(leaders: &mut LeaderStream) -> Result<String, Box<dyn Error
             return Ok(String::from_utf8_lossy(&leader.value).into_owned());
         }
     }
-    Err("the observation has ended".into())
+    Err("the leader stream ended".into())
 }

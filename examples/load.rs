@@ -22,7 +22,7 @@ async fn main() {
     let writers = rest.first().map_or(Ok(WRITERS_DEFAULT), |text| text.parse());
     let client = ClientBuilder::new(endpoints.split(',')).sessions(false).build();
     let (Ok(client), Ok(writers)) = (client, writers) else {
-        eprintln!("load: the endpoints or the number of writers are invalid");
+        eprintln!("load: invalid endpoints or number of writers");
         exit(2);
     };
     let mut tasks = JoinSet::new();

@@ -55,7 +55,7 @@ async fn work(key: &str, amount: u64, endpoints: &str) -> Result<(), Box<dyn Err
         put = put.guarded(&lock);
     }
     match put.await {
-        Ok(_) => println!("has written {balance}"),
+        Ok(_) => println!("writes {balance}"),
         Err(error) => println!("is refused: {} ({error})", error.reason().to_uppercase()),
     }
     Ok(())

@@ -277,7 +277,7 @@ impl Config {
             return Err(format!("members {ids:?} do not contain this member's id {}", self.id));
         }
         if self.members.contains_key(&0) {
-            return Err("members contain the id 0: ids are positive".into());
+            return Err("members contain the id 0: ids start at 1".into());
         }
         if self.learner || self.replace != 0 {
             return Err("learner and replace are for members that join a cluster: set join too".into());

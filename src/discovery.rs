@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn other_addresses_stay_as_they_are() {
+    async fn non_srv_addresses_are_unchanged() {
         let addresses = ["db1:7401", "srv:7401"];
         assert_eq!(discover(&addresses).await.expect("nothing to look up"), addresses);
     }

@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn a_single_value_is_every_quantile() {
+    fn all_quantiles_of_a_single_sample_equal_that_sample() {
         let stages = Stages::default();
         stages.record(Stage::Round, Duration::from_millis(7));
         let times = stages.times().remove(0);

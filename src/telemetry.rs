@@ -83,7 +83,7 @@ pub fn log_panics() {
         let backtrace = Backtrace::capture();
         let backtrace = (backtrace.status() == BacktraceStatus::Captured).then(|| display(backtrace));
         let (thread, location) = (thread::current(), panic.location().map(display));
-        error!(thread = thread.name(), location, reason, backtrace, "a thread has panicked");
+        error!(thread = thread.name(), location, reason, backtrace, "a thread panicked");
         if let Some(log) = LOG.get() {
             log.flush_within(PANIC_FLUSH_TIME_MAX);
         }

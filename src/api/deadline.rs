@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn any_other_text_is_refused_and_quoted() {
+    fn an_invalid_timeout_is_refused_and_quoted_in_the_error() {
         for text in ["", "S", "5", "5s", "-5S", "+5S", "5 S", "1.5S", "123456789m", "5Sm", "5é", "é", "٣S"]
         {
             let error = parse(text).expect_err(text);

@@ -65,7 +65,7 @@ impl Handlers {
         Ok(response)
     }
 
-    /// Streams the pairs of one revision, until the end of the range or the deadline.
+    /// Streams the pairs at one revision until the end of the range or the deadline.
     async fn scan(
         &self,
         request: v1::ScanRequest,
@@ -111,7 +111,7 @@ pub(super) fn check_answer(call: &RpcContext, bytes: usize) -> Result<(), Error>
 /// Checks that the response to a write fits in the memory budget. If it does not, the client gets
 /// an unknown-outcome error.
 fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
-    let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped, {error}"));
+    let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped: {error}"));
     check_answer(call, bytes).map_err(lost)
 }
 
@@ -167,7 +167,7 @@ mod tests {
     use crate::api::request::tests::limited_call;
 
     #[test]
-    fn without_memory_a_small_answer_is_still_sent() {
+    fn a_small_answer_is_sent_even_when_memory_is_exhausted() {
         let call = limited_call(0);
         assert_eq!(check_written(&call, 0), Ok(()));
         assert!(matches!(check_written(&call, SMALL_ANSWER_BYTES_MAX + 1), Err(Error::UnknownOutcome(_))));

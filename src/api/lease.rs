@@ -28,7 +28,7 @@ use super::{Handlers, Messages, Reply, request::RpcContext};
 /// this limit the member stops reading the stream.
 const IN_FLIGHT_MAX: usize = 256;
 
-/// The approximate memory of a keep-alive in flight, including its task.
+/// The approximate memory used by an in-flight keep-alive, including its task.
 const KEEP_ALIVE_BYTES: usize = 4 << 10;
 
 #[tonic::async_trait]
@@ -117,7 +117,7 @@ impl Session for Handlers {
 }
 
 /// Handles up to [`IN_FLIGHT_MAX`] requests concurrently and returns the responses in any order.
-/// They are charged to the memory of `call`. While that is exhausted, they are handled one at a time
+/// They are charged to `call`'s memory budget. While it is exhausted, they are handled one at a time
 /// rather than refused, so that leases stay alive.
 ///
 /// Each request runs in its own task. The response stream is polled only while the client reads, so
@@ -180,7 +180,7 @@ mod tests {
     use crate::api::request::tests::{call, limited_call};
 
     #[tokio::test(start_paused = true)]
-    async fn keep_alives_release_their_permits_although_no_response_is_read() {
+    async fn keep_alives_release_their_permits_even_if_no_response_is_read() {
         let permits = Arc::new(Semaphore::new(IN_FLIGHT_MAX));
         let start = Arc::new(Semaphore::new(0));
         let (all, started) = (permits.clone(), start.clone());
@@ -193,7 +193,7 @@ mod tests {
             }
         });
         let mut next = responses.next();
-        assert!(futures::poll!(&mut next).is_pending(), "the requests wait for the start");
+        assert!(futures::poll!(&mut next).is_pending(), "the requests are still blocked");
         while all.available_permits() > 0 {
             yield_now().await;
         }

@@ -1,4 +1,4 @@
-//! A member's Prometheus metrics. Names end in their unit; those without one are counts.
+//! A member's Prometheus metrics. Names end in a unit; those without one are counts.
 
 use std::{collections::BTreeMap, fmt, fs};
 
@@ -41,13 +41,13 @@ pub fn count_error(error: &Error) {
 }
 
 /// A metric's name, help text, unit and value.
-type Figure = (&'static str, &'static str, Option<Unit>, f64);
+type Sample = (&'static str, &'static str, Option<Unit>, f64);
 
 /// A snapshot of all metrics.
 #[derive(Debug)]
-struct Figures {
-    gauges: Vec<Figure>,
-    counters: Vec<Figure>,
+struct Samples {
+    gauges: Vec<Sample>,
+    counters: Vec<Sample>,
     /// Each follower's id and its lag in log entries.
     lag: Vec<(u64, u64)>,
     load: [Load; 2],
@@ -59,7 +59,7 @@ struct Figures {
 pub async fn page(node: &Node, connections: &Connections) -> Result<String, fmt::Error> {
     let usage = usage().await;
     let status = node.status().await;
-    let figures = Figures {
+    let samples = Samples {
         gauges: gauges(&status, connections, usage),
         counters: counters(&status),
         lag: status.lag.iter().map(|lag| (lag.id, lag.entries)).collect(),
@@ -68,23 +68,23 @@ pub async fn page(node: &Node, connections: &Connections) -> Result<String, fmt:
         info: [("version", env!("CARGO_PKG_VERSION").into()), ("log_store", status.log_store.to_string())],
     };
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(figures));
+    registry.register_collector(Box::new(samples));
     let mut page = String::new();
     prometheus_text::encode(&mut page, &registry)?;
     Ok(page)
 }
 
-fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Figure> {
+fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Sample> {
     let (bytes, seconds) = (Some(Unit::Bytes), Some(Unit::Seconds));
     let flag = |is: bool| f64::from(u8::from(is));
     let memory = connections.memory();
     let descriptors_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let pending = status.last_log_index.saturating_sub(status.commit_index);
-    let mut gauges: Vec<Figure> = vec![
+    let mut gauges: Vec<Sample> = vec![
         ("quorate_ready", "1 if the member can serve linearizable reads", None, flag(status.ready)),
         ("quorate_is_leader", "1 if the member is the leader", None, flag(status.role == MemberRole::Leader)),
-        ("quorate_has_leader", "1 if the member knows a leader", None, flag(status.leader_id.is_some())),
-        ("quorate_term", "The current term: it grows with each election", None, status.header.term as f64),
+        ("quorate_has_leader", "1 if there is a known leader", None, flag(status.leader_id.is_some())),
+        ("quorate_term", "The current Raft term", None, status.header.term as f64),
         ("quorate_revision", "The newest revision of the state", None, status.header.revision as f64),
         ("quorate_compact_revision", "The oldest readable revision", None, status.compact_revision as f64),
         ("quorate_keys", "The number of keys", None, status.keys as f64),
@@ -105,7 +105,7 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Figur
         ("quorate_client_memory_max", "The memory limit for calls", bytes.clone(), memory.bytes_max() as f64),
         ("quorate_is_learner", "1 if the member has no vote", None, flag(status.role == MemberRole::Learner)),
         ("quorate_log_format", "The log format that the cluster writes", None, status.log_format.into()),
-        ("quorate_entries_pending", "The log entries that are not committed", None, pending as f64),
+        ("quorate_entries_pending", "The number of uncommitted log entries", None, pending as f64),
         ("quorate_leases", "The number of leases and sessions", None, status.leases as f64),
         ("quorate_watches", "The number of open watches", None, status.watches as f64),
         (
@@ -117,8 +117,8 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Figur
         ("quorate_session_memory", "The memory used by sessions", bytes.clone(), status.session_bytes as f64),
         ("process_max_fds", "The limit on open file descriptors", None, descriptors_max as f64),
         ("quorate_uptime", "The time since the member started", seconds.clone(), status.uptime.as_secs_f64()),
-        ("process_resident_memory", "The memory of the process", bytes, usage.resident_bytes),
-        ("process_open_fds", "The open file descriptors of the process", None, usage.descriptors),
+        ("process_resident_memory", "The resident set size", bytes, usage.resident_bytes),
+        ("process_open_fds", "The number of open file descriptors", None, usage.descriptors),
     ];
     gauges.extend(status.backups.completed_at_ms.map(|unix_ms| {
         let help = "When the member completed its last periodic backup, in Unix time";
@@ -131,7 +131,7 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Figur
     gauges
 }
 
-fn counters(status: &Status) -> Vec<Figure> {
+fn counters(status: &Status) -> Vec<Sample> {
     vec![
         ("quorate_entries_committed", "Committed log entries", None, status.commit_index as f64),
         ("quorate_entries_applied", "Applied log entries", None, status.header.applied_index as f64),
@@ -167,7 +167,7 @@ fn read_usage() -> Usage {
     Usage { resident_bytes: kib.unwrap_or(0.0) * 1024.0, descriptors: descriptors as f64 }
 }
 
-impl Collector for Figures {
+impl Collector for Samples {
     fn encode(&self, mut encoder: DescriptorEncoder) -> fmt::Result {
         for (name, help, unit, value) in &self.gauges {
             let alias = ETCD_NAMES.iter().find(|(own, _)| own == name).map(|(_, alias)| alias);
@@ -186,9 +186,9 @@ impl Collector for Figures {
             ConstCounter::new(*value).encode(counter)?;
         }
         encoder
-            .encode_descriptor("quorate_build", "The version and the kind of log", None, MetricType::Info)?
+            .encode_descriptor("quorate_build", "The version and log store type", None, MetricType::Info)?
             .encode_info(&self.info.as_slice())?;
-        let help = "The log entries that a follower lacks, according to the leader";
+        let help = "How many log entries a follower is behind, according to the leader";
         let mut lag = encoder.encode_descriptor("quorate_follower_lag", help, None, MetricType::Gauge)?;
         for (member, entries) in &self.lag {
             lag.encode_family(&[("member", *member)])?.encode_gauge(entries)?;
@@ -201,29 +201,29 @@ impl Collector for Figures {
     }
 }
 
-impl Figures {
+impl Samples {
     fn encode_load(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
         let load = || ["read", "write"].into_iter().zip(&self.load);
         let help = "The requests in progress";
-        let mut figure = encoder.encode_descriptor("quorate_requests", help, None, MetricType::Gauge)?;
+        let mut metric = encoder.encode_descriptor("quorate_requests", help, None, MetricType::Gauge)?;
         for (kind, load) in load() {
-            figure.encode_family(&[("kind", kind)])?.encode_gauge(&load.in_progress)?;
+            metric.encode_family(&[("kind", kind)])?.encode_gauge(&load.in_progress)?;
         }
         let help = "The limit on requests in progress, which adapts to their latency";
-        let mut figure = encoder.encode_descriptor("quorate_requests_max", help, None, MetricType::Gauge)?;
+        let mut metric = encoder.encode_descriptor("quorate_requests_max", help, None, MetricType::Gauge)?;
         for (kind, load) in load() {
-            figure.encode_family(&[("kind", kind)])?.encode_gauge(&load.limit)?;
+            metric.encode_family(&[("kind", kind)])?.encode_gauge(&load.limit)?;
         }
         let help = "The requests that were refused because of the limit";
         let name = "quorate_requests_refused";
-        let mut figure = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
+        let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (kind, load) in load() {
-            ConstCounter::new(load.refused).encode(figure.encode_family(&[("kind", kind)])?)?;
+            ConstCounter::new(load.refused).encode(metric.encode_family(&[("kind", kind)])?)?;
         }
         let (help, seconds) = ("How long requests take on this member", Some(&Unit::Seconds));
         let name = "quorate_request_duration";
-        let mut figure = encoder.encode_descriptor(name, help, seconds, MetricType::Histogram)?;
-        load().into_iter().try_for_each(|(kind, load)| histogram(&mut figure, ("kind", kind), &load.times))
+        let mut metric = encoder.encode_descriptor(name, help, seconds, MetricType::Histogram)?;
+        load().into_iter().try_for_each(|(kind, load)| histogram(&mut metric, ("kind", kind), &load.times))
     }
 }
 

@@ -90,17 +90,17 @@ fn check_memory(request: &Parts) -> Result<(), Error> {
 
 async fn answer(request: &Parts, node: &Node, connections: &Connections, etcd: &Etcd) -> Response<Body> {
     if !matches!(request.method, Method::GET | Method::HEAD) {
-        let why = "pages are read with GET, and gRPC needs HTTP/2\n";
+        let why = "pages require GET, and gRPC requires HTTP/2\n";
         return text(StatusCode::METHOD_NOT_ALLOWED, why.to_owned());
     }
     let has =
         |option: &str| request.uri.query().is_some_and(|query| query.split('&').any(|one| one == option));
     match request.uri.path() {
-        "/livez" => report(&[is_alive(node)], has("verbose")),
+        "/livez" => report(&[check_liveness(node)], has("verbose")),
         "/readyz" => {
-            let mut checks = are_ready(node).await;
+            let mut checks = check_readiness(node).await;
             if has("sync") {
-                checks.push(catches_up(node).await);
+                checks.push(check_sync(node).await);
             }
             report(&checks, has("verbose"))
         }
@@ -122,25 +122,25 @@ async fn answer(request: &Parts, node: &Node, connections: &Connections, etcd: &
 type Check = (&'static str, Result<(), String>);
 
 /// Checks whether the process should keep running.
-fn is_alive(node: &Node) -> Check {
+fn check_liveness(node: &Node) -> Check {
     ("member", node.failed().now_or_never().map_or(Ok(()), Err))
 }
 
 /// Checks whether the member can serve linearizable reads and writes.
-async fn are_ready(node: &Node) -> Vec<Check> {
+async fn check_readiness(node: &Node) -> Vec<Check> {
     let status = node.status().await;
     let expect = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
     let silence_max = node.config().election_timeout_max * SILENT_TIMEOUTS;
-    let hears = status.leader_contact_age.is_some_and(|age| age < silence_max);
+    let in_contact = status.leader_contact_age.is_some_and(|age| age < silence_max);
     vec![
-        is_alive(node),
-        ("recovery", expect(status.ready, "it has not recovered, or no quorum answers")),
-        ("leader", expect(status.leader_id.is_some() && hears, "there is no contact with a leader")),
+        check_liveness(node),
+        ("recovery", expect(status.ready, "it has not recovered, or cannot reach a quorum")),
+        ("leader", expect(status.leader_id.is_some() && in_contact, "no recent contact with a leader")),
     ]
 }
 
 /// Waits until the member has applied everything that was committed when the request arrived.
-async fn catches_up(node: &Node) -> Check {
+async fn check_sync(node: &Node) -> Check {
     let read = node.get("/").at(Level::Linearizable).timeout(SYNC_TIME_MAX).await;
     ("sync", read.map(drop).map_err(|error| error.to_string()))
 }

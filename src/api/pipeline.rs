@@ -147,20 +147,20 @@ async fn serve<M, F>(
 {
     let mut stopping = pin!(stopping);
     let mut running = FuturesUnordered::new();
-    while !calls.are_finished() {
-        calls.is_memory_short = calls.stream.memory().check(0).is_err();
+    while !calls.is_finished() {
+        calls.is_memory_low = calls.stream.memory().check(0).is_err();
         while let Some(call) = calls.next_call() {
             running.push(start(call, calls.arrived));
         }
         calls.report_memory();
         let event = tokio::select! {
             biased;
-            permit = sender.reserve(), if calls.fill_a_message() => Event::CanSend(permit),
+            permit = sender.reserve(), if calls.has_full_batch() => Event::CanSend(permit),
             answers = answered(&mut running), if !running.is_empty() => Event::Answered(answers),
             message = calls.messages.next(), if calls.can_read() => Event::Message(message),
             permit = sender.reserve(), if !calls.ready.is_empty() => Event::CanSend(permit),
             () = &mut stopping, if !calls.stopping => Event::Stopping,
-            () = async { sleep(IDLE_MAX).await }, if calls.stopping && calls.are_idle() => Event::Idle,
+            () = async { sleep(IDLE_MAX).await }, if calls.stopping && calls.is_idle() => Event::Idle,
         };
         let more_may_follow = matches!(event, Event::Answered(_) | Event::Message(_));
         calls.handle(event);
@@ -228,7 +228,7 @@ fn request_bytes(call: &v1::PipelineCall) -> usize {
     }
 }
 
-/// Returns the memory of a call's operations, compares and guards. Each may take two bytes on the wire.
+/// Returns the memory used by a call's operations, compares and guards. Each may take two bytes on the wire.
 fn parts_bytes(call: &v1::PipelineCall) -> usize {
     match &call.request {
         Some(Request::Put(put)) => guards_bytes(put.write_options.as_ref()),
@@ -283,7 +283,7 @@ struct Calls<M> {
     /// The bytes that are currently reported to the member's memory budget.
     reported_bytes: usize,
     /// Whether the memory budget is exhausted. The stream then runs one call at a time.
-    is_memory_short: bool,
+    is_memory_low: bool,
     stopping: bool,
     finished: bool,
     /// The error that terminates the stream after the last answer.
@@ -305,7 +305,7 @@ impl<M> Calls<M> {
             ready: VecDeque::new(),
             ready_bytes: 0,
             reported_bytes: 0,
-            is_memory_short: false,
+            is_memory_low: false,
             stopping: false,
             finished: false,
             error: None,
@@ -348,7 +348,7 @@ impl<M> Calls<M> {
     /// Returns the next call if it may start now.
     fn next_call(&mut self) -> Option<v1::PipelineCall> {
         let is_large = is_large(self.waiting.as_slice().first()?);
-        if !self.have_capacity() || is_large && self.large.len() >= LARGE_CALLS_MAX {
+        if !self.has_capacity() || is_large && self.large.len() >= LARGE_CALLS_MAX {
             return None;
         }
         let call = self.waiting.next()?;
@@ -414,25 +414,25 @@ impl<M> Calls<M> {
         self.reported_bytes = bytes;
     }
 
-    fn have_capacity(&self) -> bool {
-        let calls_max = if self.is_memory_short { 1 } else { CALLS_MAX };
+    fn has_capacity(&self) -> bool {
+        let calls_max = if self.is_memory_low { 1 } else { CALLS_MAX };
         self.in_flight.len() + self.ready.len() < calls_max && self.ready_bytes < READY_BYTES_MAX
     }
 
     fn can_read(&self) -> bool {
-        !self.messages_ended && self.waiting.len() == 0 && self.have_capacity()
+        !self.messages_ended && self.waiting.len() == 0 && self.has_capacity()
     }
 
-    fn fill_a_message(&self) -> bool {
+    fn has_full_batch(&self) -> bool {
         self.ready.len() >= MESSAGE_ANSWERS_MAX || self.ready_bytes >= MESSAGE_BYTES_MAX
     }
 
-    fn are_idle(&self) -> bool {
+    fn is_idle(&self) -> bool {
         self.waiting.len() == 0 && self.in_flight.is_empty() && self.ready.is_empty()
     }
 
-    fn are_finished(&self) -> bool {
-        self.finished || self.messages_ended && self.are_idle()
+    fn is_finished(&self) -> bool {
+        self.finished || self.messages_ended && self.is_idle()
     }
 }
 
@@ -494,7 +494,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_message_has_bounded_bytes_or_a_single_answer() {
+    async fn a_message_with_several_answers_respects_the_size_limit() {
         static LARGE: [u8; 100 << 10] = [0; 100 << 10];
         let permits = Arc::new(Semaphore::new(CALLS_MAX));
         let sizes = |responses: Vec<Response>| -> Vec<_> {
@@ -571,7 +571,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn without_memory_calls_run_one_at_a_time_and_large_batches_are_refused() {
+    async fn under_memory_pressure_calls_run_serially_and_large_batches_are_refused() {
         let start =
             |call: v1::PipelineCall, _| std::future::ready(v1::PipelineAnswer { id: call.id, answer: None });
         let calls = Calls::new(stream::iter([message(0..2), message(2..10_000)]), limited_call(0));
@@ -618,7 +618,7 @@ mod tests {
     }
 
     #[test]
-    fn without_memory_an_ordinary_batch_is_refused_only_on_a_greedy_connection() {
+    fn under_memory_pressure_an_ordinary_batch_is_refused_only_on_a_greedy_connection() {
         for (others, is_refused) in [(0, false), (OVERDRAFT_BYTES_MAX, true)] {
             let mut calls = Calls::new((), limited_call(0));
             calls.stream.memory().hold(others);

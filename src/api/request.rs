@@ -87,7 +87,7 @@ impl RpcContext {
     /// Separates a request into the context that [`RequestService`] has attached, and the message.
     pub(super) fn split<T>(mut request: tonic::Request<T>) -> Result<(RpcContext, T), Status> {
         let call = request.extensions_mut().remove::<RpcContext>().ok_or_else(|| {
-            convert::to_status(&Error::Protocol("the service runs without its RequestService".into()), "")
+            convert::to_status(&Error::Protocol("the request bypassed RequestService".into()), "")
         })?;
         Ok((call, request.into_inner()))
     }
@@ -337,7 +337,7 @@ impl<S> RequestService<S> {
         let memory = request
             .extensions_mut()
             .remove::<Arc<CallMemory>>()
-            .ok_or_else(|| (Error::Protocol("the service runs without its transport".into()), random_id()))?;
+            .ok_or_else(|| (Error::Protocol("the request has no memory budget".into()), random_id()))?;
         RpcContext::new(request.headers(), self.timeouts, memory)
     }
 }
@@ -380,7 +380,7 @@ where
         Box::pin(async move {
             let response = match response.await {
                 Ok(response) => refusal::explain(response?, &id),
-                Err(_) => too_late(&id),
+                Err(_) => timeout_response(&id),
             };
             if let Some((method, began)) = log {
                 let (ok, took_us) = (is_ok(&response), began.elapsed().as_micros() as u64);
@@ -392,7 +392,7 @@ where
 }
 
 /// Returns the response for a call that timed out while being received or handled.
-fn too_late(request_id: &str) -> Response<Body> {
+fn timeout_response(request_id: &str) -> Response<Body> {
     let waiting_for = "the request or its answer".to_owned();
     let error = Error::Deadline { waiting_for, maybe_committed: true };
     log_error(request_id, &error);
@@ -471,7 +471,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn the_deadline_is_the_clients_up_to_the_maximum_or_the_default() {
+    fn the_clients_timeout_is_capped_and_a_missing_one_gets_the_default() {
         let timeouts = RequestService::new(&Config::default(), ()).timeouts;
         let left = |metadata: &HeaderMap| {
             let call = RpcContext::new(metadata, timeouts, CallMemory::unlimited()).expect("a call");
@@ -486,7 +486,7 @@ pub(super) mod tests {
     }
 
     #[tokio::test]
-    async fn a_stream_without_a_deadline_has_one_for_each_chunk() {
+    async fn a_stream_without_a_deadline_has_a_per_chunk_timeout() {
         let timeouts = Timeouts { default: Duration::from_millis(20), ..call().timeouts };
         let call = RpcContext { timeouts, ..call() };
         assert_eq!(call.next_chunk(async { tokio::task::yield_now().await }).await, Ok(()));
@@ -536,7 +536,7 @@ pub(super) mod tests {
             }
         });
         let mut received = call().items("it", items);
-        assert!(futures::poll!(received.next()).is_pending(), "the first item is in production");
+        assert!(futures::poll!(received.next()).is_pending(), "the first item is not ready yet");
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert_eq!((permits.available_permits(), produced.load(Ordering::Relaxed)), (1, 2));
         for item in 0..9 {
@@ -546,7 +546,7 @@ pub(super) mod tests {
         tokio::time::sleep(Duration::from_secs(1)).await;
         assert!(
             produced.load(Ordering::Relaxed) <= 11 && permits.available_permits() == 1,
-            "dropping the stream stops production"
+            "dropping the stream stops the producer"
         );
     }
 

@@ -25,7 +25,7 @@ use crate::{
 const BYTES_MAX: usize = 100;
 const ID: &str = "x-request-id";
 
-/// A request for this revision is never answered. Any other gets its request id as the hash.
+/// A request for this revision is never answered. Other requests get their id back as the hash.
 const NEVER_ANSWERED: u64 = u64::MAX;
 
 struct Echo;
@@ -104,7 +104,7 @@ fn error(status: &Status) -> Error {
 }
 
 #[tokio::test]
-async fn the_request_id_reaches_the_handler_and_returns_in_the_response() {
+async fn the_request_id_reaches_the_handler_and_is_echoed_in_the_response() {
     let answer = send(hash_at(1), &[(ID, "order-17")]).await.expect("an answer");
     assert_eq!(answer.metadata().get(ID).expect("an id"), "order-17");
     assert_eq!(answer.get_ref().hash, "order-17");
@@ -125,7 +125,7 @@ async fn the_member_answers_before_tonics_timeout() {
 }
 
 #[tokio::test]
-async fn invalid_metadata_is_refused_by_name() {
+async fn the_error_for_invalid_metadata_names_the_culprit() {
     let status = send(hash_at(1), &[("grpc-timeout", "5 minutes")]).await.expect_err("refused");
     assert_eq!(status.code(), Code::InvalidArgument);
     assert!(status.message().contains("\"5 minutes\""), "{status:?}");
@@ -158,7 +158,7 @@ async fn the_error_for_a_large_message_names_its_size_and_the_limit() {
 }
 
 #[tokio::test]
-async fn a_service_that_is_not_served_is_unimplemented() {
+async fn an_unregistered_service_returns_unimplemented() {
     let mut client = v1::kv_client::KvClient::new(channel().await);
     let status = client.put(v1::PutRequest::default()).await.expect_err("not served here");
     assert_eq!(status.code(), Code::Unimplemented);

@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 
 use super::reader::PartReader;
 
-/// The schemes of URLs that need the feature `cloud`.
+/// The URL schemes that require the `cloud` feature.
 const CLOUD_SCHEMES: [&str; 6] = ["s3", "s3a", "gs", "az", "azure", "abfss"];
 
 /// A file or a directory, on a local disk or in an object store.

@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_is_not_the_end() {
+    fn an_error_is_not_treated_as_eof() {
         let mut reader = PartReader::new(|| Err(io::Error::other("broken")));
         assert!(reader.read(&mut [0; 1]).is_err());
     }

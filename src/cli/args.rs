@@ -51,11 +51,11 @@ pub struct GlobalArgs {
     pub uses_endpoints: bool,
     /// True if `--endpoints` was given on the command line.
     #[arg(skip)]
-    pub endpoints_typed: bool,
+    pub endpoints_explicit: bool,
     /// True if `endpoints` is the default, in which case some of the members may not exist.
     #[arg(skip)]
     pub endpoints_defaulted: bool,
-    /// Level of reads; see `get --help` [default: linearizable]
+    /// Read level; see `get --help` [default: linearizable]
     #[arg(long, global = true, default_value = "linearizable", value_name = "LEVEL")]
     #[arg(value_parser = one_of(Level::ALL.map(|level| (level.name(), level))))]
     #[arg(hide_possible_values = true, hide_default_value = true)]
@@ -194,7 +194,7 @@ pub enum Command {
     /// Hold a lock while a command runs, or inspect its queue.
     #[command(after_help = help::LOCK)]
     Lock(LockArgs),
-    /// Campaign in an election, and run a command while leading.
+    /// Campaign in an election, and run a command as the leader.
     #[command(after_help = help::ELECT)]
     Elect(ElectArgs),
     /// Run the command of `lock` or `elect`. For internal use.
@@ -235,7 +235,7 @@ pub enum Command {
         #[arg(long)]
         yes: bool,
     },
-    /// Copy the data of a running etcd, and follow its changes until stopped.
+    /// Copy data from a running etcd cluster, and follow its changes until stopped.
     #[command(after_help = help::IMPORT)]
     Import(ImportArgs),
     /// Show each member's role, log position, lag and sizes.
@@ -309,7 +309,7 @@ pub enum MemberCommand {
     /// Announce a new member that replaces another one as soon as it has caught up.
     #[command(after_help = help::MEMBER)]
     Replace {
-        /// Id of the member that leaves.
+        /// Id of the member to replace.
         #[arg(value_name = "OLD")]
         id: u64,
         /// Addresses of the new member. It can reuse the old member's addresses.
@@ -507,7 +507,7 @@ pub struct ElectArgs {
     /// Name of the election.
     #[arg(value_name = "NAME")]
     pub name: OsString,
-    /// Value that observers see while this candidate leads, such as its address.
+    /// Value that observers see while this candidate is the leader, such as its address.
     #[arg(value_name = "VALUE")]
     pub value: OsString,
     #[command(flatten)]
@@ -567,7 +567,7 @@ pub struct KeyArgs {
     /// Select all keys that start with KEY.
     #[arg(long, conflicts_with = "range_end")]
     pub prefix: bool,
-    /// Select all keys from KEY up to END, which is excluded; empty: no upper bound.
+    /// Select all keys from KEY up to END (exclusive); empty: no upper bound.
     #[arg(long, value_name = "END")]
     pub range_end: Option<OsString>,
 }
@@ -667,7 +667,7 @@ pub struct ScanArgs {
     /// Accepted for symmetry with `get`; PREFIX is a prefix with or without it.
     #[arg(long = "prefix", conflicts_with = "range_end", hide = true)]
     pub is_prefix: bool,
-    /// Select all keys from PREFIX up to END, which is excluded.
+    /// Select all keys from PREFIX up to END (exclusive).
     #[arg(long, value_name = "END")]
     pub range_end: Option<OsString>,
     /// Stop after this many pairs.

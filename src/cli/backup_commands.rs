@@ -93,7 +93,7 @@ pub(super) async fn run_restore(
     let has_others = config.members.len() > 1;
     let point = match (args.revision, args.time) {
         (Some(revision), _) => RestorePoint::Revision(revision),
-        (_, Some(time)) => RestorePoint::Time(since_1970(time).as_millis() as u64),
+        (_, Some(time)) => RestorePoint::Time(since_epoch(time).as_millis() as u64),
         _ => RestorePoint::Newest,
     };
     let restoring = blocking(move || restore(&config, &args.file, point)).await;
@@ -155,7 +155,7 @@ fn confirm(survivor: &Survivor) -> bool {
     io::stdin().read_line(&mut answer).is_ok() && answer.trim() == "yes"
 }
 
-fn since_1970(time: SystemTime) -> Duration {
+fn since_epoch(time: SystemTime) -> Duration {
     time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
@@ -165,8 +165,8 @@ fn describe_point(restored: &RestoredCluster) -> String {
     let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));
     let ttl = Duration::from_millis(ENDED_LEASE_TTL_MS);
     format!(
-        "the keys are those of revision {restored_revision}{time}. Leases have no history: \
-         {leases_granted_again} that have ended since were granted again, for {ttl:?}"
+        "restored the keys as of revision {restored_revision}{time}. Leases have no history: \
+         {leases_granted_again} that have since ended were granted again, for {ttl:?}"
     )
 }
 

@@ -81,18 +81,18 @@ pub(super) fn run(command: CertCommand, out: &mut dyn Write) -> Result<ExitCode,
 }
 
 /// The paths of a certificate and its private key.
-type Made = Result<(PathBuf, PathBuf), Box<dyn Error>>;
+type CertResult = Result<(PathBuf, PathBuf), Box<dyn Error>>;
 
 impl FileArgs {
-    fn make_ca(&self) -> Made {
+    fn make_ca(&self) -> CertResult {
         fs::create_dir_all(&self.dir)
             .map_err(|error| format!("cannot create {}: {error}", self.dir.display()))?;
         let key = private_key(&self.key_path(CA))?;
-        let params = self.valid(ca(&key));
+        let params = self.with_validity(ca(&key));
         self.save(CA, &params.self_signed(&key)?.pem())
     }
 
-    fn make_member(&self, names: Vec<String>) -> Made {
+    fn make_member(&self, names: Vec<String>) -> CertResult {
         let name = names.first().cloned().unwrap_or_default();
         let mut params = CertificateParams::new(names)?;
         // A member is a server for clients and peers, and a client of its peers.
@@ -101,7 +101,7 @@ impl FileArgs {
         self.sign(&name, params)
     }
 
-    fn make_client(&self, name: &str) -> Made {
+    fn make_client(&self, name: &str) -> CertResult {
         let path = self.dir.join(format!("{name}.pem"));
         if is_valid_for_host(&path, name) {
             return Err(format!("{} belongs to a member: choose another name", path.display()).into());
@@ -112,7 +112,7 @@ impl FileArgs {
     }
 
     /// Signs a certificate with the CA.
-    fn sign(&self, name: &str, mut params: CertificateParams) -> Made {
+    fn sign(&self, name: &str, mut params: CertificateParams) -> CertResult {
         if name.is_empty() || name == CA || name.contains('/') || name.ends_with("-key") {
             return Err(format!("{name:?} is not a valid file name: choose another name").into());
         }
@@ -120,20 +120,20 @@ impl FileArgs {
         if !ca_key.exists() {
             let dir = self.dir.display();
             return Err(
-                format!("there is no CA in {dir}: make one with `quorate cert ca --dir {dir}`").into()
+                format!("there is no CA in {dir}: create one with `quorate cert ca --dir {dir}`").into()
             );
         }
         let ca_key = private_key(&ca_key)?;
         params.distinguished_name = common_name(name);
         params.use_authority_key_identifier_extension = true;
         let key = private_key(&self.key_path(name))?;
-        let signed = self.valid(params).signed_by(&key, &Issuer::new(ca(&ca_key), ca_key))?;
+        let signed = self.with_validity(params).signed_by(&key, &Issuer::new(ca(&ca_key), ca_key))?;
         self.save(name, &signed.pem())
     }
 
     /// Sets the validity period and a new serial number. The certificate is backdated by a day to
     /// allow for clock skew.
-    fn valid(&self, mut params: CertificateParams) -> CertificateParams {
+    fn with_validity(&self, mut params: CertificateParams) -> CertificateParams {
         let now = OffsetDateTime::now_utc();
         params.not_before = now - Duration::days(1);
         params.not_after = now + Duration::days(self.days.into());
@@ -141,7 +141,7 @@ impl FileArgs {
         params
     }
 
-    fn save(&self, name: &str, certificate: &str) -> Made {
+    fn save(&self, name: &str, certificate: &str) -> CertResult {
         let path = self.dir.join(format!("{name}.pem"));
         atomic_file::write(&path, certificate.as_bytes())
             .map_err(|error| format!("cannot write {}: {error}", path.display()))?;

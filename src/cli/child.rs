@@ -79,7 +79,7 @@ pub(super) async fn run_locked(
         never = serve(&supervised, guard, &terminal, send) => match never {},
     };
     supervised.dismiss();
-    descendants::end(group).await;
+    descendants::kill_all(group).await;
     terminal.take_from(group);
     exit.map_err(failed)
 }
@@ -153,7 +153,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn exit_codes_are_those_of_a_shell() {
+    fn exit_codes_follow_the_shell_convention() {
         assert_eq!(shell_exit_code(ExitStatus::from_raw(7 << 8)), 7);
         assert_eq!(shell_exit_code(ExitStatus::from_raw(15)), 143);
         assert_eq!(shell_exit_code(ExitStatus::from_raw(0)), 0);

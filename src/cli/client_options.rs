@@ -67,13 +67,13 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
             && !given("endpoints")
             && ["tls_ca", "tls_cert", "tls_key"].into_iter().any(given)
         {
-            let why = "--tls-ca, --tls-cert and --tls-key need --endpoints; --tls encrypts a cluster of torture's own";
+            let why = "--tls-ca, --tls-cert and --tls-key need --endpoints; --tls is for a cluster that torture starts";
             return Err(command.error(ErrorKind::ArgumentConflict, why));
         }
     }
     let mut cli = Cli::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
     cli.global.uses_endpoints = endpoints.is_some();
-    cli.global.endpoints_typed = endpoints == Some(ValueSource::CommandLine);
+    cli.global.endpoints_explicit = endpoints == Some(ValueSource::CommandLine);
     cli.global.endpoints_defaulted = endpoints == Some(ValueSource::DefaultValue);
     Ok(cli)
 }

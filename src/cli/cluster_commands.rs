@@ -102,7 +102,7 @@ fn print_failed_backups(out: &mut dyn Write, answers: &Answers<v1::StatusRespons
     for status in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
         let error = status.backups.as_ref().map_or("", |backups| &backups.error);
         if !error.is_empty() {
-            writeln!(out, "the last backup of member {} has failed: {error}", status.id)?;
+            writeln!(out, "the last backup of member {} failed: {error}", status.id)?;
         }
     }
     Ok(())

@@ -42,7 +42,7 @@ pub(super) fn wait_for(command: Pid) -> io::Result<ExitStatus> {
 
 /// Kills a command's remaining descendants and waits for them to exit. They are in its process group, or in
 /// other groups of the same session, such as those created by `timeout` or a shell with job control.
-pub(super) async fn end(group: Pid) {
+pub(super) async fn kill_all(group: Pid) {
     for _ in 0..KILLS_MAX {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
         let children = children_in_session();

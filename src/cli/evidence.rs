@@ -33,7 +33,7 @@ pub(super) fn describe_read(evidence: &Evidence) -> String {
     parts.join(", ")
 }
 
-/// Describes what the read waited for, and how long. `None` if it did not wait.
+/// Describes what the read waited for, and for how long. `None` if it did not wait.
 fn waited(evidence: &Evidence) -> Option<String> {
     let waited = evidence.waited;
     let named = [("quorum", waited.quorum), ("apply", waited.apply), ("queue", waited.queue)];

@@ -22,7 +22,7 @@ Examples:
   quorate status --endpoints srv:_quorate._tcp.example.com";
 
 pub(super) const SERVE: &str = "\
-Without --id, --member and --join it starts a cluster of one member on 127.0.0.1, with its data in \
+Without --id, --member and --join it starts a single-member cluster on 127.0.0.1, with its data in \
 ./quorate-data.
 
 Every option under Configuration, TLS, Timing, Storage, Backups and Limits is also a field of the TOML \
@@ -95,7 +95,7 @@ Examples:
   quorate del a --range-end m";
 
 pub(super) const TXN: &str = "\
-Write one statement per line, or separate statements by semicolons. # starts a comment.
+Write one statement per line, or separate statements with semicolons. # starts a comment.
   if value(KEYS) = TEXT           conditions; all must hold
   if version(KEYS) > NUMBER       also create(KEYS), mod(KEYS), lease(KEYS), with = != < >
   if exists(KEYS)
@@ -183,7 +183,7 @@ Examples:
 
 pub(super) const ELECT: &str = "\
 An election is an exclusive lock whose holder is the leader and whose value can be observed. \
-COMMAND runs while this candidate leads. Signals, environment and exit codes are those of \
+COMMAND runs while this candidate is the leader. Signals, environment and exit codes are those of \
 `quorate lock --help`.
 
 Examples:
@@ -233,7 +233,7 @@ to live. The data directory must be empty. Exit code 2 if it is not, or if the b
 --revision and --time restore the keys as they were earlier; `quorate backup inspect` prints the \
 possible values. While clients write, the time is recorded every 5 seconds, and less often in a long \
 history. The last record at or before TIME is used. Leases \
-have no history: those that have ended since are granted again for 60 seconds, with their keys.
+have no history: those that have since ended are granted again for 60 seconds, with their keys.
 
 Examples:
   quorate restore monday.backup --data-dir data
@@ -301,7 +301,7 @@ Examples:
   quorate member promote 5";
 
 pub(super) const TRANSFER_LEADER: &str = "\
-The new leader must be a voter that answers. Writes pause briefly, but none is lost.
+The new leader must be a reachable voter. Writes pause briefly, but none is lost.
 
 Examples:
   quorate transfer-leader

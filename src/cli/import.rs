@@ -64,7 +64,7 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
     import.progress.clear();
     let (revision, key) = (import.position.revision, position::key(cluster));
     note(format!("stopped at etcd revision {revision}; run the command again to continue from there"));
-    note(format!("when all clients use Quorate, delete the import position: quorate del {key}"));
+    note(format!("once all clients use Quorate, delete the import position: quorate del {key}"));
     ended.map(|()| ExitCode::SUCCESS)
 }
 
@@ -97,7 +97,7 @@ impl Import<'_> {
     /// Copies the leased keys again. The watch delivers any later changes to them.
     async fn restore_leased_keys(&mut self) -> Result<(), Failure> {
         for lease in self.source.leases().await? {
-            let mut puts = self.source.pairs_of(lease, self.position.revision).await?;
+            let mut puts = self.source.leased_pairs(lease, self.position.revision).await?;
             puts.retain(|put| self.position.has_copied(&put.key));
             self.copy_page(puts).await?;
         }

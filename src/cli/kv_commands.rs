@@ -72,7 +72,7 @@ pub(super) async fn get(context: &mut Context<'_>, args: GetArgs) -> Result<Exit
     } else {
         print_range(context, &args, &answer.result)?;
         context.print_evidence(&evidence::describe_read(&answer.evidence))?;
-        note_if_cut(&answer.result, args.limit);
+        note_if_truncated(&answer.result, args.limit);
     }
     Ok(code)
 }
@@ -94,7 +94,7 @@ fn print_range(context: &mut Context<'_>, args: &GetArgs, result: &RangeResult) 
 }
 
 /// Prints a note if `--limit` or the member's own limit truncated the result.
-fn note_if_cut(result: &RangeResult, limit: u64) {
+fn note_if_truncated(result: &RangeResult, limit: u64) {
     let RangeResult { kvs, count, more } = result;
     let printed = kvs.len() as u64;
     if !more {
@@ -126,7 +126,7 @@ pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<Exit
     let answer = match context.client.delete_with(delete.clone(), options.clone()).await {
         Err(Error::TooLarge { what, limit, .. }) if what == work::KEYS_DELETED && !delete.prev_kv => {
             note(format_args!("more than {limit} keys: deleting them in several revisions"));
-            delete_in_steps(context, delete.keys, options, limit).await?
+            delete_in_batches(context, delete.keys, options, limit).await?
         }
         answer => answer?,
     };
@@ -152,7 +152,7 @@ pub(super) async fn compact(context: &mut Context<'_>, revision: Revision) -> Re
 
 /// Deletes a range of any size, in several revisions. Returns the last answer, with the total
 /// number of deleted keys.
-async fn delete_in_steps(
+async fn delete_in_batches(
     context: &Context<'_>,
     KeyRange { mut start, end }: KeyRange,
     options: CallOptions,

@@ -24,10 +24,10 @@ use super::{
     signals::Signals,
 };
 
-/// The number of renewals in a lease's time to live.
+/// How many times a lease is renewed per time to live.
 const RENEWALS_PER_TTL: u32 = 3;
 
-/// Longest pause between attempts to renew a lease while the cluster does not answer.
+/// Longest pause between attempts to renew a lease while the cluster is unreachable.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs a subcommand of `lease`.
@@ -62,7 +62,7 @@ async fn revoke(context: &mut Context<'_>, id: LeaseId) -> Result<ExitCode, Fail
 }
 
 /// Renews a lease until a signal arrives or the lease is gone (exit code 1). After the first
-/// success, keeps retrying while the cluster does not answer: a lease cannot expire without a
+/// success, keeps retrying while the cluster is unreachable: a lease cannot expire without a
 /// leader, and a new leader restarts its time to live.
 async fn keep_alive(context: &mut Context<'_>, id: LeaseId, once: bool) -> Result<ExitCode, Failure> {
     let mut signals = Signals::new()?;
@@ -117,7 +117,7 @@ async fn ttl(context: &mut Context<'_>, id: LeaseId, keys_after: Option<Bytes>) 
         output::json(context.out, &object)?;
     } else {
         print_info(context.out, &info)?;
-        note_if_cut(&info);
+        note_if_truncated(&info);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -133,7 +133,7 @@ fn count_keys(count: u64) -> String {
     if count == 1 { "1 key".to_owned() } else { format!("{count} keys") }
 }
 
-fn note_if_cut(LeaseInfo { keys, key_count, more, .. }: &LeaseInfo) {
+fn note_if_truncated(LeaseInfo { keys, key_count, more, .. }: &LeaseInfo) {
     if *more {
         let shown = keys.len();
         note(format_args!("showing {shown} of {key_count} keys; use --after with the last one for more"));

@@ -51,7 +51,7 @@ async fn hold(context: &mut Context<'_>, options: LockOptions, args: HoldArgs) -
     let outcome = match acquire(&context.client, options, &mut signals).await {
         Ok(guard) => run_locked(context, guard, &args.command, &mut signals).await,
         Err(Error::Deadline { waiting_for, .. }) if waiting_for == lock::THE_LOCK => {
-            note("the lock was not free in time");
+            note("timed out waiting for the lock");
             Ok(ExitCode::FAILURE)
         }
         Err(error) => Err(error.into()),
@@ -113,7 +113,7 @@ async fn run_locked(
         }
         (Exit::Code(code), Ok(())) => Ok(ExitCode::from(code)),
         (Exit::Code(code), Err(error)) => {
-            note(format_args!("cannot release the lock, it will expire: {error}"));
+            note(format_args!("cannot release the lock, so it will expire: {error}"));
             Ok(ExitCode::from(code))
         }
     }

@@ -66,7 +66,7 @@ fn print_first_steps(config: &Config) {
     let endpoint = if client == DEFAULT_ENDPOINT { String::new() } else { format!(" --endpoints {client}") };
     let dir = config.data_dir.display();
     let text = format!(
-        "Running a cluster of one member, with its data in {dir}. In another terminal, try:\n  \
+        "Running a single-member cluster, with its data in {dir}. In another terminal, try:\n  \
          quorate{endpoint} put greeting hello\n  quorate{endpoint} get greeting --evidence\n"
     );
     let Ok(stdout) = io::stdout().as_fd().try_clone_to_owned() else { return };

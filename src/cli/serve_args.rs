@@ -66,14 +66,14 @@ pub struct ConfigFlags {
     #[arg(long, env = "QUORATE_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
     /// A founding member, as ID=PEER[,CLIENT] with host:port addresses. Repeat for each member,
-    /// with the same list on all of them; in the variable, separate members by semicolons. Replaces
+    /// with the same list on all of them; in the variable, separate members with semicolons. Replaces
     /// all members in the file.
     #[arg(long = "member", env = "QUORATE_MEMBERS", value_delimiter = ';', value_name = "ID=PEER[,CLIENT]")]
     #[arg(value_parser = member)]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]
     members: Vec<(NodeId, MemberAddr)>,
     /// Join an existing cluster: the peer address of any member, or srv:NAME for SRV records. Repeat
-    /// for several, or separate them by commas. Has no effect once this member has joined
+    /// for several, or separate them with commas. Has no effect once this member has joined
     #[arg(long, env = "QUORATE_JOIN", value_delimiter = ',', value_name = "HOST:PEER_PORT")]
     #[arg(conflicts_with_all = ["id", "members"])]
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -98,7 +98,7 @@ pub struct ConfigFlags {
     #[arg(long, env = "QUORATE_LISTEN_CLIENT", value_name = "HOST:PORT")]
     listen_client: Option<String>,
     /// Address to dial for a member instead of the one in its --member entry, as ID=HOST:PORT. Repeat for
-    /// each member; in the variable, separate them by semicolons. Replaces all entries in the file.
+    /// each member; in the variable, separate them with semicolons. Replaces all entries in the file.
     #[arg(long, env = "QUORATE_PEER_DIAL", value_delimiter = ';', value_name = "ID=HOST:PORT")]
     #[arg(value_parser = dial_address)]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]

@@ -17,7 +17,7 @@ const REPEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The signals that terminate this process by default, excluding real-time and crash signals.
 /// SIGPIPE is not listed, because Rust programs ignore it.
-const DEADLY: [(Signal, &str); 14] = [
+const TERMINATING: [(Signal, &str); 14] = [
     (Signal::TERM, "SIGTERM"),
     (Signal::INT, "SIGINT"),
     (Signal::HUP, "SIGHUP"),
@@ -56,7 +56,7 @@ impl Signals {
 
     fn receive(wanted: impl Fn(Signal) -> bool) -> io::Result<Signals> {
         let mut received = Vec::new();
-        for (signal, name) in DEADLY.into_iter().filter(|(signal, _)| wanted(*signal)) {
+        for (signal, name) in TERMINATING.into_iter().filter(|(signal, _)| wanted(*signal)) {
             received.push((name, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
         }
         Ok(Signals { received, last: None })

@@ -65,15 +65,15 @@ impl Supervised {
         form: OutputForm,
         guard: &LockGuard<Client>,
     ) -> io::Result<Supervised> {
-        let (waits, mut starts) = inherited_pipe()?;
+        let (start_rx, mut gate) = inherited_pipe()?;
         let form = form.to_possible_value().map_or_else(String::new, |form| form.get_name().to_owned());
         let command = this_program("run-locked")
-            .args(["--output", &form, "--start", &waits.as_raw_fd().to_string(), "--"])
+            .args(["--output", &form, "--start", &start_rx.as_raw_fd().to_string(), "--"])
             .args(command)
             .env("QUORATE_LOCK_KEY", OsStr::from_bytes(guard.owner_key()))
             .env("QUORATE_FENCING_TOKEN", guard.token().to_string())
             .spawn()?;
-        drop(waits);
+        drop(start_rx);
         let group = Pid::from_child(&command);
         let (reports, lifeline) = inherited_pipe()?;
         let supervisor = this_program("guard-locked")
@@ -87,14 +87,14 @@ impl Supervised {
         let lifeline = pipe::Sender::from_owned_fd(lifeline.into())?;
         let supervised = Supervised { group, supervisor, lifeline };
         supervised.report(guard.remaining());
-        starts.write_all(&[1])?;
+        gate.write_all(&[1])?;
         Ok(supervised)
     }
 
     /// Reports the lock's deadline to the supervisor.
     pub fn report(&self, remaining: Duration) {
         let deadline = (SystemClock.now() + remaining).since(Moment::from_origin(Duration::ZERO));
-        // Fails only if the supervisor does not read, because it is dead or stopped.
+        // Fails only if the supervisor is not reading, because it is dead or stopped.
         let _ = self.lifeline.try_write(&(deadline.as_nanos() as u64).to_ne_bytes());
     }
 
@@ -121,8 +121,8 @@ fn inherited_pipe() -> io::Result<(PipeReader, PipeWriter)> {
 
 /// Replaces this process with the command once the supervisor is running.
 pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
-    let mut starts = File::open(format!("/proc/self/fd/{}", args.start))?;
-    if starts.read(&mut [0])? == 0 {
+    let mut gate = File::open(format!("/proc/self/fd/{}", args.start))?;
+    if gate.read(&mut [0])? == 0 {
         return Err(Failure::new(3, "the lock holder died"));
     }
     close(args.start).map_err(io::Error::from)?;
@@ -138,7 +138,7 @@ pub(super) async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is not a valid process group"))?;
     let reports = pipe::OpenOptions::new().open_receiver(format!("/proc/self/fd/{}", args.lifeline))?;
     let mut holder = Holder { reports, deadline: SystemClock.now() + args.ttl };
-    holder.fails(args.ttl / TERM_FRACTION).await;
+    holder.wait_for_failure(args.ttl / TERM_FRACTION).await;
     let ended = async {
         // Fails once the group is empty.
         while test_kill_process_group(group).is_ok() {
@@ -163,9 +163,9 @@ impl Holder {
     ///
     /// Checks the time only after all reports have been read. If this process was paused, the
     /// newest one may show that the lock was renewed.
-    async fn fails(&mut self, time: Duration) {
+    async fn wait_for_failure(&mut self, time: Duration) {
         loop {
-            match timeout(CHECK_INTERVAL, self.has_reported()).await {
+            match timeout(CHECK_INTERVAL, self.read_report()).await {
                 Ok(true) => {}
                 Ok(false) => return,
                 Err(_) if self.remaining() <= time => return,
@@ -175,7 +175,7 @@ impl Holder {
     }
 
     /// Waits for the next report. Returns false if the holder has died. Cancel-safe.
-    async fn has_reported(&mut self) -> bool {
+    async fn read_report(&mut self) -> bool {
         // Reports are written atomically, so a read never returns part of one.
         let mut nanos = [0; 8];
         let reported = self.reports.read(&mut nanos).await.is_ok_and(|bytes| bytes == nanos.len());

@@ -128,7 +128,7 @@ async fn run_command(
     let value = event.kv.value;
     let mut exit = spawn_blocking(move || -> io::Result<ExitStatus> {
         if let Some(mut input) = child.stdin.take() {
-            // Fails if the command does not read its input, which it need not do.
+            // Fails if the command ignores its input, which is allowed.
             let _ = input.write_all(&value);
         }
         child.wait()
@@ -150,7 +150,7 @@ async fn run_command(
     };
     let status = exit.map_err(io::Error::other).flatten().map_err(failed)?;
     if !status.success() && !interrupted {
-        note(format_args!("{} ended with {status}", program.display()));
+        note(format_args!("{} failed with {status}", program.display()));
     }
     Ok(!interrupted)
 }
@@ -176,7 +176,7 @@ mod tests {
     use quorate_types::KeyValue;
 
     #[test]
-    fn the_environment_omits_what_does_not_fit() {
+    fn the_environment_omits_oversized_values_and_nul_bytes() {
         let kv = |key: &'static [u8], value: Vec<u8>| KeyValue {
             key: key.into(),
             value: value.into(),
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_row_has_no_trailing_blanks() {
+    fn a_row_has_no_trailing_whitespace() {
         assert_eq!(row("7", "put", "k", "v"), format!("7           put       k{}  v", " ".repeat(23)));
         assert_eq!(row("7", "delete", "k", ""), "7           delete    k");
     }

@@ -89,7 +89,7 @@ impl Watched {
         };
         let time_max = tokio::select! {
             signal = self.signals.next() => {
-                info!(signal, "shutting down; a second signal ends the process immediately");
+                info!(signal, "shutting down; a second signal terminates the process immediately");
                 self.shutdown.cancel();
                 self.shutdown_timeout + EXIT_TIME_MAX
             }

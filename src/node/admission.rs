@@ -132,7 +132,7 @@ struct Admitted {
     origin: Origin,
     began: Instant,
     /// How long the caller is willing to wait.
-    patience: Duration,
+    budget: Duration,
     /// Large requests do not affect the limit, because their latency reflects their size rather than the
     /// load.
     is_large: AtomicBool,
@@ -185,7 +185,7 @@ impl Admission {
     /// # Errors
     /// `Deadline`. Nothing was written.
     pub async fn range_write(&self, call: &Call) -> Result<Turn, Error> {
-        call.within("its turn among the writes with ranges", self.range_writes.next(call.origin)).await
+        call.within("its turn among the range writes", self.range_writes.next(call.origin)).await
     }
 
     /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so
@@ -251,7 +251,7 @@ impl Admission {
     }
 
     /// Waits until no other hash is running. A hash reads the whole state and cannot be cancelled, so hashes
-    /// must not take all turns of the large reads. Hold the returned turn until the work finishes.
+    /// must not occupy every large-read slot. Hold the returned turn until the work finishes.
     pub async fn hash(&self, permit: &Permit, call: &Call) -> Result<Turn, Error> {
         permit.0.is_large.store(true, Ordering::Relaxed);
         call.within("its turn among the hashes", self.hashes.next(call.origin)).await
@@ -293,23 +293,23 @@ impl Gate {
         if requests.is_closed {
             return Err(Error::ShuttingDown);
         }
-        if !is_urgent && !requests.have_room_for(call.origin) {
+        if !is_urgent && !requests.has_room_for(call.origin) {
             let retry_after = requests.limit.record_refused();
             self.refused.fetch_add(1, Ordering::Relaxed);
             let (what, limit) = (self.limit_name.to_owned(), requests.limit.current() as u64);
             return Err(Error::Overloaded { what, limit, retry_after });
         }
         requests.begin(call.origin);
-        let (began, patience) = (Instant::now(), call.left());
+        let (began, budget) = (Instant::now(), call.left());
         let is_large = AtomicBool::new(false);
-        Ok(Permit(Arc::new(Admitted { gate: self.clone(), origin: call.origin, began, patience, is_large })))
+        Ok(Permit(Arc::new(Admitted { gate: self.clone(), origin: call.origin, began, budget, is_large })))
     }
 }
 
 impl Requests {
     /// Whether a request from `origin` can be admitted: either the limit has not been reached, or `origin` is
     /// using less than its fair share. The number of requests in flight can therefore exceed the limit.
-    fn have_room_for(&self, origin: Origin) -> bool {
+    fn has_room_for(&self, origin: Origin) -> bool {
         let own = self.by_origin.get(&origin).copied().unwrap_or(0);
         let clients = self.by_origin.len() + usize::from(own == 0);
         self.count < self.limit.current() || own < self.limit.current() / clients
@@ -339,7 +339,7 @@ impl Drop for Admitted {
         let mut requests = self.gate.requests.lock();
         requests.end(self.origin);
         if !*self.is_large.get_mut() {
-            requests.limit.record_ended(self.began, now, self.patience);
+            requests.limit.record_completed(self.began, now, self.budget);
         }
     }
 }
@@ -386,9 +386,9 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refusal_names_the_limit_and_a_closed_gate_says_so() {
+    async fn a_refusal_names_the_limit_and_a_closed_gate_reports_shutdown() {
         let admission = admission(1);
-        let held = admission.write(&call(1)).expect("the first");
+        let held = admission.write(&call(1)).expect("the first request is admitted");
         assert!(!admission.is_idle());
         let refused = admission.write(&call(1)).err().map(|error| error.to_string());
         assert_eq!(refused.as_deref(), Some("overloaded: limits.inflight_writes_max is at its limit of 1"));
@@ -401,13 +401,13 @@ mod tests {
 
     /// A client that issued thousands of writes used to starve all others.
     #[tokio::test]
-    async fn a_greedy_client_leaves_the_others_their_share() {
+    async fn a_greedy_client_cannot_starve_other_clients() {
         let admission = admission(100);
         let admit = |client, count| -> Vec<_> {
             (0..count).map_while(|_| admission.write(&call(client)).ok()).collect()
         };
         let mut greedy = admit(1, 20_000);
-        assert_eq!(greedy.len(), 100, "it may use what the others leave");
+        assert_eq!(greedy.len(), 100, "a client may use all spare capacity");
         let polite = [admit(2, 10), admit(3, 10)];
         assert!(polite.iter().all(|admitted| admitted.len() == 10));
         greedy.truncate(90);
@@ -419,7 +419,7 @@ mod tests {
     async fn keep_alives_are_admitted_beyond_the_limit() {
         let limits = Limits { inflight_reads_max: 1, ..Limits::default() };
         let admission = Admission::new(&limits);
-        let _read = admission.read(&call(1)).expect("the first");
+        let _read = admission.read(&call(1)).expect("the first request is admitted");
         assert!(admission.read(&call(1)).is_err());
         assert!(admission.keep_alive(&call(1)).is_ok());
     }

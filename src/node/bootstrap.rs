@@ -277,7 +277,7 @@ impl Bootstrap {
         for (id, peer) in members.iter().filter(|(id, _)| **id != self.config.id) {
             let mut client = peer_clients.to(*id, &peer.peer_addr).map_err(Error::Invalid)?;
             let founded = timeout(REQUEST_TIMEOUT, client.found(cluster_id, &members)).await;
-            let no_answer = |_| Err(Error::NotReady(format!("member {id} does not answer")));
+            let no_answer = |_| Err(Error::NotReady(format!("member {id} did not respond")));
             if let Err(error) = founded.unwrap_or_else(no_answer) {
                 warn!(member = id, %error, "a member cannot join the new cluster");
                 return Ok(vec![*id]);
@@ -345,7 +345,7 @@ impl BootstrapHandler for Bootstrap {
         }
         if members != self.founding_members() {
             return Err(Error::WrongCluster(format!(
-                "member {} is configured with the members {:?}, but the founder with {:?}",
+                "member {} is configured with members {:?}, but the founder has {:?}",
                 self.config.id,
                 self.founding_members(),
                 members

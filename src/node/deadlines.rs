@@ -186,18 +186,18 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_gives_the_full_time_and_ends_leases_in_order() {
+    fn a_new_leader_resets_ttls_and_expires_leases_in_order() {
         let deadlines = tracking(&[(1, 3000), (2, 1000), (3, 9000)]);
         let none: [LeaseId; 0] = [];
         assert_eq!(take(&deadlines, at(100), |_| true), none);
         assert_eq!(take(&deadlines, at(103), |_| true), [2, 1]);
-        assert_eq!(take(&deadlines, at(103), |_| true), none, "their end is being proposed");
+        assert_eq!(take(&deadlines, at(103), |_| true), none, "their expiry is being proposed");
         deadlines.put_back(&[expired(2), expired(1)]);
         assert_eq!(take(&deadlines, at(103), |lease| lease == 2), [2], "the second is rejected");
     }
 
     #[test]
-    fn a_keep_alive_extends_but_never_shortens() {
+    fn a_keep_alive_never_shortens_a_lease() {
         let deadlines = tracking(&[(1, 3000)]);
         let ttl = Duration::from_secs(3);
         assert_eq!(deadlines.renew(1, 7, at(101)), Ok(Some(ttl)));
@@ -225,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_continues_to_end_a_large_lease() {
+    fn a_new_leader_resumes_deleting_a_large_lease() {
         let deadlines = tracking(&[(1, 0)]);
         assert_eq!(deadlines.renew(1, 7, at(100)), Err(Error::LeaseNotFound(1)));
         assert_eq!(deadlines.remaining(1, 7, at(100)), Err(Error::LeaseNotFound(1)));

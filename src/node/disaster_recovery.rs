@@ -54,7 +54,7 @@ impl Survivor {
         let config = Config { data_dir: data_dir.into(), ..Config::default() };
         let dir = DataDir::open(&config, Arc::new(Disks))?;
         // An earlier recovery may have been interrupted.
-        dir.bring_back()?;
+        dir.roll_back_replace()?;
         dir.refuse_former_data()?;
         let identity = dir.stored_identity()?;
         let identity = identity
@@ -98,7 +98,7 @@ impl Survivor {
             dir.replace(&new.data_dir)?;
             Ok((restored, own))
         });
-        dir.bring_back()?;
+        dir.roll_back_replace()?;
         // If the files cannot be deleted, they only take up space.
         let _ = remove_dir(&work);
         founded

@@ -84,7 +84,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
         if was_low {
             node.snapshots.speed_up();
             node.purge_log().await;
-            if handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL) && node.should_not_lead() {
+            if handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL) && node.should_step_down() {
                 handed_over = Some(Instant::now());
                 if let Err(error) = node.hand_over(None, Instant::now() + node.handover_timeout()).await {
                     info!(%error, "cannot hand leadership to a member with more disk space");
@@ -104,7 +104,7 @@ pub async fn rewrite_state(node: Arc<Inner>) -> Infallible {
     loop {
         let began = Instant::now();
         if node.space.low().is_some()
-            && !node.leads_others()
+            && !node.is_leader_with_followers()
             && let Err(why) = node.rewrite_if_sparse().await
         {
             warn!(%why, "cannot rewrite the state to free disk space");
@@ -129,12 +129,12 @@ impl Inner {
         rewritten.map_err(|fatal| fatal.to_string())?.map_err(|error| error.to_string())
     }
 
-    fn leads_others(&self) -> bool {
+    fn is_leader_with_followers(&self) -> bool {
         self.leads() && self.voters().iter().any(|set| set.len() > 1)
     }
 
     /// Whether this member is the leader and the followers with enough disk space form a quorum without it.
-    fn should_not_lead(&self) -> bool {
+    fn should_step_down(&self) -> bool {
         self.leads() && self.followers.suffice(Purpose::Add, &self.voters())
     }
 
@@ -179,7 +179,7 @@ impl Inner {
             if checked != Some(newest) {
                 let size = snapshot_size(u64::MAX, 0, self.state.size());
                 let measured = self.space.measure();
-                measured.map_err(|error| Error::NotReady(format!("it cannot measure its disk: {error}")))?;
+                measured.map_err(|error| Error::NotReady(format!("it cannot read free space: {error}")))?;
                 self.space.check_snapshot(size).map_err(|shortage| shortage.on(self.config.id))?;
                 checked = Some(newest);
             }

@@ -36,7 +36,7 @@ pub async fn run(node: Arc<Inner>) -> Infallible {
             Some(term) if node.deadlines.term() == Some(term) => {
                 let expired = node.take_expired();
                 if !expired.is_empty() {
-                    node.end_leases(expired, term).await;
+                    node.expire_leases(expired, term).await;
                     sleep(PROPOSAL_DELAY).await;
                     continue;
                 }
@@ -58,11 +58,11 @@ impl Inner {
     async fn start_deadlines(&self, term: u64) {
         self.deadlines.stop();
         let Ok(confirmed) = self.confirm_by_quorum().await else { return };
-        let call = self.begin_own(TIMEOUT);
+        let call = self.begin_internal(TIMEOUT);
         if self.applied.wait_for(confirmed.index, &call).await.is_ok() && confirmed.term == term {
             let all = || self.state.leases(0, usize::MAX).0;
             self.deadlines.start(term, self.env.now(), all);
-            info!(term, "counting down leases");
+            info!(term, "tracking lease deadlines");
         }
     }
 
@@ -80,9 +80,9 @@ impl Inner {
     ///
     /// A proposal with an unknown outcome may still be committed at any time. Until the outcome is
     /// known, the leases cannot be renewed and the proposal is retried.
-    async fn end_leases(&self, leases: Vec<ExpiredLease>, term: u64) {
+    async fn expire_leases(&self, leases: Vec<ExpiredLease>, term: u64) {
         while self.leading_term() == Some(term) {
-            match self.propose_end(leases.clone(), term).await {
+            match self.propose_expiry(leases.clone(), term).await {
                 Ok(applied) => return debug!(outcome = ?applied.outcome, term, "leases expired"),
                 Err(Attempt::NotAppended(error)) => {
                     debug!(%error, term, "cannot propose lease expiry");
@@ -101,16 +101,16 @@ impl Inner {
 
     /// Proposes the expiry of `leases` once. Returns early, with an unknown outcome, if another
     /// member becomes the leader.
-    async fn propose_end(&self, leases: Vec<ExpiredLease>, term: u64) -> Result<Applied, Attempt> {
+    async fn propose_expiry(&self, leases: Vec<ExpiredLease>, term: u64) -> Result<Applied, Attempt> {
         let mut changes = self.leadership_changes();
-        let call = self.begin_own(TIMEOUT);
+        let call = self.begin_internal(TIMEOUT);
         let command = call.command(Operation::Expire(Expire { leases, term }));
         if Mutant::ExpiredByOldLeader.is_on() {
             return self.propose(command, &call).await.map_err(Attempt::Final);
         }
         tokio::select! {
             biased;
-            applied = self.propose_own(command, &call) => applied,
+            applied = self.propose_internal(command, &call) => applied,
             () = changes.not_led_by(self.config.id) => Err(Attempt::Final(Error::NoLeader)),
         }
     }

@@ -25,7 +25,7 @@ const RECORDS_MAX: usize = 2 * COMPACTIONS as usize;
 /// The timeout for committing a compaction.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Compacts periodically while this member leads. Runs until the member stops.
+/// Compacts periodically while this member is the leader. Runs until the member stops.
 pub async fn compact_periodically(node: Arc<Inner>) -> Infallible {
     let kept = node.config.history_kept;
     let mut records = Records { kept, reached: VecDeque::new() };
@@ -46,8 +46,8 @@ pub async fn compact_periodically(node: Arc<Inner>) -> Infallible {
 
 impl Inner {
     async fn propose_compaction(&self, revision: Revision) -> Result<(), Error> {
-        let call = self.begin_own(TIMEOUT);
-        match self.propose_own(call.command(Operation::Compact(revision)), &call).await?.outcome {
+        let call = self.begin_internal(TIMEOUT);
+        match self.propose_internal(call.command(Operation::Compact(revision)), &call).await?.outcome {
             Outcome::Refused(refusal) => Err(refusal.into()),
             _ => Ok(()),
         }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn history_is_compacted_only_up_to_what_is_old_enough() {
+    fn only_history_older_than_the_retention_period_is_compacted() {
         let at = |minutes: u64| Moment::from_origin(Duration::from_secs(minutes * 60));
         let mut records = Records { kept: Duration::from_secs(3600), reached: VecDeque::new() };
         for (minute, revision) in [(0, 10), (15, 20), (30, 30), (45, 40), (59, 50)] {
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_clock_does_not_fill_the_memory() {
+    fn records_stay_bounded_if_the_clock_stops() {
         let mut records = Records { kept: Duration::from_secs(3600), reached: VecDeque::new() };
         for revision in 1..1000 {
             assert_eq!(records.add(Moment::from_origin(Duration::ZERO), revision), None);

@@ -29,7 +29,7 @@ const IDENTITY: &str = "identity.toml";
 const LOCK: &str = "LOCK";
 /// The subdirectories that hold a member's data.
 const DATA: [&str; 3] = ["log", "state", "snapshots"];
-/// The file that holds the key that identifies a joining member until it has an id.
+/// The file that holds the join key, which identifies a joining member until it has an id.
 const JOIN_KEY: &str = "join.key";
 /// The files that an unused directory may contain: leftovers from an interrupted startup or recovery, and the
 /// file system's `lost+found`.
@@ -173,7 +173,7 @@ impl DataDir {
     }
 
     /// Undoes [`DataDir::replace`] if it was interrupted.
-    pub fn bring_back(&self) -> Result<(), Error> {
+    pub fn roll_back_replace(&self) -> Result<(), Error> {
         let former = self.join(SET_ASIDE);
         if !self.is_recovering() {
             return Ok(());
@@ -189,11 +189,11 @@ impl DataDir {
         self.join(RECOVERY).exists() && !self.join(IDENTITY).exists()
     }
 
-    /// Fails if the directory still has the data from before an earlier recovery.
+    /// Fails if the directory still contains data from before an earlier recovery.
     pub fn refuse_former_data(&self) -> Result<(), Error> {
         match self.join(SET_ASIDE) {
             former if former.join(IDENTITY).exists() => Err(Error::Invalid(format!(
-                "{} has the data from before an earlier recovery: move it away, or delete it",
+                "{} contains data from before an earlier recovery: move or delete it",
                 former.display()
             ))),
             _ => Ok(()),
@@ -227,7 +227,7 @@ impl DataDir {
         }
     }
 
-    /// Returns the key with which this directory joins a cluster. The first call creates it.
+    /// Returns the key that identifies this member while it joins. The first call creates it.
     pub fn join_key(&self, env: &Env) -> Result<u64, Error> {
         let path = self.join(JOIN_KEY);
         let fail = |error: &dyn Display| Error::Invalid(format!("cannot use {}: {error}", path.display()));

@@ -128,7 +128,7 @@ impl Inner {
             Level::LeaderLocal | Level::Session { .. } | Level::Eventual => {
                 self.check_recovered()?;
                 match level {
-                    Level::LeaderLocal => self.check_leads()?,
+                    Level::LeaderLocal => self.check_is_leader()?,
                     Level::Session { min_revision } => {
                         self.applied.wait_for_revision(min_revision, call).await?;
                     }

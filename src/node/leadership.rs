@@ -112,13 +112,13 @@ impl Inner {
         }
     }
 
-    /// Whether this member leads, as far as it knows.
+    /// Whether this member is the leader, as far as it knows.
     pub fn leads(&self) -> bool {
         matches!(self.leader(), Leader::Me)
     }
 
-    /// Fails unless this member leads.
-    pub fn check_leads(&self) -> Result<(), Error> {
+    /// Fails unless this member is the leader.
+    pub fn check_is_leader(&self) -> Result<(), Error> {
         if self.leads() { Ok(()) } else { Err(self.not_leader()) }
     }
 
@@ -154,7 +154,7 @@ impl Inner {
 
     /// Waits for a response from `leader`. Gives up as soon as the leader changes, because the old
     /// leader may never answer.
-    pub async fn answer_of<T>(
+    pub async fn await_leader<T>(
         &self,
         leader: NodeId,
         answer: impl Future<Output = Result<Result<T, Error>, Error>>,
@@ -166,7 +166,7 @@ impl Inner {
         }
     }
 
-    /// Calls the leader: `here` if this member leads, otherwise `there` with a client for the leader.
+    /// Calls the leader: `here` if this member is the leader, otherwise `there` with a client for the leader.
     /// If the error shows that the call had no effect, waits for a new leader and retries.
     pub async fn call_leader<T, Here, There>(
         &self,

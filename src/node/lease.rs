@@ -85,6 +85,6 @@ mod tests {
         let slept = Duration::from_secs(9);
         assert!(!guard.trusted(slept, start), "the machine slept for two seconds");
         assert!(!guard.trusted(slept, start + lease / 2));
-        assert!(guard.trusted(slept, start + lease), "acknowledgements from before have expired");
+        assert!(guard.trusted(slept, start + lease), "earlier acknowledgements have expired");
     }
 }

@@ -104,7 +104,7 @@ impl Node {
     ) -> Result<WriteAnswer<Granted>, Error> {
         if grant.session && grant.id != 0 {
             return Err(Error::Invalid(format!(
-                "id is {}: the cluster chooses the ids of sessions, so that none is ever used twice; use 0",
+                "id is {}: the cluster chooses session ids so that they are never reused; use 0",
                 grant.id
             )));
         }
@@ -136,7 +136,7 @@ impl Inner {
         let there = |leader, mut client: PeerClient| async move {
             debug!(request_id = %call.request_id, leader, ?request, "asking the leader about a lease");
             let asked = client.lease(request, &call.request_id);
-            self.answer_of(leader, call.within("the leader's answer about the lease", asked)).await
+            self.await_leader(leader, call.within("the leader's answer about the lease", asked)).await
         };
         self.call_leader(call, || self.lease_time_here(request, call), there).await
     }

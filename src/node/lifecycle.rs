@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn a_task_that_panics_or_ends_fails_the_member() {
+    async fn a_task_that_panics_or_exits_fails_the_member() {
         let panicking = Lifecycle::default();
         panicking.set_ready();
         panicking.spawn_finite("leases", async { panic!("no {}", "stderr") });
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_is_handled_once_even_if_it_comes_first() {
+    fn a_failure_is_handled_once_even_if_it_precedes_the_handler() {
         let handled = Arc::new(AtomicUsize::new(0));
         for comes_first in [false, true] {
             let (lifecycle, count) = (Lifecycle::default(), handled.clone());

@@ -161,8 +161,8 @@ impl Node {
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
-    /// let leads = node.status().await.leader_id == Some(node.id());
-    /// println!("member {} leads: {leads}", node.id());
+    /// let is_leader = node.status().await.leader_id == Some(node.id());
+    /// println!("member {} is the leader: {is_leader}", node.id());
     /// # Ok(()) }
     /// ```
     pub fn id(&self) -> NodeId {
@@ -272,7 +272,7 @@ impl Inner {
     }
 
     /// Begins an internal call.
-    fn begin_own(&self, timeout: Duration) -> Call {
+    fn begin_internal(&self, timeout: Duration) -> Call {
         self.begin(CallOptions { timeout: Some(timeout), ..CallOptions::default() }, Origin::Program)
     }
 
@@ -342,9 +342,9 @@ impl Inner {
         }
     }
 
-    /// Whether this member leads, but no quorum has answered for longer than `patience`.
-    fn is_cut_off_for(&self, patience: Duration) -> bool {
-        self.leads() && self.quorum_contact_age().is_some_and(|age| age > patience)
+    /// Whether this member is the leader, but no quorum has answered for longer than `duration`.
+    fn is_cut_off_for(&self, duration: Duration) -> bool {
+        self.leads() && self.quorum_contact_age().is_some_and(|age| age > duration)
     }
 
     /// Permanently stops serving after a failure, and shuts down Raft on this member, so that the other

@@ -70,7 +70,7 @@ impl LeaderHandler for NodeHandler {
     ) -> Result<Applied, Error> {
         let origin = Origin::Peer { member: from, client: request.client };
         let (node, call) = self.begin(origin, options)?;
-        debug!(request_id = %call.request_id, "a peer forwards a write");
+        debug!(request_id = %call.request_id, "received a forwarded write");
         node.propose_forwarded(request.command, call).await
     }
 
@@ -95,8 +95,8 @@ impl LeaderHandler for NodeHandler {
         options: CallOptions,
     ) -> Result<LeaseTime, Error> {
         let (node, call) = self.begin(Origin::Peer { member: from, client: 0 }, options)?;
-        debug!(request_id = %call.request_id, ?request, "a peer asks about a lease");
-        node.check_leads()?;
+        debug!(request_id = %call.request_id, ?request, "received a lease request");
+        node.check_is_leader()?;
         node.lease_time_here(request, &call).await
     }
 }

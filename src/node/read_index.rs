@@ -40,7 +40,7 @@ use crate::raft::{
     wire::ReadIndexRequest,
 };
 
-/// How the leader proves that it still leads.
+/// How a member proves that it is still the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
     /// A quorum acknowledges it after the read arrived. No clock is trusted.
@@ -170,7 +170,7 @@ impl Inner {
                 let _ = read.read_index.send(confirmed.clone());
             }
         }
-        "no read can join"
+        "the read queue was closed"
     }
 
     /// Asks a remote leader for a read index.
@@ -191,10 +191,10 @@ impl Inner {
             voted_term: self.log.term_of_vote_for(leader).unwrap_or(0),
             request_id: request_id.to_owned(),
         };
-        let call = self.begin_own(self.config.election_timeout_max * 2);
+        let call = self.begin_internal(self.config.election_timeout_max * 2);
         let asked = call.within("the leader's read index", client.read_index(stream, request));
-        match self.answer_of(leader, asked).await {
-            // The member is unreachable, starting or stopping, so it no longer leads.
+        match self.await_leader(leader, asked).await {
+            // The member is unreachable, starting or stopping, so it is no longer the leader.
             Err(
                 Error::Connection { .. }
                 | Error::Deadline { .. }
@@ -250,7 +250,7 @@ impl Inner {
     }
 
     /// Whether this member and `other` form a quorum on their own.
-    fn are_a_quorum(&self, other: NodeId) -> bool {
+    fn forms_quorum_with(&self, other: NodeId) -> bool {
         let voters = match Mutant::FoundersCounted.is_on() {
             true => vec![self.config.members.keys().copied().collect()],
             false => self.voters(),
@@ -264,18 +264,18 @@ impl ReadIndexHandler for NodeHandler {
         let node = self.node()?;
         let ReadIndexRequest { by_lease, voted_term, request_id } = request;
         if !request_id.is_empty() {
-            debug!(%request_id, by_lease, from, "a peer asks for a read index");
+            debug!(%request_id, by_lease, from, "received a read index request");
         }
-        node.check_leads()?;
+        node.check_is_leader()?;
         if by_lease {
             return node.confirm_by_lease().await;
         }
         // When `from` sent the request, it had voted for this member in `voted_term`, and in no later term.
         // If the two form a quorum, no other leader had been elected by then, because that takes the vote
         // of one of them. The request then proves as much as a round of heartbeats, provided that this
-        // member still leads in the same term. Only Raft's own task can verify that and supply the commit
-        // index.
-        if voted_term != 0 && node.are_a_quorum(from) {
+        // member is still the leader in the same term. Only Raft's own task can verify that and supply the
+        // commit index.
+        if voted_term != 0 && node.forms_quorum_with(from) {
             // openraft answers without waiting if it has heard from a quorum within the lease period, which
             // is almost always the case.
             let at_once = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn two_members_are_no_quorum_of_more_voters_or_with_a_learner() {
+    fn two_members_are_not_a_quorum_in_a_larger_cluster_or_with_a_learner() {
         assert!(!two_are_a_quorum(&voters([&[1, 2, 3, 4]]), [1, 2]));
         assert!(!two_are_a_quorum(&voters([&[1, 2, 3, 4, 5]]), [1, 2]));
         assert!(
@@ -351,7 +351,7 @@ mod tests {
                     let index = leader.asked.fetch_add(1, Ordering::SeqCst) + 1;
                     leader.permits.acquire().await.expect("an open semaphore").forget();
                     for read in batch {
-                        read.read_index.send(Ok(LogId { term: 1, index })).expect("a read that waits");
+                        read.read_index.send(Ok(LogId { term: 1, index })).expect("a waiting read");
                     }
                 }
             })
@@ -393,7 +393,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_and_later_reads_fail_when_the_other_side_ends() {
+    async fn waiting_and_later_reads_fail_when_the_receiver_is_dropped() {
         let (batcher, joined) = Batcher::new(9);
         let batcher = Arc::new(batcher);
         let serving = Leader::new(0).serve(joined);
@@ -416,6 +416,6 @@ mod tests {
         leader.serve(joined);
         sleep(Duration::from_millis(1)).await;
         assert_eq!(leader.asked.load(Ordering::SeqCst), 0);
-        assert_eq!(join(&batcher).await.expect("no panic"), Ok(1), "control: one that waits");
+        assert_eq!(join(&batcher).await.expect("no panic"), Ok(1), "control: a waiting read is confirmed");
     }
 }

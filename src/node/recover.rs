@@ -58,8 +58,8 @@ pub enum RecoverError {
     /// The log lacks entries that the member had acknowledged. This is as dangerous as a voter
     /// whose disk was wiped.
     #[error(
-        "the Raft log has lost entries that this member had acknowledged: {why}. Continuing with the rest could \
-         lose acknowledged writes of the cluster. Restore the whole data directory as it was when the member \
+        "the Raft log has lost entries that this member had acknowledged: {why}. Continuing without them could \
+         lose acknowledged writes. Restore the whole data directory as it was when the member \
          stopped, or leave the member out (docs/runbook.md, \"Lost log entries\")"
     )]
     LostEntries {

@@ -140,20 +140,20 @@ fn select(backup: &VerifiedBackup, point: RestorePoint) -> Result<(Revision, Opt
         RestorePoint::Newest => Ok((last, None)),
         RestorePoint::Revision(revision) if (first..=last).contains(&revision) => Ok((revision, None)),
         RestorePoint::Revision(revision) => Err(Error::Invalid(format!(
-            "revision {revision} cannot be restored: the backup has the revisions {first} to {last}"
+            "revision {revision} cannot be restored: the backup covers revisions {first} to {last}"
         ))),
         RestorePoint::Time(unix_ms) => {
             let found = backup.times.at(unix_ms).map(|found| (found.revision, Some(found.unix_ms)));
-            found.ok_or_else(|| Error::Invalid(no_revision_until(unix_ms, backup.summary.first_time_ms)))
+            found.ok_or_else(|| Error::Invalid(no_revision_at(unix_ms, backup.summary.first_time_ms)))
         }
     }
 }
 
-fn no_revision_until(unix_ms: u64, first_time_ms: Option<u64>) -> String {
+fn no_revision_at(unix_ms: u64, first_time_ms: Option<u64>) -> String {
     let shown = |unix_ms| humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms));
     match first_time_ms {
         Some(first) => format!(
-            "the state at {} cannot be restored: the recorded times of the backup begin at {}",
+            "the state at {} cannot be restored: the backup's recorded times begin at {}",
             shown(unix_ms),
             shown(first)
         ),

@@ -12,7 +12,7 @@ use tracing::{info, warn};
 use super::{
     Inner, Node,
     leadership::Leader,
-    members::{has_answered, lags},
+    members::{has_answered, lagging_error},
 };
 
 /// `shutdown_timeout` divided by this value is the time reserved for stopping Raft and syncing the disk.
@@ -78,8 +78,8 @@ impl Node {
     /// use quorate::Error;
     ///
     /// match node.transfer_leadership().await {
-    ///     Ok(leader) => println!("member {leader} leads now"),
-    ///     Err(Error::NotLeader { .. }) => println!("this member did not lead"),
+    ///     Ok(leader) => println!("member {leader} is now the leader"),
+    ///     Err(Error::NotLeader { .. }) => println!("this member was not the leader"),
     ///     Err(error) => return Err(error),
     /// }
     /// # Ok(()) }
@@ -91,7 +91,7 @@ impl Node {
     /// [`Error::NoLeader`] if no leader is known after `election_timeout_max` or one second, whichever is
     /// longer; the members then elect one.
     pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
-        let call = self.inner.begin_own(self.inner.handover_timeout());
+        let call = self.inner.begin_internal(self.inner.handover_timeout());
         self.inner.hand_over_to(0, &call).await.map(|handed| handed.id)
     }
 }
@@ -130,27 +130,27 @@ impl Inner {
             changes.next(until).await;
         }
         if !matches!(self.leader(), Leader::Other(..)) {
-            warn!(successor, "no other member has taken over leadership in time");
+            warn!(successor, "no other member took over as leader in time");
         }
         Ok(())
     }
 
     /// Chooses the next leader: `to` if given, provided that it has caught up, or else the voter with the
     /// longest log. The successor must have answered within an election timeout. Prefers members with enough
-    /// disk space. Fails if this member does not lead.
+    /// disk space. Fails if this member is not the leader.
     fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
-        self.check_leads()?;
+        self.check_is_leader()?;
         let metrics = self.raft.metrics().borrow_watched().clone();
         let mut voters: Vec<NodeId> = metrics.membership_config.membership().voter_ids().collect();
         if let Some(to) = to {
             voters.retain(|id| *id == to);
             if voters.is_empty() {
-                return Err(Error::Invalid(format!("member {to} is not a voter, so it cannot lead")));
+                return Err(Error::Invalid(format!("member {to} is not a voter and cannot be leader")));
             }
             // Raft refuses all requests until a new leader is elected, and a lagging candidate would lose the
             // election.
-            if !self.keeps_up(&metrics, to, self.config.election_timeout_max) {
-                return Err(lags(to));
+            if !self.is_caught_up(&metrics, to, self.config.election_timeout_max) {
+                return Err(lagging_error(to));
             }
         }
         let is_reachable = |id: &NodeId| has_answered(&metrics, *id, self.config.election_timeout_max);
@@ -160,7 +160,7 @@ impl Inner {
         match others.max_by_key(|(id, matched)| (has_space(id), matched.as_ref().map(|at| at.index()))) {
             Some((id, _)) => Ok(*id),
             None if to.is_none() && voters.len() < 2 => {
-                Err(Error::Invalid("there is no other voter to lead".to_owned()))
+                Err(Error::Invalid("there is no other voter to take over".to_owned()))
             }
             None => Err(Error::NoQuorum),
         }

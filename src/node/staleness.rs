@@ -63,7 +63,7 @@ mod tests {
         assert_eq!(staleness.staleness(at(25), 6), None, "not applied yet");
         assert_eq!(staleness.staleness(at(25), 7), Some(Duration::from_millis(15)));
         assert_eq!(staleness.staleness(at(25), 9), Some(Duration::from_millis(5)));
-        assert_eq!(staleness.staleness(at(90), 12), Some(Duration::from_millis(70)), "it ages");
+        assert_eq!(staleness.staleness(at(90), 12), Some(Duration::from_millis(70)), "age grows");
     }
 
     #[test]
@@ -75,7 +75,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_far_behind_keeps_a_bounded_number() {
+    fn a_lagging_member_keeps_a_limited_number_of_bounds() {
         let staleness = StalenessBounds::default();
         for i in 0..1000 {
             staleness.add(at(i), i + 10);

@@ -119,7 +119,7 @@ impl Node {
             stop: lifecycle.stopping(),
         };
         let serving = service.serve(listening.incoming);
-        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it has ended".to_owned())));
+        lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
         let starting = Starting { stores, env, config, dir, bootstrap, lifecycle: lifecycle.clone() };
         let node = starting.start_raft(&context).await;
         if node.is_err() {
@@ -233,7 +233,7 @@ impl Starting {
         inner.initialize().await?;
         inner.spawn_tasks(quorum_reads, lease_reads, guard);
         inner.spawn_housekeeping(compactor, applied_bytes);
-        info!(id = inner.config.id, cluster_id, "member has started");
+        info!(id = inner.config.id, cluster_id, "member started");
         Ok(Node { inner, origin: Origin::Program })
     }
 
@@ -277,7 +277,7 @@ impl Starting {
         raft: &Raft<Applier>,
     ) -> Result<Duration, Error> {
         // An uncommitted membership may be rolled back, and the last committed one may be unknown here. If
-        // this member is the only voter in both, no other member can lead.
+        // this member is the only voter in both, no other member can be the leader.
         let own_id = self.config.id;
         let is_alone = raft.with_raft_state(move |state| {
             let (committed, last) = (state.membership_state.committed(), state.membership_state.effective());
@@ -389,7 +389,7 @@ async fn allow_elections(node: Arc<Inner>, guard: Duration) {
     node.raft.runtime_config().elect(true);
     if let Err(error) = node.bootstrap.clear_former_promises() {
         // The next start will wait longer than necessary.
-        warn!(%error, "cannot record that the promises of earlier runs have ended");
+        warn!(%error, "cannot record that the promises of earlier runs have expired");
     }
 }
 
@@ -428,7 +428,7 @@ async fn watch_raft(node: Arc<Inner>) -> String {
             return fatal.to_string();
         }
         if metrics.changed().await.is_err() {
-            return "it has ended".to_owned();
+            return "it stopped".to_owned();
         }
     }
 }

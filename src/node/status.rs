@@ -27,7 +27,7 @@ use crate::{
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The identity and the position of the member.
+    /// The member's identity and position.
     pub header: Header,
     /// The member's role in Raft.
     pub role: MemberRole,
@@ -49,7 +49,7 @@ pub struct Status {
     pub log_bytes: u64,
     /// The size of the state on disk, in bytes.
     pub state_bytes: u64,
-    /// The free space on the disk of the data directory, in bytes.
+    /// The free space on the disk that holds the data directory, in bytes.
     pub free_disk_bytes: u64,
     /// The log format that the cluster writes. Members can be downgraded to any version that supports it.
     pub log_format: u32,
@@ -72,7 +72,7 @@ pub struct Status {
     /// The time since the last message from the leader. On the leader, this is the time since a quorum
     /// last answered.
     pub leader_contact_age: Option<Duration>,
-    /// The lag of each follower. Empty unless the member leads.
+    /// The lag of each follower. Empty unless the member is the leader.
     pub lag: Vec<Lag>,
     /// The implementation of the log.
     pub log_store: log::Kind,
@@ -93,7 +93,7 @@ pub struct Status {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateHash {
-    /// The identity and the position of the member.
+    /// The member's identity and position.
     pub header: Header,
     /// The hash of the keys and values.
     pub hash: u128,
@@ -165,7 +165,7 @@ impl Node {
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
     /// if let Some(leader) = node.members().iter().find(|member| member.is_leader) {
-    ///     println!("member {} leads at {}", leader.id, leader.client_addr);
+    ///     println!("the leader is member {} at {}", leader.id, leader.client_addr);
     /// }
     /// # Ok(()) }
     /// ```

@@ -126,7 +126,7 @@ impl Cluster {
 async fn ready(node: &Node) {
     let mut ready = node.readiness();
     let ready = tokio::time::timeout(SOON, ready.wait_for(|ready| *ready)).await;
-    ready.unwrap_or_else(|_| panic!("member {} is not ready after {SOON:?}", node.id())).expect("it runs");
+    ready.unwrap_or_else(|_| panic!("member {} is not ready after {SOON:?}", node.id())).expect("running");
 }
 
 /// Polls until `poll` returns a value.
@@ -138,7 +138,7 @@ async fn eventually<T>(what: &str, mut poll: impl FnMut() -> Option<T>) -> T {
         }
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    panic!("{what}: not within {SOON:?}")
+    panic!("timed out after {SOON:?} waiting for: {what}")
 }
 
 /// Stops a member without a handover.
@@ -226,7 +226,7 @@ async fn silent_peer() -> (tokio::net::TcpListener, Peer) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_to_a_silent_leader_ends_when_another_member_leads() {
+async fn a_request_to_a_silent_leader_ends_when_the_leader_changes() {
     let (_listener, silent) = silent_peer().await;
     let cluster = Cluster::start(3, |config| {
         config.election_timeout_min = Duration::from_secs(8);
@@ -242,13 +242,13 @@ async fn a_request_to_a_silent_leader_ends_when_another_member_leads() {
     let early = tokio::time::timeout(Duration::from_millis(300), &mut asking).await;
     early.expect_err("control: there is no answer");
 
-    leader.inner.raft.trigger().transfer_leader(successor.id()).await.expect("raft runs");
+    leader.inner.raft.trigger().transfer_leader(successor.id()).await.expect("Raft is running");
     let known = eventually("the reader knows the new leader", || {
         reader.inner.leader_id().filter(|id| *id == successor.id())
     });
     known.await;
     let ended = tokio::time::timeout(Duration::from_secs(2), asking).await;
-    assert_eq!(ended.expect("an answer before the timeout of 20 s"), Err(Error::NoLeader));
+    assert_eq!(ended.expect("an answer before the 20 s timeout"), Err(Error::NoLeader));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -259,7 +259,7 @@ async fn a_request_to_a_silent_leader_times_out() {
     let mut stream = ReadIndexStream::default();
     others[0].inner.members.use_announced(leader.id(), silent.peer_addr.clone());
     let asked = others[0].inner.ask_leader(leader.id(), silent, Proof::Quorum, "", &mut stream).await;
-    assert_eq!(asked, Err(Error::NoLeader), "so that the caller looks for another leader");
+    assert_eq!(asked, Err(Error::NoLeader), "the caller must look for another leader");
     drop(cluster.dir);
 }
 
@@ -270,13 +270,13 @@ async fn a_leader_that_fails_gives_up_leadership() {
     leader.inner.lifecycle.fail("a test");
     assert_eq!(leader.failed().await, "a test");
     let refused = leader.put_with(put("k"), within(SOON)).await;
-    refused.expect_err("a member that failed serves nothing");
+    refused.expect_err("a failed member rejects requests");
 
     let elected =
         eventually("another leader", || others.iter().find(|node| node.inner.leads()).map(Node::id));
     assert_ne!(elected.await, leader.id());
     for node in &others {
-        node.put_with(put("k"), within(SOON)).await.expect("the others take writes");
+        node.put_with(put("k"), within(SOON)).await.expect("the other members accept writes");
     }
     tokio::time::timeout(SOON, leader.shutdown()).await.expect("in time").expect("a graceful shutdown");
     drop(cluster.dir);
@@ -345,7 +345,7 @@ fn an_abandoned_read_keeps_its_permit_until_its_work_ends() {
         assert!(matches!(hash, Err(Error::Overloaded { limit: 2, .. })), "{hash:?}");
         drop(blocked);
         let idle = || node.inner.admission.is_idle().then_some(());
-        eventually("the work has ended, and the permits are returned", idle).await;
+        eventually("the work finishes and releases its permits", idle).await;
         read_all(node, SOON).await.expect("a read");
     });
 }
@@ -466,9 +466,9 @@ async fn a_lease_is_no_longer_than_the_shortest_promise() {
     let (first, _) = cluster.roles().await;
     let (leader, others) = (&cluster.nodes[0], &cluster.nodes[1..]);
     if first.id() != leader.id() {
-        first.inner.raft.trigger().transfer_leader(leader.id()).await.expect("raft runs");
+        first.inner.raft.trigger().transfer_leader(leader.id()).await.expect("Raft is running");
     }
-    eventually("member 1 leads", || leader.inner.leads().then_some(())).await;
+    eventually("member 1 is the leader", || leader.inner.leads().then_some(())).await;
     let by_lease = || leader.range_with(get("k"), Consistency::from(Level::Lease), within(SOON));
     let served = by_lease().await.expect("control: a lease, while the others answer");
     assert_eq!(served.evidence.level_served, Level::Lease);
@@ -478,7 +478,7 @@ async fn a_lease_is_no_longer_than_the_shortest_promise() {
     }
     tokio::time::sleep(others[0].config().promise()).await;
     // By now, the others could have elected a new leader.
-    assert!(leader.inner.leads(), "control: it still believes that it leads");
+    assert!(leader.inner.leads(), "control: it still believes that it is the leader");
     let refused = by_lease().await.map(|answer| answer.evidence);
     assert!(matches!(refused, Err(Error::LeaseExpired)), "{refused:?}");
     drop(cluster.dir);
@@ -490,7 +490,7 @@ async fn a_leader_hands_over_and_keeps_running() {
     let (leader, others) = cluster.roles().await;
     let refused = others[0].transfer_leadership().await;
     assert!(matches!(refused, Err(Error::NotLeader { .. })), "{refused:?}");
-    let next = leader.transfer_leadership().await.expect("another leads");
+    let next = leader.transfer_leadership().await.expect("another member takes over");
     assert_ne!(next, leader.id());
     fill(&leader, 1).await;
     drop(cluster.dir);

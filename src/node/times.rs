@@ -19,7 +19,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for committing a record.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Records the time periodically while this member leads. Runs until the member stops.
+/// Records the time periodically while this member is the leader. Runs until the member stops.
 pub async fn record_periodically(node: Arc<Inner>) -> Infallible {
     loop {
         sleep(INTERVAL).await;
@@ -36,9 +36,9 @@ pub async fn record_periodically(node: Arc<Inner>) -> Infallible {
 
 impl Inner {
     async fn propose_time(&self) -> Result<(), Error> {
-        let call = self.begin_own(TIMEOUT);
+        let call = self.begin_internal(TIMEOUT);
         let unix_ms = self.env.clock().since_1970().as_millis() as u64;
-        self.propose_own(call.command(Operation::Time { unix_ms }), &call).await?;
+        self.propose_internal(call.command(Operation::Time { unix_ms }), &call).await?;
         Ok(())
     }
 }

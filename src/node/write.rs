@@ -117,12 +117,12 @@ impl Inner {
     }
 
     /// Proposes an internal command if this member is the leader.
-    pub async fn propose_own(&self, command: Command, call: &Call) -> Result<Applied, Attempt> {
+    pub async fn propose_internal(&self, command: Command, call: &Call) -> Result<Applied, Attempt> {
         let proposal = Proposal::new(command).map_err(|error| Attempt::Final(error.into()))?;
         self.propose_here(proposal, call).await
     }
 
-    /// Proposes a command if this member leads.
+    /// Proposes a command if this member is the leader.
     pub async fn propose_here(&self, proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
         let mut held = call.permit.as_ref().map(Permit::held);
         if proposal.command().op.is_expensive() {
@@ -157,7 +157,7 @@ impl Inner {
         let proposal = Proposal::decode(&encoded)?;
         state::validate_command(proposal.command(), &self.config.limits)?;
         call.permit = Some(self.admission.write(&call)?);
-        self.check_leads()?;
+        self.check_is_leader()?;
         call.check_time("its turn to be proposed")?;
         Ok(self.propose_here(proposal, &call).await?)
     }

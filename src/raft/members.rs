@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn an_id_that_was_removed_is_never_free_again() {
+    fn the_id_of_a_removed_member_is_never_reused() {
         let members = Members::default();
         assert_eq!(members.status(1), MemberStatus::Unknown, "nothing is applied yet");
         assert_eq!(members.update(&membership(&[1, 2, 3])), 3);

@@ -209,7 +209,7 @@ impl PeerClient {
     }
 
     fn required(&self, field: &str, id: Option<pb::LogId>) -> Result<LogId, Error> {
-        let missing = || Error::Protocol(format!("the answer of member {} has no {field}", self.envelope.to));
+        let missing = || Error::Protocol(format!("member {}'s reply has no {field}", self.envelope.to));
         id.map(LogId::from).ok_or_else(missing)
     }
 }

@@ -1,8 +1,8 @@
-//! The promises on which the leader's lease rests.
+//! The promises that the leader's lease depends on.
 //!
 //! After each message from its leader, a member promises not to vote for another candidate for some
 //! time. Timeouts may differ between members, for example during a rolling configuration change.
-//! Each acknowledgement therefore contains the member's promise, and the lease rests on the
+//! Each acknowledgement therefore contains the member's promise, and the lease is based on the
 //! shortest one received (docs/adr/0007-promises.md).
 //!
 //! A promise is recorded before Raft counts the acknowledgement that carried it. A member that has

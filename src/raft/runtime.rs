@@ -194,7 +194,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn panics_of_all_tasks_are_reported() {
+    async fn a_panic_in_any_task_is_reported() {
         let (report, mut reported) = mpsc::channel(2);
         let on_panic = move |reason: &str| report.try_send(reason.to_owned()).expect("space");
         let outer: Result<(), _> = reporting_panics(on_panic, async {

@@ -151,12 +151,12 @@ pub struct SnapshotStore {
     dir: PathBuf,
     next: AtomicU64,
     needs_replacement: AtomicBool,
-    is_gentle: AtomicBool,
+    is_throttled: AtomicBool,
     /// Each snapshot holds a read lock while it is being written.
     writing: RwLock<()>,
 }
 
-/// Returns snapshots to full speed when it is dropped.
+/// A guard that stops throttling snapshots when dropped.
 pub struct Throttle<'a>(&'a SnapshotStore);
 
 impl Drop for Throttle<'_> {
@@ -173,7 +173,7 @@ impl SnapshotStore {
             dir,
             next: AtomicU64::new(0),
             needs_replacement: AtomicBool::new(false),
-            is_gentle: AtomicBool::new(false),
+            is_throttled: AtomicBool::new(false),
             writing: RwLock::new(()),
         };
         for path in store.files(UNFINISHED)? {
@@ -207,13 +207,13 @@ impl SnapshotStore {
     /// Throttles snapshots to minimize their impact on clients, until the guard is dropped or
     /// [`SnapshotStore::speed_up`] is called.
     pub fn throttle(&self) -> Throttle<'_> {
-        self.is_gentle.store(true, Ordering::SeqCst);
+        self.is_throttled.store(true, Ordering::SeqCst);
         Throttle(self)
     }
 
-    /// Ends the throttling, also for a snapshot that is being written.
+    /// Stops throttling, including for any snapshot in progress.
     pub fn speed_up(&self) {
-        self.is_gentle.store(false, Ordering::SeqCst);
+        self.is_throttled.store(false, Ordering::SeqCst);
     }
 
     /// Whether a snapshot is being written.
@@ -231,7 +231,7 @@ impl SnapshotStore {
         let _writing = self.writing.read();
         let write = || -> io::Result<()> {
             pinned.flush().map_err(io::Error::other)?;
-            let mut out = PacedFile::new(File::create(&path)?, &self.is_gentle);
+            let mut out = PacedFile::new(File::create(&path)?, &self.is_throttled);
             pinned.write(&mut out).map(drop).map_err(io::Error::other)
         };
         let published = write().and_then(|()| self.publish(&path, last));
@@ -426,7 +426,7 @@ mod tests {
         let machine = machine_on(Arc::new(MemoryEngine::default()));
         let obstacle = store.dir.join(format!("{:020}-{:020}.snapshot", 0, 1));
         fs::create_dir(&obstacle).expect("a directory");
-        store.write(&machine.pin(), at(1, 0)).expect_err("a directory has the name of the snapshot");
+        store.write(&machine.pin(), at(1, 0)).expect_err("a directory occupies the snapshot's path");
         assert_eq!(fs::read_dir(&store.dir).expect("a directory").count(), 1, "only the obstacle");
 
         fs::remove_dir(&obstacle).expect("an empty directory");
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn no_snapshot_is_published_of_a_state_that_cannot_be_flushed() {
+    fn no_snapshot_is_published_if_the_state_cannot_be_flushed() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let store = open(&dir);
         let machine = machine_on(Arc::new(FullEngine(MemoryEngine::default())));
@@ -502,8 +502,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let store = open(&dir);
         let throttle = store.throttle();
-        assert!(store.is_gentle.load(Ordering::SeqCst));
+        assert!(store.is_throttled.load(Ordering::SeqCst));
         drop(throttle);
-        assert!(!store.is_gentle.load(Ordering::SeqCst));
+        assert!(!store.is_throttled.load(Ordering::SeqCst));
     }
 }

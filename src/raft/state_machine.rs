@@ -147,12 +147,12 @@ impl Applier {
             self.log.wait_durable(last.log_id()).await?;
         }
         let state = self.writer.lock().machine.reader();
-        let takes_long = chunk.iter().any(|(entry, _)| takes_long(&state, &entry.payload));
+        let is_slow = chunk.iter().any(|(entry, _)| is_slow(&state, &entry.payload));
         let mut entries = chunk.into_iter();
         while !entries.as_slice().is_empty() {
             self.wait_for_capacity().await?;
             let responses;
-            (responses, entries) = if takes_long {
+            (responses, entries) = if is_slow {
                 let writer = self.writer.clone();
                 on_disk(move || writer.lock().apply_batch(entries)).await?
             } else {
@@ -248,7 +248,7 @@ pub fn apply_entry(
 }
 
 /// Whether applying an entry can take tens of milliseconds. Heartbeats must not wait for that.
-fn takes_long(state: &StateReader, payload: &EntryPayload) -> bool {
+fn is_slow(state: &StateReader, payload: &EntryPayload) -> bool {
     let EntryPayload::Normal(proposal) = payload else { return false };
     let is_large = |lease| state.lease_key_count(lease) > SMALL_LEASE_KEYS;
     match &proposal.command().op {
@@ -342,7 +342,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
     type SnapshotData = SnapshotFile;
 
     async fn build_snapshot(&mut self) -> io::Result<Snapshot<SnapshotFile>> {
-        let pinned = self.pinned.take().ok_or_else(|| io::Error::other("a builder builds one snapshot"))?;
+        let pinned = self.pinned.take().ok_or_else(|| io::Error::other("the builder was already used"))?;
         let header = pinned.header();
         let last = header.applied.ok_or_else(|| io::Error::other("there is nothing to snapshot yet"))?;
         let meta = meta(header.applied, header.membership.clone())?;

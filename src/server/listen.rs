@@ -54,7 +54,7 @@ fn listen_address(config: &Config) -> Option<ListenAddress> {
 
 /// Resolves the host name and binds the first available address.
 async fn bind_any(address: &str) -> io::Result<TcpSocket> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no addresses");
     for address in lookup_host(address).await? {
         match bind_one(address) {
             Ok(socket) => return Ok(socket),
@@ -97,13 +97,13 @@ mod tests {
     async fn the_error_names_an_occupied_port_and_its_field() {
         let occupied = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = occupied.local_addr().expect("its address").to_string();
-        let error = bind(&config(address.clone())).await.expect_err("it is occupied").to_string();
+        let error = bind(&config(address.clone())).await.expect_err("the port is in use").to_string();
         let start = format!("cannot listen for clients on {address} (listen_client): ");
         assert!(error.starts_with(&start) && error.contains("in use"), "{error}");
     }
 
     #[tokio::test]
-    async fn an_invalid_address_is_an_error_and_an_empty_one_is_no_listener() {
+    async fn an_invalid_address_is_an_error_and_an_empty_one_disables_the_listener() {
         let error = bind(&config("nonsense".into())).await.expect_err("no address").to_string();
         assert!(error.contains("nonsense (listen_client)"), "{error}");
         assert!(bind(&Config::default()).await.expect("no address is fine").is_none());

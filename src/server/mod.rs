@@ -1,4 +1,4 @@
-//! Runs a member with its listener for clients, from start to graceful shutdown.
+//! Runs a member with its client listener, from start to graceful shutdown.
 //!
 //! On shutdown the health service reports `NOT_SERVING`, the listener stops accepting, and open
 //! connections receive GOAWAY. The node hands over leadership and drains its requests. After
@@ -71,7 +71,7 @@ pub enum ServerError {
     /// The member could not recover its data, bootstrap or join its cluster, or listen for peers.
     #[error("cannot start: {0}")]
     Start(Error),
-    /// The listener for clients failed.
+    /// The client listener failed.
     #[error("cannot serve clients: {0}")]
     Serve(String),
     /// The member failed and was stopped. Acknowledged writes are in its data directory.
@@ -129,7 +129,7 @@ pub async fn run_observed(
             true => ServerError::Removed(reason),
             false => ServerError::Failed(reason),
         }),
-        () = stop.cancelled() => Ok(()), // The listener ended; `served` has the reason.
+        () = stop.cancelled() => Ok(()), // The listener stopped; `served` has the reason.
     };
     match &ended {
         Ok(()) => tracing::info!("shutting down"),
@@ -160,7 +160,7 @@ async fn run_listener(
     serve_clients(node, tls, incoming, stop.cancelled()).await;
     match stop.is_cancelled() {
         true => Ok(()),
-        false => Err(ServerError::Serve("the listener has ended".to_owned())),
+        false => Err(ServerError::Serve("the listener stopped".to_owned())),
     }
 }
 
@@ -219,7 +219,7 @@ pub async fn serve_clients<IO>(
     let mut serving = pin!(transport::serve(connections.clone(), settings, services, incoming, stop.clone()));
     tokio::select! {
         () = &mut serving => return,
-        () = follow => {} // The node has ended.
+        () = follow => {} // The node has stopped.
         () = shutdown => {}
     }
     health.set(false).await;

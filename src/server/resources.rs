@@ -12,7 +12,7 @@ const CONNECTIONS_MAX: usize = 4096;
 /// File descriptors that are reserved for the log, the state, snapshots, and peer connections.
 const DESCRIPTORS_RESERVED: usize = 300;
 
-/// The default of `limits.client_bytes_max` on machines with enough memory.
+/// The default for `limits.client_bytes_max` on machines with enough memory.
 const CLIENT_BYTES_MAX: usize = 128 << 20;
 
 /// Raises the soft limit on open files to the hard one. Linux and systemd start a process with
@@ -60,7 +60,7 @@ fn machine_memory() -> Option<u64> {
     Some(kib << 10)
 }
 
-/// Reads a limit. Without one, the file contains `max` or is missing.
+/// Reads a limit from a file. If there is no limit, the file contains `max` or is missing.
 fn number(file: &Path) -> Option<u64> {
     fs::read_to_string(file).ok()?.trim().parse().ok()
 }
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn the_control_groups_of_both_versions_are_found() {
+    fn cgroup_v1_and_v2_limit_files_are_found() {
         let unified = group_limit_files("0::/system.slice/quorate.service\n");
         assert_eq!(
             unified,
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_configured_limit_is_used_as_it_is() {
+    fn a_configured_limit_is_used_unchanged() {
         let limits = Limits { client_bytes_max: Some(40 << 20), ..Limits::default() };
         assert_eq!(client_bytes_max(&limits), 40 << 20);
         let derived = client_bytes_max(&Limits::default());

@@ -1,7 +1,7 @@
 //! A writer that never blocks its caller and never fails. A background thread writes the lines, and
 //! counts and drops any that it cannot write.
 //!
-//! The crate `tracing-appender` has a similar writer. It bounds the number of lines, not their
+//! The `tracing-appender` crate has a similar writer. It bounds the number of lines, not their
 //! size, does not count lines that fail to be written, and prints to standard output when it is
 //! dropped, which can itself block or panic.
 
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_that_stops_reading_costs_lines_but_blocks_nobody() {
+    fn a_stalled_reader_loses_lines_but_does_not_block_logging() {
         let (mut log, read, answer) = pipe();
         log.write_all(b"first\n").expect("never fails");
         assert_eq!(read.recv().as_deref(), Ok("first\n"));
@@ -170,7 +170,7 @@ mod tests {
         log.flush_within(Duration::from_millis(1));
         assert_eq!(log.shared.lines.lock().lost, 7);
 
-        (0..2).for_each(|_| answer.send(Ok(())).expect("it writes"));
+        (0..2).for_each(|_| answer.send(Ok(())).expect("the writer thread is running"));
         log.flush_within(SOON);
         assert_eq!(read.recv().map(|text| text.len()), Ok(WAITING_BYTES_MAX));
         assert!(log.shared.lines.lock().waiting.is_empty());
@@ -182,7 +182,7 @@ mod tests {
         for (result, lost) in
             [(Err(ErrorKind::BrokenPipe.into()), 2), (Err(ErrorKind::StorageFull.into()), 4), (Ok(()), 4)]
         {
-            answer.send(result).expect("it writes");
+            answer.send(result).expect("the writer thread is running");
             log.write_all(b"one\ntwo\n").expect("never fails");
             log.flush_within(SOON);
             assert_eq!(log.shared.lines.lock().lost, lost);

@@ -16,7 +16,7 @@ use tonic::{Status, body::Body};
 
 use super::{
     memory::{CALL_BYTES, CallMemory},
-    patience::Patience,
+    patience::StallTimer,
 };
 
 /// The maximum size of the data that is passed to HTTP/2 at a time. The rest of an answer waits
@@ -108,7 +108,7 @@ async fn send_body(
     mut stream: SendStream<Piece>,
     memory: &Arc<CallMemory>,
 ) -> Result<(), Ended> {
-    let mut patience = Patience::default();
+    let mut patience = StallTimer::default();
     while let Some(frame) = next_frame(&mut body, &mut stream).await? {
         let frame = frame.map_err(|_| {
             stream.send_reset(Reason::INTERNAL_ERROR);
@@ -140,7 +140,7 @@ async fn send_data(
     stream: &mut SendStream<Piece>,
     mut data: Bytes,
     memory: &Arc<CallMemory>,
-    patience: &mut Patience,
+    patience: &mut StallTimer,
 ) -> Result<(), Ended> {
     let mut held = Some(Held::new(memory, &data));
     while !data.is_empty() {
@@ -160,7 +160,7 @@ async fn send_data(
 fn poll_capacity(
     stream: &mut SendStream<Piece>,
     memory: &CallMemory,
-    patience: &mut Patience,
+    patience: &mut StallTimer,
     cx: &mut Context<'_>,
 ) -> Poll<Result<usize, Ended>> {
     loop {

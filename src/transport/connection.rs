@@ -32,13 +32,13 @@ use super::{
 };
 
 /// The start of the HTTP/2 connection preface. No HTTP/1.1 request starts with these bytes.
-pub const HTTP2_BEGIN: &[u8] = b"PRI ";
+pub const HTTP2_PREFIX: &[u8] = b"PRI ";
 
 /// The timeout for each of the TLS and HTTP/2 handshakes. After those, pings detect dead clients.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The grace period before an evicted connection is closed.
-const LEAVING_TIME_MAX: Duration = Duration::from_secs(1);
+const EVICTION_GRACE: Duration = Duration::from_secs(1);
 
 /// The flow-control windows for a stream and for the whole connection. A single stream cannot
 /// exhaust the connection's window.
@@ -102,7 +102,7 @@ pub async fn serve<IO, S>(
     let io = Counted::new(io, connection.clone());
     let opened = tokio::select! {
         opened = timeout(HANDSHAKE_TIME_MAX, open(io, &settings)) => opened,
-        () = connection.must_close() => return,
+        () = connection.evicted() => return,
     };
     let io = match opened {
         Ok(Ok((io, true))) => io,
@@ -112,20 +112,20 @@ pub async fn serve<IO, S>(
     let handshake = timeout(HANDSHAKE_TIME_MAX, http2(&settings).handshake(io));
     let opened = tokio::select! {
         opened = handshake => opened,
-        () = connection.must_close() => return,
+        () = connection.evicted() => return,
     };
     let Ok(Ok(mut http)) = opened else {
         return tracing::debug!("closed a connection that did not speak HTTP/2");
     };
     let mut silent = pin!(silence(http.ping_pong(), connection, &settings));
     let mut ending = pin!(async {
-        tokio::select! { () = stop.cancelled() => {}, () = connection.must_close() => {} }
+        tokio::select! { () = stop.cancelled() => {}, () = connection.evicted() => {} }
     });
     let mut expired = pin!(async {
-        connection.must_close().await;
-        sleep(LEAVING_TIME_MAX).await;
+        connection.evicted().await;
+        sleep(EVICTION_GRACE).await;
     });
-    let (mut is_ending, mut joined_at, mut calls) = (false, 0, 0);
+    let (mut is_draining, mut joined_at, mut calls) = (false, 0, 0);
     loop {
         if calls > CALLS_PER_TURN {
             calls = 0;
@@ -142,8 +142,8 @@ pub async fn serve<IO, S>(
                 }
                 accepted
             }) => accepted,
-            () = &mut ending, if !is_ending => {
-                is_ending = true;
+            () = &mut ending, if !is_draining => {
+                is_draining = true;
                 http.graceful_shutdown();
                 continue;
             }
@@ -152,7 +152,7 @@ pub async fn serve<IO, S>(
         };
         match accepted {
             Some(Ok((request, reply))) => begin(&mut service, request, reply, &admitted, &settings),
-            Some(Err(error)) => return tracing::debug!(%error, "a connection has failed"),
+            Some(Err(error)) => return tracing::debug!(%error, "connection failed"),
             None => return,
         }
     }
@@ -169,7 +169,7 @@ where
             (Either::Right(io), is_http2)
         }
         None => {
-            let is_http2 = !settings.http1 || io.begins_with(HTTP2_BEGIN).await?;
+            let is_http2 = !settings.http1 || io.begins_with(HTTP2_PREFIX).await?;
             (Either::Left(io), is_http2)
         }
     };
@@ -227,24 +227,24 @@ pub struct Counted<IO> {
     io: IO,
     pub connection: Arc<Connection>,
     /// Bytes peeked from the start of the connection, to be replayed to the reader.
-    begun: Vec<u8>,
+    peeked: Vec<u8>,
 }
 
 impl<IO> Counted<IO> {
     pub fn new(io: IO, connection: Arc<Connection>) -> Counted<IO> {
-        Counted { io, connection, begun: Vec::new() }
+        Counted { io, connection, peeked: Vec::new() }
     }
 }
 
 impl<IO: AsyncRead + Unpin> Counted<IO> {
     /// Peeks at the first bytes of the connection and returns whether they match `expected`.
     pub async fn begins_with(&mut self, expected: &[u8]) -> io::Result<bool> {
-        while self.begun.len() < expected.len() && expected.starts_with(&self.begun) {
+        while self.peeked.len() < expected.len() && expected.starts_with(&self.peeked) {
             let mut byte = [0];
             self.io.read_exact(&mut byte).await?;
-            self.begun.extend(byte);
+            self.peeked.extend(byte);
         }
-        Ok(self.begun == expected)
+        Ok(self.peeked == expected)
     }
 }
 
@@ -254,10 +254,10 @@ impl<IO: AsyncRead + Unpin> AsyncRead for Counted<IO> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if !self.begun.is_empty() {
-            let read = self.begun.len().min(buf.remaining());
-            buf.put_slice(&self.begun[..read]);
-            self.begun.drain(..read);
+        if !self.peeked.is_empty() {
+            let read = self.peeked.len().min(buf.remaining());
+            buf.put_slice(&self.peeked[..read]);
+            self.peeked.drain(..read);
             return Poll::Ready(Ok(()));
         }
         let before = buf.filled().len();

@@ -31,7 +31,7 @@ pub struct Limits {
     pub bytes_max: usize,
 }
 
-/// The open connections of a port.
+/// The open connections on a port.
 #[derive(Debug)]
 pub struct Connections {
     max: usize,
@@ -51,7 +51,7 @@ struct Open {
 /// An open connection.
 #[derive(Debug)]
 pub struct Connection {
-    /// Unique among the connections of a port.
+    /// Unique among the connections on a port.
     pub id: u64,
     /// The address of the client, if the transport knows it.
     pub address: Option<IpAddr>,
@@ -102,7 +102,7 @@ impl Connection {
     }
 
     /// Resolves when the connection is evicted.
-    pub async fn must_close(&self) {
+    pub async fn evicted(&self) {
         self.close.cancelled().await;
     }
 
@@ -159,7 +159,7 @@ impl Connections {
 impl Open {
     /// Evicts several connections at a time, because choosing them requires a full scan.
     fn make_room(&mut self, max: usize) {
-        for connection in self.expendable(max).into_iter().take(max / 64 + 1) {
+        for connection in self.eviction_candidates(max).into_iter().take(max / 64 + 1) {
             connection.close.cancel();
             self.closing += 1;
         }
@@ -168,7 +168,7 @@ impl Open {
     /// Returns the eviction candidates, best first. Idle connections rank first; ties go to the
     /// address with the most connections, then to the least recently used connection. A busy
     /// connection is a candidate only if its address holds more than half of all slots.
-    fn expendable(&self, max: usize) -> Vec<Arc<Connection>> {
+    fn eviction_candidates(&self, max: usize) -> Vec<Arc<Connection>> {
         let staying = || self.by_id.values().filter(|connection| !connection.close.is_cancelled());
         let mut by_address: HashMap<_, usize> = HashMap::new();
         for connection in staying() {
@@ -235,14 +235,14 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_full_port_closes_the_connection_that_was_idle_for_the_longest_time() {
+    async fn the_longest_idle_connection_is_evicted_at_the_limit() {
         let connections = full(4);
         let old = [admit(&connections, 1).await, admit(&connections, 1).await, admit(&connections, 1).await];
         let lonely = admit(&connections, 2).await;
         tokio::time::advance(Duration::from_secs(1)).await;
         old[0].record_use();
         let new = admit(&connections, 3).await;
-        assert_eq!(old.each_ref().map(is_closing), [false, true, false], "the first was used since");
+        assert_eq!(old.each_ref().map(is_closing), [false, true, false], "the first was used recently");
         assert!(!is_closing(&lonely) && !is_closing(&new), "address 1 has the most connections");
         assert_eq!(connections.count(), 5);
         drop(old);
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn busy_connections_stay_unless_their_address_has_more_than_half() {
+    async fn busy_connections_are_kept_unless_their_address_holds_most_slots() {
         let connections = full(4);
         let admitted = [1, 1, 2, 2].map(|last| connections.admit(address(last)).expect("room"));
         let calls = admitted.each_ref().map(|one| CallMemory::new(one.connection.clone()));

@@ -76,7 +76,7 @@ where
     let mut serving = pin!(http.serve_connection(TokioIo::new(io), answer));
     tokio::select! {
         _ = &mut serving => return,
-        () = connection.must_close() => return,
+        () = connection.evicted() => return,
         () = hoards_memory(connection, is_working) => return,
         () = stop.cancelled() => serving.as_mut().graceful_shutdown(),
     }

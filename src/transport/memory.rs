@@ -1,6 +1,6 @@
 //! Accounts for the memory held by calls: requests being received or processed, and unsent answers.
 //!
-//! The limit applies to all connections of a port together. Three quarters of it are shared: any
+//! The limit applies to all connections on a port together. Three quarters of it are shared: any
 //! connection may use them, up to half of the limit. The last quarter is divided evenly among the
 //! connections, so a client with small requests is served even if others hold all the rest.
 
@@ -156,7 +156,7 @@ impl CallMemory {
         self.held.load(Relaxed)
     }
 
-    /// The connection of the call.
+    /// Returns the call's connection.
     pub fn connection(&self) -> &Connection {
         &self.connection
     }
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_gets_at_most_half_and_small_requests_always_find_room() {
+    fn a_connection_gets_at_most_half_the_budget_and_small_requests_always_fit() {
         let memory = Arc::new(Memory::new("limits.test", 64 * MIB));
         let connections = connections(&memory, 16);
         let calls: Vec<_> = connections.iter().map(|one| CallMemory::new(one.clone())).collect();
@@ -234,7 +234,7 @@ mod tests {
         assert!(calls[1].try_hold(16 * MIB).is_ok());
         assert!(calls[2].try_hold(2 * MIB).is_err(), "three quarters are taken");
         let small = calls[2..6].iter().map(|call| call.try_hold(MIB / 2));
-        assert!(small.into_iter().all(|held| held.is_ok()), "a sixteenth of the last quarter is its own");
+        assert!(small.into_iter().all(|held| held.is_ok()), "each connection has a reserved share");
         assert!(calls[0].must_yield() && !calls[2].must_yield());
         drop(calls);
         assert_eq!(memory.held(), 0);

@@ -1,4 +1,4 @@
-//! Serves gRPC over HTTP/2, to clients and to peers. The limits apply to all connections of a port
+//! Serves gRPC over HTTP/2, to clients and to peers. The limits apply to all connections on a port
 //! together, so no client can exhaust the member's memory or file descriptors.
 //!
 //! - *Connections.* At the connection limit, idle connections are evicted (`connections`). A new
@@ -53,7 +53,7 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Minimum time between two log lines about connections that are not accepted.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// How the connections of a port are served.
+/// Settings for serving connections on a port.
 #[derive(Clone)]
 pub struct Settings {
     /// The maximum number of concurrent calls per connection. Further calls queue in the client.
@@ -71,7 +71,7 @@ pub struct Settings {
     pub tls: Option<Arc<Acceptor>>,
 }
 
-/// Serves the connections of `incoming` until `stop`, then drains the calls in flight. The requests
+/// Serves connections from `incoming` until `stop`, then drains the calls in flight. The requests
 /// carry their [`CallMemory`] as an extension. Dropping the future closes all connections.
 pub async fn serve<IO, S>(
     connections: Arc<Connections>,

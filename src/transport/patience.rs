@@ -16,7 +16,7 @@ pub const BYTES_MIN: usize = 4 << 10;
 
 /// Tracks how long one call has waited for its client. The timer is created only if the call has to wait.
 #[derive(Default)]
-pub struct Patience {
+pub struct StallTimer {
     timer: Option<Pin<Box<Sleep>>>,
     /// Bytes transferred since the last check.
     moved: usize,
@@ -31,7 +31,7 @@ pub struct Check {
     pub waited: Duration,
 }
 
-impl Patience {
+impl StallTimer {
     /// Records that the client has sent or read data.
     pub fn record(&mut self, bytes: usize) {
         self.moved = self.moved.saturating_add(bytes);
@@ -40,7 +40,7 @@ impl Patience {
     /// Ends the wait.
     pub fn reset(&mut self) {
         if self.timer.is_some() {
-            *self = Patience::default();
+            *self = StallTimer::default();
         }
     }
 

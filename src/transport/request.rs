@@ -19,7 +19,7 @@ use tonic::codegen::StdError;
 use super::{
     inbox::{Inbox, poll_data},
     memory::{CALL_BYTES, CallMemory},
-    patience::Patience,
+    patience::StallTimer,
 };
 
 /// The longest time between the first and the last byte of a message. The deadline of a call is
@@ -30,7 +30,7 @@ pub struct RequestBody {
     frames: Frames,
     messages: Messages,
     memory: Arc<CallMemory>,
-    patience: Patience,
+    patience: StallTimer,
 }
 
 /// The source of a request's frames. Most requests arrive in one piece and are read directly. The
@@ -68,7 +68,7 @@ impl RequestBody {
     /// them as soon as it reads their header.
     pub fn new(stream: RecvStream, memory: Arc<CallMemory>, message_bytes_max: usize) -> RequestBody {
         let messages = Messages { bytes_max: message_bytes_max, ..Messages::default() };
-        RequestBody { frames: Frames::Direct(stream), messages, memory, patience: Patience::default() }
+        RequestBody { frames: Frames::Direct(stream), messages, memory, patience: StallTimer::default() }
     }
 
     /// Waits for the rest of a message. Fails on timeout, or if the client stalls while memory is short.
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_are_counted_from_their_header_on_however_they_are_cut() {
+    fn messages_are_charged_when_their_header_arrives_regardless_of_framing() {
         let memory = Arc::new(Memory::new("limits.test", 16 * MIB));
         let connection = Arc::new(Connection::new(memory, None));
         for cut in [1, 7, 16 << 10] {
@@ -227,7 +227,7 @@ mod tests {
         let call = CallMemory::limited(4 * MIB);
         let mut messages = Messages { bytes_max: MIB, ..Messages::default() };
         for length in [MIB, 10, MIB / 2, MIB, MIB] {
-            messages.follow(&message(length), &call).expect("the charges do not add up");
+            messages.follow(&message(length), &call).expect("charges are not cumulative");
             assert_eq!(call.connection().share.held(), CALL_BYTES + MIB);
         }
     }

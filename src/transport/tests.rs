@@ -86,7 +86,7 @@ async fn assert_open(requests: &SendRequest<Bytes>) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_that_says_nothing_is_closed() {
+async fn a_silent_connection_is_closed() {
     let (mut client, connections) = served(64 * MIB, |_| done());
     let mut greeting = Vec::new();
     client.read_to_end(&mut greeting).await.expect("closed");
@@ -114,7 +114,7 @@ async fn a_client_may_speak_http1() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_does_not_answer_pings_is_closed() {
+async fn a_client_that_ignores_pings_is_disconnected() {
     use tokio::io::AsyncWriteExt;
     let (mut client, _connections) = served(64 * MIB, |_| done());
     client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.expect("written");
@@ -194,7 +194,7 @@ async fn small_messages_wait_until_they_are_read() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn half_received_messages_are_refused_beyond_the_limit_and_end_in_time() {
+async fn partial_messages_are_refused_over_the_limit_and_otherwise_time_out() {
     let (client, connections) = served(16 * MIB, |request: Request<Body>| async {
         let refused = read(request.into_body()).await.err().map(|status| status.message().to_owned());
         let mut response = Response::new(Body::empty());
@@ -228,7 +228,7 @@ async fn half_received_messages_are_refused_beyond_the_limit_and_end_in_time() {
 
 /// Leaves nine 1 MiB answers unread. They count against the budget until their calls are aborted.
 #[tokio::test(start_paused = true)]
-async fn calls_whose_answers_are_not_read_end_when_memory_is_short() {
+async fn calls_with_unread_responses_are_aborted_under_memory_pressure() {
     let (client, connections) = served(8 * MIB, |_| async {
         let data = stream::iter([Ok::<_, tonic::Status>(http_body::Frame::data(message(MIB)))]);
         Ok(Response::new(Body::new(Frames(data.boxed()))))
@@ -275,7 +275,7 @@ async fn an_unread_http1_answer_is_counted_and_dropped_when_memory_is_short() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_trickles_http1_headers_is_closed() {
+async fn a_client_that_trickles_http1_headers_is_disconnected() {
     use tokio::io::AsyncWriteExt;
     let (mut client, connections) = served(64 * MIB, |_| done());
     client.write_all(b"GET /livez HTTP/1.1\r\nhost: ").await.expect("sent");

@@ -18,10 +18,10 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 
-use super::connection::{Counted, HTTP2_BEGIN};
+use super::connection::{Counted, HTTP2_PREFIX};
 
 /// The type of the first record of every TLS connection. No plaintext HTTP request begins with it.
-const TLS_BEGIN: &[u8] = &[22];
+const TLS_PREFIX: &[u8] = &[22];
 
 /// The ALPN identifier for HTTP/2.
 const HTTP2: &[u8] = b"h2";
@@ -32,7 +32,7 @@ const CALL_TIME: Duration = Duration::from_millis(100);
 /// The answer to clients that speak plain HTTP.
 const NEEDS_TLS: &str = "this port accepts only TLS";
 
-/// Accepts the TLS connections of a port.
+/// Accepts TLS connections on a port.
 pub struct Acceptor {
     current: Reloaded<Current>,
     /// Whether only members may connect.
@@ -77,8 +77,8 @@ impl Acceptor {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
-        if !io.begins_with(TLS_BEGIN).await? {
-            let answer = plain_answer(io.begins_with(HTTP2_BEGIN).await?);
+        if !io.begins_with(TLS_PREFIX).await? {
+            let answer = plain_answer(io.begins_with(HTTP2_PREFIX).await?);
             // A client surfaces this error only on calls that it has already sent.
             sleep(CALL_TIME).await;
             io.write_all(&answer).await?;

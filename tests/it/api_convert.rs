@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 
 /// Encodes and decodes a message.
 fn wire<M: Message + Default>(message: M) -> M {
-    M::decode(message.encode_to_vec().as_slice()).expect("what was encoded")
+    M::decode(message.encode_to_vec().as_slice()).expect("an encoded message decodes")
 }
 
 proptest! {
@@ -67,7 +67,7 @@ proptest! {
 
     #[test]
     fn an_error_survives_a_round_trip(
-        error in prop_oneof![strategies::worded_error(), strategies::numbered_error()],
+        error in prop_oneof![strategies::error_with_text(), strategies::error_with_numbers()],
         write in any::<bool>(),
     ) {
         let headers = convert::to_status(&error, "request-1").into_http::<()>();
@@ -138,7 +138,7 @@ fn every_error_has_its_code_and_a_row_in_the_documentation() {
 }
 
 #[test]
-fn every_limit_of_the_configuration_has_a_row_in_the_documentation() {
+fn every_configurable_limit_has_a_row_in_the_documentation() {
     let limits = serde_json::to_value(Limits::default()).expect("plain data");
     let limits: BTreeSet<_> = limits.as_object().expect("fields").keys().map(String::as_str).collect();
     let rows = include_str!("../../docs/api.md").lines();
@@ -164,7 +164,7 @@ fn grpc_name(code: Code) -> &'static str {
 }
 
 #[test]
-fn an_error_is_as_retryable_after_a_round_trip_as_before() {
+fn a_round_trip_preserves_whether_an_error_is_retryable() {
     for (error, _) in error_table() {
         let status = convert::to_status(&error, "");
         assert_eq!(status.message(), error.to_string());
@@ -175,7 +175,7 @@ fn an_error_is_as_retryable_after_a_round_trip_as_before() {
 }
 
 #[test]
-fn a_status_without_details_leaves_a_writes_outcome_open() {
+fn a_status_without_details_leaves_the_write_outcome_unknown() {
     let of = |code, kind| convert::from_status(&Status::new(code, "words"), "node", kind);
     for code in [Code::Unavailable, Code::Unknown, Code::Internal, Code::Aborted, Code::ResourceExhausted] {
         assert!(matches!(of(code, RequestKind::Read), Error::Connection { maybe_committed: false, .. }));

@@ -49,7 +49,7 @@ async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) ->
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    panic!("{what}: not within 10 s");
+    panic!("timed out after 10 s waiting for {what}");
 }
 
 pub(crate) async fn start() -> Member {
@@ -142,7 +142,7 @@ async fn every_call_is_answered_with_evidence() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_scan_sends_its_evidence_first_and_then_pairs_of_one_revision() {
+async fn a_scan_sends_its_evidence_first_and_reads_at_one_revision() {
     let member = start().await;
     let mut kv = KvClient::new(member.channel);
     let value = "v".repeat(400 << 10);
@@ -182,7 +182,7 @@ async fn watch_a_large_deletion(fragment: bool) -> Vec<v1::WatchResponse> {
     let keys = Some(KeyRange::all().into());
     kv.delete(v1::DeleteRequest { keys, ..Default::default() }).await.expect("delete");
     while responses.last().is_some_and(|last| last.created || last.fragment) {
-        responses.push(watching.message().await.expect("a response").expect("not the end"));
+        responses.push(watching.message().await.expect("a response").expect("the stream is open"));
     }
     responses
 }
@@ -202,7 +202,7 @@ async fn a_large_deletion_is_sent_in_fragments() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_deletion_cancels_a_watch_without_fragments_with_the_reason() {
+async fn a_large_deletion_cancels_an_unfragmented_watch_and_says_why() {
     let responses = watch_a_large_deletion(false).await;
     let [_, end] = &responses[..] else { panic!("{} responses", responses.len()) };
     assert!(end.canceled && end.events.is_empty());
@@ -259,15 +259,15 @@ async fn a_shutdown_is_clean_and_reported_to_health_watchers() {
     let request = HealthCheckRequest { service: String::new() };
     let mut watching =
         HealthClient::new(member.channel.clone()).watch(request).await.expect("watching").into_inner();
-    let first = watching.message().await.expect("a status").expect("a first one");
+    let first = watching.message().await.expect("a status").expect("the first status");
     assert_eq!(first.status(), ServingStatus::Serving);
 
-    member.stop.send(()).expect("the member runs");
-    let last = watching.message().await.expect("a status").expect("a second one");
+    member.stop.send(()).expect("the member is running");
+    let last = watching.message().await.expect("a status").expect("the second status");
     assert_eq!(last.status(), ServingStatus::NotServing);
     assert!(watching.message().await.expect("an end").is_none());
     let ended =
-        tokio::time::timeout(Duration::from_secs(10), member.running).await.expect("a shutdown in time");
+        tokio::time::timeout(Duration::from_secs(10), member.running).await.expect("a prompt shutdown");
     ended.expect("no panic").expect("a clean shutdown");
     assert!(TcpStream::connect(member.address).await.is_err(), "the port is still open");
 }

@@ -92,7 +92,7 @@ fn empty_log_has_no_state() {
 }
 
 #[test]
-fn appended_entries_are_there_after_reopening() {
+fn appended_entries_survive_reopening() {
     for store in Store::all() {
         let log = store.open();
         append(&*log, 1, 0..3);
@@ -171,7 +171,7 @@ fn committed_entries_are_not_truncated() {
 }
 
 #[test]
-fn committed_hint_never_goes_back_or_beyond() {
+fn committed_hint_never_decreases_or_passes_the_last_entry() {
     for store in Store::all() {
         let log = store.open();
         append(&*log, 1, 0..6);
@@ -245,7 +245,7 @@ fn purge_covers_an_uncommitted_tail_of_a_later_term() {
 }
 
 #[test]
-fn log_without_a_beginning_keeps_its_bounds() {
+fn log_that_starts_above_index_zero_keeps_its_bounds() {
     for store in Store::all() {
         let log = store.open();
         append(&*log, 2, 5..9);
@@ -253,19 +253,19 @@ fn log_without_a_beginning_keeps_its_bounds() {
         assert_eq!(
             kind_of(log.truncate_after(Some(at(1, 4)))),
             io::ErrorKind::InvalidInput,
-            "the log does not know entry 4"
+            "the log does not contain entry 4"
         );
         log.truncate_after(Some(at(2, 6))).unwrap();
         log.purge(at(1, 2)).unwrap();
         let log = store.check_reopened(log, |log| {
             assert_eq!(log.read(5..9, usize::MAX).unwrap(), [record(2, 5), record(2, 6)]);
-            assert_eq!(log.state().purged, None, "the log never had 2");
+            assert_eq!(log.state().purged, None, "the log never contained entry 2");
         });
         log.purge(at(2, 5)).unwrap();
         assert_eq!(
             kind_of(log.truncate_after(Some(at(1, 5)))),
             io::ErrorKind::InvalidInput,
-            "entry 5 has another term"
+            "entry 5 has a different term"
         );
         log.truncate_after(Some(at(2, 5))).unwrap();
         store.check_reopened(log, |log| assert_eq!(entries(log), ""));
@@ -293,7 +293,7 @@ fn purge_that_contradicts_the_log_is_refused() {
 }
 
 #[test]
-fn vote_is_kept_and_never_taken_back() {
+fn vote_is_persisted_and_never_regresses() {
     let vote = |term, node_id, committed| Vote { term, node_id, committed };
     for store in Store::all() {
         let log = store.open();
@@ -335,7 +335,7 @@ fn completions_come_in_call_order_and_exactly_once() {
 }
 
 #[test]
-fn read_stops_after_the_bytes_asked_for() {
+fn read_stops_at_the_byte_limit() {
     for store in Store::all() {
         let log = store.open();
         let large = |index| Record { at: at(1, index), payload: vec![index as u8; 1000].into() };

@@ -112,7 +112,11 @@ fn durable_entries_survive_kill_9() {
             assert!(reported.is_some() && last >= reported, "{kind}: reported {reported:?}, found {last:?}");
             assert!(reported > before, "{kind}: no progress");
             let found = entries(&*log);
-            assert_eq!(found.split(' ').count() as u64, last.unwrap() + 1, "{kind}: each entry once");
+            assert_eq!(
+                found.split(' ').count() as u64,
+                last.unwrap() + 1,
+                "{kind}: missing or duplicate entries"
+            );
             assert!(log.state().vote.is_some_and(|vote| Some(vote.term) >= reported.map(|n| n / 10 * 10)));
             before = last;
             log.close().unwrap();

@@ -86,7 +86,7 @@ async fn entry_that_is_written_again_after_a_truncation_is_not_yet_durable() {
 }
 
 #[tokio::test]
-async fn truncation_inside_an_unsynced_append_leaves_its_rest_unsynced() {
+async fn truncation_inside_an_unsynced_append_leaves_later_entries_unsynced() {
     let (mut store, _log, driver) = store(1 << 20);
     append(&mut store, (0..6).map(|index| blank(1, index))).await;
     store.truncate_after(Some(id(1, 2))).await.unwrap();

@@ -41,7 +41,7 @@ fn refuses_to_start(cluster: &Cluster, id: u64) {
 }
 
 /// Checks that the restored cluster's state matches `hash` and that new writes get higher revisions.
-async fn continues_with(cluster: &Cluster, hash: &str, saved: &Value) {
+async fn assert_restored(cluster: &Cluster, hash: &str, saved: &Value) {
     for id in cluster.ids() {
         assert_eq!(cluster.node(id).hash(0).await.expect("a hash"), hash, "member {id}");
     }
@@ -55,7 +55,7 @@ async fn continues_with(cluster: &Cluster, hash: &str, saved: &Value) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_taken_beside_writes_founds_a_new_cluster() {
+async fn a_backup_taken_during_writes_bootstraps_a_new_cluster() {
     let (_dir, file) = backup_file();
     let mut old = Cluster::three().await;
     old.cli(&["lease", "grant", "--id", "77", "--ttl", "1h"]).expect(0);
@@ -77,7 +77,7 @@ async fn a_backup_taken_beside_writes_founds_a_new_cluster() {
     assert!(restored["cluster_id"] != saved["cluster_id"] && restored["keys"] == saved["keys"]);
     new.launch_all(&[]);
     new.wait_all_ready().await;
-    continues_with(&new, &hash, &saved).await;
+    assert_restored(&new, &hash, &saved).await;
 
     for id in new.ids() {
         new.kill(id);
@@ -171,7 +171,7 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
         let mut new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
         let restored = new.restore_with(1, &file, &[option, &value]).expect(0);
         assert_eq!(restored.json()["restored_revision"], 3, "{option}");
-        assert!(restored.stderr.contains("1 that have ended since were granted again"), "{restored:?}");
+        assert!(restored.stderr.contains("1 that have since ended were granted again"), "{restored:?}");
         new.launch_all(&[]);
         new.wait_all_ready().await;
         assert_eq!(new.cli(&["get", "key"]).expect(0).stdout, "good\n", "{option}");
@@ -179,8 +179,8 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
     }
     let new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
     for (option, value, why) in [
-        ("--revision", "99".to_owned(), "the revisions 1 to "),
-        ("--time", at(0), "the recorded times of the backup begin at "),
+        ("--revision", "99".to_owned(), "covers revisions 1 to "),
+        ("--time", at(0), "the backup's recorded times begin at "),
     ] {
         let refused = new.restore_with(1, &file, &[option, &value]).expect(2);
         assert!(refused.stderr.contains(why) && !new.data_dir(1).exists(), "{refused:?}");
@@ -231,8 +231,7 @@ async fn a_periodic_backup_that_fails_is_reported_and_does_no_harm() {
     let cluster = Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await;
     eventually("the status shows the failure", SOON, async || {
         let status = cluster.cli(&["status"]).expect(0).stdout;
-        let is_shown =
-            status.contains("the last backup of member 1 has failed: cannot list /dev/null/backups");
+        let is_shown = status.contains("the last backup of member 1 failed: cannot list /dev/null/backups");
         if is_shown { Ok(()) } else { Err(status) }
     })
     .await;
@@ -243,7 +242,7 @@ async fn a_periodic_backup_that_fails_is_reported_and_does_no_harm() {
 }
 
 #[test]
-fn a_location_that_this_program_cannot_use_is_refused() {
+fn an_unsupported_backup_location_is_refused() {
     let unknown = cli::run(&["backup", "inspect", "ftp://host/x"]).expect(2);
     assert!(unknown.stderr.contains("expected a path, or a URL that begins with file:///"), "{unknown:?}");
     if !cfg!(feature = "cloud") {

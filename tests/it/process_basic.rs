@@ -24,7 +24,7 @@ const GRACE: Duration = Duration::from_secs(2);
 async fn refused<T>(what: &str, request: impl Future<Output = Result<T, Error>>) -> Error {
     let start = Instant::now();
     let answer = tokio::time::timeout(DEADLINE + GRACE, request).await;
-    let answer = answer.unwrap_or_else(|_| panic!("{what} hangs: no answer after {:?}", start.elapsed()));
+    let answer = answer.unwrap_or_else(|_| panic!("{what} hung: no answer after {:?}", start.elapsed()));
     match answer {
         Ok(_) => panic!("{what} succeeded"),
         Err(error) => error,
@@ -126,14 +126,15 @@ async fn a_single_survivor_refuses_everything_that_needs_a_quorum() {
         assert!(!matches!(error, Error::Protocol(_) | Error::Connection { .. }), "{level}: {error:?}");
     }
 
-    let eventual = node.get("k", Level::Eventual).await.expect("eventual needs no quorum");
+    let eventual = node.get("k", Level::Eventual).await.expect("an eventual read needs no quorum");
     assert_eq!(&*eventual.result.kvs[0].value, b"v");
     let age = Duration::from_millis(300);
-    let error = eventually("bounded refuses", SOON, async || match node.get("k", bounded(age)).await {
-        Ok(answer) => Err(format!("{:?}", answer.evidence)),
-        Err(error) => Ok(error),
-    })
-    .await;
+    let error =
+        eventually("a bounded read is refused", SOON, async || match node.get("k", bounded(age)).await {
+            Ok(answer) => Err(format!("{:?}", answer.evidence)),
+            Err(error) => Ok(error),
+        })
+        .await;
     assert!(matches!(error, Error::TooStale { want, .. } if want == age), "{error:?}");
 }
 
@@ -178,7 +179,7 @@ async fn a_partitioned_leader_refuses_everything_that_needs_a_quorum() {
         refused(level.name(), partitioned.get("k", level)).await;
     }
     refused("a write", partitioned.put("k", "never")).await;
-    let stale = partitioned.get("k", Level::Eventual).await.expect("eventual needs no quorum");
+    let stale = partitioned.get("k", Level::Eventual).await.expect("an eventual read needs no quorum");
     assert_eq!(&*stale.result.kvs[0].value, b"before");
 
     cluster.network().heal();
@@ -211,7 +212,7 @@ async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
     let asked = Instant::now();
     assert_eq!(refused("a linearizable read", node.get("k", Level::Linearizable)).await, Error::NoQuorum);
     assert!(asked.elapsed() < Duration::from_millis(500), "it waited {:?}", asked.elapsed());
-    node.get("k", Level::Eventual).await.expect("eventual needs no quorum");
+    node.get("k", Level::Eventual).await.expect("an eventual read needs no quorum");
 }
 
 #[tokio::test(flavor = "multi_thread")]

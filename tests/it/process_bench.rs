@@ -31,7 +31,7 @@ fn bench(cluster: &Cluster, arguments: &[&str]) -> Done {
 }
 
 fn number(report: &Value, field: &str) -> f64 {
-    report[field].as_f64().unwrap_or_else(|| panic!("`{field}` is no number: {report}"))
+    report[field].as_f64().unwrap_or_else(|| panic!("`{field}` is not a number: {report}"))
 }
 
 /// Checks that all fields exist, and that the figures are consistent.
@@ -140,23 +140,23 @@ async fn a_noop_server_is_measured_for_comparison() {
 #[test]
 fn invalid_options_are_refused_with_a_reason() {
     for (line, why) in [
-        ("put --consistency eventual", "--consistency does not apply to the workload put"),
-        ("txn --route follower", "--route follower does not apply to the workload txn"),
-        ("lock --rate 5", "--rate does not apply to the workload lock"),
-        ("watch --plain", "the workload watch needs the Rust client"),
-        ("lease --plain", "the workload lease needs the Rust client"),
-        ("scan --etcd 127.0.0.1:2379", "the workload scan needs the Rust client"),
-        ("get --etcd 127.0.0.1:2379 --consistency lease", "levels linearizable and eventual"),
+        ("put --consistency eventual", "--consistency does not apply to the put workload"),
+        ("txn --route follower", "--route follower does not apply to the txn workload"),
+        ("lock --rate 5", "--rate does not apply to the lock workload"),
+        ("watch --plain", "the watch workload needs the Rust client"),
+        ("lease --plain", "the lease workload needs the Rust client"),
+        ("scan --etcd 127.0.0.1:2379", "the scan workload needs the Rust client"),
+        ("get --etcd 127.0.0.1:2379 --consistency lease", "only the linearizable and eventual"),
         ("get --etcd 127.0.0.1:2379 --endpoints 127.0.0.1:1", "cannot be combined"),
         ("bulk --against-noop", "--against-noop supports put, get, mixed, txn and pipeline"),
-        ("scan --pipeline", "--pipeline does not apply to the workload scan"),
+        ("scan --pipeline", "--pipeline does not apply to the scan workload"),
         ("pipeline --etcd 127.0.0.1:2379", "etcd has no pipelines"),
         ("put --server-pids 4194305", "there is no process 4194305"),
         ("put --endpoints nonsense", "is not an endpoint"),
         ("put --html no/such/directory/page.html", "cannot write no/such/directory/page.html"),
         ("put --clients 0", "0 is not in 1..=10000"),
         ("put --duration 1ms", "between 100ms and 1day"),
-        ("put --value-size 65MiB", "exceed the maximum of 64MiB"),
+        ("put --value-size 65MiB", "exceeds the maximum of 64MiB"),
         ("put --evidence", "--evidence does not apply to bench"),
         ("juggle", "invalid value 'juggle'"),
     ] {

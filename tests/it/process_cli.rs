@@ -35,7 +35,7 @@ const EVIDENCE: [&str; 9] = [
 
 /// Checks that a failure printed one line to standard error, and returns its JSON object.
 fn error_of(done: &Done) -> Value {
-    assert_eq!(done.stderr.trim_end().lines().count(), 1, "one line of error: {done:?}");
+    assert_eq!(done.stderr.trim_end().lines().count(), 1, "expected a one-line error: {done:?}");
     let json = done.json();
     assert_eq!(fields(&json["error"]), ["maybe_committed", "message", "reason", "retryable"]);
     json["error"].clone()
@@ -67,7 +67,7 @@ async fn json_answers_have_the_documented_fields() {
 
 /// Many JSON parsers represent numbers as doubles.
 #[tokio::test(flavor = "multi_thread")]
-async fn lease_ids_survive_readers_of_json_that_round() {
+async fn lease_ids_survive_json_parsers_that_round_numbers() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     let generated = cluster.cli(&["lease", "grant", "-o", "json"]).expect(0).json()["id"].clone();
     let rounded = generated.as_f64().expect("a number");
@@ -82,7 +82,7 @@ async fn lease_ids_survive_readers_of_json_that_round() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_that_is_cut_says_so() {
+async fn a_truncated_response_is_marked_as_such() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     for key in ["a/1", "a/2", "a/3"] {
         cluster.cli(&["put", key, "v"]).expect(0);
@@ -192,7 +192,7 @@ fn a_usage_error_prints_one_line_and_one_json_object() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn endpoints_of_two_clusters_are_refused() {
+async fn endpoints_from_different_clusters_are_refused() {
     let one = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     let other = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     let endpoints = format!("{},{}", one.client_addr(1), other.client_addr(1));
@@ -217,7 +217,7 @@ async fn a_binary_value_is_printed_in_base64() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_answer_of_a_follower_has_the_request_id() {
+async fn a_follower_echoes_the_request_id() {
     let cluster = Cluster::three().await;
     let put = ["-o", "json", "--request-id", "find-me-in-the-logs", "put", "k", "v"];
     let follower = cluster.leader().await % 3 + 1;

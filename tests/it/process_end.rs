@@ -15,7 +15,7 @@ use crate::support::{
 
 /// A FIFO takes the place of the temporary identity file, so opening it blocks the member's only thread.
 #[tokio::test]
-async fn a_member_that_hangs_ends_after_a_signal() {
+async fn a_hung_member_exits_on_a_signal() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
     let dir = cluster.data_dir(1);
     fs::create_dir_all(&dir).expect("the data directory");
@@ -30,6 +30,6 @@ async fn a_member_that_hangs_ends_after_a_signal() {
     let watchdog = cli::Watchdog::over(member.id());
     signal(member.id(), Signal::TERM);
     let ended = member.wait().expect("its exit status");
-    assert!(!watchdog.fired(), "the process did not end");
+    assert!(!watchdog.fired(), "the process did not exit");
     assert_eq!(ended.code(), Some(3));
 }

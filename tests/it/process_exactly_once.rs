@@ -116,7 +116,7 @@ async fn write(client: Client, writer: u64, times: u64) -> u64 {
     let mut stored = 0;
     for _ in 0..times {
         let put = client.put(format!("counter/{writer}"), "x").timeout(Duration::from_secs(60));
-        let answer = put.await.expect("a write of a session is retried until it is answered");
+        let answer = put.await.expect("a write in a session is retried until it is answered");
         stored += u64::from(answer.write.deduplicated);
     }
     stored
@@ -167,12 +167,12 @@ async fn count_writes_across_cuts(pipeline_above: usize) {
     for id in cluster.ids() {
         for writer in 0..WRITERS {
             let key = format!("counter/{writer}");
-            eventually(&format!("member {id} has applied all writes of {key}"), SOON, async || {
+            eventually(&format!("member {id} has applied all writes to {key}"), SOON, async || {
                 let node = cluster.node(id);
                 let read = node.get(&key, quorate_types::Level::Linearizable).await;
                 let version =
                     read.map_err(|error| error.to_string())?.result.kvs.first().map_or(0, |kv| kv.version);
-                assert!(version <= each, "{key} was applied {version} times, for {each} writes");
+                assert!(version <= each, "{key} was applied {version} times for {each} writes");
                 if version == each { Ok(()) } else { Err(format!("{version} of {each}")) }
             })
             .await;

@@ -77,7 +77,7 @@ async fn keep_alive_then_expire(client: Client, number: u64) {
     }
     let gone = Instant::now();
     if let Some(from) = acknowledged_from {
-        assert!(gone >= from + TTL, "lease {number} ended {:?} after its keep-alive", gone - from);
+        assert!(gone >= from + TTL, "lease {number} expired {:?} after its keep-alive", gone - from);
     }
     // A new leader resets the lease to its full TTL. This test kills at most one leader.
     let due = tried_until + TTL + TTL + LATE_MAX + ELECTION_MAX;
@@ -85,7 +85,7 @@ async fn keep_alive_then_expire(client: Client, number: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn leases_end_neither_early_nor_late_while_a_leader_is_killed() {
+async fn leases_expire_neither_early_nor_late_when_the_leader_is_killed() {
     let mut cluster = Cluster::three().await;
     let client = connect(&cluster);
     let mut lives = JoinSet::new();
@@ -94,7 +94,7 @@ async fn leases_end_neither_early_nor_late_while_a_leader_is_killed() {
     let leader = cluster.leader().await;
     cluster.kill(leader);
     while let Some(life) = lives.join_next().await {
-        life.expect("within its bounds");
+        life.expect("the lease expires on time");
     }
 }
 
@@ -160,7 +160,7 @@ impl KeepAlive {
     /// Reads the next line. Returns whether it reports a renewal.
     fn renews(&mut self) -> bool {
         let mut line = String::new();
-        self.lines.read_line(&mut line).expect("a line or the end");
+        self.lines.read_line(&mut line).expect("a line or EOF");
         line.contains("renewed for")
     }
 }
@@ -189,7 +189,7 @@ async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     cluster.wait_all_ready().await;
     // Some of these lines may be from before the outage.
     for _ in 0..4 {
-        assert!(keep_alive.renews(), "the command has stopped renewing");
+        assert!(keep_alive.renews(), "the command stopped renewing the lease");
     }
     cluster.cli(&["lease", "ttl", &lease]).expect(0);
 
@@ -198,7 +198,7 @@ async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     tokio::time::sleep(Duration::from_millis(1_500)).await;
     signal(keep_alive.child.id(), Signal::INT);
     let asked = Instant::now();
-    let code = eventually("the command has ended", SOON, async || match keep_alive.child.try_wait() {
+    let code = eventually("the command exits", SOON, async || match keep_alive.child.try_wait() {
         Ok(Some(status)) => Ok(status.code()),
         other => Err(format!("{other:?}")),
     })
@@ -249,16 +249,16 @@ async fn mass_lease_expiry_does_not_delay_writes() {
         granted.expect("leases are granted");
     }
     println!("{leases} leases with a key each in {:?}", granting.elapsed());
-    eventually("the first lease ends", ttl + SOON, async || {
+    eventually("the first lease expires", ttl + SOON, async || {
         if count(&client).await < leases { Ok(()) } else { Err("no lease has expired".to_owned()) }
     })
     .await;
     let began = Instant::now();
     let storm = put_latencies(&client, async || count(&client).await > 0).await;
     let (quiet, storm, took) = (p99(&quiet), p99(&storm), began.elapsed());
-    println!("all leases expired within {took:?}; p99 of a put: {quiet:?} before, {storm:?} meanwhile");
+    println!("all leases expired within {took:?}; put p99: {quiet:?} before, {storm:?} during expiry");
     assert!(
         storm < quiet * 2 + Duration::from_millis(100),
-        "p99 of a put: {quiet:?} before, {storm:?} meanwhile"
+        "put p99: {quiet:?} before, {storm:?} during expiry"
     );
 }

@@ -32,7 +32,7 @@ impl Piped {
 
     /// Performs a thousand writes. At level `trace`, they produce enough output to fill the log
     /// buffer several times.
-    async fn write_much(&self) {
+    async fn flood_log(&self) {
         let node = self.cluster.node(1);
         for _ in 0..10 {
             for written in join_all((0..100).map(|_| node.put("k", "v"))).await {
@@ -45,8 +45,8 @@ impl Piped {
     async fn stop(&mut self) -> (Option<i32>, Duration) {
         let stopped = Instant::now();
         signal(self.process.id(), Signal::TERM);
-        let ended = eventually("the end of the process", SOON, async || {
-            self.process.try_wait().expect("a child").ok_or_else(|| "it runs".to_owned())
+        let ended = eventually("the process exits", SOON, async || {
+            self.process.try_wait().expect("a child").ok_or_else(|| "still running".to_owned())
         });
         (ended.await.code(), stopped.elapsed())
     }
@@ -72,7 +72,7 @@ fn read(mut log: ChildStderr) -> thread::JoinHandle<String> {
 async fn a_member_serves_while_its_log_is_not_read() {
     let mut member = Piped::start("trace").await;
     member.cluster.wait_ready(1).await;
-    member.write_much().await;
+    member.flood_log().await;
     let log = read(member.process.stderr.take().expect("a pipe"));
     member.cluster.node(1).put("k", "v").await.expect("a write");
     let (code, _) = member.stop().await;
@@ -83,23 +83,23 @@ async fn a_member_serves_while_its_log_is_not_read() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_ends_although_its_log_is_not_read() {
+async fn a_member_exits_even_if_its_log_is_not_read() {
     let mut member = Piped::start("trace").await;
     member.cluster.wait_ready(1).await;
-    member.write_much().await;
+    member.flood_log().await;
     let (code, took) = member.stop().await;
     assert_eq!(code, Some(0));
     assert!(took < Duration::from_secs(15), "{took:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_whose_outputs_are_closed_starts_and_ends_leases() {
+async fn a_member_with_closed_outputs_still_starts_and_expires_leases() {
     let mut member = Piped::start("info").await;
     drop((member.process.stdout.take(), member.process.stderr.take()));
     member.cluster.wait_ready(1).await;
     let granted = member.cluster.cli(&["lease", "grant", "--ttl", "1s"]).expect(0).stdout;
     member.cluster.cli(&["put", "leased", "x", "--lease", granted.trim()]).expect(0);
-    eventually("the end of the lease", SOON, async || {
+    eventually("the lease expires", SOON, async || {
         let found = member.cluster.cli(&["get", "leased"]);
         if found.code == Some(1) { Ok(()) } else { Err(format!("{found:?}")) }
     })

@@ -25,8 +25,8 @@ fn listed(cluster: &Cluster, at: NodeId) -> Vec<(NodeId, bool)> {
     members.iter().map(|listed| member(listed).expect("an id and a role")).collect()
 }
 
-async fn becomes(cluster: &Cluster, at: NodeId, expected: &[(NodeId, bool)]) {
-    eventually("the members change", SOON, async || match listed(cluster, at) {
+async fn wait_for_members(cluster: &Cluster, at: NodeId, expected: &[(NodeId, bool)]) {
+    eventually("the membership changes", SOON, async || match listed(cluster, at) {
         found if found == expected => Ok(()),
         found => Err(format!("{found:?}")),
     })
@@ -38,16 +38,16 @@ async fn all_machines_are_replaced_under_load_with_one_command_each() {
     let mut cluster = Cluster::three().await;
     let load = SteadyLoad::start(&cluster);
     for (old, new) in [(1, 4), (2, 5), (3, 6)] {
-        load.continues().await;
+        load.wait_for_progress().await;
         cluster.join(new, old, &["--replace", &old.to_string()]).await;
         assert_eq!(cluster.wait_exit(old), REMOVED, "member {old}");
         let again = cli::finish(cluster.serve_command(old, &[]));
         assert!(again.code == REMOVED && again.stderr.contains("was removed"), "{again:?}");
         cluster.forget(old);
     }
-    becomes(&cluster, 6, &[(4, true), (5, true), (6, true)]).await;
+    wait_for_members(&cluster, 6, &[(4, true), (5, true), (6, true)]).await;
     // The client was configured with the addresses of members 1 to 3.
-    load.continues().await;
+    load.wait_for_progress().await;
     load.verify(&cluster).await;
 }
 
@@ -58,7 +58,7 @@ async fn a_single_member_grows_to_three_and_shrinks_again() {
     for new in [2, 3] {
         cluster.join(new, 1, &[]).await;
     }
-    becomes(&cluster, 1, &[(1, true), (2, true), (3, true)]).await;
+    wait_for_members(&cluster, 1, &[(1, true), (2, true), (3, true)]).await;
     cluster.kill(2);
     cluster.cli(&["put", "k", "with two of three"]).expect(0);
     cluster.launch(2, &[]);
@@ -80,7 +80,7 @@ async fn a_change_that_would_leave_no_majority_is_refused() {
     cluster.kill(3);
     // The leader has no reason yet to believe that member 3 is gone.
     let refused = cluster.cli(&["member", "demote", "2"]).expect(3);
-    assert!(refused.stderr.contains("too few log entries: 3."), "{refused:?}");
+    assert!(refused.stderr.contains("lagging members: 3."), "{refused:?}");
     cluster.cli(&["member", "remove", "3"]).expect(0);
     cluster.cli(&["put", "k", "v"]).expect(0);
 }
@@ -131,7 +131,7 @@ async fn a_member_moves_and_a_copy_of_a_running_one_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn one_survivor_founds_a_new_cluster_with_its_whole_log() {
+async fn a_lone_survivor_bootstraps_a_new_cluster_from_its_whole_log() {
     let mut cluster = Cluster::three().await;
     cluster.cli(&["transfer-leader", "1"]).expect(0);
     cluster.cli(&["put", "k", "acknowledged"]).expect(0);
@@ -169,8 +169,8 @@ async fn an_upgrade_is_completed_only_when_all_members_answer() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the build of an older version: make upgrade-test"]
-async fn a_rolling_upgrade_and_its_rollback_fail_no_write() {
+#[ignore = "needs a build of an older version: make upgrade-test"]
+async fn no_write_fails_during_a_rolling_upgrade_and_rollback() {
     let old = PathBuf::from(env::var_os("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN is set"));
     let new = cli::binary();
     let mut cluster = Cluster::prepare(Spec::default()).await;
@@ -179,18 +179,18 @@ async fn a_rolling_upgrade_and_its_rollback_fail_no_write() {
     let load = SteadyLoad::start(&cluster);
     for program in [&new, &old, &new] {
         for id in cluster.ids() {
-            load.continues().await;
+            load.wait_for_progress().await;
             assert_eq!(cluster.stop(id), Some(0), "member {id}");
             cluster.launch_program(id, program);
             cluster.wait_ready(id).await;
         }
-        // Each version leads for long enough to propose its periodic entries.
+        // Each version is the leader for long enough to propose its periodic entries.
         tokio::time::sleep(Duration::from_secs(6)).await;
     }
     let log_format = || cluster.cli(&["status", "-o", "json"]).expect(0).json()[0]["log_format"].as_u64();
     let before = log_format();
     cluster.cli(&["upgrade"]).expect(0);
-    load.continues().await;
+    load.wait_for_progress().await;
     assert!(log_format() > before, "the old version has the same log format, {before:?}");
     load.verify(&cluster).await;
 }

@@ -27,7 +27,7 @@ async fn answer_with(cluster: &Cluster, id: u64, path: &str, expected: u16) -> S
 }
 
 #[tokio::test]
-async fn probes_tell_whether_a_member_is_alive_and_ready() {
+async fn probes_report_whether_a_member_is_alive_and_ready() {
     let mut cluster = Cluster::three().await;
     assert_eq!(request(&cluster, 1, "GET", "/livez").await, (200, "ok\n".to_owned()));
     assert_eq!(answer_with(&cluster, 1, "/readyz?sync", 200).await, "ok\n");

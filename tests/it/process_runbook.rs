@@ -134,7 +134,7 @@ impl Operator {
             Step::EmptyOthers => {
                 for id in self.cluster.ids().into_iter().filter(|id| *id != 1) {
                     let data = self.cluster.data_dir(id);
-                    fs::rename(&data, data.with_extension("old")).expect("another name");
+                    fs::rename(&data, data.with_extension("old")).expect("a rename");
                 }
             }
             Step::Start => {
@@ -153,7 +153,7 @@ impl Operator {
         let log = fs::File::create(self.dir.join("joining.log")).expect("a log");
         let child = self.shell(&format!("exec {command}")).stdout(Stdio::null()).stderr(log).spawn();
         self.started.push(child.expect("a shell"));
-        eventually("the new member has a vote", SOON, async || {
+        eventually("the new member becomes a voter", SOON, async || {
             let members = self.cluster.cli_at(1, &["members"]).stdout;
             if members.lines().any(|line| line.starts_with("4   voter")) { Ok(()) } else { Err(members) }
         })
@@ -176,7 +176,7 @@ impl Operator {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_command_of_the_runbook_works_as_written() {
+async fn every_runbook_command_works_as_written() {
     let sections = sections(RUNBOOK);
     assert!(sections.len() >= 9, "only {} sections have commands", sections.len());
     for (title, steps) in sections {

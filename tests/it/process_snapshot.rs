@@ -67,7 +67,7 @@ async fn catch_up_by_snapshot(log_store: &'static str) {
 }
 
 /// Waits until every member has a snapshot. Members check their log size only once a second.
-async fn all_have_snapshots(cluster: &Cluster) {
+async fn wait_for_snapshots(cluster: &Cluster) {
     for id in cluster.ids() {
         let node = cluster.node(id);
         eventually(&format!("member {id} has a snapshot"), SOON, async || {
@@ -84,7 +84,7 @@ async fn all_members_restart_from_snapshots_and_short_logs() {
     let acknowledged = Acknowledged::default();
     let load = Load::start(&cluster, Workload::small("all/"), acknowledged.clone());
     acknowledged.grows_by(2_000, Duration::from_secs(120)).await;
-    all_have_snapshots(&cluster).await;
+    wait_for_snapshots(&cluster).await;
     for id in cluster.ids() {
         cluster.kill(id);
     }
@@ -106,7 +106,7 @@ async fn a_damaged_state_is_rebuilt_from_snapshot_and_log() {
     }
     let state = cluster.data_dir(2).join("state");
     let damaged = crate::support::damage_files_below(&state);
-    assert!(damaged > 0, "no file below {}", state.display());
+    assert!(damaged > 0, "no files under {}", state.display());
     cluster.launch_all(&[]);
     cluster.wait_all_ready().await;
     acknowledged.verify(&cluster, "damaged/").await;
@@ -138,7 +138,7 @@ async fn wait_for_new_snapshot(dir: &Path) {
 
 /// Regression: the leader kept resending the damaged snapshot, and the follower never caught up.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_catches_up_although_the_leaders_snapshot_is_damaged() {
+async fn a_follower_catches_up_even_if_the_leaders_snapshot_is_damaged() {
     let mut cluster = Cluster::start(spec("wal")).await;
     let leader = cluster.leader().await;
     let away = cluster.ids().into_iter().find(|id| *id != leader).expect("three members");
@@ -161,12 +161,12 @@ async fn a_follower_catches_up_although_the_leaders_snapshot_is_damaged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_with_state_and_log_starts_although_its_snapshot_is_damaged() {
+async fn a_member_with_state_and_log_starts_despite_a_damaged_snapshot() {
     let mut cluster = Cluster::start(spec("wal")).await;
     let acknowledged = Acknowledged::default();
     let load = Load::start(&cluster, Workload::small("own/"), acknowledged.clone());
     acknowledged.grows_by(1_000, Duration::from_secs(120)).await;
-    all_have_snapshots(&cluster).await;
+    wait_for_snapshots(&cluster).await;
     load.finish().await;
     for id in cluster.ids() {
         cluster.kill(id);

@@ -90,7 +90,7 @@ async fn a_cluster_with_mutual_tls_survives_the_death_of_its_leader() {
     let client = certs.client(&cluster);
     client.put("greeting", "hello").await.expect("a write");
     kill_leader(&mut cluster, &client).await;
-    client.put("greeting", "hi").await.expect("another member leads");
+    client.put("greeting", "hi").await.expect("another member becomes the leader");
     let [ca, cert, key] = &certs.options();
     let read = cluster.cli(&["get", "greeting", ca, cert, key, "--timeout", "20s"]).expect(0);
     assert_eq!(read.stdout, "hi\n");

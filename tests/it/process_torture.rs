@@ -34,7 +34,7 @@ fn torture(arguments: &[&str]) -> (cli::Done, Value, TempDir) {
 
 fn history(dir: &Path) -> History {
     let file = fs::File::open(dir.join("run/history.jsonl")).expect("a history");
-    format::read(std::io::BufReader::new(file), Format::Jsonl).expect("a history that can be read")
+    format::read(std::io::BufReader::new(file), Format::Jsonl).expect("a readable history")
 }
 
 #[test]

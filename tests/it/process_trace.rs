@@ -38,7 +38,8 @@ async fn a_request_can_be_followed_through_the_logs_of_all_members() {
 
     cluster.cli_at(entry, &["--request-id", "a-put", "put", "k", "v"]).expect(0);
     wait_for_messages(&cluster, entry, "a-put", &["received", "forwarding to the leader", "answered"]).await;
-    wait_for_messages(&cluster, leader, "a-put", &["a peer forwards a write", "proposing", "applying"]).await;
+    wait_for_messages(&cluster, leader, "a-put", &["received a forwarded write", "proposing", "applying"])
+        .await;
     for follower in [entry, other] {
         wait_for_messages(&cluster, follower, "a-put", &["applying"]).await;
     }
@@ -51,7 +52,7 @@ async fn a_request_can_be_followed_through_the_logs_of_all_members() {
         &["received", "asking the leader for a read index", "answered"],
     )
     .await;
-    wait_for_messages(&cluster, leader, "a-get", &["a peer asks for a read index"]).await;
+    wait_for_messages(&cluster, leader, "a-get", &["received a read index request"]).await;
     assert_eq!(
         messages(&cluster, other, "a-get"),
         Vec::<String>::new(),

@@ -61,7 +61,7 @@ async fn every_reader_gets_every_event_once_while_its_member_is_killed() {
         }
     };
     let (written, kills) = tokio::join!(load, kill);
-    println!("{kills} kills of the member that the readers are connected to");
+    println!("killed the readers' member {kills} times");
     assert!(kills > 0, "nothing was killed: the run is too short");
     readers.finish(&cluster, written).await;
 }
@@ -90,7 +90,7 @@ async fn watchers_of_other_keys_do_not_slow_puts_down() {
     for n in 0..many {
         let mut watch =
             client.watch_with(Watch::new(KeyRange::key(format!("watched/{n}")))).await.expect("a stream");
-        let first = tokio::time::timeout(SOON, watch.next()).await.expect("soon");
+        let first = tokio::time::timeout(SOON, watch.next()).await.expect("no timeout");
         assert!(matches!(first, Some(Ok(WatchUpdate::Created(_)))), "{first:?}");
         watches.push(watch);
     }
@@ -98,7 +98,7 @@ async fn watchers_of_other_keys_do_not_slow_puts_down() {
     drop(watches);
     let after = put_p50(&client, puts).await;
     println!(
-        "a put: p50 {before:?}; with {many} watchers of other keys {with:?}; without them again {after:?}"
+        "put p50: {before:?} initially, {with:?} with {many} watchers on other keys, {after:?} afterwards"
     );
     // The limit allows for noise, but not for a put that scans all watches.
     assert!(
@@ -155,13 +155,13 @@ async fn a_follower_sends_every_event_even_those_from_a_snapshot() {
     let (mut keys, mut sent) = (BTreeSet::new(), 0);
     while sent < last {
         let response = tokio::time::timeout(SOON, stream.message()).await.expect("a response in time");
-        let response = response.expect("a response").expect("no end");
+        let response = response.expect("a response").expect("still open");
         let revision = response.header.expect("a header").revision;
         assert!(revision > sent, "{revision} after {sent}");
         sent = revision;
         for event in response.events {
             let key = String::from_utf8(event.kv.expect("a pair").key.to_vec()).expect("text");
-            assert!(keys.insert(key.clone()), "{key} twice");
+            assert!(keys.insert(key.clone()), "{key} was delivered twice");
         }
     }
     let snapshot = cluster.node(away).status().await.expect("a status").snapshot_index;
@@ -187,7 +187,7 @@ async fn watches_and_observers_leave_an_isolated_member() {
     let mut observing = ElectionClient::new(cluster.node(away).channel());
     let observe = v1::ObserveRequest { name: "e".into(), after_revision: 0 };
     let mut observing = observing.observe(observe).await.expect("a stream").into_inner();
-    observing.message().await.expect("the present").expect("leader");
+    observing.message().await.expect("no error").expect("the current leader");
     cluster.network().isolate(away);
 
     let cut = Instant::now();
@@ -196,7 +196,7 @@ async fn watches_and_observers_leave_an_isolated_member() {
         cluster.node(others[0]).put("k", "v").await.map_err(|error| error.to_string())
     })
     .await;
-    let update = tokio::time::timeout(SOON, stream.next()).await.expect("an event").expect("no end");
+    let update = tokio::time::timeout(SOON, stream.next()).await.expect("an event").expect("still open");
     let Ok(WatchUpdate::Events { header, .. }) = update else { panic!("{update:?}") };
     assert_ne!(header.member_id, away);
     let resumed_after = cut.elapsed();
@@ -205,7 +205,7 @@ async fn watches_and_observers_leave_an_isolated_member() {
 
     let other = Client::connect(others.iter().map(|id| cluster.client_addr(*id))).expect("a client");
     let leader = other.campaign(LockOptions::new("e")).await.expect("elected");
-    let change = tokio::time::timeout(SOON, leaders.next()).await.expect("a change").expect("no end");
+    let change = tokio::time::timeout(SOON, leaders.next()).await.expect("a change").expect("still open");
     let elected = change.expect("no error").leader.expect("a leader");
     assert_eq!(elected.create_revision, leader.token());
 
@@ -233,7 +233,7 @@ fn progress_of(key: &'static str) -> Watch {
 async fn next_progress(stream: &mut tonic::Streaming<v1::WatchResponse>) -> v1::WatchResponse {
     loop {
         let response = tokio::time::timeout(SOON, stream.message()).await.expect("a response in time");
-        let response = response.expect("a response").expect("no end");
+        let response = response.expect("a response").expect("still open");
         if response.progress {
             return response;
         }
@@ -241,7 +241,7 @@ async fn next_progress(stream: &mut tonic::Streaming<v1::WatchResponse>) -> v1::
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_of_compacted_revisions_ends_and_one_of_future_revisions_waits() {
+async fn a_watch_fails_on_a_compacted_revision_and_waits_for_a_future_one() {
     let cluster = Cluster::three().await;
     let client = connect(&cluster);
     let node = cluster.node(cluster.leader().await);

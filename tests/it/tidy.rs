@@ -20,7 +20,7 @@ fn files(dir: &Path, ext: &str) -> Vec<PathBuf> {
     let mut found = Vec::new();
     let mut dirs = vec![dir.to_owned()];
     while let Some(dir) = dirs.pop() {
-        for entry in fs::read_dir(&dir).expect("a directory of the repository").flatten() {
+        for entry in fs::read_dir(&dir).expect("a directory in the repository").flatten() {
             let path = entry.path();
             let hidden = entry.file_name().to_string_lossy().starts_with('.');
             if path.is_dir() && !hidden && entry.file_name() != "target" {
@@ -44,7 +44,7 @@ fn modules_use_only_what_the_architecture_allows() {
     let sources = files(&root().join("src"), "rs");
     assert!(sources.len() > 50, "only {} source files were found", sources.len());
     let findings = sources.iter().flat_map(|path| {
-        let name = path.strip_prefix(root()).expect("a path below the root").to_string_lossy();
+        let name = path.strip_prefix(root()).expect("a path under the root").to_string_lossy();
         layers::check(&name, &fs::read_to_string(path).expect("a readable source file"))
     });
     report(findings.collect());
@@ -54,7 +54,7 @@ fn modules_use_only_what_the_architecture_allows() {
 fn no_task_ends_unnoticed() {
     let sources = [files(&root().join("src"), "rs"), files(&root().join("crates/store/src"), "rs")].concat();
     let findings = sources.iter().filter_map(|path| {
-        let name = path.strip_prefix(root()).expect("a path below the root").to_string_lossy();
+        let name = path.strip_prefix(root()).expect("a path under the root").to_string_lossy();
         // The CLI is not part of a member.
         let is_member = !name.starts_with("src/cli/");
         is_member.then(|| tasks::check(&name, &fs::read_to_string(path).expect("a readable source file")))?
@@ -80,7 +80,7 @@ fn the_readme_starts_with_an_example_that_compiles() {
     let readme = fs::read_to_string(root().join("README.md")).expect("the README");
     let library = fs::read_to_string(root().join("src/lib.rs")).expect("the library");
     let example = readme.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
-    let example: Vec<&str> = example.expect("an example in Rust").lines().collect();
+    let example: Vec<&str> = example.expect("a Rust example").lines().collect();
     assert!(example.len() <= 5, "{} lines", example.len());
     for line in example {
         assert!(library.contains(&format!("//! {line}\n")), "src/lib.rs lacks the line `{line}`");
@@ -88,7 +88,7 @@ fn the_readme_starts_with_an_example_that_compiles() {
 }
 
 #[test]
-fn documents_have_one_title_and_links_that_lead_somewhere() {
+fn documents_have_one_title_and_no_broken_links() {
     let documents = files(&root(), "md");
     let findings = documents.iter().flat_map(|path| {
         let text = fs::read_to_string(path).expect("a readable document");

@@ -85,7 +85,7 @@ const RANDOM: [(Mutant, &str, Parts); 9] = [
 const RARE: [Mutant; 1] = [Mutant::LongerLogReplaced];
 
 /// A bug, and the runs that must catch it.
-struct Exhibit {
+struct MutantCase {
     twin: Twin,
     by: String,
     /// Maximum number of seeds to try.
@@ -93,24 +93,24 @@ struct Exhibit {
     play: Box<dyn Fn(u64, bool) -> Report + Send>,
 }
 
-impl Exhibit {
-    fn scripted(scenario: Scenario) -> Option<Exhibit> {
+impl MutantCase {
+    fn scripted(scenario: Scenario) -> Option<MutantCase> {
         let (twin, by) = (scenario.twin?, scenario.name.to_owned());
         let play = Box::new(move |seed, protected| scenario.play(seed, protected));
-        Some(Exhibit { twin, by, seeds: SCENARIO_SEEDS, play })
+        Some(MutantCase { twin, by, seeds: SCENARIO_SEEDS, play })
     }
 
-    fn random((mutant, violation, parts): (Mutant, &'static str, Parts)) -> Exhibit {
+    fn random((mutant, violation, parts): (Mutant, &'static str, Parts)) -> MutantCase {
         let play = move |seed, protected: bool| {
             run(&Setup { mutant: Some(mutant).filter(|_| !protected), parts, joiners: 0, ..Setup::of(seed) })
         };
-        let by = format!("random, {}", shown(parts));
-        Exhibit { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS, play: Box::new(play) }
+        let by = format!("random, {}", part_names(parts));
+        MutantCase { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS, play: Box::new(play) }
     }
 
     /// Runs seeds with the bug until one reports the expected violation, and returns how many it
     /// took. If none does, the error lists the other violations found.
-    fn falls(&self) -> Result<u64, BTreeSet<String>> {
+    fn catch(&self) -> Result<u64, BTreeSet<String>> {
         let mut others = BTreeSet::new();
         for seed in 1..=self.seeds {
             for violation in (self.play)(seed, false).violations {
@@ -124,11 +124,10 @@ impl Exhibit {
     }
 
     /// Fails unless the bug is caught.
-    fn must_fall(&self) -> Result<(), Failed> {
+    fn must_catch(&self) -> Result<(), Failed> {
         let (name, violation) = (name_of(self.twin.mutant), self.twin.violation);
-        let missed =
-            |others| format!("{name}: {} seeds without {violation:?}, but with {others:#?}", self.seeds);
-        self.falls().map(drop).map_err(|others| missed(others).into())
+        let missed = |others| format!("{name}: no {violation:?} in {} seeds; found {others:#?}", self.seeds);
+        self.catch().map(drop).map_err(|others| missed(others).into())
     }
 
     /// Runs seeds without the bug. Fails with the violations of the first seed that has any.
@@ -154,19 +153,19 @@ fn name_of(mutant: Mutant) -> String {
 /// Finds a bug by name. The error lists all names.
 pub fn named(name: &str) -> Result<Mutant, String> {
     let found = ALL.into_iter().find(|mutant| name_of(*mutant) == name);
-    found.ok_or_else(|| format!("no mutant {name:?}; there are: {}", ALL.map(name_of).join(", ")))
+    found.ok_or_else(|| format!("unknown mutant {name:?}; use one of: {}", ALL.map(name_of).join(", ")))
 }
 
-fn shown(parts: Parts) -> String {
+fn part_names(parts: Parts) -> String {
     let Parts { kv, locks, leases, watches, registers } = parts;
     let parts =
         [(kv, "keys"), (locks, "locks"), (leases, "leases"), (watches, "watches"), (registers, "registers")];
     parts.into_iter().filter(|(is, _)| *is).map(|(_, name)| name).collect::<Vec<_>>().join(" and ")
 }
 
-fn all() -> Vec<Exhibit> {
-    let scripted = scenarios::all().into_iter().filter_map(Exhibit::scripted);
-    scripted.chain(RANDOM.map(Exhibit::random)).collect()
+fn all() -> Vec<MutantCase> {
+    let scripted = scenarios::all().into_iter().filter_map(MutantCase::scripted);
+    scripted.chain(RANDOM.map(MutantCase::random)).collect()
 }
 
 /// Tests for `cargo test`: every scenario with its protection and without it, the bugs that random
@@ -178,14 +177,14 @@ pub fn tests() -> Vec<Trial> {
     }
     for scenario in scenarios::all() {
         let name = format!("unprotected::{}", scenario.name);
-        let exhibit = Exhibit::scripted(scenario);
-        tests.extend(exhibit.map(|exhibit| Trial::test(name, move || exhibit.must_fall())));
+        let case = MutantCase::scripted(scenario);
+        tests.extend(case.map(|case| Trial::test(name, move || case.must_catch())));
     }
-    for exhibit in RANDOM.map(Exhibit::random) {
-        let name = format!("unprotected::{} ({})", name_of(exhibit.twin.mutant), exhibit.by);
-        tests.push(Trial::test(name, move || exhibit.must_fall()));
+    for case in RANDOM.map(MutantCase::random) {
+        let name = format!("unprotected::{} ({})", name_of(case.twin.mutant), case.by);
+        tests.push(Trial::test(name, move || case.must_catch()));
     }
-    tests.push(Trial::test("every_mutant_must_fall", every_mutant_must_fall));
+    tests.push(Trial::test("every_mutant_has_a_test", every_mutant_has_a_test));
     tests
 }
 
@@ -199,12 +198,12 @@ fn survives(scenario: &Scenario) -> Result<(), Failed> {
     Ok(())
 }
 
-fn every_mutant_must_fall() -> Result<(), Failed> {
-    let required: BTreeSet<_> = all().iter().map(|exhibit| exhibit.twin.mutant).collect();
+fn every_mutant_has_a_test() -> Result<(), Failed> {
+    let required: BTreeSet<_> = all().iter().map(|case| case.twin.mutant).collect();
     let missing = |mutant: &&Mutant| !required.contains(mutant) && !RARE.contains(mutant);
     match ALL.iter().find(missing) {
         None => Ok(()),
-        Some(mutant) => Err(format!("no test requires that {} is found", name_of(*mutant)).into()),
+        Some(mutant) => Err(format!("no test is required to catch {}", name_of(*mutant)).into()),
     }
 }
 
@@ -220,17 +219,17 @@ pub fn show(names: &[String]) -> ExitCode {
     std::panic::set_hook(Box::new(|_| {}));
     remember_panics();
     let wanted = |mutant: Mutant| names.is_empty() || names.iter().any(|name| *name == name_of(mutant));
-    let exhibits: Vec<_> = all().into_iter().filter(|exhibit| wanted(exhibit.twin.mutant)).collect();
+    let cases: Vec<_> = all().into_iter().filter(|case| wanted(case.twin.mutant)).collect();
     println!("| mutant | caught by | as | after seeds | s |\n|---|---|---|---|---|");
-    let caught: Vec<_> = exhibits.iter().map(|exhibit| (exhibit, row(exhibit))).collect();
+    let caught: Vec<_> = cases.iter().map(|case| (case, row(case))).collect();
     let rare = RARE.into_iter().filter(|rare| wanted(*rare));
     rare.for_each(|rare| println!("| `{}` | rare, not required | | | |", name_of(rare)));
     let (began, mut seeds, mut fine) = (Instant::now(), 0, true);
-    for (exhibit, caught) in caught {
-        let ran = caught.unwrap_or(exhibit.seeds);
+    for (case, caught) in caught {
+        let ran = caught.unwrap_or(case.seeds);
         (seeds, fine) = (seeds + ran, fine && caught.is_some());
-        if let Err(violations) = exhibit.is_clean(ran) {
-            println!("WITHOUT the bug, {}: {violations:#?}", exhibit.by);
+        if let Err(violations) = case.is_clean(ran) {
+            println!("WITHOUT the bug, {}: {violations:#?}", case.by);
             fine = false;
         }
     }
@@ -240,15 +239,15 @@ pub fn show(names: &[String]) -> ExitCode {
 }
 
 /// Runs one bug until it is caught, and prints its row of the table.
-fn row(exhibit: &Exhibit) -> Option<u64> {
+fn row(case: &MutantCase) -> Option<u64> {
     let began = Instant::now();
-    let fell = exhibit.falls();
-    let (name, took): (_, Duration) = (name_of(exhibit.twin.mutant), began.elapsed());
-    let after = match &fell {
-        Ok(seeds) => format!("{seeds} of {}", exhibit.seeds),
-        Err(others) => format!("NOT within {}, but {others:?}", exhibit.seeds),
+    let caught = case.catch();
+    let (name, took): (_, Duration) = (name_of(case.twin.mutant), began.elapsed());
+    let after = match &caught {
+        Ok(seeds) => format!("{seeds} of {}", case.seeds),
+        Err(others) => format!("NOT caught in {} seeds; found {others:?}", case.seeds),
     };
-    let violation = exhibit.twin.violation.trim_end_matches([' ', ':']);
-    println!("| `{name}` | {} | {violation} | {after} | {:.1} |", exhibit.by, took.as_secs_f64());
-    fell.ok()
+    let violation = case.twin.violation.trim_end_matches([' ', ':']);
+    println!("| `{name}` | {} | {violation} | {after} | {:.1} |", case.by, took.as_secs_f64());
+    caught.ok()
 }

@@ -18,7 +18,7 @@
 #![allow(clippy::unwrap_used)]
 
 #[cfg(not(tokio_unstable))]
-compile_error!("RUSTFLAGS replaces the flags of .cargo/config.toml: add `--cfg tokio_unstable` to it");
+compile_error!("RUSTFLAGS overrides the flags in .cargo/config.toml: add `--cfg tokio_unstable` to it");
 
 mod gallery;
 mod invariants;

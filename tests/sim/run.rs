@@ -42,7 +42,7 @@ pub struct Setup {
     /// Whether to print the network traffic to standard error.
     pub dump_wire: bool,
     /// Whether a panic prints the recorded timeline and exits the process.
-    pub end_at_panic: bool,
+    pub exit_on_panic: bool,
 }
 
 impl Setup {
@@ -63,7 +63,7 @@ impl Setup {
             lines: false,
             wire: false,
             dump_wire: false,
-            end_at_panic: false,
+            exit_on_panic: false,
         }
     }
 }
@@ -97,12 +97,12 @@ thread_local! {
 
 /// Installs a panic hook that records the message of the first panic in each simulation.
 pub fn remember_panics() {
-    let tell = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         FIRST_PANIC.with_borrow_mut(|first| {
             first.get_or_insert_with(|| panic.to_string());
         });
-        tell(panic);
+        previous_hook(panic);
     }));
 }
 
@@ -124,8 +124,8 @@ fn simulate(setup: &Setup) -> Report {
 /// Runs a random workload under random faults.
 fn random(setup: &Setup) -> Report {
     let world = World::new(setup.seed, setup.nodes, setup.joiners, setup.lines);
-    if setup.end_at_panic {
-        world.trace.tell_at_panic();
+    if setup.exit_on_panic {
+        world.trace.print_on_panic();
     }
     let length = Duration::from_secs(setup.seconds);
     let plan = Plan { seed: setup.seed, length, parts: setup.parts, clocks: setup.clocks };
@@ -193,11 +193,11 @@ pub fn build(world: &Arc<World>, seed: u64) -> Sim<'static> {
 /// Steps the simulation until the clients have finished. Calls `between` after each step. Fails if
 /// a task panicked, or if the clients do not finish.
 pub fn drive(sim: &mut Sim<'static>, mut between: impl FnMut(&mut Sim<'static>)) -> Result<(), String> {
-    let patience = Duration::from_secs(600) + LIVENESS;
+    let time_limit = Duration::from_secs(600) + LIVENESS;
     loop {
         match catch_unwind(AssertUnwindSafe(|| sim.step())) {
             Ok(Ok(true)) => return Ok(()),
-            Ok(Ok(false)) if sim.elapsed() > patience => {
+            Ok(Ok(false)) if sim.elapsed() > time_limit => {
                 return Err("the simulation did not terminate".to_owned());
             }
             Ok(Ok(false)) => between(sim),

@@ -111,7 +111,7 @@ pub struct Sweep {
     pub arguments: Vec<String>,
 }
 
-struct Ran {
+struct RunResult {
     held: bool,
     output: String,
 }
@@ -119,8 +119,8 @@ struct Ran {
 impl Sweep {
     /// Runs one seed in a new process. Any exit code but 0 is a failure: 1 means a violation, and
     /// any other code means that the simulator crashed.
-    fn one(&self, seed: u64, more: &[String]) -> Ran {
-        let mut command = Command::new(std::env::current_exe().expect("this program"));
+    fn one(&self, seed: u64, more: &[String]) -> RunResult {
+        let mut command = Command::new(std::env::current_exe().expect("the path of this executable"));
         command
             .arg("run")
             .arg("--cells")
@@ -128,8 +128,11 @@ impl Sweep {
             .arg(seed.to_string())
             .args(&self.arguments)
             .args(more);
-        let output = command.stdin(Stdio::null()).output().expect("a run");
-        Ran { held: output.status.success(), output: String::from_utf8_lossy(&output.stdout).into_owned() }
+        let output = command.stdin(Stdio::null()).output().expect("the simulator starts");
+        RunResult {
+            held: output.status.success(),
+            output: String::from_utf8_lossy(&output.stdout).into_owned(),
+        }
     }
 
     /// Runs all seeds until one fails. Returns exit code 1 after a failure, and prints the command
@@ -162,7 +165,7 @@ impl Sweep {
         eprintln!();
         show(&coverage.into_inner().unwrap_or_else(PoisonError::into_inner));
         let (done, took) = (done.into_inner(), began.elapsed().as_secs_f64());
-        println!("{done} seeds in {took:.0} s, {:.0} a minute", done as f64 * 60.0 / took);
+        println!("{done} seeds in {took:.0} s, {:.0} per minute", done as f64 * 60.0 / took);
         match failed.into_inner().unwrap_or_else(PoisonError::into_inner) {
             None => {
                 println!("held");
@@ -173,7 +176,7 @@ impl Sweep {
                     .lines()
                     .filter(|line| line.starts_with("VIOLATED"))
                     .for_each(|line| println!("{line}"));
-                println!("repeat it: make sim SEED={seed} TRACE=1 ARGS='{}'", self.arguments.join(" "));
+                println!("reproduce: make sim SEED={seed} TRACE=1 ARGS='{}'", self.arguments.join(" "));
                 self.shrink(seed);
                 ExitCode::from(1)
             }
@@ -205,7 +208,7 @@ impl Sweep {
             }
         }
         let arguments = [self.arguments.clone(), kept].concat().join(" ");
-        println!("the smallest found: make sim SEED={seed} TRACE=1 ARGS='{arguments}'");
+        println!("smallest failing run: make sim SEED={seed} TRACE=1 ARGS='{arguments}'");
     }
 }
 
@@ -259,6 +262,6 @@ fn progress(done: u64, seeds: u64, began: Instant) {
     let full = (done * width / seeds.max(1)) as usize;
     let bar: String = (0..width as usize).map(|at| if at < full { '#' } else { '.' }).collect();
     let rate = done as f64 * 60.0 / began.elapsed().as_secs_f64().max(0.001);
-    eprint!("\r[{bar}] {done} of {seeds}, {rate:.0} a minute ");
+    eprint!("\r[{bar}] {done} of {seeds}, {rate:.0} per minute ");
     let _ = std::io::stderr().flush();
 }

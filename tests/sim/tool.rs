@@ -146,7 +146,7 @@ fn setup(one: &One) -> Result<Setup, String> {
         lines: one.trace,
         wire: one.wire || one.dump_wire,
         dump_wire: one.dump_wire,
-        end_at_panic: true,
+        exit_on_panic: true,
         ..default
     })
 }
@@ -207,7 +207,7 @@ fn show(setup: &Setup, report: &Report, cells: bool, began: Instant) {
 
 /// Number of seeds in the fixed set, and how many of them one test runs.
 const SEEDS: u64 = 200;
-const SEEDS_OF_A_TEST: u64 = 10;
+const SEEDS_PER_TEST: u64 = 10;
 
 /// Number of seeds with clocks beyond the allowed drift.
 const WILD_SEEDS: u64 = 15;
@@ -217,8 +217,8 @@ const REPEATED: u64 = 20;
 
 fn tests() -> Vec<Trial> {
     let mut tests = Vec::new();
-    for first in (1..=SEEDS).step_by(SEEDS_OF_A_TEST as usize) {
-        let seeds = first..first + SEEDS_OF_A_TEST;
+    for first in (1..=SEEDS).step_by(SEEDS_PER_TEST as usize) {
+        let seeds = first..first + SEEDS_PER_TEST;
         let name = format!("seeds_{first:03}_to_{:03}", seeds.end - 1);
         tests.push(Trial::test(name, move || seeds.clone().try_for_each(|seed| held(&Setup::of(seed)))));
     }
@@ -230,7 +230,7 @@ fn tests() -> Vec<Trial> {
         (1..=REPEATED).try_for_each(|seed| repeats(seed, again))
     }));
     tests.push(Trial::test("repeats_in_two_processes", || {
-        (1..=REPEATED).try_for_each(|seed| repeats(seed, elsewhere))
+        (1..=REPEATED).try_for_each(|seed| repeats(seed, in_subprocess))
     }));
     tests.extend(gallery::tests());
     tests
@@ -266,7 +266,7 @@ fn again(seed: u64) -> Result<Hashes, Failed> {
     Ok((report.hash, report.wire.0))
 }
 
-fn elsewhere(seed: u64) -> Result<Hashes, Failed> {
+fn in_subprocess(seed: u64) -> Result<Hashes, Failed> {
     let seconds = repeated(seed).seconds.to_string();
     let mut command = std::process::Command::new(std::env::current_exe()?);
     let output =

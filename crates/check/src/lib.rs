@@ -12,7 +12,7 @@
 //! | tier | question | needs |
 //! |---|---|---|
 //! | T0 | Is the history well-formed? Was every value read also written? | values |
-//! | T1 | Does the order by revision explain every answer and respect real time? | revisions |
+//! | T1 | Does revision order explain every answer and respect real time? | revisions |
 //! | T2 | Are the keys linearizable, judged by their values alone? | unique values help |
 //! | T3 | Do transactions over lists form dependency cycles (Elle)? | list-append |
 //! | T4 | Do watches, leases and locks keep their guarantees? | their events |

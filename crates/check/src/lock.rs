@@ -171,7 +171,7 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
         let other = *first.entry(*token).or_insert(operation);
         if other.session != operation.session {
             let why = format!(
-                "operations {} and {} got the same token {token} of {name}",
+                "operations {} and {} got the same token {token} for {name}",
                 other.index, operation.index
             );
             promises.broken("token-order", broken("token-reuse", why, vec![other.index, operation.index]));
@@ -189,7 +189,7 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
         }
         if let Some((before, higher)) = highest.filter(|(_, higher)| *higher > token) {
             let why = format!(
-                "operation {} got token {token} of {name}, although operation {} had already received {higher}",
+                "operation {} got token {token} for {name}, but operation {} had already received {higher}",
                 operation.index, before.index
             );
             promises.broken("token-order", broken("token-order", why, vec![before.index, operation.index]));
@@ -218,7 +218,7 @@ fn check_fencing(name: &str, lock: &Lock, promises: &mut Promises) {
         match highest {
             Some((before, higher)) if higher > token => {
                 let why = format!(
-                    "operation {} wrote with token {token} of {name} at revision {}, although operation {} had \
+                    "operation {} wrote with token {token} for {name} at revision {}, but operation {} had \
                      already written with token {higher} at revision {}",
                     operation.index,
                     operation.revision(),
@@ -244,7 +244,7 @@ fn check_guards(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises
         let released = hold.released.filter(|released| released.is_ok() && comes_after(operation, released));
         if let Some(released) = released.filter(|_| done) {
             let why = format!(
-                "operation {index} wrote with token {token} of {name}, although operation {} had released it",
+                "operation {index} wrote with token {token} for {name}, but operation {} had released it",
                 released.index
             );
             let operations = vec![acquired.index, released.index, index];
@@ -256,7 +256,7 @@ fn check_guards(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises
         promises.checked("held-while-sure", 1);
         if !done {
             let why = format!(
-                "operation {index} was refused, although token {token} of {name} was valid until {end} ns"
+                "operation {index} was refused, although token {token} for {name} was valid until {end} ns"
             );
             let (operations, clock) =
                 (vec![acquired.index, hold.by.index, index], Some((acquired.call, end)));

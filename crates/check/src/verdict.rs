@@ -144,7 +144,7 @@ impl Findings {
         tier.note.as_deref().filter(|_| matches!(verdict, Verdict::Unknown | Verdict::Void))
     }
 
-    /// Returns the entry of a tier, creating it if necessary.
+    /// Returns the entry for a tier, creating it if necessary.
     pub fn tier(&mut self, name: &'static str) -> &mut Tier {
         self.tiers.entry(name).or_default()
     }
@@ -161,7 +161,7 @@ impl Findings {
         }
     }
 
-    /// Returns the counts of a guarantee at a level, creating them if necessary.
+    /// Returns the counts for a guarantee at a level, creating them if necessary.
     pub fn counts(&mut self, level: &'static str, guarantee: &'static str) -> &mut GuaranteeCounts {
         self.guarantees.entry(level).or_default().entry(guarantee).or_default()
     }

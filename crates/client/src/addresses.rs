@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 
 use crate::env::{BoxIo, Net};
 
-/// The maximum number of names to remember. For any further name, addresses are tried in the resolver's
-/// order.
+/// The maximum number of names to remember. For names beyond this limit, addresses are tried in the
+/// resolver's order.
 const NAMES_MAX: usize = 128;
 
 /// The connection history of each name that resolves to several addresses.

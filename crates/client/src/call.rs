@@ -24,7 +24,7 @@ pub(super) const REQUEST_ID: &str = "x-request-id";
 /// The longest request id that members accept, in characters.
 const REQUEST_ID_MAX: usize = 64;
 
-/// Longer timeouts are cut to this, so that they cannot overflow an `Instant`.
+/// Longer timeouts are clamped to this, so that they cannot overflow an `Instant`.
 pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The parameters shared by all attempts of a call.
@@ -53,7 +53,7 @@ struct Attempts {
     /// The most informative error so far.
     error: Option<Error>,
     /// Unreachable endpoints, each with the cause of its first failure.
-    unreached: BTreeMap<String, String>,
+    connect_errors: BTreeMap<String, String>,
 }
 
 impl Client {
@@ -184,7 +184,7 @@ impl Client {
         attempts.last_round |= decision == Retry::EachMemberOnce;
         let pause = match decision {
             Retry::OtherMember | Retry::EachMemberOnce if others > 0 => Duration::ZERO,
-            Retry::After(least) => attempts.next_pause(self.jitter()).max(least),
+            Retry::After(minimum) => attempts.next_pause(self.jitter()).max(minimum),
             Retry::OtherMember if !attempts.last_round => attempts.next_pause(self.jitter()),
             _ if plan.kind == Kind::IdempotentWrite && retry::is_final_refusal(&error) => return Err(error),
             _ => return Err(attempts.most_informative(error)),
@@ -204,11 +204,11 @@ impl Attempts {
     /// The most informative error of all attempts. If no endpoint could be reached, the error lists them all.
     fn most_informative(&mut self, last: Error) -> Error {
         if let Error::Connection { endpoint, why, maybe_committed: false } = &last {
-            self.unreached.entry(endpoint.clone()).or_insert_with(|| why.clone());
+            self.connect_errors.entry(endpoint.clone()).or_insert_with(|| why.clone());
         }
         match retry::more_informative(self.error.take(), last) {
             error @ Error::Connection { maybe_committed: false, .. } => {
-                retry::unreachable(&self.unreached).unwrap_or(error)
+                retry::unreachable(&self.connect_errors).unwrap_or(error)
             }
             error => error,
         }
@@ -240,7 +240,7 @@ fn parse_request_id(id: &str) -> Result<AsciiMetadataValue, Error> {
     let printable = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_graphic());
     if !printable {
         return Err(Error::Invalid(format!(
-            "request id {id:?} is empty or not printable ASCII without spaces"
+            "request id {id:?} must be non-empty printable ASCII without spaces"
         )));
     }
     if id.len() > REQUEST_ID_MAX {

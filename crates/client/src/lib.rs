@@ -275,7 +275,7 @@ impl Client {
     /// # async fn example() -> Result<(), quorate_client::Error> {
     /// use quorate_client::Client;
     ///
-    /// // An unreachable cluster fails the first request, not this call.
+    /// // If the cluster is unreachable, the first request fails rather than this call.
     /// let client = Client::connect("10.0.0.1:7401,10.0.0.2:7401".split(','))?;
     /// client.get("greeting").await?;
     /// # Ok(()) }

@@ -60,7 +60,7 @@ pub(super) trait Pipelined: Message + Sized {
     fn unwrap(answer: Answer) -> Option<Self::Answer>;
 
     /// Sends the request as a separate call.
-    fn send_alone(
+    fn send_unary(
         service: KvClient<Channel>,
         request: Request<Self>,
     ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
@@ -79,7 +79,7 @@ macro_rules! pipelined {
                 if let Answer::$kind(answer) = answer { Some(answer) } else { None }
             }
 
-            async fn send_alone(
+            async fn send_unary(
                 mut service: KvClient<Channel>,
                 request: Request<Self>,
             ) -> Result<Response<$answer>, Status> {
@@ -116,7 +116,7 @@ impl Transport {
         {
             return self.send_pipelined(queue, request).await;
         }
-        R::send_alone(service(self.channel), request).await
+        R::send_unary(service(self.channel), request).await
     }
 
     async fn send_pipelined<R: Pipelined>(
@@ -231,7 +231,7 @@ async fn deliver_answers(mut answers: Streaming<v1::PipelineResponse>, unanswere
             Err(status) => break format!("the stream has ended: {}", status.message()),
         }
     };
-    tracing::debug!(why, "a pipeline has ended");
+    tracing::debug!(why, "the pipeline stream closed");
     let senders = {
         let mut unanswered = unanswered.lock();
         unanswered.has_ended = true;

@@ -415,7 +415,7 @@ pub type LockRequest<'a, A> = AcquireRequest<'a, A, LockGuard<A>>;
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// # use std::time::Duration;
-/// // If this process dies, the next candidate leads after about 3 s.
+/// // If this process dies, the next candidate takes over after about 3 s.
 /// let leadership = store.elect("scheduler").value("10.0.0.1:9000").ttl(Duration::from_secs(3)).await?;
 /// # Ok(()) }
 /// ```
@@ -639,7 +639,7 @@ macro_rules! request_methods {
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
             /// let leadership = store.elect("scheduler").value("10.0.0.1:9000").await?;
             /// leadership.lost().cancelled().await;
-            /// println!("another process may lead now");
+            /// println!("another process may now be the leader");
             /// # Ok(()) }
             /// ```
             ///

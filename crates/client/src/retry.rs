@@ -52,7 +52,7 @@ pub(super) enum Retry {
     Never,
     /// The error is specific to one member. Try another one immediately, or pause if none is left.
     OtherMember,
-    /// The answer is definite for one member, but another may have newer data. Try each other
+    /// The answer is definite for one member, but another may have newer data. Try every other
     /// member once.
     EachMemberOnce,
     /// The error is cluster-wide or caused by load. Back off for at least this long.
@@ -113,11 +113,11 @@ pub(super) fn attempt_time(kind: Kind, remaining: Duration, others: usize) -> Du
 /// Whether enough time remains for another attempt after `pause`. A write that the deadline cuts
 /// off has an unknown outcome, which is worse than the definite error at hand.
 pub(super) fn has_time_for_another(kind: Kind, pause: Duration, remaining: Duration) -> bool {
-    let least = match kind {
+    let minimum = match kind {
         Kind::Read => Duration::ZERO,
         Kind::Write | Kind::IdempotentWrite => WRITE_TIME_MIN,
     };
-    pause + least < remaining
+    pause + minimum < remaining
 }
 
 /// Whether the replicated state machine itself refused the write. The refusal then holds for
@@ -137,7 +137,7 @@ pub(super) fn is_final_refusal(error: &Error) -> bool {
 /// Selects the more informative of two errors. Prefers `last` if they are equally informative.
 pub(super) fn more_informative(earlier: Option<Error>, last: Error) -> Error {
     match earlier {
-        Some(earlier) if information(&earlier) > information(&last) => earlier,
+        Some(earlier) if error_rank(&earlier) > error_rank(&last) => earlier,
         _ => last,
     }
 }
@@ -145,7 +145,7 @@ pub(super) fn more_informative(earlier: Option<Error>, last: Error) -> Error {
 /// Ranks errors by how informative they are. An error saying that a write may have been applied ranks
 /// highest, followed by errors about the cluster, a single member, an unresponsive member, and an unreachable
 /// member.
-fn information(error: &Error) -> u8 {
+fn error_rank(error: &Error) -> u8 {
     match error {
         _ if error.maybe_committed() => 5,
         Error::Connection { .. } => 0,

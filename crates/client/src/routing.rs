@@ -1,7 +1,7 @@
 //! What the client knows about the cluster, and how it selects the endpoint for a request.
 //!
 //! The client starts with the configured endpoints. Answers show which member is at each of them
-//! and which member leads. To select an endpoint, [`ClusterView::pick`] ranks those that the call
+//! and which member is the leader. To select an endpoint, [`ClusterView::pick`] ranks those that the call
 //! has not tried yet.
 //!
 //! If no configured endpoint reaches a member, its advertised address is added and tried after the configured
@@ -84,7 +84,7 @@ pub(super) struct ClusterView {
 
 impl ClusterView {
     /// Starts with the configured addresses. Round-robin begins at index `start`, which is random,
-    /// so that clients spread over the members.
+    /// so that clients are spread across the members.
     pub fn new(addresses: Vec<String>, start: usize) -> ClusterView {
         let endpoints = addresses.into_iter().map(Endpoint::new).collect();
         ClusterView { endpoints, next: start, ..ClusterView::default() }
@@ -153,12 +153,12 @@ impl ClusterView {
     /// the others can forward the request.
     fn rank(&self, route: Route, index: usize, now: Instant) -> Option<Rank> {
         let endpoint = &self.endpoints[index];
-        let leads = endpoint.member.is_some() && endpoint.member == self.leader;
+        let is_leader = endpoint.member.is_some() && endpoint.member == self.leader;
         let tier = match (route, endpoint.member) {
             (Route::Any | Route::Nearest, _) => 0,
-            (Route::Leader, _) => u8::from(!leads),
+            (Route::Leader, _) => u8::from(!is_leader),
             (Route::Follower, None) => 1,
-            (Route::Follower, Some(_)) => 2 * u8::from(leads),
+            (Route::Follower, Some(_)) => 2 * u8::from(is_leader),
             (Route::Member(id), Some(member)) if id == member => 0,
             (Route::Member(id), None) if !self.knows(id) => 1,
             (Route::Member(_), _) => return None,

@@ -247,7 +247,7 @@ mod tests {
         let (first, second) = (next(), next());
         assert_eq!(second.for_attempt(), SessionSeq { id: 7, seq: 2, ack_below: 1 });
         drop(first);
-        assert_eq!(second.for_attempt(), SessionSeq { id: 7, seq: 2, ack_below: 2 }, "its next attempt");
+        assert_eq!(second.for_attempt(), SessionSeq { id: 7, seq: 2, ack_below: 2 }, "on the next attempt");
         drop(second);
         assert_eq!(next().for_attempt(), SessionSeq { id: 7, seq: 3, ack_below: 3 });
     }
@@ -259,7 +259,7 @@ mod tests {
         assert!(!session.end_if_unused());
         drop(open);
         assert!(session.end_if_unused());
-        assert!(session.next_number().is_none(), "it has ended");
+        assert!(session.next_number().is_none(), "the session is closed");
         assert!(!session.end_if_unused(), "it is closed only once");
     }
 

@@ -194,7 +194,7 @@ impl Session for LostAnswers {
     }
 }
 
-/// An address on which no process listens.
+/// An address that nothing is listening on.
 fn closed_port() -> String {
     let listener = StdListener::bind("127.0.0.1:0").expect("a port");
     listener.local_addr().expect("an address").to_string()
@@ -392,7 +392,7 @@ impl Net for TwoAddresses {
 }
 
 #[tokio::test]
-async fn a_name_is_reached_by_its_second_address_if_the_first_is_silent() {
+async fn the_second_resolved_address_is_used_if_the_first_is_unresponsive() {
     let (_, answers) = Member::start(1, []).await;
     let (_listener, silent) = frozen();
     let client = || {
@@ -443,7 +443,7 @@ async fn a_redirect_to_the_leader_keeps_the_request_id() {
     let received = leader.received();
     assert_eq!((received.len(), received[0].request_id.as_str()), (2, "the-id"));
     assert_eq!(follower.received()[0].request_id, "the-id");
-    assert_eq!(received[1].request_id.len(), 16, "a new one");
+    assert_eq!(received[1].request_id.len(), 16, "a fresh id is generated");
 }
 
 #[tokio::test]
@@ -475,7 +475,7 @@ async fn one_deadline_covers_all_attempts_and_is_sent_to_members() {
     let (member, address) = Member::start(1, script).await;
     let client = client(&[&address]);
     let call = client.put_with(put(), within(300));
-    let error = timeout(Duration::from_secs(5), call).await.expect("does not hang").expect_err("late");
+    let error = timeout(Duration::from_secs(5), call).await.expect("no hang").expect_err("late");
     assert!(matches!(error, Error::Deadline { maybe_committed: true, .. }), "{error:?}");
     let micros = |text: &str| text.trim_end_matches('u').parse::<u64>().expect("microseconds");
     let sent: Vec<_> = member.received().iter().map(|received| micros(&received.timeout)).collect();
@@ -483,7 +483,7 @@ async fn one_deadline_covers_all_attempts_and_is_sent_to_members() {
 }
 
 #[tokio::test]
-async fn a_read_leaves_a_member_that_hangs() {
+async fn a_read_fails_over_from_a_hung_member() {
     let (_, hangs) = Member::start(1, [Act::Hang]).await;
     let (_, answers) = Member::start(2, []).await;
     let client = client(&[&hangs, &answers]);
@@ -496,7 +496,7 @@ async fn unreachable_members_are_reported_within_the_deadline() {
     let dead = [closed_port(), closed_port()];
     let client = client(&[&dead[0], &dead[1]]);
     let call = client.range_with(range(), Level::Eventual.into(), within(300));
-    let error = timeout(Duration::from_secs(5), call).await.expect("does not hang").expect_err("no member");
+    let error = timeout(Duration::from_secs(5), call).await.expect("no hang").expect_err("no member");
     assert!(matches!(error, Error::Connection { maybe_committed: false, .. }), "{error:?}");
     let text = error.to_string();
     assert!(dead.iter().all(|address| text.contains(address)), "each endpoint is named: {text}");

@@ -117,7 +117,7 @@ impl Certificates {
 
 /// Returns the crypto provider. It is chosen explicitly because a program that embeds this library may link
 /// others.
-#[allow(deprecated, reason = "`aws-lc-rs` has post-quantum algorithms, but a large C library to build")]
+#[allow(deprecated, reason = "`aws-lc-rs` has post-quantum algorithms but builds a large C library")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
 }
@@ -166,10 +166,10 @@ impl<C> Reloaded<C> {
         if read != latest.read {
             match create(&self.files, self.configure, &read) {
                 Ok(config) => {
-                    tracing::info!(certificate = %self.files.cert.display(), "new connections use new TLS files");
+                    tracing::info!(certificate = %self.files.cert.display(), "reloaded the TLS files");
                     latest.config = config;
                 }
-                Err(error) => tracing::error!(error, "cannot use new TLS files: the old ones stay in use"),
+                Err(error) => tracing::error!(error, "cannot reload the TLS files; keeping the old ones"),
             }
             latest.read = read;
         }

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn databases_open_after_a_late_release_of_their_lock() {
+    fn opening_a_database_waits_for_its_lock() {
         let dir = tempfile::tempdir().unwrap();
         let state = dir.path().join("state");
         opens_after_release(&state.join("db"), || SledEngine::open(&state, 1 << 20).unwrap());

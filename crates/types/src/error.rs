@@ -11,13 +11,13 @@ use crate::{Alarm, NodeId, Revision, work};
 pub struct LeaderHint {
     /// The leader's id.
     pub id: NodeId,
-    /// The address where the leader listens for clients. May be empty.
+    /// The leader's client address. May be empty.
     pub client_addr: String,
 }
 
 /// The error type for all requests, whether they go to an embedded node or through a client.
 ///
-/// Two questions decide what a caller can do: whether it is safe to retry the request
+/// Two things determine what a caller can do: whether it is safe to retry the request
 /// ([`retryable`](Error::retryable)), and whether a failed write may still take effect
 /// ([`maybe_committed`](Error::maybe_committed)).
 ///
@@ -140,7 +140,7 @@ pub enum Error {
     LeaseExpired,
     /// The member cannot prove that its data is as fresh as requested. Try another member, or raise
     /// `max_age`.
-    #[error("too stale: this member can prove {}, the read allows {} ms", age(.have), .want.as_millis())]
+    #[error("too stale: this member can prove {}, but the read allows {} ms", age(.have), .want.as_millis())]
     TooStale {
         /// The staleness bound that the member can prove, if any.
         have: Option<Duration>,
@@ -334,13 +334,13 @@ impl Error {
 /// rest use a generic fallback.
 fn excess(what: &str, limit: u64, actual: u64) -> String {
     let (subject, unit) = match what {
-        "limits.key_bytes_max" => ("the key has", " bytes"),
-        "limits.value_bytes_max" => ("the value has", " bytes"),
-        "limits.request_bytes_max" => ("the request has", " bytes"),
+        "limits.key_bytes_max" => ("the key is", " bytes"),
+        "limits.value_bytes_max" => ("the value is", " bytes"),
+        "limits.request_bytes_max" => ("the request is", " bytes"),
         "limits.txn_ops_max" => ("the transaction has", " operations"),
         "limits.txn_depth_max" => ("the transaction is nested", " deep"),
         work::KEYS_VISITED => ("the write visits at least", " keys"),
-        work::KEYS_DELETED => ("the write deletes at least", " keys, which takes several writes"),
+        work::KEYS_DELETED => ("the write deletes at least", " keys and must be split up"),
         work::BYTES_READ => ("the write reads at least", " bytes"),
         "of a message" => ("the message has at least", " operations"),
         "of a watch without fragment" | "of a watch with prev_kv" => ("one revision has at least", " bytes"),
@@ -396,12 +396,12 @@ mod tests {
 
     /// Covers the limit names used across the workspace.
     #[test]
-    fn a_limit_of_any_name_has_a_sensible_message() {
+    fn every_limit_has_a_readable_error_message() {
         let message = |what: &str| Error::too_large(what, 64, 70).to_string();
         for (what, expected) in [
-            ("limits.key_bytes_max", "the key has 70 bytes; limits.key_bytes_max is 64"),
-            ("limits.value_bytes_max", "the value has 70 bytes; limits.value_bytes_max is 64"),
-            ("limits.request_bytes_max", "the request has 70 bytes; limits.request_bytes_max is 64"),
+            ("limits.key_bytes_max", "the key is 70 bytes; limits.key_bytes_max is 64"),
+            ("limits.value_bytes_max", "the value is 70 bytes; limits.value_bytes_max is 64"),
+            ("limits.request_bytes_max", "the request is 70 bytes; limits.request_bytes_max is 64"),
             ("limits.txn_ops_max", "the transaction has 70 operations; limits.txn_ops_max is 64"),
             ("limits.txn_depth_max", "the transaction is nested 70 deep; limits.txn_depth_max is 64"),
             (
@@ -410,7 +410,7 @@ mod tests {
             ),
             (
                 work::KEYS_DELETED,
-                "the write deletes at least 70 keys, which takes several writes; \
+                "the write deletes at least 70 keys and must be split up; \
                  the limit on keys deleted by one write is 64",
             ),
             (

@@ -108,7 +108,7 @@ mod tests {
     fn integers_that_a_double_cannot_hold_are_strings() {
         let numbers = [0, NUMBER_MAX, NUMBER_MAX + 1, u64::MAX];
         let mut text = Vec::new();
-        write(&mut text, &(numbers, u128::MAX, -1, 0.5)).expect("memory");
+        write(&mut text, &(numbers, u128::MAX, -1, 0.5)).expect("writing to a Vec cannot fail");
         let expected = r#"[[0,9007199254740991,"9007199254740992","18446744073709551615"],"340282366920938463463374607431768211455",-1,0.5]"#;
         assert_eq!(str::from_utf8(&text), Ok(expected));
         let read: (Vec<Number>, serde::de::IgnoredAny, i64, f64) =
@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn a_number_is_not_negative_and_has_only_digits() {
+    fn negative_and_malformed_numbers_are_rejected() {
         for text in ["-1", "1.5", "\"\"", "\"-1\"", "\"0x1\"", "true", "\"18446744073709551616\""] {
             let read = serde_json::from_str::<Number>(text);
             assert!(read.is_err_and(|error| error.to_string().contains("a non-negative number")), "{text}");

@@ -139,14 +139,14 @@ impl Limits {
         let parts = self.txn_ops_max.saturating_add(self.guards_max);
         if parts > MESSAGE_PARTS_MAX {
             return Err(format!(
-                "limits.txn_ops_max and limits.guards_max allow {parts} parts of a request: the sum must \
+                "limits.txn_ops_max and limits.guards_max allow {parts} parts per request: the sum must \
                  not exceed {MESSAGE_PARTS_MAX}"
             ));
         }
-        let least = self.client_bytes_min();
-        if let Some(bytes) = self.client_bytes_max.filter(|bytes| *bytes < least) {
+        let minimum = self.client_bytes_min();
+        if let Some(bytes) = self.client_bytes_max.filter(|bytes| *bytes < minimum) {
             return Err(format!(
-                "limits.client_bytes_max is {bytes}: it must be at least {least}, because one connection \
+                "limits.client_bytes_max is {bytes}: it must be at least {minimum}, because one connection \
                  gets half of it, which must hold the largest request and the largest range"
             ));
         }

@@ -35,7 +35,7 @@ pub struct NewMember {
 /// # use quorate_types as quorate;
 /// use quorate::MemberChange;
 ///
-/// // These changes move a vote from member 3 to the read replica 4.
+/// // These changes make read replica 4 a voter in place of member 3.
 /// let changes = [MemberChange::Promote(4), MemberChange::Demote(3)];
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]

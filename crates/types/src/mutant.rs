@@ -12,7 +12,7 @@ static CHOSEN: AtomicU8 = AtomicU8::new(0);
 /// A known bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
-    /// A restarted leader continues to lead in its old term, although it may have lost the unsynced tail of
+    /// A restarted leader remains the leader in its old term, although it may have lost the unsynced tail of
     /// its log.
     LeaderRestored,
     /// A restarted voter votes immediately, although it may have promised a lease to the leader before the

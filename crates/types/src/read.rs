@@ -228,7 +228,7 @@ impl FromStr for Route {
 /// # use quorate_types as quorate;
 /// use quorate::{Consistency, Level, Route};
 ///
-/// // A large export does not need to load the leader.
+/// // A large export need not put load on the leader.
 /// let export = Consistency { level: Level::Eventual, route: Route::Follower };
 /// assert_eq!(Consistency::from(Level::Lease).route, Route::Any);
 /// ```

@@ -75,7 +75,7 @@ pub struct WatchEvent {
 ///
 /// fn resume_at(update: &WatchUpdate) -> Option<Revision> {
 ///     match update {
-///         // Events of earlier revisions may still follow.
+///         // Events from earlier revisions may still follow.
 ///         WatchUpdate::Created(_) => None,
 ///         WatchUpdate::Events { header, .. } | WatchUpdate::Progress(header) => Some(header.revision + 1),
 ///     }
@@ -85,7 +85,7 @@ pub struct WatchEvent {
 pub enum WatchUpdate {
     /// The watch has started. Only events after `header.revision` follow.
     Created(Header),
-    /// All matching events of one revision, in order.
+    /// All matching events in one revision, in order.
     Events {
         /// The member that sent the events, and their revision.
         header: Header,

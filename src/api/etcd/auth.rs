@@ -10,7 +10,7 @@ use super::{
     pb,
 };
 
-/// Implements the service. It refuses the listed calls, like an etcd without authentication.
+/// Implements the service. It refuses the listed calls, as etcd does with authentication disabled.
 macro_rules! auth {
     ($($method:ident: $request:ident => $response:ident),* $(,)?) => {
         #[tonic::async_trait]

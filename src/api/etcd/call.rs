@@ -45,10 +45,10 @@ pub struct Call {
 impl Call {
     /// Splits a request into the call and its message. Fails if the metadata is invalid.
     pub fn begin<T>(request: Request<T>) -> Result<(Call, T), Status> {
-        let asked = Asked::parse(request.metadata());
+        let requested = CallMetadata::parse(request.metadata());
         let (context, message) = RpcContext::split(request)?;
-        match asked {
-            Ok(Asked { consistency, session, opens_session, guards }) => {
+        match requested {
+            Ok(CallMetadata { consistency, session, opens_session, guards }) => {
                 Ok((Call { context, consistency, session, opens_session, guards }, message))
             }
             Err(why) => Err(status(&context, Error::Invalid(why).into())),
@@ -72,13 +72,13 @@ impl Call {
         Ok(CallOptions { session: self.session, guards: self.guards.clone(), ..options })
     }
 
-    /// Returns this call without its session, for a second write. A sequence number covers only one.
+    /// Returns this call without its session, for a second write. Each sequence number covers one write.
     pub fn without_session(&self) -> Call {
         Call { session: None, ..self.clone() }
     }
 
     /// Awaits `work` that depends on other clients. Only the client's own deadline limits the wait.
-    pub async fn patiently<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, EtcdError> {
+    pub async fn wait_on<T>(&self, work: impl Future<Output = Result<T, Error>>) -> Result<T, EtcdError> {
         match self.context.own_deadline() {
             Some(end) => timeout_at(end, work).await.map_err(|_| DEADLINE)?,
             None => work.await,
@@ -104,11 +104,12 @@ impl Call {
 /// Converts an error into a status. The metadata carries Quorate's error reason and says whether a
 /// write may still be applied.
 fn status(context: &RpcContext, error: EtcdError) -> Status {
-    let is_over = |end: Instant| end <= Instant::now();
+    let has_passed = |end: Instant| end <= Instant::now();
     let EtcdError { code, text, cause } = match &error.cause {
         // The client's own timer is about to report the same error.
         Some(cause)
-            if matches!(**cause, Error::Deadline { .. }) && context.own_deadline().is_some_and(is_over) =>
+            if matches!(**cause, Error::Deadline { .. })
+                && context.own_deadline().is_some_and(has_passed) =>
         {
             EtcdError { cause: error.cause, ..DEADLINE }
         }
@@ -118,7 +119,7 @@ fn status(context: &RpcContext, error: EtcdError) -> Status {
     if let Some(error) = cause {
         context.log(&error);
         let metadata = status.metadata_mut();
-        metadata.insert("quorate-reason", error.reason().parse().expect("a name in ASCII"));
+        metadata.insert("quorate-reason", error.reason().parse().expect("error reasons are ASCII"));
         if error.maybe_committed() {
             metadata.insert("quorate-maybe-committed", "true".parse().expect("ASCII"));
         }
@@ -155,19 +156,19 @@ fn from_static(value: &'static str) -> AsciiMetadataValue {
 
 /// The options in the metadata of a call.
 #[derive(Debug, Default, PartialEq)]
-struct Asked {
+struct CallMetadata {
     consistency: Option<Consistency>,
     session: Option<SessionSeq>,
     opens_session: bool,
     guards: Vec<Guard>,
 }
 
-impl Asked {
-    fn parse(metadata: &MetadataMap) -> Result<Asked, String> {
+impl CallMetadata {
+    fn parse(metadata: &MetadataMap) -> Result<CallMetadata, String> {
         let text = |name: &str| {
             let Some(value) = metadata.get(name) else { return Ok(None) };
             if metadata.get_all(name).iter().count() > 1 {
-                return Err(format!("{name} is given more than once"));
+                return Err(format!("{name} was specified more than once"));
             }
             value.to_str().map(Some).map_err(|_| format!("{name} is not ASCII"))
         };
@@ -175,11 +176,11 @@ impl Asked {
             let bytes = value.to_bytes().map_err(|_| format!("{GUARD} is not base64"))?;
             guard(&bytes).ok_or_else(|| format!("{GUARD} must be a fencing token, a colon and a key"))
         };
-        let asked_session = text(SESSION)?;
-        let opens_session = asked_session == Some("open");
-        Ok(Asked {
+        let session_text = text(SESSION)?;
+        let opens_session = session_text == Some("open");
+        Ok(CallMetadata {
             consistency: text(CONSISTENCY)?.map(consistency).transpose()?,
-            session: asked_session.filter(|_| !opens_session).map(session).transpose()?,
+            session: session_text.filter(|_| !opens_session).map(session).transpose()?,
             opens_session,
             guards: metadata.get_all_bin(GUARD).iter().map(guard).collect::<Result<_, _>>()?,
         })
@@ -242,29 +243,29 @@ fn guard(bytes: &Bytes) -> Option<Guard> {
 mod tests {
     use super::*;
 
-    fn parse(metadata: &[(&'static str, &str)]) -> Result<Asked, String> {
+    fn parse(metadata: &[(&'static str, &str)]) -> Result<CallMetadata, String> {
         let mut map = MetadataMap::new();
         for (name, value) in metadata {
             map.append(*name, value.parse().expect("ASCII"));
         }
-        Asked::parse(&map)
+        CallMetadata::parse(&map)
     }
 
     #[test]
     fn metadata_selects_the_level_the_session_and_the_guards() {
-        let asked = parse(&[(CONSISTENCY, "bounded; max-age=500ms; route=follower")]).expect("valid");
+        let requested = parse(&[(CONSISTENCY, "bounded; max-age=500ms; route=follower")]).expect("valid");
         let level = Level::Bounded { max_age: Duration::from_millis(500) };
         let consistency = Consistency { level, route: quorate_types::Route::Follower };
-        assert_eq!(asked.consistency, Some(consistency));
-        let asked = parse(&[(SESSION, "7; seq=5; ack-below=3")]).expect("valid");
-        assert_eq!(asked.session, Some(SessionSeq { id: 7, seq: 5, ack_below: 3 }));
+        assert_eq!(requested.consistency, Some(consistency));
+        let requested = parse(&[(SESSION, "7; seq=5; ack-below=3")]).expect("valid");
+        assert_eq!(requested.session, Some(SessionSeq { id: 7, seq: 5, ack_below: 3 }));
         let expected = Guard { owner_key: "a:b".into(), fencing_token: 12 };
         assert_eq!(guard(&"12:a:b".into()), Some(expected));
-        assert_eq!(parse(&[]), Ok(Asked::default()));
+        assert_eq!(parse(&[]), Ok(CallMetadata::default()));
     }
 
     #[test]
-    fn metadata_that_cannot_be_read_is_refused() {
+    fn malformed_metadata_is_refused() {
         for value in ["fast", "bounded", "bounded; max-age=soon", "eventual; max-age=1s", "log; route=0"] {
             assert!(parse(&[(CONSISTENCY, value)]).is_err(), "{value}");
         }

@@ -18,10 +18,10 @@ impl Etcd {
         if is_linearizable {
             self.catch_up(call, call.options()?).await?;
         }
-        Ok(self.listed(self.node.members()))
+        Ok(self.to_etcd(self.node.members()))
     }
 
-    fn listed(&self, members: Vec<v1::Member>) -> Vec<pb::Member> {
+    fn to_etcd(&self, members: Vec<v1::Member>) -> Vec<pb::Member> {
         let scheme = |has_tls| if has_tls { "https" } else { "http" };
         let config = self.node.config();
         let clients = scheme(config.client_tls().is_some());
@@ -46,7 +46,7 @@ impl Etcd {
         let changed = self.node(call).change_members(change, false, call.options()?).await?;
         // The revision is 0, as in etcd: the members are not part of the store.
         let header = Some(pb::ResponseHeader { revision: 0, ..self.header() });
-        Ok(Changed { header, id: self.member_id(changed.id), members: self.listed(changed.members) })
+        Ok(Changed { header, id: self.member_id(changed.id), members: self.to_etcd(changed.members) })
     }
 
     /// Extracts the address from a member's single peer URL. Fails if the address is already in use.

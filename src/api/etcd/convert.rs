@@ -49,11 +49,11 @@ pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
     check_key(&request.key)?;
     let order = SortOrder::try_from(request.sort_order).map_err(|_| SORT_OPTION)?;
     let target = SortTarget::try_from(request.sort_target).map_err(|_| SORT_OPTION)?;
-    let not_negative = |number: i64| number.max(0) as u64;
+    let non_negative = |number: i64| number.max(0) as u64;
     let mut range = Range {
         keys: key_range(request.key, request.range_end),
-        revision: not_negative(request.revision),
-        limit: not_negative(request.limit),
+        revision: non_negative(request.revision),
+        limit: non_negative(request.limit),
         sort_by: match target {
             SortTarget::Key => SortBy::Key,
             SortTarget::Version => SortBy::Version,
@@ -64,10 +64,10 @@ pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
         descending: order == SortOrder::Descend,
         keys_only: request.keys_only,
         count_only: request.count_only,
-        min_mod_revision: not_negative(request.min_mod_revision),
-        max_mod_revision: not_negative(request.max_mod_revision),
-        min_create_revision: not_negative(request.min_create_revision),
-        max_create_revision: not_negative(request.max_create_revision),
+        min_mod_revision: non_negative(request.min_mod_revision),
+        max_mod_revision: non_negative(request.max_mod_revision),
+        min_create_revision: non_negative(request.min_create_revision),
+        max_create_revision: non_negative(request.max_create_revision),
     };
     if request.max_mod_revision < 0 || request.max_create_revision < 0 {
         // No pair has such a revision.

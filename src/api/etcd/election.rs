@@ -27,7 +27,7 @@ use crate::node::Node;
 impl Etcd {
     /// Waits until the candidate is elected, the client's own deadline passes, or the client cancels the
     /// call. As in etcd, the response carries the header of the write that enqueued the candidate.
-    async fn run_for_leader(
+    async fn run_campaign(
         &self,
         request: CampaignRequest,
         call: &Call,
@@ -40,7 +40,7 @@ impl Etcd {
         if entry.old_value.as_ref().is_some_and(|old| *old != value) {
             self.set_value(&leader, value, &call.without_session()).await?;
         }
-        call.patiently(entry.wait()).await?;
+        call.wait_on(entry.wait()).await?;
         let response = CampaignResponse { header: Some(header(&entry.header)), leader: Some(leader) };
         let mut response = Response::new(response);
         response.metadata_mut().insert(FENCING_TOKEN, entry.created.into());
@@ -53,7 +53,7 @@ impl Etcd {
         if answer.result.succeeded { Ok(answer.header) } else { Err(ELECTION_LOST) }
     }
 
-    /// Runs an operation only if the leader's entry still exists.
+    /// Runs the operation only if the leader's entry still exists.
     async fn if_leader(
         &self,
         leader: &LeaderKey,
@@ -139,7 +139,7 @@ impl v3electionpb::election_server::Election for Etcd {
 
     async fn campaign(&self, request: Request<CampaignRequest>) -> Reply<CampaignResponse> {
         let (call, request) = Call::begin(request)?;
-        call.respond(self.run_for_leader(request, &call).await.map_err(EtcdError::unknown))
+        call.respond(self.run_campaign(request, &call).await.map_err(EtcdError::unknown))
     }
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> Reply<ProclaimResponse> {

@@ -43,7 +43,7 @@ const FORMAT_FACTOR: usize = 4;
 const RENAMED: [(&str, &str); 1] = [("authorization", "token")];
 
 /// Headers that are forwarded unchanged, in addition to those that start with [`OWN`].
-const PASSED_ON: [&str; 2] = ["grpc-timeout", "x-request-id"];
+const FORWARDED: [&str; 2] = ["grpc-timeout", "x-request-id"];
 
 /// The prefix of Quorate's own metadata, which is forwarded in both directions.
 const OWN: &str = "quorate-";
@@ -82,7 +82,7 @@ where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
     let memory = head.extensions.get::<Arc<CallMemory>>().cloned();
-    let memory = memory.ok_or_else(|| Status::internal("the gateway runs without its transport"))?;
+    let memory = memory.ok_or_else(|| Status::internal("the request has no memory budget"))?;
     let requests = stream::iter(parse(&memory, method.clone(), body).await?);
     let mut extensions = Extensions::default();
     extensions.insert(memory.clone());
@@ -95,7 +95,7 @@ where
     let mut response = if method.is_server_streaming() {
         respond(StatusCode::OK, lines(memory, method.output(), messages))
     } else {
-        let message = messages.message().await?.ok_or_else(|| Status::unknown("there is no answer"))?;
+        let message = messages.message().await?.ok_or_else(|| Status::unknown("missing response"))?;
         let text = format(memory, method.output(), message).await?;
         respond(StatusCode::OK, Body::new(text))
     };
@@ -104,7 +104,7 @@ where
 }
 
 /// Runs `work` inline for a small message, or on a blocking thread for a large one. `bytes` are charged to
-/// the memory budget until the work ends, even if the client has left.
+/// the memory budget until the work ends, even if the client has disconnected.
 async fn translate<T: Send + 'static>(
     memory: Arc<CallMemory>,
     bytes: usize,
@@ -168,15 +168,15 @@ async fn read(head: &Parts, mut body: Body) -> Result<Bytes, Status> {
 }
 
 fn metadata(headers: &HeaderMap) -> MetadataMap {
-    let passed_on = headers.iter().filter_map(|(name, value)| {
+    let forwarded = headers.iter().filter_map(|(name, value)| {
         let renamed = RENAMED.iter().find(|(from, _)| name == from);
-        let is_passed_on = PASSED_ON.iter().any(|passed| name == passed) || name.as_str().starts_with(OWN);
+        let is_forwarded = FORWARDED.iter().any(|passed| name == passed) || name.as_str().starts_with(OWN);
         match renamed {
             Some((_, to)) => Some((HeaderName::from_static(to), value.clone())),
-            None => is_passed_on.then(|| (name.clone(), value.clone())),
+            None => is_forwarded.then(|| (name.clone(), value.clone())),
         }
     });
-    MetadataMap::from_headers(passed_on.collect())
+    MetadataMap::from_headers(forwarded.collect())
 }
 
 /// Formats each message of a stream as a line. An error, if any, becomes the last line.

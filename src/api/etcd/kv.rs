@@ -27,7 +27,7 @@ const REQUEST_BYTES_MAX: usize = 1536 << 10;
 /// The maximum total size of the pairs in a response. etcd has no limit, so its clients might ignore `more`.
 const RANGE_BYTES_MAX: usize = 16 << 20;
 
-/// The maximum number of pairs in an answer. Each takes memory, however small it is.
+/// The maximum number of pairs in a response. Each takes memory, however small it is.
 const RANGE_PAIRS_MAX: usize = 250_000;
 
 impl Etcd {
@@ -37,18 +37,18 @@ impl Etcd {
         call: &Call,
     ) -> Result<Response<pb::RangeResponse>, EtcdError> {
         let consistency = call.consistency(request.serializable);
-        let asked = convert::range(request)?;
-        let mut range = asked.to_read();
+        let query = convert::range(request)?;
+        let mut range = query.to_read();
         let is_empty = range.keys.is_empty();
         if is_empty {
             // Any key will do: only the header matters, and whether the revision can be read.
             range = Range { keys: KeyRange::key("\0"), count_only: true, ..range };
         }
         let mut answer = self.node(call).range_with(range.clone(), consistency, call.options()?).await?;
-        if is_cut(&answer.result, &range) {
+        if is_truncated(&answer.result, &range) {
             answer = self.read_more(&range, answer, call).await?;
         }
-        answer.result = asked.answer(answer.result);
+        answer.result = query.answer(answer.result);
         if range.has_revision_bounds() {
             answer.result.count = self.count(&range, &answer, call).await?;
         }
@@ -84,7 +84,7 @@ impl Etcd {
         let read = read.await;
         memory.release(RANGE_BYTES_MAX);
         let RangeAnswer { result, .. } = read?;
-        if range.limit == 0 && is_cut(&result, &range) {
+        if range.limit == 0 && is_truncated(&result, &range) {
             let (what, limit, actual) = match result.kvs.len() {
                 RANGE_PAIRS_MAX => {
                     ("of pairs in a range without a limit", RANGE_PAIRS_MAX, result.count as usize)
@@ -173,8 +173,8 @@ impl Etcd {
         convert::check_put(&put)?;
         check_size(&put)?;
         let WriteAnswer { header: at, result: prev_kv, write } = if put.ignore_value || put.ignore_lease {
-            let answer = self.keep(put, call).await?;
-            answer_of(
+            let answer = self.amend(put, call).await?;
+            only_result(
                 answer,
                 |result| if let OpResult::Put(prev_kv) = result { Some(prev_kv) } else { None },
             )?
@@ -188,9 +188,9 @@ impl Etcd {
 
     /// Puts a key, but keeps its value or its lease. If both the key and the new lease are missing,
     /// the lease error takes precedence, as in etcd.
-    async fn keep(&self, put: pb::PutRequest, call: &Call) -> Result<WriteAnswer<Vec<OpResult>>, Error> {
+    async fn amend(&self, put: pb::PutRequest, call: &Call) -> Result<WriteAnswer<Vec<OpResult>>, Error> {
         let lease = put.lease as u64;
-        let answer = self.run(EtcdOp::Put(txn::keeping(put)), call).await;
+        let answer = self.run(EtcdOp::Put(txn::etcd_put(put)), call).await;
         if lease != 0 && matches!(answer, Err(Error::KeyNotFound(_))) {
             self.node(call).time_to_live(lease, None, call.options()?).await?;
         }
@@ -205,7 +205,7 @@ impl Etcd {
         let delete = convert::delete(request)?;
         let WriteAnswer { header: at, result, write } = if delete.keys.is_empty() {
             let answer = self.run(EtcdOp::Delete(delete), call).await?;
-            answer_of(
+            only_result(
                 answer,
                 |result| if let OpResult::Delete(result) = result { Some(result) } else { None },
             )?
@@ -255,12 +255,12 @@ impl Etcd {
 }
 
 /// Returns whether a result was truncated by the member's limit rather than the client's.
-fn is_cut(result: &RangeResult, range: &Range) -> bool {
+fn is_truncated(result: &RangeResult, range: &Range) -> bool {
     result.more && (range.limit == 0 || (result.kvs.len() as u64) < range.limit)
 }
 
 /// Extracts the result of the only operation of a transaction.
-fn answer_of<T>(
+fn only_result<T>(
     answer: WriteAnswer<Vec<OpResult>>,
     extract: impl FnOnce(OpResult) -> Option<T>,
 ) -> Result<WriteAnswer<T>, Error> {
@@ -282,7 +282,7 @@ fn bytes(kvs: &[KeyValue]) -> usize {
 /// Checks that the response to a write fits in the memory budget. If it does not, the client gets
 /// an unknown-outcome error.
 fn check_written(call: &Call, bytes: usize) -> Result<(), Error> {
-    let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped, {error}"));
+    let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped: {error}"));
     check_answer(&call.context, bytes).map_err(lost)
 }
 

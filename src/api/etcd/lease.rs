@@ -30,8 +30,8 @@ impl Etcd {
         if request.ttl > TTL_MAX_S {
             return Err(TTL_TOO_LARGE);
         }
-        let asked = Duration::from_secs(request.ttl.max(TTL_MIN_S) as u64);
-        let ttl = asked.max(self.node.limits().lease_ttl_min);
+        let requested = Duration::from_secs(request.ttl.max(TTL_MIN_S) as u64);
+        let ttl = requested.max(self.node.limits().lease_ttl_min);
         let grant = Grant { id: request.id as u64, ttl, session: call.opens_session };
         let answer = self.node(call).etcd_grant(grant, call.write_options()?).await?;
         Ok(pb::LeaseGrantResponse {
@@ -118,7 +118,7 @@ impl Etcd {
     }
 }
 
-/// Returns the memory that a list of keys takes.
+/// Returns the memory used by a list of keys.
 fn keys_bytes(keys: &[Bytes]) -> usize {
     size_of_val(keys) + keys.iter().map(Bytes::len).sum::<usize>()
 }

@@ -271,11 +271,11 @@ mod tests {
         abandoned.deletion().await;
         assert_eq!(other.blocker().await.unwrap().1.as_ref(), Some(&abandoned.key));
         other.deletion().await;
-        assert_eq!(other.blocker().await, Err(Error::LeaseNotFound(other.lease)), "a waiter leaves");
+        assert_eq!(other.blocker().await, Err(Error::LeaseNotFound(other.lease)), "the waiter left");
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_deletion_outlasts_overload_but_not_the_member() {
+    async fn a_deletion_is_retried_on_overload_but_not_on_shutdown() {
         let overloaded = Error::Overloaded { what: "writes".into(), limit: 1, retry_after: RETRY_PAUSE };
         for last in [Ok(()), Err(Error::ShuttingDown)] {
             let mut answers = std::iter::repeat_n(Err(overloaded.clone()), 50).chain([last.clone()]);

@@ -45,7 +45,7 @@ fn op(op: pb::RequestOp, ops_max: usize) -> Result<EtcdOp, EtcdError> {
         Request::RequestRange(range) => EtcdOp::Range(convert::range(range)?),
         Request::RequestPut(put) => {
             convert::check_put(&put)?;
-            EtcdOp::Put(keeping(put))
+            EtcdOp::Put(etcd_put(put))
         }
         Request::RequestDeleteRange(delete) => EtcdOp::Delete(convert::delete(delete)?),
         Request::RequestTxn(nested) => EtcdOp::Txn(unchecked(nested, ops_max)?),
@@ -53,7 +53,7 @@ fn op(op: pb::RequestOp, ops_max: usize) -> Result<EtcdOp, EtcdError> {
 }
 
 /// Converts a put that may keep the value or the lease of its key.
-pub fn keeping(put: pb::PutRequest) -> EtcdPut {
+pub fn etcd_put(put: pb::PutRequest) -> EtcdPut {
     EtcdPut { keep_value: put.ignore_value, keep_lease: put.ignore_lease, put: convert::put(put) }
 }
 
@@ -244,14 +244,14 @@ mod tests {
 
     /// Clients may rely on what etcd accepts, even where its check has gaps.
     #[test]
-    fn gaps_of_etcds_check_are_kept() {
+    fn gaps_in_etcds_duplicate_key_check_are_preserved() {
         assert_eq!(check(vec![delete("a", "\0"), put("b")]), Ok(()));
         let put_then_delete = vec![nest(vec![put("a")], vec![]), nest(vec![delete("a", "")], vec![])];
         assert_eq!(check(put_then_delete), Ok(()));
     }
 
     #[test]
-    fn a_nested_transaction_may_use_what_the_longest_list_leaves() {
+    fn a_nested_transaction_gets_the_remaining_op_budget() {
         let many = |count| vec![put("a"); count];
         assert_eq!(check(many(129)), Err(TOO_MANY_OPS));
         let one_of = |count| vec![nest(vec![delete("a", ""); count], vec![])];
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn every_stored_number_is_above_a_negative_one() {
+    fn every_stored_number_exceeds_a_negative_operand() {
         let operator = |operator| with_number(operator, -1, CompareTarget::Version);
         assert_eq!(operator(Operator::Greater), (Operator::NotEqual, CompareTarget::Version(u64::MAX)));
         assert_eq!(operator(Operator::Equal), (Operator::Less, CompareTarget::Version(0)));

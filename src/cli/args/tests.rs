@@ -105,7 +105,7 @@ fn a_mistyped_command_gets_a_suggestion() {
 }
 
 #[test]
-fn member_list_equals_members() {
+fn member_list_is_an_alias_for_members() {
     let cli = parse("quorate member list").expect("parses");
     assert!(matches!(cli.command, Command::Member(MemberCommand::List)));
 }

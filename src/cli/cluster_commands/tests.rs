@@ -39,8 +39,8 @@ fn an_unreachable_endpoint_has_a_row_and_an_error_line() {
         status_table(&answers).lines().any(|line| line.starts_with("c:1") && line.contains("connection"))
     );
     let mut out = Vec::new();
-    print_errors(&mut out, &answers).expect("memory");
-    assert_eq!(out, b"cannot reach c:1: refused\n", "named once");
+    print_errors(&mut out, &answers).expect("writing to a Vec cannot fail");
+    assert_eq!(out, b"cannot reach c:1: refused\n", "the endpoint is named only once");
 }
 
 #[test]
@@ -70,7 +70,7 @@ fn the_error_names_all_unreachable_endpoints_and_the_reason_once() {
 }
 
 #[test]
-fn endpoints_of_two_clusters_are_a_failure() {
+fn endpoints_from_different_clusters_are_rejected() {
     let foreign = Error::WrongCluster("b:1 belongs to cluster 8, others asked to 7".into());
     let answers = vec![("a:1".to_owned(), Ok(())), ("b:1".to_owned(), Err(foreign))];
     let failure = require_one(answers).expect_err("two clusters");

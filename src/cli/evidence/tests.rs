@@ -22,7 +22,7 @@ fn evidence() -> Evidence {
 }
 
 #[test]
-fn a_linearizable_read_is_one_sentence() {
+fn a_linearizable_read_is_described_in_one_sentence() {
     let expected = "linearizable via read_index by member 2 (follower), leader 1, read index 40, \
                     staleness <= 0 ms, leader contact 12 ms ago, waited quorum 1.2 ms apply 100 µs";
     assert_eq!(describe_read(&evidence()), expected);

@@ -117,7 +117,7 @@ impl<'a> Leases<'a> {
         match self.target.keep_alive(lease, CallOptions::default()).await {
             Err(Error::LeaseNotFound(_)) => Err(Failure::new(
                 3,
-                format!("lease {lease} has ended in Quorate: run the import again to restore its keys"),
+                format!("lease {lease} is gone from Quorate: run the import again to restore its keys"),
             )),
             // Other errors are tolerated, because the next renewal is due before the lease expires.
             _ => Ok(()),

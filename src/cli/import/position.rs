@@ -25,7 +25,7 @@ pub struct Position {
 }
 
 impl Position {
-    /// Reads the position that an earlier run has reached.
+    /// Reads the position saved by an earlier run.
     pub async fn load(target: &Client, cluster: ClusterId) -> Result<Position, Error> {
         let range = Range::new(KeyRange::key(key(cluster)));
         let answer = target.range_with(range, Level::Linearizable.into(), CallOptions::default()).await?;
@@ -43,6 +43,6 @@ impl Position {
     }
 
     pub fn encode(&self) -> Bytes {
-        serde_json::to_vec(self).expect("a position can be written as JSON").into()
+        serde_json::to_vec(self).expect("serializing a position cannot fail").into()
     }
 }

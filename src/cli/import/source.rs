@@ -83,15 +83,15 @@ impl Source {
     }
 
     pub async fn cluster_id(&self) -> Result<ClusterId, Error> {
-        Ok(self.first_key().await?.cluster_id)
+        Ok(self.read_header().await?.cluster_id)
     }
 
     /// Returns the latest revision.
     pub async fn revision(&self) -> Result<u64, Error> {
-        Ok(self.first_key().await?.revision as u64)
+        Ok(self.read_header().await?.revision as u64)
     }
 
-    async fn first_key(&self) -> Result<pb::ResponseHeader, Error> {
+    async fn read_header(&self) -> Result<pb::ResponseHeader, Error> {
         let request = pb::RangeRequest { key: "\0".into(), count_only: true, ..Default::default() };
         let answer: pb::RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
         Ok(answer.header.unwrap_or_default())
@@ -124,7 +124,7 @@ impl Source {
 
     /// Reads the keys now attached to a lease, as of `revision`. Omits keys that were not attached
     /// to it then.
-    pub async fn pairs_of(&self, lease: LeaseId, revision: u64) -> Result<Vec<Put>, Error> {
+    pub async fn leased_pairs(&self, lease: LeaseId, revision: u64) -> Result<Vec<Put>, Error> {
         let mut puts = Vec::new();
         for key in self.lease(lease, true).await?.keys {
             let request = pb::RangeRequest { key, revision: revision as i64, ..Default::default() };
@@ -233,7 +233,7 @@ fn failed(endpoints: &str, status: &Status) -> Error {
 
 fn cancelled(response: &pb::WatchResponse, requested: u64) -> Error {
     match response.compact_revision {
-        0 => Error::NotReady(format!("etcd has cancelled the watch: {}", response.cancel_reason)),
+        0 => Error::NotReady(format!("etcd cancelled the watch: {}", response.cancel_reason)),
         compacted => Error::Compacted { requested, compacted: compacted as u64 },
     }
 }

@@ -96,14 +96,14 @@ pub struct BenchArgs {
 fn parse_value_size(text: &str) -> Result<usize, String> {
     match byte_size::parse(text)? {
         bytes if bytes <= 64 << 20 => Ok(bytes),
-        bytes => Err(format!("{bytes} bytes exceed the maximum of 64MiB")),
+        bytes => Err(format!("{bytes} bytes exceeds the maximum of 64MiB")),
     }
 }
 
 impl BenchArgs {
     fn options(&self, global: &GlobalArgs) -> Result<Options, Failure> {
         let (workload, etcd) = (self.workload, !self.etcd.is_empty());
-        if etcd && global.endpoints_typed {
+        if etcd && global.endpoints_explicit {
             return Err(Failure::usage("--etcd and --endpoints cannot be combined"));
         }
         if self.against_noop && !workload.is_single_key() {
@@ -169,7 +169,7 @@ pub(super) async fn bench(
     Ok(success_if(report.ops > 0))
 }
 
-/// Creates the file for `--html` before the run, so that a wrong path fails immediately.
+/// Creates the file for `--html` before the run, so that a bad path fails immediately.
 fn create_page(path: &PathBuf) -> Result<fs::File, Failure> {
     fs::File::create(path)
         .map_err(|error| Failure::usage(format!("cannot write {}: {error}", path.display())))

@@ -29,7 +29,7 @@ pub struct CheckArgs {
     /// The history to check; -: read it from standard input.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
-    /// Format of the history [default: recognized by its first bytes]
+    /// Format of the history [default: detected from its first bytes]
     #[arg(long, value_enum, value_name = "FORM")]
     pub format: Option<Format>,
     /// Data model of the history: kv, register, cas-register, list-append, set or lock [default:

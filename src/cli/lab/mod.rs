@@ -1,4 +1,4 @@
-//! The subcommands that test and measure a cluster. A build without the feature `lab` leaves them out.
+//! The subcommands that test and measure a cluster. A build without the `lab` feature leaves them out.
 
 mod bench;
 mod check;
@@ -65,7 +65,7 @@ history.jsonl (for `quorate check`), report.html, summary.json, and the log of e
 Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 inconclusive (the checker did \
 not finish, or there was too little traffic), 3 the run failed.
 
-Nemeses (--nemesis, comma-separated; all: every one but clock-beyond):
+Nemeses (--nemesis, comma-separated; all: everything except clock-beyond):
   kill kill-all restart rolling-restart pause partition one-way slow drop reset client clock
   disk-full corrupt compact hostile members
   clock-beyond exceeds the clock drift that leases assume; its violations are excused
@@ -81,8 +81,8 @@ Examples:
   quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 --duration 5m --out theirs";
 
 const BENCH: &str = "\
-Clients run for --warmup, then for --duration, which is measured. Workloads that read first write \
-their keys. Without --rate each client starts an operation when its last one has ended. --route \
+Clients run for --warmup, then for --duration, which is measured. Read workloads first write \
+their keys. Without --rate each client starts an operation when its previous one completes. --route \
 any spreads get and scan over the members; writes go to the leader. --timeout applies to each \
 operation. Failed operations are counted by kind, and their client pauses for 10 ms. The keys \
 (bench/…) stay in the store; leases expire after two minutes.
@@ -105,7 +105,7 @@ Examples:
 const CHECK: &str = "\
 Reads a history (docs/history-format.md) and runs one checker per tier:
   t0  every value that was read had been written
-  t1  the order by revision explains every answer and respects real time
+  t1  revision order explains every answer and respects real time
   t2  each key is linearizable, judging by its values alone
   t3  transactions over lists show no isolation anomaly
   t4  watches, leases, locks and elections keep their guarantees

@@ -91,7 +91,7 @@ const OPERATIONS_MAX: u64 = 20_000_000;
 impl TortureArgs {
     fn options(&self, global: &GlobalArgs) -> Result<Options, Failure> {
         let program = env::current_exe().map_err(Failure::usage)?;
-        let endpoints = if global.endpoints_typed { global.endpoints.clone() } else { Vec::new() };
+        let endpoints = if global.endpoints_explicit { global.endpoints.clone() } else { Vec::new() };
         let parts = parse_names(&self.workload, &Part::ALL)?;
         if parts.is_empty() {
             return Err(Failure::usage("--workload selects nothing"));
@@ -187,7 +187,7 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats) -> String {
         Phase::Checking => "checking",
     };
     let leader = match live.leader {
-        Some((leader @ 1.., term)) => format!("n{leader} leads in term {term}"),
+        Some((leader @ 1.., term)) => format!("n{leader} is the leader in term {term}"),
         _ => "no leader".to_owned(),
     };
     let LiveStats { ok, failed, unknown, stale, faults, landed, .. } = live;

@@ -1,4 +1,4 @@
-//! JSON objects of the key-value and cluster commands. Scripts rely on the names, types and
+//! JSON objects for the key-value and cluster commands. Scripts rely on the names, types and
 //! meanings of their fields. Integers above 2^53 are strings of digits; a key or value that is not
 //! UTF-8 is `key_base64` or `value_base64`; an unknown value is `null`.
 
@@ -372,7 +372,7 @@ impl LagObject {
     }
 }
 
-/// An element of the list `members`.
+/// An element of the `members` list.
 #[derive(Serialize)]
 pub(in crate::cli) struct MemberObject {
     id: NodeId,

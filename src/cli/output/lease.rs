@@ -1,4 +1,4 @@
-//! JSON objects of the lease commands. Times are whole milliseconds.
+//! JSON objects for the lease commands. Times are whole milliseconds.
 
 use quorate_types::{LeaseInfo, LeaseSummary};
 use serde::Serialize;
@@ -45,7 +45,7 @@ impl From<LeaseInfo> for LeaseObject {
     }
 }
 
-/// An element of the list `leases`.
+/// An element of the `leases` list.
 #[derive(Serialize)]
 pub(in crate::cli) struct LeaseSummaryObject {
     id: u64,

@@ -1,4 +1,4 @@
-//! JSON objects of locks and elections.
+//! JSON objects for locks and elections.
 
 use quorate_types::{ElectionLeader, LeaseId, LockEntry, LockMode};
 use serde::Serialize;
@@ -22,7 +22,7 @@ pub(in crate::cli) struct LockQueueObject {
     pub more: bool,
 }
 
-/// A holder or waiter: an element of the list `places` of `lock inspect`, in queue order.
+/// A holder or waiter: an element of the `places` list in `lock inspect`, in queue order.
 #[derive(Serialize)]
 pub(in crate::cli) struct LockEntryObject {
     holds: bool,

@@ -10,7 +10,7 @@ use super::{table::render, *};
 
 fn text(value: &impl Serialize) -> String {
     let mut out = Vec::new();
-    json(&mut out, value).expect("memory");
+    json(&mut out, value).expect("writing to a Vec cannot fail");
     String::from_utf8(out).expect("UTF-8")
 }
 
@@ -98,7 +98,7 @@ fn writes_have_the_log_index_in_the_header() {
 }
 
 #[test]
-fn transaction_results_are_named_like_the_operations() {
+fn transaction_results_are_named_after_their_operations() {
     let nested = TxnResult { succeeded: false, results: vec![OpResult::Range(RangeResult::default())] };
     let results = vec![OpResult::Put(None), OpResult::Delete(DeleteResult::default()), OpResult::Txn(nested)];
     let answer = written(TxnResult { succeeded: true, results });
@@ -191,7 +191,7 @@ fn cells_are_short_and_fit_on_one_line() {
 #[test]
 fn pairs_are_raw_bytes_in_simple_output() {
     let mut out = Vec::new();
-    pairs(&mut out, &[pair(b"k", b"\xff\x00")], false).expect("memory");
-    pairs(&mut out, &[pair(b"k", b"")], true).expect("memory");
+    pairs(&mut out, &[pair(b"k", b"\xff\x00")], false).expect("writing to a Vec cannot fail");
+    pairs(&mut out, &[pair(b"k", b"")], true).expect("writing to a Vec cannot fail");
     assert_eq!(out, b"k\t\xff\x00\nk\n");
 }

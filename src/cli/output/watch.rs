@@ -1,4 +1,4 @@
-//! JSON objects of `watch`, one per line.
+//! JSON objects for `watch`, one per line.
 
 use quorate_types::{Revision, WatchEvent};
 use serde::Serialize;

@@ -30,7 +30,7 @@ fn options_override_the_file_which_overrides_the_defaults() {
     let path = file.path().to_str().expect("UTF-8");
     let config = load(&["--config", path, "--heartbeat", "30ms", "--key-bytes-max", "9"]).expect("loads");
     assert_eq!(config.heartbeat, Duration::from_millis(30), "the flag");
-    assert_eq!(config.limits.key_bytes_max, 9, "the flag, inside a table of the file");
+    assert_eq!(config.limits.key_bytes_max, 9, "the flag overrides a nested field");
     assert_eq!(config.limits.txn_ops_max, 2, "the file");
     assert_eq!((config.id, config.election_timeout_min), (7, Duration::from_millis(700)), "the file");
     assert_eq!(config.members[&7].peer, "seven:1", "the file");
@@ -43,7 +43,7 @@ fn without_arguments_the_member_forms_a_cluster_of_its_own() {
     let config = load(&["--data-dir", "data", "--heartbeat", "30ms"]).expect("loads");
     assert_eq!((config.data_dir, config.heartbeat), ("data".into(), Duration::from_millis(30)));
     assert_eq!(config.members.len(), 1);
-    assert!(load(&["--id", "1"]).expect("loads").members.is_empty(), "an id belongs to a list of members");
+    assert!(load(&["--id", "1"]).expect("loads").members.is_empty(), "--id disables the default members");
 }
 
 #[test]
@@ -55,7 +55,7 @@ fn sizes_may_have_units() {
 }
 
 #[test]
-fn members_on_the_command_line_replace_those_of_the_file() {
+fn members_on_the_command_line_replace_those_in_the_file() {
     let file = file("[members.1]\npeer = 'one:1'\n[members.9]\npeer = 'nine:1'\n");
     let path = file.path().to_str().expect("UTF-8");
     let config = load(&["--config", path, "--member", "1=a:1,b:2", "--member", "2=c:3"]).expect("loads");

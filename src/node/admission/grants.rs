@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use super::Origin;
 
 /// A client may use the reserve only for this many initial grants.
-const FEW: usize = 16;
+const RESERVE_GRANTS: usize = 16;
 
 /// The maximum number of clients to track. Clients with few grants are evicted first.
 const CLIENTS_MAX: usize = 16 << 10;
@@ -25,11 +25,12 @@ impl Grants {
     pub fn count(&self, origin: Origin) -> impl Fn(usize) -> usize + use<> {
         let mut counts = self.0.lock();
         if counts.len() >= CLIENTS_MAX {
-            *counts = counts.drain().filter(|(_, count)| *count > FEW).take(CLIENTS_MAX / 2).collect();
+            *counts =
+                counts.drain().filter(|(_, count)| *count > RESERVE_GRANTS).take(CLIENTS_MAX / 2).collect();
         }
         let count = counts.entry(origin.client()).or_default();
         *count = count.saturating_add(1);
-        let uses_reserve = origin == Origin::Program || *count <= FEW;
+        let uses_reserve = origin == Origin::Program || *count <= RESERVE_GRANTS;
         move |limit| if uses_reserve { limit } else { limit - limit / 4 }
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The floor of the adaptive limit. This few requests cannot overload a member: if they are slow,
+/// The floor of the adaptive limit. So few requests cannot overload a member: if they are slow,
 /// the cause is something else, such as a slow disk or distant members.
 const LIMIT_MIN: usize = 256;
 
@@ -82,14 +82,14 @@ impl AdaptiveLimit {
         self.last_retry - now
     }
 
-    /// Records a completed request. `patience` is the caller's timeout.
-    pub fn record_ended(&mut self, began: Instant, now: Instant, patience: Duration) {
+    /// Records a completed request. `budget` is the caller's timeout.
+    pub fn record_completed(&mut self, began: Instant, now: Instant, budget: Duration) {
         if began < self.since {
             return;
         }
         self.answers += 1;
         self.took += now - began;
-        self.wanted += (patience / 5).max(TIME_MIN);
+        self.wanted += (budget / 5).max(TIME_MIN);
         if now - self.since >= INTERVAL && self.answers >= ANSWERS_MIN {
             self.adapt();
             let AdaptiveLimit { max, current, last_retry, .. } = *self;
@@ -116,7 +116,7 @@ mod tests {
 
     use super::*;
 
-    const PATIENCE: Duration = Duration::from_millis(300);
+    const TIMEOUT: Duration = Duration::from_millis(300);
 
     /// Offers `load` requests at a time to a member that serves `rate` per second. Returns the
     /// limit after `rounds` rounds.
@@ -126,15 +126,15 @@ mod tests {
             limit.record_admitted(admitted);
             (admitted..load).for_each(|_| _ = limit.record_refused());
             advance(Duration::from_secs(1) * admitted as u32 / rate as u32).await;
-            (0..admitted).for_each(|_| limit.record_ended(began, Instant::now(), PATIENCE));
+            (0..admitted).for_each(|_| limit.record_completed(began, Instant::now(), TIMEOUT));
         }
         limit.current()
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_limit_follows_the_rate_of_answers() {
+    async fn the_limit_tracks_throughput() {
         let limit = &mut AdaptiveLimit::new(4096);
-        assert_eq!(offer(limit, 500, 10_000, 20).await, 4096, "50 ms for each");
+        assert_eq!(offer(limit, 500, 10_000, 20).await, 4096, "each request takes 50 ms");
         let overloaded = offer(limit, 6000, 10_000, 20).await;
         assert!((540..=660).contains(&overloaded), "{overloaded} should take 60 ms");
         let slower = offer(limit, 6000, 5000, 20).await;
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn few_requests_are_no_overload_even_if_they_are_slow() {
+    async fn a_few_slow_requests_do_not_count_as_overload() {
         let limit = &mut AdaptiveLimit::new(4096);
         assert_eq!(offer(limit, LIMIT_MIN, 10, 20).await, 4096);
         assert_eq!(offer(limit, 1000, 10, 20).await, LIMIT_MIN);
@@ -157,7 +157,7 @@ mod tests {
         assert!(delays.iter().all(|delay| (RETRY_AFTER_MIN..RETRY_AFTER_MIN * 2).contains(delay)));
         assert_ne!(delays[0], delays[1]);
         offer(limit, 100_000, 10_000, 50).await;
-        assert!((RETRY_AFTER_MAX - PATIENCE..=RETRY_AFTER_MAX).contains(&limit.record_refused()));
+        assert!((RETRY_AFTER_MAX - TIMEOUT..=RETRY_AFTER_MAX).contains(&limit.record_refused()));
         advance(RETRY_AFTER_MAX).await;
         assert_eq!(limit.record_refused(), RETRY_AFTER_MIN);
     }

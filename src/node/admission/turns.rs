@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn clients_take_turns_and_ended_reads_are_skipped() {
+    async fn clients_take_turns_and_cancelled_reads_are_skipped() {
         let turns = Turns::new(1);
         let first = turns.next(Origin::Client(1)).await;
         let wait = |client| {

@@ -135,6 +135,6 @@ mod tests {
         let mut names = own.directory.names().await.unwrap();
         names.sort();
         assert_eq!(names[..2], kept);
-        assert_eq!(names.len(), 3, "the backup of the other cluster remains: {names:?}");
+        assert_eq!(names.len(), 3, "the other cluster's backup is kept: {names:?}");
     }
 }

@@ -147,14 +147,14 @@ fn read_ahead(parts: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) 
     let (sender, received) = mpsc::channel(1);
     let producing = tokio::spawn(async move {
         let mut parts = pin!(parts);
-        let mut patience = UNREAD_TIME_MAX;
+        let mut budget = UNREAD_TIME_MAX;
         while let Some(part) = parts.next().await {
             let bytes = part.as_ref().map_or(0, Bytes::len) as u64;
             let earned = Duration::from_millis(bytes * 1000 / BYTES_PER_SECOND_MIN);
-            patience = UNREAD_TIME_MAX.min(patience + earned);
+            budget = UNREAD_TIME_MAX.min(budget + earned);
             let began = Instant::now();
-            match timeout(patience, sender.send(part)).await {
-                Ok(Ok(())) => patience = patience.saturating_sub(began.elapsed()),
+            match timeout(budget, sender.send(part)).await {
+                Ok(Ok(())) => budget = budget.saturating_sub(began.elapsed()),
                 // The client has disconnected.
                 Ok(Err(_)) => break,
                 Err(_) => return Err(Error::deadline("the client to read the backup")),
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_client_that_barely_reads_loses_its_backup() {
+    async fn a_backup_is_aborted_if_the_client_reads_too_slowly() {
         read_with_pauses(Duration::from_secs(3)).await.expect("control: a slow link");
         let ended = read_with_pauses(Duration::from_secs(59)).await;
         assert!(matches!(ended, Err(Error::Deadline { .. })), "{ended:?}");

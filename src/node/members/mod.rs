@@ -90,7 +90,7 @@ impl Inner {
         force: bool,
         call: &Call,
     ) -> Result<ChangedMembers, Error> {
-        self.check_leads()?;
+        self.check_is_leader()?;
         let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
         let plan = self.current(|current| current.plan(change))?;
         if let MemberChange::Lead(to) = change {
@@ -109,7 +109,7 @@ impl Inner {
             return Err(self.not_leader());
         }
         info!(?change, force, "changing the membership");
-        self.carry_out(plan, call).await
+        self.execute_plan(plan, call).await
     }
 
     /// Hands leadership to the voter `to`, or to the best successor if `to` is 0.
@@ -127,7 +127,7 @@ impl Inner {
     }
 
     /// Assigns an id to a new member, or records the new addresses of an existing one. If another member
-    /// leads, returns only the leader's address.
+    /// is the leader, returns only the leader's address.
     pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
         let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id } = request;
         if self.members.peer_addr(member_id).is_some_and(|known| known != peer_addr) {
@@ -155,7 +155,7 @@ impl Inner {
                 self.check_versions(false).await?;
             }
             info!(id, change = ?plan.change, "a member is joining or announcing its addresses");
-            self.carry_out(plan, &self.begin_own(JOIN_TIMEOUT)).await?;
+            self.execute_plan(plan, &self.begin_internal(JOIN_TIMEOUT)).await?;
         }
         Ok(JoinReply { cluster_id: self.cluster_id, member_id: id, leader_addr: String::new() })
     }
@@ -187,19 +187,19 @@ impl Inner {
     }
 
     /// Submits the planned step to Raft and waits until it is committed.
-    async fn carry_out(&self, plan: Plan, call: &Call) -> Result<ChangedMembers, Error> {
+    async fn execute_plan(&self, plan: Plan, call: &Call) -> Result<ChangedMembers, Error> {
         let Some(change) = plan.change else { return Ok(self.changed(plan.id)) };
-        // The plan is void if another leader has changed the members since.
+        // The plan is stale if another leader has since changed the membership.
         let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: plan.based_on };
         let changing = self.raft.change_membership_if(change, plan.keeps_demoted, [unchanged]);
-        let is_void = || {
+        let is_stale = || {
             let metrics = self.raft.server_metrics();
             *metrics.borrow_watched().membership_config.log_id() != plan.based_on
         };
         match call.outcome("the membership change", changing).await? {
             Ok(_) => Ok(self.changed(plan.id)),
             // The first step may have succeeded, in which case the next leader completes the second.
-            Err(RaftError::APIError(error)) if is_void() => Err(Error::UnknownOutcome(error.to_string())),
+            Err(RaftError::APIError(error)) if is_stale() => Err(Error::UnknownOutcome(error.to_string())),
             Err(RaftError::APIError(error)) => Err(refused(error)),
             Err(RaftError::Fatal(fatal)) => Err(Error::UnknownOutcome(fatal.to_string())),
         }
@@ -222,25 +222,25 @@ impl Inner {
         let peers = PeerClients::new(self.config.id, self.cluster_id, net, overrides);
         match id == self.config.id || identify(&peers, id, addr).await.is_some() {
             true => Ok(()),
-            false => Err(Error::ChangeRefused(format!("member {id} does not answer at {addr}"))),
+            false => Err(Error::ChangeRefused(format!("member {id} is unreachable at {addr}"))),
         }
     }
 
     /// Checks that no member runs a version too old to understand the change. An unreachable member fails the
-    /// check only if `all_answer` is set, because it must remain possible to remove such a member.
-    async fn check_versions(&self, all_answer: bool) -> Result<(), Error> {
+    /// check only if `require_all` is set, because it must remain possible to remove such a member.
+    async fn check_versions(&self, require_all: bool) -> Result<(), Error> {
         let membership = self.membership();
-        if !all_answer && membership.nodes().all(|(_, peer)| peer.format >= LOG_FORMAT) {
+        if !require_all && membership.nodes().all(|(_, peer)| peer.format >= LOG_FORMAT) {
             return Ok(());
         }
         let others = membership.nodes().filter(|(id, _)| **id != self.config.id);
         let outdated = others.map(|(id, peer)| async move {
             let member = identify(&self.peer_clients, *id, &peer.peer_addr).await;
-            member.map_or(all_answer, |member| member.format < LOG_FORMAT).then_some(*id)
+            member.map_or(require_all, |member| member.format < LOG_FORMAT).then_some(*id)
         });
         let outdated: BTreeSet<_> = join_all(outdated).await.into_iter().flatten().collect();
         let problem =
-            if all_answer { "do not answer, or run an older version" } else { "run an older version" };
+            if require_all { "are unreachable or run an older version" } else { "run an older version" };
         match outdated.is_empty() {
             true => Ok(()),
             false => Err(Error::ChangeRefused(format!("these members {problem}: {}", listed(&outdated)))),
@@ -260,17 +260,17 @@ impl Inner {
             let _ = self.raft.trigger().heartbeat().await;
             sleep(HEARTBEAT_POLL).await;
             let metrics = self.raft.metrics().borrow_watched().clone();
-            lagging.retain(|id| !self.keeps_up(&metrics, *id, began.elapsed()));
+            lagging.retain(|id| !self.is_caught_up(&metrics, *id, began.elapsed()));
         }
         if promotes && lagging.contains(&plan.id) {
-            return Err(lags(plan.id));
+            return Err(lagging_error(plan.id));
         }
         if (plan.voters.len() - lagging.len()) * 2 > plan.voters.len() {
             return Ok(());
         }
         Err(Error::ChangeRefused(format!(
-            "the voters would be {}, without a working majority. No recent answer, or too few log \
-             entries: {}. Start these members first, or use --force and risk an outage",
+            "the voters would be {}, without a working majority. Unreachable or lagging \
+             members: {}. Start these members first, or use --force and risk an outage",
             listed(&plan.voters),
             listed(&lagging)
         )))
@@ -278,7 +278,7 @@ impl Inner {
 
     /// Returns whether a member has answered this leader within `silence_max` and is at most [`LAG_MAX`] log
     /// entries behind.
-    pub fn keeps_up(&self, metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: Duration) -> bool {
+    pub fn is_caught_up(&self, metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: Duration) -> bool {
         if id == self.config.id {
             return true;
         }
@@ -306,8 +306,8 @@ pub fn has_answered(metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: 
 }
 
 /// The error for a member that is unreachable or has not caught up.
-pub fn lags(id: NodeId) -> Error {
-    Error::ChangeRefused(format!("member {id} does not answer, or has not caught up yet"))
+pub fn lagging_error(id: NodeId) -> Error {
+    Error::ChangeRefused(format!("member {id} is unreachable or has not caught up yet"))
 }
 
 fn listed(ids: &BTreeSet<NodeId>) -> String {

@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replacement_gets_its_vote_when_the_old_member_loses_it() {
+    fn promoting_a_replacement_removes_the_old_voter() {
         let mut peers: BTreeMap<_, _> = (1..=4).map(|id| (id, peer(id))).collect();
         peers.insert(4, Peer { replaces: 2, ..peer(4) });
         let membership = Membership::new(vec![[1, 2, 3].into()], peers).expect("a membership");
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn two_members_can_exchange_their_addresses() {
+    fn two_members_can_swap_addresses() {
         let membership = four_members();
         let current = Current { membership: &membership, log_id: None, highest_id: 4 };
         let of_3 = peer(3);
@@ -319,7 +319,7 @@ mod tests {
         assert!(announced.change.is_some());
         let Peer { peer_addr, client_addr, .. } = of_3;
         let update = MemberChange::Update { id: 2, peer_addr, client_addr };
-        current.plan(&update).expect_err("an operator must have mistyped it");
+        current.plan(&update).expect_err("an operator cannot assign an address that is in use");
     }
 
     #[test]
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_learner_is_removed_in_one_step_and_the_last_voter_never() {
+    fn a_learner_is_removed_in_one_step_and_the_last_voter_cannot_be_removed() {
         let membership = four_members();
         let current = Current { membership: &membership, log_id: None, highest_id: 4 };
         let learner = current.plan(&MemberChange::Remove(4)).expect("a plan");

@@ -32,7 +32,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 const ATTEMPTS_PER_REPORT: u32 = 20;
 
 /// Completes changes that a previous leader started, and promotes new members. Does nothing while another
-/// member leads.
+/// member is the leader.
 pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
     loop {
         sleep(COMPLETION_INTERVAL).await;
@@ -48,18 +48,18 @@ impl Inner {
     /// Takes the next step that is due, if there is one.
     async fn complete_next(&self) -> Result<(), Error> {
         let stored = self.applied_membership()?;
-        let (membership, call) = (stored.membership(), self.begin_own(STEP_TIMEOUT));
+        let (membership, call) = (stored.membership(), self.begin_internal(STEP_TIMEOUT));
         if membership.get_joint_config().len() > 1 {
             let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
-            return self.carry_out(completion(&stored), &call).await.map(drop);
+            return self.execute_plan(completion(&stored), &call).await.map(drop);
         }
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let awaits_vote = |id: &NodeId| {
+        let is_promotable = |id: &NodeId| {
             let is_replica = membership.get_node(id).is_none_or(|peer| peer.is_replica);
-            !is_replica && self.keeps_up(&metrics, *id, self.config.election_timeout_max)
+            !is_replica && self.is_caught_up(&metrics, *id, self.config.election_timeout_max)
         };
         let mut refused = Ok(());
-        for id in membership.learner_ids().filter(awaits_vote) {
+        for id in membership.learner_ids().filter(is_promotable) {
             match self.change_members_here(&MemberChange::Promote(id), false, &call).await {
                 Ok(_) => {
                     info!(id, "a new member has caught up and is now a voter");
@@ -87,8 +87,8 @@ fn completion(stored: &StoredMembership) -> Plan {
 /// registered incorrectly.
 ///
 /// The leader may be unable to reach this member at its old address. This member then does not know who
-/// leads, so it sends the announcement to all others. Their replies also reveal whether this member has
-/// been removed. Raft does not report that, so the announcement is repeated whenever contact is lost.
+/// the leader is, so it sends the announcement to all others. Their replies also reveal whether this member
+/// has been removed. Raft does not report that, so the announcement is repeated whenever contact is lost.
 pub async fn announce(node: Arc<Inner>) -> Infallible {
     loop {
         announce_until_accepted(&node).await;
@@ -107,7 +107,7 @@ async fn announce_until_accepted(node: &Inner) {
         match node.announce_once(&request).await {
             Ok(()) => return,
             Err(error) if attempt % ATTEMPTS_PER_REPORT == 0 => {
-                warn!(%error, "the cluster has not confirmed the addresses of this member yet");
+                warn!(%error, "the cluster has not confirmed this member's addresses yet");
             }
             Err(error) => debug!(%error, "the announcement was not accepted"),
         }

@@ -57,7 +57,7 @@ fn recovered(state_to: u64, log: &dyn RaftLog) -> Result<Option<u64>, RecoverErr
 }
 
 #[test]
-fn a_state_that_the_log_continues_is_kept() {
+fn a_state_consistent_with_the_log_is_kept() {
     assert_eq!(recovered(3, &*log_of(&[1, 1, 1, 1], None)), Ok(Some(3)), "both end with the same entry");
     assert_eq!(recovered(3, &*log_of(&[1, 1, 1, 1, 2, 2], None)), Ok(Some(3)), "the log is longer");
     assert_eq!(recovered(3, &*log_of(&[1, 1, 1, 1, 2], Some(3))), Ok(Some(3)), "the log begins after it");
@@ -67,7 +67,7 @@ fn a_state_that_the_log_continues_is_kept() {
 fn lost(state_to: u64, log: &dyn RaftLog) -> String {
     match recovered(state_to, log) {
         Err(RecoverError::LostEntries { why, .. }) => why,
-        other => panic!("a log that lost entries: {other:?}"),
+        other => panic!("expected LostEntries, got: {other:?}"),
     }
 }
 
@@ -91,7 +91,7 @@ fn an_entry_of_a_later_term_than_the_vote_proves_that_the_log_lost_a_vote() {
 }
 
 #[test]
-fn a_log_without_its_first_entry_has_lost_it() {
+fn a_missing_first_entry_is_reported_as_lost() {
     assert_eq!(check_first_entry(&*log_of(&[1, 1, 1], None)), Ok(()));
     assert_eq!(check_first_entry(&*log_of(&[1, 1, 1], Some(0))), Ok(()));
     assert_eq!(check_first_entry(&*log_of(&[1, 1, 1], Some(2))), Ok(()), "all entries are purged");
@@ -136,7 +136,7 @@ fn a_damaged_state_is_rebuilt() {
     let dir = tempfile::tempdir().expect("a directory");
     let log = log_of(&[1, 1, 1, 1], None);
     let machine = open_state(&damaged_state(), &no_snapshots(dir.path()), &*log).expect("a complete log");
-    assert_eq!(machine.applied(), None, "the log is applied from its beginning");
+    assert_eq!(machine.applied(), None, "the log is replayed from the start");
 }
 
 #[test]
@@ -187,20 +187,20 @@ fn a_damaged_snapshot_is_not_needed_if_the_log_is_complete() {
         let snapshots = snapshot_at(dir.path(), 2, Some(offset));
         let machine = open_state(&damaged_state(), &snapshots, &*log_of(&[1, 1, 1, 1], None));
         let machine = machine.expect("the log suffices");
-        assert_eq!(machine.applied(), None, "the log is applied from its beginning");
+        assert_eq!(machine.applied(), None, "the log is replayed from the start");
         assert!(snapshots.needs_replacement());
     }
 }
 
 #[test]
-fn a_damaged_snapshot_that_is_needed_is_refused_and_stays() {
+fn a_damaged_snapshot_that_is_needed_fails_recovery_and_is_kept() {
     for offset in OFFSETS {
         let dir = tempfile::tempdir().expect("a directory");
         let snapshots = snapshot_at(dir.path(), 2, Some(offset));
         let refused = open_state(&damaged_state(), &snapshots, &*log_of(&[1, 1, 1, 1], Some(1))).err();
         let Some(RecoverError::Other(why)) = refused else { panic!("its data is needed: {refused:?}") };
         assert!(why.contains("cannot be rebuilt") && why.contains(".snapshot: "), "{why}");
-        assert!(snapshots.newest().expect("a directory").is_some(), "left as it is");
+        assert!(snapshots.newest().expect("a directory").is_some(), "the snapshot is left in place");
     }
 }
 

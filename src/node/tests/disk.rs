@@ -22,7 +22,7 @@ async fn write(node: &Node) -> Result<(), Error> {
     node.put_with(put("k"), within(SOON)).await.map(drop)
 }
 
-/// Writes until the result is as expected. The space is measured once per second.
+/// Writes until the result is as expected. Free space is measured once per second.
 async fn until(what: &str, node: &Node, expected: impl Fn(&Result<(), Error>) -> bool) {
     let until = tokio::time::Instant::now() + SOON;
     loop {
@@ -57,28 +57,28 @@ async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
     assert!(is_refused_for(1)(&granted), "{granted:?}");
     let why = node.status().await.low_space.expect("a reason").to_string();
     assert_eq!(why, "disk space is low on member 1: 104857600 bytes are free, 134217728 are kept in reserve");
-    delete(node).await.expect("deletes pass");
+    delete(node).await.expect("deletes succeed");
 
     cluster.disks[&1].set_free(mib(40));
     eventually("the space is measured", || (node.inner.space.free_bytes() == 40 << 20).then_some(())).await;
     let deleted = delete(node).await;
     assert!(is_refused_for(1)(&deleted), "{deleted:?}");
     let revision = node.inner.state.view().revision;
-    KvApi::compact(node, revision, within(SOON)).await.expect("compaction passes");
+    KvApi::compact(node, revision, within(SOON)).await.expect("compaction succeeds");
 
     cluster.disks[&1].set_free(mib(200));
-    until("writes pass again", node, Result::is_ok).await;
+    until("writes succeed again", node, Result::is_ok).await;
     assert_eq!(node.status().await.low_space, None);
 }
 
 #[tokio::test]
-async fn used_up_inodes_are_a_full_disk() {
+async fn running_out_of_inodes_counts_as_a_full_disk() {
     let cluster = Cluster::start(1, |_| ()).await;
     cluster.disks[&1].set_free(FreeSpace { inodes: 15, ..FreeSpace::UNLIMITED });
     let refused =
         |written: &_| matches!(written, Err(Error::NoSpace { unit, free: 15, .. }) if unit == "inodes");
     until("writes are refused", &cluster.nodes[0], refused).await;
-    delete(&cluster.nodes[0]).await.expect("deletes pass");
+    delete(&cluster.nodes[0]).await.expect("deletes succeed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -90,7 +90,7 @@ async fn a_follower_with_a_full_disk_waits_and_catches_up() {
     eventually("the follower's disk is full", || follower.inner.space.low()).await;
     let before = follower.inner.log.last();
     for _ in 0..20 {
-        write(&leader).await.expect("the others are a quorum");
+        write(&leader).await.expect("the other members form a quorum");
     }
     assert_eq!(follower.inner.log.last(), before, "the follower stores nothing");
     assert!(follower.status().await.low_space.is_some());
@@ -103,7 +103,7 @@ async fn a_follower_with_a_full_disk_waits_and_catches_up() {
 
 /// Followers used to reject a delete that the leader had accepted, which blocked every later entry.
 #[tokio::test(flavor = "multi_thread")]
-async fn followers_store_what_the_leader_accepts_until_they_have_less_space_than_it_needs() {
+async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() {
     let cluster = Cluster::start(3, short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     write(&leader).await.expect("a write");
@@ -124,23 +124,23 @@ async fn writes_are_refused_before_a_quorum_is_full() {
     }
     let by_follower = |written: &_| others.iter().any(|follower| is_refused_for(follower.id())(written));
     until("writes are refused", &leader, by_follower).await;
-    delete(&leader).await.expect("deletes pass");
+    delete(&leader).await.expect("deletes succeed");
     cluster.disks[&others[0].id()].set_free(FreeSpace::UNLIMITED);
-    until("writes pass again", &leader, Result::is_ok).await;
+    until("writes succeed again", &leader, Result::is_ok).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_full_disk_lets_another_member_lead() {
+async fn a_leader_with_a_full_disk_transfers_leadership() {
     let cluster = Cluster::start(3, short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     cluster.disks[&leader.id()].set_free(mib(1));
     let led = || others.iter().find(|node| node.inner.leads());
     eventually("another leader", led).await;
-    until("writes pass", &leader, Result::is_ok).await;
+    until("writes succeed", &leader, Result::is_ok).await;
 }
 
 #[tokio::test]
-async fn a_low_disk_keeps_no_log_that_a_snapshot_covers() {
+async fn low_disk_space_purges_the_log_up_to_the_snapshot() {
     let cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 16 << 10).await;
     let node = &cluster.nodes[0];
     fill(node, 40).await;
@@ -188,7 +188,7 @@ async fn copied_values_count_toward_snapshots_and_the_reserve() {
 }
 
 #[tokio::test]
-async fn only_one_of_several_equal_compactions_uses_the_reserve() {
+async fn only_one_of_several_identical_compactions_uses_the_reserve() {
     let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
     fill(node, 2).await;
@@ -200,7 +200,7 @@ async fn only_one_of_several_equal_compactions_uses_the_reserve() {
 }
 
 #[tokio::test]
-async fn on_a_low_disk_a_member_can_be_replaced_or_removed_but_not_updated() {
+async fn with_low_disk_space_a_member_can_be_replaced_or_removed_but_not_updated() {
     let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
     write(node).await.expect("a write");
@@ -216,13 +216,13 @@ async fn on_a_low_disk_a_member_can_be_replaced_or_removed_but_not_updated() {
 }
 
 #[tokio::test]
-async fn the_next_snapshot_is_due_relative_to_the_last_one_that_began() {
+async fn starting_a_snapshot_resets_the_applied_bytes_counter() {
     let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
     fill(node, 4).await;
     let counter =
         node.inner.raft.with_state_machine(|applier| Box::pin(std::future::ready(applier.applied_bytes())));
-    let applied_bytes: Arc<AtomicU64> = counter.await.expect("raft runs");
+    let applied_bytes: Arc<AtomicU64> = counter.await.expect("Raft is running");
     assert!(applied_bytes.load(Ordering::Relaxed) >= 4 << 10);
     node.inner.open_snapshot(0).await.expect("a snapshot");
     assert!(applied_bytes.load(Ordering::Relaxed) < 1 << 10);

@@ -37,7 +37,7 @@ pub fn encode_command(command: Command) -> Result<Bytes, CodecError> {
     let command = pb::Command::from(command);
     let mut record = Vec::with_capacity(1 + command.encoded_len());
     record.push(COMMAND);
-    command.encode(&mut record).expect("a vector can grow");
+    command.encode(&mut record).expect("writing to a Vec cannot fail");
     Ok(record.into())
 }
 
@@ -199,7 +199,7 @@ impl TryFrom<pb::Op> for Op {
     type Error = CodecError;
 
     fn try_from(op: pb::Op) -> Result<Self, CodecError> {
-        Ok(match op.op.ok_or(CodecError::Newer("operation of a transaction"))? {
+        Ok(match op.op.ok_or(CodecError::Newer("transaction operation"))? {
             PbOp::Put(put) => Op::Put(put.into()),
             PbOp::Delete(delete) => Op::Delete(delete.try_into()?),
             PbOp::Range(range) => Op::Range(range.try_into()?),

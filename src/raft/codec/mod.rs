@@ -48,10 +48,10 @@ pub enum CodecError {
     #[error("invalid membership: {0}")]
     Membership(String),
     /// A vote's term is so large that later terms could overflow.
-    #[error("term {0} is greater than any cluster reaches, {TERM_MAX}")]
-    TermTooGreat(u64),
+    #[error("term {0} exceeds the maximum term, {TERM_MAX}")]
+    TermTooLarge(u64),
     /// A stored entry's log id does not match its position in the log.
-    #[error("the entry at {expected} says that it is {actual}")]
+    #[error("the entry at {expected} has log id {actual}")]
     Misplaced { expected: String, actual: String },
     /// Transactions are nested more deeply than a decoder allows.
     #[error("transactions are nested {actual} deep, the log format allows {}", TXN_DEPTH_MAX)]

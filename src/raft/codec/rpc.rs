@@ -18,7 +18,7 @@ pub const TERM_MAX: u64 = u64::MAX / 2;
 
 pub fn vote(vote: Option<pb::Vote>) -> Result<Vote, CodecError> {
     match vote.ok_or(CodecError::Missing("vote"))? {
-        vote if vote.term > TERM_MAX => Err(CodecError::TermTooGreat(vote.term)),
+        vote if vote.term > TERM_MAX => Err(CodecError::TermTooLarge(vote.term)),
         vote => Ok(vote.into()),
     }
 }

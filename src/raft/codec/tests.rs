@@ -126,7 +126,7 @@ fn golden_commands_can_still_be_decoded() {
         let file = dir.join(format!("{name}.hex"));
         let golden = fs::read_to_string(&file).unwrap_or_else(|_| {
             panic!(
-                "{file:?} is missing; its content: {}",
+                "{file:?} is missing; it should contain: {}",
                 to_hex(&encode_command(expected.clone()).unwrap()[1..])
             )
         });
@@ -134,7 +134,7 @@ fn golden_commands_can_still_be_decoded() {
         assert_eq!(
             to_hex(&encode_command(expected.clone()).unwrap()[1..]),
             golden.trim(),
-            "{name}: same bytes everywhere"
+            "{name}: the encoding has changed"
         );
         let payload = [&[COMMAND], &from_hex(&golden)[..]].concat().into();
         let entry = from_record(Record { at: LogId { term: 3, index: 9 }, payload }).unwrap();
@@ -239,7 +239,7 @@ fn entries() -> Vec<Entry> {
 }
 
 #[test]
-fn entries_survive_the_log() {
+fn entries_round_trip_through_the_log() {
     for entry in entries() {
         assert_eq!(from_record(to_record(&entry)).unwrap(), entry);
     }
@@ -249,7 +249,7 @@ fn entries_survive_the_log() {
 fn a_misplaced_entry_is_detected() {
     let record = to_record(&entries()[0]);
     let error = from_record(Record { at: LogId { term: 3, index: 9 }, ..record }).unwrap_err();
-    assert_eq!(error.to_string(), "the entry at 3.9 says that it is 3.7");
+    assert_eq!(error.to_string(), "the entry at 3.9 has log id 3.7");
 }
 
 #[test]
@@ -424,5 +424,5 @@ fn answers_with_an_impossible_term_are_refused() {
         low_space: None,
     };
     append_reply(greater(TERM_MAX)).expect("control: a possible term");
-    assert_eq!(append_reply(greater(u64::MAX)).unwrap_err(), CodecError::TermTooGreat(u64::MAX));
+    assert_eq!(append_reply(greater(u64::MAX)).unwrap_err(), CodecError::TermTooLarge(u64::MAX));
 }

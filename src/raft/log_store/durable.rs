@@ -67,7 +67,7 @@ impl Unsynced {
         async move {
             let Some((number, mut progress)) = waiting else { return Ok(()) };
             let settled = |progress: &Progress| progress.failed.is_some() || progress.synced >= number;
-            let ended = |_| io::Error::other("the log ended before the entry was durable");
+            let ended = |_| io::Error::other("the log was closed before the entry was durable");
             let progress = progress.wait_for(settled).await.map_err(ended)?;
             match &progress.failed {
                 Some((kind, why)) if progress.synced < number => Err(io::Error::new(*kind, why.to_string())),

@@ -328,7 +328,7 @@ async fn completed(submit: impl FnOnce(Completion) -> io::Result<()>) -> io::Res
     let (sender, receiver) = oneshot::channel();
     // Sending fails if the caller has stopped waiting.
     submit(Box::new(move |result| drop(sender.send(result))))?;
-    receiver.await.map_err(|_| io::Error::other("the log ended before the sync"))?
+    receiver.await.map_err(|_| io::Error::other("the log was closed before the sync completed"))?
 }
 
 fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {

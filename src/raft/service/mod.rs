@@ -63,7 +63,7 @@ pub trait BootstrapHandler: Send + Sync + 'static {
 
 /// Answers read index requests from followers.
 pub trait ReadIndexHandler: Send + Sync + 'static {
-    /// Confirms that this member leads, and returns a read index for the member `from`.
+    /// Confirms that this member is the leader, and returns a read index for the member `from`.
     fn confirm_read_index(
         &self,
         from: NodeId,
@@ -220,7 +220,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         let own = own.ok_or_else(|| refuse(Error::NotReady("it has not joined a cluster yet".to_owned())))?;
         if *own != envelope.cluster_id {
             let error = Error::WrongCluster(format!(
-                "member {} belongs to cluster {own}, the call of member {} comes from cluster {}",
+                "member {} belongs to cluster {own}, but the caller, member {}, belongs to cluster {}",
                 self.me, envelope.from, envelope.cluster_id
             ));
             return Err(self.refusals.refuse(Some(envelope), error));
@@ -248,7 +248,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             .map_err(|why| self.refusals.refuse(Some(caller), why))?;
         if !request.leadership_transfer && self.env.now() < context.vote_guard_until {
             return Err(Status::unavailable(format!(
-                "member {} restarted less than a lease ago and does not vote yet",
+                "member {} restarted less than one lease period ago and does not vote yet",
                 self.me
             )));
         }

@@ -59,7 +59,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn each_caller_is_logged_once_per_interval_and_invented_ones_are_bounded() {
+    async fn each_caller_is_logged_once_per_interval_up_to_a_limit_on_callers() {
         let refusals = Refusals::default();
         let due = |from| refusals.is_due(from);
         assert_eq!([due(Some(2)), due(Some(3)), due(None)], [true; 3]);

@@ -105,7 +105,7 @@ async fn verify(file: &TemporaryFile, meta: &SnapshotMeta) -> Result<SnapshotFil
     let checked = snapshot.clone();
     match blocking(move || checked.verify()).await.map_err(fatal)? {
         Ok(found) if found == *meta => Ok(snapshot),
-        Ok(_) => Err(Status::data_loss("the snapshot file and its announcement disagree")),
+        Ok(_) => Err(Status::data_loss("the snapshot file does not match the announced metadata")),
         Err(error) => Err(Status::data_loss(format!("damaged snapshot: {error}"))),
     }
 }

@@ -1,4 +1,4 @@
-//! Limits the memory of strangers: callers that do not send this cluster's id.
+//! Limits the memory used by strangers: callers that do not send this cluster's id.
 //!
 //! tonic reads a unary request before its handler can refuse the caller. Strangers cannot all be refused
 //! earlier, because a member that founds or joins a cluster does not know the id yet. With these limits,
@@ -24,7 +24,7 @@ use tower::Service;
 use super::refuse;
 use crate::{raft::envelope::Envelope, transport::CallMemory};
 
-/// The maximum size of a stranger's message. The largest honest one lists the founding members.
+/// The maximum size of a stranger's message. The largest legitimate one lists the founding members.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
 /// A stranger's call is refused if its connection holds more memory than this.

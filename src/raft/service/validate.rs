@@ -102,10 +102,10 @@ impl Validator {
     fn check_vote(&self, vote: &Vote, is_leader: bool) -> Result<u64, String> {
         let log::Vote { term, node_id, committed } = log_vote(*vote);
         if node_id != self.from {
-            return Err(format!("member {} has sent a vote for member {node_id}", self.from));
+            return Err(format!("member {} sent a vote for member {node_id}", self.from));
         }
         match (is_leader, committed) {
-            (true, false) => return Err("only an elected leader sends this".to_owned()),
+            (true, false) => return Err("only an elected leader may send this message".to_owned()),
             (false, true) => return Err("a candidate is not elected yet".to_owned()),
             _ => {}
         }

@@ -175,7 +175,7 @@ impl DiskSpace {
     pub fn check(&self, purpose: Purpose) -> Result<(), Shortage> {
         let reserves = match purpose {
             // A former leader's proposals must not block the appends that commit or discard them.
-            Purpose::Follow => self.reserves_beside(self.appending.load(Ordering::Relaxed)),
+            Purpose::Follow => self.reserves_minus(self.appending.load(Ordering::Relaxed)),
             _ => self.reserves(),
         };
         reserves.iter().try_for_each(|reserve| reserve.check(purpose))
@@ -209,14 +209,14 @@ impl DiskSpace {
     /// Unlike [`DiskSpace::check`], this ignores the entries that are being written, so it does not
     /// change with the load.
     pub fn measured_shortage(&self) -> Option<Shortage> {
-        self.reserves_beside(0).iter().find_map(|reserve| reserve.check(Purpose::Add).err())
+        self.reserves_minus(0).iter().find_map(|reserve| reserve.check(Purpose::Add).err())
     }
 
     fn reserves(&self) -> [Reserve; 2] {
-        self.reserves_beside(self.proposed.load(Ordering::Relaxed) + self.appending.load(Ordering::Relaxed))
+        self.reserves_minus(self.proposed.load(Ordering::Relaxed) + self.appending.load(Ordering::Relaxed))
     }
 
-    fn reserves_beside(&self, in_flight: u64) -> [Reserve; 2] {
+    fn reserves_minus(&self, in_flight: u64) -> [Reserve; 2] {
         let bytes = self.free_bytes().saturating_sub(in_flight.saturating_mul(COPIES));
         let inodes = self.free_inodes.load(Ordering::Relaxed);
         [

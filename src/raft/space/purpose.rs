@@ -57,7 +57,7 @@ impl Purpose {
         match op {
             _ if proposal.size() > SMALL_BYTES_MAX => Purpose::Add,
             Operation::Expire(_) => Purpose::Reclaim,
-            // A session or a guard can have the command refused any number of times.
+            // A session or a guard can cause the command to be refused any number of times.
             Operation::Compact(_) if session.is_some() || !guards.is_empty() => Purpose::Keep,
             Operation::Compact(to) => {
                 let View { compact_revision, revision, .. } = view();
@@ -79,7 +79,7 @@ impl Purpose {
 
     /// The purpose of the entries of an append, and their size.
     ///
-    /// An append that copies values counts as large enough to have the free space measured again. Reserving
+    /// An append that copies values counts as large enough to trigger a new free-space measurement. Reserving
     /// the largest size for each value could keep a follower from ever accepting a long append.
     pub fn of_append(append: &AppendEntriesRequest) -> (Purpose, usize) {
         let sized = |entry: &Entry| match &entry.payload {

@@ -113,7 +113,7 @@ fn entries_in_flight_count_as_used() {
     let disk = disk(with_mib(109));
     let first = disk.accept(Purpose::Add, 1 << 20).expect("104 MiB remain");
     let refused = disk.accept(Purpose::Add, 1 << 20).map(drop).expect_err("99 MiB would remain");
-    assert_eq!(disk.measured_shortage(), None, "the load is no reason to hand leadership over");
+    assert_eq!(disk.measured_shortage(), None, "load alone must not trigger a leadership transfer");
     assert_eq!(refused, Shortage { unit: Unit::Bytes, free: 99 << 20, needed: 100 << 20 });
     drop(first);
     disk.accept(Purpose::Add, 1 << 20).map(drop).expect("the first entry is written");
@@ -147,7 +147,7 @@ fn three_members() -> Arc<FollowerSpace> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn one_low_follower_does_not_matter_and_two_do() {
+async fn writes_are_refused_only_if_both_followers_are_low_on_space() {
     let followers = three_members();
     followers.record(2, LOW);
     assert_eq!(followers.check(Purpose::Add, voters), Ok(()), "member 3 may have space");
@@ -163,7 +163,7 @@ async fn one_low_follower_does_not_matter_and_two_do() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_follower_has_no_space() {
+async fn a_silent_follower_counts_as_having_no_space() {
     let followers = three_members();
     followers.record(3, None);
     for _ in 0..3 {

@@ -90,11 +90,11 @@ async fn each_side_says_why_it_refuses_the_other() {
     let (ca, other) = (Ca::new("ours"), Ca::new("theirs"));
     let clients = || Acceptor::for_clients(ca.files("member", &ca)).expect("usable files");
     let members = || Acceptor::for_members(ca.files("member", &ca)).expect("usable files");
-    let nobody = TlsFiles { ca: ca.files("client", &ca).ca, ..TlsFiles::default() };
+    let anonymous = TlsFiles { ca: ca.files("client", &ca).ca, ..TlsFiles::default() };
     for (what, acceptor, client, dialled, accepted) in [
         ("a client", clients(), ca.files("client", &ca), "ok", "ok"),
         ("a member", members(), ca.files("member", &ca), "ok", "ok"),
-        ("no certificate", clients(), nobody, "requires a certificate", "no certificate"),
+        ("no certificate", clients(), anonymous, "requires a certificate", "no certificate"),
         ("another CA's client", clients(), other.files("client", &ca), "does not trust", "another CA"),
         ("another CA's member", clients(), ca.files("client", &other), "another CA", "does not trust"),
         ("a client as a member", members(), ca.files("client", &ca), "", "server authentication"),
@@ -125,7 +125,7 @@ async fn a_client_without_tls_learns_that_the_port_needs_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_files_are_used_and_damaged_ones_are_not() {
+async fn changed_certificates_are_reloaded_unless_corrupt() {
     let (ca, new) = (Ca::new("ours"), Ca::new("new"));
     let files = ca.files("member", &ca);
     let acceptor = Acceptor::for_clients(files.clone()).expect("usable files");
@@ -139,7 +139,7 @@ async fn new_files_are_used_and_damaged_ones_are_not() {
             }
             damaged => fs::write(&files.cert, damaged).expect("written"),
         }
-        assert!(Arc::ptr_eq(&last, &acceptor.current.current()), "the files are not read yet");
+        assert!(Arc::ptr_eq(&last, &acceptor.current.current()), "the files have not been reloaded yet");
         tokio::time::advance(Duration::from_secs(1)).await;
         let current = acceptor.current.current();
         assert_eq!(!Arc::ptr_eq(&last, &current), is_used, "{certificate}");
@@ -156,7 +156,7 @@ async fn a_stalled_handshake_is_closed() {
         Connections::new(&Limits { connections_max: 4, bytes_name: "limits.test", bytes_max: 1 << 20 });
     let admitted = connections.admit(None).expect("a free slot");
     let (mut client, server) = tokio::io::duplex(1024);
-    client.write_all(TLS_BEGIN).await.expect("written");
+    client.write_all(TLS_PREFIX).await.expect("written");
     let service = tower::service_fn(|_: http::Request<tonic::body::Body>| done());
     let began = Instant::now();
     let serving = serve(server, service, admitted, settings, CancellationToken::new());

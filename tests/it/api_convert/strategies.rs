@@ -210,7 +210,7 @@ fn leader() -> impl Strategy<Value = Option<LeaderHint>> {
     option::of((any::<u64>(), text()).prop_map(|(id, client_addr)| LeaderHint { id, client_addr }))
 }
 
-pub fn worded_error() -> impl Strategy<Value = Error> {
+pub fn error_with_text() -> impl Strategy<Value = Error> {
     prop_oneof![
         text().prop_map(Error::Invalid),
         text().prop_map(Error::NotReady),
@@ -231,7 +231,7 @@ pub fn worded_error() -> impl Strategy<Value = Error> {
     ]
 }
 
-pub fn numbered_error() -> impl Strategy<Value = Error> {
+pub fn error_with_numbers() -> impl Strategy<Value = Error> {
     let two = any::<(u64, u64)>;
     prop_oneof![
         (text(), two()).prop_map(|(what, (limit, actual))| Error::TooLarge { what, limit, actual }),

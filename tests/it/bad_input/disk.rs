@@ -76,7 +76,7 @@ fn mount(arguments: &[&str], at: &Path) -> bool {
 
 /// Names of the state directories that member 1 has set aside as damaged.
 fn damaged(cluster: &Cluster) -> Vec<String> {
-    let state = fs::read_dir(cluster.data_dir(1).join("state")).expect("the state's directory");
+    let state = fs::read_dir(cluster.data_dir(1).join("state")).expect("the state directory");
     let names = state.map(|entry| entry.expect("an entry").file_name().to_string_lossy().into_owned());
     names.filter(|name| name.starts_with("damaged")).collect()
 }
@@ -100,7 +100,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     while acknowledged < 1_000 && node.put(&format!("k/{acknowledged:04}"), &value).await.is_ok() {
         acknowledged += 1;
     }
-    assert!(acknowledged < 1_000, "the disk of 32 MB did not fill up");
+    assert!(acknowledged < 1_000, "the 32 MB disk did not fill up");
     // The member refuses writes or stops. Either way it must report the full disk, and start again
     // once there is space.
     eventually("the full disk is reported", SOON, async || {
@@ -116,7 +116,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     cluster.launch(1, &[]);
     cluster.wait_ready(1).await;
     let found = cluster.node(1).keys("k/").await.expect("an eventual read").len();
-    assert!(found >= acknowledged, "{found} keys of {acknowledged}");
+    assert!(found >= acknowledged, "found only {found} of {acknowledged} keys");
 }
 
 /// A transaction that only compares a key against a 1 MB value.
@@ -149,7 +149,7 @@ async fn a_small_disk_never_stops_the_member_and_is_freed_by_compaction() {
             Ok(_) => written += 1,
             Err(error) => break error,
         }
-        assert!(written < 200, "a disk of 200 MB has 200 MB of values");
+        assert!(written < 200, "a 200 MB disk accepted 200 MB of values");
     };
     assert!(matches!(refused, Error::NoSpace { member: 1, .. }), "{refused:?} after {written} writes");
     for _ in 0..20 {
@@ -158,11 +158,11 @@ async fn a_small_disk_never_stops_the_member_and_is_freed_by_compaction() {
     }
     let keys = v1::Keys { of: Some(v1::keys::Of::Prefix("k/".into())) };
     let delete = v1::DeleteRequest { keys: Some(keys), ..Default::default() };
-    node.kv().delete(delete).await.expect("deletes pass");
+    node.kv().delete(delete).await.expect("deletes are accepted");
     let revision = node.status().await.expect("a status").header.expect("a header").revision;
     let compact = v1::CompactRequest { revision, ..Default::default() };
-    node.kv().compact(compact).await.expect("compaction passes");
-    eventually("writes pass again", SOON, async || {
+    node.kv().compact(compact).await.expect("compaction is accepted");
+    eventually("writes are accepted again", SOON, async || {
         tokio::time::sleep(Duration::from_millis(200)).await;
         node.put("k", &value).await.map_err(|error| error.to_string())
     })

@@ -35,7 +35,7 @@ fn blobs() -> Option<v1::Keys> {
 /// Regression: when client connections used up all file descriptors (1,024 by default on Linux), the member
 /// failed at its next snapshot.
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_connections_leave_files_for_the_member() {
+async fn idle_connections_do_not_exhaust_file_descriptors() {
     let flags = ["--snapshot-log-bytes", "64KiB"].map(str::to_owned).to_vec();
     let cluster = Cluster::start(Spec { members: 1, flags, open_files: Some(256), ..Spec::default() }).await;
     let mut idle = Vec::new();
@@ -56,7 +56,7 @@ async fn idle_connections_leave_files_for_the_member() {
 
 /// Regression: sled never evicted large values, so a member kept all of them in memory.
 #[tokio::test(flavor = "multi_thread")]
-async fn stored_values_do_not_fill_the_memory() {
+async fn stored_values_do_not_exhaust_memory() {
     let cluster = member(&[]).await;
     write_blobs(&cluster, 400).await;
     let peak = cluster.peak_mib(1);
@@ -64,7 +64,7 @@ async fn stored_values_do_not_fill_the_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn half_sent_requests_do_not_fill_the_memory() {
+async fn half_sent_requests_do_not_exhaust_memory() {
     let cluster = member(&["--client-bytes-max", "16MiB"]).await;
     let greedy = RawClient::connect(cluster.client_addr(1), 65_535).await.expect("a connection");
     let before = cluster.peak_mib(1);
@@ -85,7 +85,7 @@ async fn half_sent_requests_do_not_fill_the_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn unread_answers_do_not_fill_the_memory() {
+async fn unread_answers_do_not_exhaust_memory() {
     let cluster = member(&["--client-bytes-max", "16MiB"]).await;
     write_blobs(&cluster, 3).await;
     let greedy = RawClient::connect(cluster.client_addr(1), 0).await.expect("a connection");

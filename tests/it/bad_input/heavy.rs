@@ -52,7 +52,7 @@ async fn the_command_line_deletes_many_keys_in_several_revisions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_with_many_keys_ends_completely_and_cannot_be_used_meanwhile() {
+async fn a_lease_with_many_keys_is_fully_revoked_and_unusable_in_the_meantime() {
     let cluster = member().await;
     let lease = cluster.cli(&["lease", "grant", "--ttl", "60s"]).expect(0).stdout.trim().to_owned();
     fill(&cluster, short_keys(), lease.parse().expect("an id")).await;
@@ -72,7 +72,7 @@ async fn a_lease_with_many_keys_ends_completely_and_cannot_be_used_meanwhile() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_list_of_keys_is_cut_and_can_be_continued() {
+async fn a_long_key_list_is_paginated() {
     let cluster = member().await;
     let lease = cluster.cli(&["lease", "grant", "--ttl", "60s"]).expect(0).stdout.trim().to_owned();
     let long = "y".repeat(8000);

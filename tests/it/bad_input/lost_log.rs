@@ -76,7 +76,7 @@ async fn a_wal_that_lost_entries_is_refused() {
     refuses(&cluster, "with zeros at the end of the newest segment", |log| {
         let newest = segments(log).pop().expect("a segment");
         let mut bytes = fs::read(&newest).expect("a segment");
-        let end = bytes.iter().rposition(|byte| *byte != 0).expect("something") / 512 * 512;
+        let end = bytes.iter().rposition(|byte| *byte != 0).expect("a non-zero byte") / 512 * 512;
         bytes[end - 512..].fill(0);
         fs::write(newest, bytes).expect("a segment");
     });

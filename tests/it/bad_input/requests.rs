@@ -55,9 +55,9 @@ async fn invalid_writes_are_refused_with_limit_and_actual_value() {
         (
             "a long key",
             put(vec![b'k'; 8193], "v"),
-            ("too_large", "has 8193 bytes; limits.key_bytes_max is 8192"),
+            ("too_large", "is 8193 bytes; limits.key_bytes_max is 8192"),
         ),
-        ("a big value", put("k", vec![0; (1536 << 10) + 1]), ("too_large", "has 1572865 bytes; limits.")),
+        ("a big value", put("k", vec![0; (1536 << 10) + 1]), ("too_large", "is 1572865 bytes; limits.")),
         ("an unknown lease", v1::PutRequest { lease: 77, ..put("k", "v") }, ("lease_not_found", "77")),
     ];
     for (name, request, expected) in cases {
@@ -76,7 +76,7 @@ async fn invalid_writes_are_refused_with_limit_and_actual_value() {
 async fn the_largest_allowed_key_and_value_are_accepted() {
     let cluster = one_member().await;
     let largest = put(vec![b'k'; 8192], vec![0; 1536 << 10]);
-    cluster.node(1).kv().put(largest).await.expect("a write of exactly the limits");
+    cluster.node(1).kv().put(largest).await.expect("a write exactly at the limits");
     cluster.node(1).kv().put(put("empty", "")).await.expect("an empty value");
     assert_serving(&cluster).await;
 }
@@ -105,8 +105,8 @@ async fn invalid_transactions_are_refused_as_a_whole() {
         ("a put inside a delete", then(vec![put_op("k"), delete]), ("invalid", "k")),
         ("20 levels", deep, ("too_large", "")),
         ("a past revision", then(vec![old]), ("invalid", "revision")),
-        ("an operation without content", then(vec![v1::Op { op: None }]), ("invalid", "")),
-        ("a comparison with nothing", without_target, ("invalid", "target")),
+        ("an empty operation", then(vec![v1::Op { op: None }]), ("invalid", "")),
+        ("a comparison without a target", without_target, ("invalid", "target")),
     ];
     for (name, txn, expected) in cases {
         let request = v1::TxnRequest { txn: Some(txn), ..Default::default() };

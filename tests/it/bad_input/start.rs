@@ -47,7 +47,7 @@ async fn a_data_directory_in_use_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_occupied_port_is_reported_by_its_address() {
+async fn an_occupied_port_is_reported_with_its_address() {
     for peer in [false, true] {
         let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
         let addr = if peer { cluster.peer_addr(1) } else { cluster.client_addr(1) };
@@ -57,7 +57,7 @@ async fn an_occupied_port_is_reported_by_its_address() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_directory_that_cannot_be_created_is_reported_by_its_path() {
+async fn a_directory_that_cannot_be_created_is_reported_with_its_path() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let file = dir.path().join("a-file");
@@ -77,7 +77,7 @@ async fn a_directory_with_foreign_files_is_refused_and_left_unchanged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invalid_configuration_is_refused_by_field() {
+async fn a_configuration_error_names_the_field() {
     let cluster = Cluster::prepare(Spec { members: 3, ..Spec::default() }).await;
     let dir = cluster.data_dir(1);
     refuses(cluster.serve_command_on(&dir, 9, &[]), USAGE, &["9"]);

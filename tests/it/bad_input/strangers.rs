@@ -88,7 +88,7 @@ async fn peer_calls_for_another_cluster_or_member_are_refused() {
     let sender = "\"from\":2";
     assert!(
         lines.len() == 2 && lines[0].contains(sender) && !lines[1].contains(sender),
-        "three refused calls of two callers must be logged once for each caller: {lines:?}"
+        "three refused calls from two callers must be logged once per caller: {lines:?}"
     );
     assert_serving(&cluster).await;
     let after = cluster.node(1).status().await.expect("a status").header.expect("a header");

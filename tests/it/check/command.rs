@@ -7,7 +7,7 @@ use crate::support::cli::{self, Done};
 
 fn check(name: &str, options: &[&str]) -> Done {
     let path = path(name);
-    cli::run(&[&["check", path.to_str().expect("text")], options].concat())
+    cli::run(&[&["check", path.to_str().expect("UTF-8")], options].concat())
 }
 
 #[test]
@@ -26,7 +26,7 @@ fn exit_codes_and_json_match_the_documentation() {
 #[test]
 fn the_text_output_shows_the_violation_and_its_operations() {
     let output = check("write-skew.edn", &[]).expect(1).stdout;
-    for part in ["VIOLATED", "write-skew", "did not read from 1 what", "TIER", "process 0"] {
+    for part in ["VIOLATED", "write-skew", "did not observe 1's append to 1", "TIER", "process 0"] {
         assert!(output.contains(part), "{part}: {output}");
     }
     let output = check("stale-read-good.jsonl", &[]).expect(0).stdout;
@@ -38,7 +38,7 @@ fn an_invalid_history_is_refused_with_its_position() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("bad.jsonl");
     fs::write(&file, "{\"quorate_history\":1}\n{\"index\":1,\"f\":\"raed\"}\n").expect("written");
-    let refused = cli::run(&["check", file.to_str().expect("text")]).expect(3).stderr;
+    let refused = cli::run(&["check", file.to_str().expect("UTF-8")]).expect(3).stderr;
     let expected = "bad.jsonl: line 2, column 16: expected one of read, write, delete, cas, range, txn, \
         acquire, renew, release, guarded, grant, keep-alive, revoke or attach, found \"raed\"\n";
     assert!(refused.ends_with(expected), "{refused}");
@@ -50,7 +50,7 @@ fn an_invalid_history_is_refused_with_its_position() {
 #[test]
 fn a_report_and_exports_are_written() {
     let dir = tempfile::tempdir().expect("a directory");
-    let file = |name: &str| dir.path().join(name).to_str().expect("text").to_owned();
+    let file = |name: &str| dir.path().join(name).to_str().expect("UTF-8").to_owned();
     let report = file("report.html");
     check("split-brain-lock.jsonl", &["--report", &report]).expect(1);
     assert!(fs::read_to_string(&report).expect("a report").contains("split-brain-lock"));
@@ -72,7 +72,7 @@ fn a_report_and_exports_are_written() {
 fn check_text(dir: &Path, name: &str, text: impl AsRef<[u8]>) -> Done {
     let file = dir.join(name);
     fs::write(&file, text).expect("written");
-    cli::run(&["check", "-o", "json", file.to_str().expect("text")])
+    cli::run(&["check", "-o", "json", file.to_str().expect("UTF-8")])
 }
 
 #[test]
@@ -103,7 +103,7 @@ fn a_run_that_proves_nothing_is_void() {
 }
 
 #[test]
-fn a_guarantee_that_cannot_be_judged_is_unknown() {
+fn a_guarantee_that_cannot_be_checked_is_unknown() {
     let dir = tempfile::tempdir().expect("a directory");
     let row = |index: u64, rest: &str| {
         format!(
@@ -117,7 +117,7 @@ fn a_guarantee_that_cannot_be_judged_is_unknown() {
 }
 
 #[test]
-fn files_are_read_as_people_have_them() {
+fn boms_crlf_and_arbitrary_file_names_are_accepted() {
     let dir = tempfile::tempdir().expect("a directory");
     let rows = "{:process 0, :type :invoke, :f :write, :value 1}\r\n{:process 0, :type :ok, :f :write, :value 1}\r\n\
         {:process 0, :type :invoke, :f :read}\r\n{:process 0, :type :ok, :f :read, :value 1}\r\n\

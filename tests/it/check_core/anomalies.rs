@@ -94,7 +94,7 @@ impl Script {
             own.sort_unstable();
             own == operations
         };
-        assert!(these.any(|one| same(&one.3)), "no {tier} {anomaly} of {operations:?} in {found:?}");
+        assert!(these.any(|one| same(&one.3)), "no {tier} {anomaly} for {operations:?} in {found:?}");
     }
 
     #[track_caller]
@@ -134,7 +134,7 @@ fn range(prefix: &str, keys: &[(&str, &str)]) -> Action {
 }
 
 #[test]
-fn a_stale_read_by_values() {
+fn a_stale_read_is_detected_from_values() {
     let script = Script::new()
         .ok(1, (0, 1), write("x", "a"))
         .ok(1, (2, 3), write("x", "b"))
@@ -151,7 +151,7 @@ fn a_stale_read_by_values() {
 }
 
 #[test]
-fn a_stale_read_by_revisions() {
+fn a_stale_read_is_detected_from_revisions() {
     let script = Script::new()
         .ok(1, (0, 1), write("x", "a"))
         .at(2)
@@ -219,7 +219,7 @@ fn dirty_phantom_and_future_reads() {
 }
 
 #[test]
-fn an_unknown_write_may_be_seen_or_not_but_not_come_and_go() {
+fn an_unknown_write_may_take_effect_but_cannot_be_undone() {
     let start = || Script::new().ok(1, (0, 1), write("x", "a")).unknown(2, (2, 3), write("x", "b"));
     start().ok(1, (4, 5), read("x", "a", 0)).ok(1, (6, 7), read("x", "b", 0)).holds();
     start().ok(1, (4, 5), read("x", "a", 0)).ok(1, (6, 7), read("x", "a", 0)).holds();
@@ -239,7 +239,7 @@ fn a_deleted_value_reappears() {
 }
 
 #[test]
-fn two_writes_with_one_revision() {
+fn two_writes_with_the_same_revision() {
     let script = Script::new().ok(1, (0, 1), write("x", "a")).at(2).ok(2, (0, 1), write("y", "b")).at(2);
     script.has("t1", "duplicate-revision", &[0, 1]);
 }
@@ -295,7 +295,7 @@ fn session(level: Level, revisions: [u64; 2]) -> Script {
 }
 
 #[test]
-fn a_session_that_goes_back() {
+fn a_session_with_non_monotonic_reads() {
     let script = session(Level::Session { min_revision: 3 }, [3, 2]);
     script.has("levels", "non-monotonic-read", &[2, 3]);
     // This level does not promise monotonic reads, so the violation is only counted.
@@ -359,7 +359,7 @@ fn members_with_different_final_states() {
 }
 
 #[test]
-fn values_older_than_the_history_are_no_phantoms() {
+fn values_older_than_the_history_are_not_phantoms() {
     let script = |complete| {
         let mut script = Script::new()
             .ok(1, (0, 1), read("x", "old", 5))
@@ -392,7 +392,7 @@ fn a_key_may_vanish_with_its_lease() {
 
 /// Writes `a`, `b` and `c` to a key. The write of `b` has an unknown outcome. The operation between
 /// `b` and `c` changes nothing, and returns revision 3.
-fn beside_an_unknown_write(operation: Action) -> Script {
+fn during_an_unknown_write(operation: Action) -> Script {
     Script::new()
         .ok(1, (0, 1), write("k", "a"))
         .at(2)
@@ -427,24 +427,24 @@ fn watched(mut script: Script) -> Script {
 #[test]
 fn a_revocation_may_return_the_revision_of_an_unknown_write() {
     let revoke = || Action::Revoke { lease: 7 };
-    read_version(beside_an_unknown_write(revoke()), 3).holds();
-    read_version(watched(beside_an_unknown_write(revoke())), 3).holds();
-    read_version(watched(beside_an_unknown_write(revoke())), 2).has("t1", "wrong-version", &[0, 3, 4]);
+    read_version(during_an_unknown_write(revoke()), 3).holds();
+    read_version(watched(during_an_unknown_write(revoke())), 3).holds();
+    read_version(watched(during_an_unknown_write(revoke())), 2).has("t1", "wrong-version", &[0, 3, 4]);
     // Without the unknown write, nothing can explain the third version.
     let script = Script::new().ok(1, (0, 1), write("k", "a")).at(2);
     let script = script.ok(3, (3, 4), revoke()).at(3).ok(1, (5, 6), write("k", "c")).at(4);
     read_version(script, 3).has("t1", "wrong-version", &[0, 2, 3]);
     // A release deletes the lock's key, and so creates its revision.
     let release = Action::Release { lock: "l".into(), token: 1 };
-    let script = watched(beside_an_unknown_write(release));
+    let script = watched(during_an_unknown_write(release));
     assert_eq!(read_version(script, 3).check().verdict(), Verdict::Violated);
 }
 
 #[test]
 fn an_ambiguous_deletion_created_its_revision_only_if_it_was_unknown_before() {
-    let untold = || Action::Delete { key: "y".into(), existed: None };
+    let ambiguous = || Action::Delete { key: "y".into(), existed: None };
     // A watch delivered the unknown write at that revision.
-    read_version(watched(beside_an_unknown_write(untold())), 3).holds();
+    read_version(watched(during_an_unknown_write(ambiguous())), 3).holds();
     // The lease deleted the key at revision 4, which was known before the deletion was called.
     Script::new()
         .ok(1, (0, 1), write("k", "a"))
@@ -455,7 +455,7 @@ fn an_ambiguous_deletion_created_its_revision_only_if_it_was_unknown_before() {
         .at(4)
         .ok(1, (6, 7), read_nothing("k"))
         .at(4)
-        .ok(2, (8, 9), untold())
+        .ok(2, (8, 9), ambiguous())
         .at(4)
         .holds();
 }

@@ -136,7 +136,7 @@ fn revisions_agree_with_brute_force() {
 /// A suffix of a valid history is valid if it is marked as incomplete and starts when no operation
 /// is in flight.
 #[test]
-fn a_part_of_a_valid_history_has_no_violations() {
+fn a_suffix_of_a_valid_history_has_no_violations() {
     let mut parts = 0;
     for seed in 0..histories() / 5 {
         let mut random = StdRng::seed_from_u64(seed ^ 0xbead);
@@ -161,7 +161,7 @@ fn a_part_of_a_valid_history_has_no_violations() {
 /// Stale reads are counted, but they are not violations at levels that allow them. Nor is it a
 /// violation if a key vanishes with its lease at a revision that no response reports.
 #[test]
-fn stale_answers_at_weak_levels_are_no_violations() {
+fn stale_answers_at_weak_levels_are_not_violations() {
     let mut stale = 0;
     for seed in 0..histories() / 10 {
         let mut random = StdRng::seed_from_u64(seed ^ 0xcafe);

@@ -116,7 +116,7 @@ impl Run {
     }
 
     fn perform(&mut self, client: &mut Client) {
-        let mut operation = client.planned.take().expect("an operation is under way");
+        let mut operation = client.planned.take().expect("an operation is in flight");
         let mut action = operation.action.clone();
         let is_lost = operation.is_unknown() && self.random.random_range(0..2) == 0;
         if !is_lost && self.change(&mut action) {
@@ -271,7 +271,7 @@ fn a_hundred_thousand_operations_by_value() {
     }
 }
 
-/// A single stale answer must be found in time, with a small witness.
+/// A single stale answer must be found before the deadline, with a small witness.
 #[test]
 #[ignore = "measurement; needs a release build"]
 fn one_stale_read_among_a_hundred_thousand_operations() {
@@ -293,7 +293,7 @@ fn one_stale_read_among_a_hundred_thousand_operations() {
 /// Measures the search with few keys, many clients, and many unknown outcomes.
 #[test]
 #[ignore = "measurement; needs a release build"]
-fn crowded_keys() {
+fn contended_keys() {
     for (clients, keys, unknown) in
         [(16, 1, 0), (32, 1, 0), (64, 1, 0), (16, 4, 10), (16, 4, 30), (16, 4, 100)]
     {

@@ -111,7 +111,7 @@ fn forget(action: &mut Action) {
 }
 
 #[test]
-fn thousands_of_transactions_are_judged_across_keys() {
+fn thousands_of_transactions_are_checked_across_keys() {
     let findings = check(&generate((2_000, 10), false), &Options::default());
     assert_eq!(findings.verdict(), Verdict::Ok, "{:?}", findings.violations);
     let findings = check(&generate((2_000, 10), true), &Options::default());

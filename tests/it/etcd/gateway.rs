@@ -94,7 +94,7 @@ async fn fragments_stay_together_and_progress_follows_the_last_event() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_answer_may_exceed_the_default_limit_of_grpc() {
+async fn a_response_may_exceed_the_default_grpc_size_limit() {
     let member = api_server::start().await;
     put_megabytes(&member, 5).await;
     let (status, body) = answer(&member, "POST /v3/kv/range", r#"{"key":"YQ==","range_end":"Yg=="}"#).await;

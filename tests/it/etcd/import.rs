@@ -30,7 +30,7 @@ impl Drop for Import {
 }
 
 /// Waits until both sides have the same keys, values and leases.
-async fn become_equal(source: &Client, target: &Client) {
+async fn wait_until_equal(source: &Client, target: &Client) {
     let data = async |client: &Client| {
         let kvs = client.range(KeyRange::prefix("k/")).await.expect("a read").result.kvs;
         kvs.into_iter().map(|kv| (kv.key, kv.value, kv.lease)).collect::<Vec<_>>()
@@ -62,16 +62,16 @@ async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart()
     });
 
     let import = Import::start(&from, &to);
-    become_equal(&source, &target).await;
+    wait_until_equal(&source, &target).await;
     source.delete("k/1").await.expect("a write");
     tokio::time::sleep(TTL * 3 / 2).await;
-    become_equal(&source, &target).await;
+    wait_until_equal(&source, &target).await;
     target.keep_alive(8, CallOptions::default()).await.expect("a lease without keys is copied");
 
     drop(import);
     target.revoke(7, CallOptions::default()).await.expect("the lease ends between two runs");
     source.put("k/2", "new").await.expect("a write");
     let _import = Import::start(&from, &to);
-    become_equal(&source, &target).await;
+    wait_until_equal(&source, &target).await;
     assert!(target.get("k/leased").await.expect("a read").value().is_some());
 }

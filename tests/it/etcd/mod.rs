@@ -98,12 +98,12 @@ async fn differences(member: &Member, scenario: Scenario<'_>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn requests_get_the_answers_of_etcd() {
+async fn responses_match_those_recorded_from_etcd() {
     let member = api_server::start().await;
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/etcd/recorded");
     let (mut count, mut found) = (0, Vec::new());
     for file in fs::read_dir(dir).expect("the recorded answers") {
-        let text = fs::read_to_string(file.expect("a file").path()).expect("a text");
+        let text = fs::read_to_string(file.expect("a file").path()).expect("a text file");
         for scenario in scenarios(&text) {
             count += 1;
             found.extend(differences(&member, scenario).await);

@@ -243,7 +243,7 @@ impl Format<'_> {
                 format!("{name}{{{}}}", [plain, nested].concat().join(" "))
             }
             Value::EnumNumber(number) => {
-                let Kind::Enum(names) = field.kind() else { panic!("{name} is no enum") };
+                let Kind::Enum(names) = field.kind() else { panic!("{name} is not an enum") };
                 format!("{name}={}", names.get_value(*number).expect("a known value").name())
             }
             _ if CHOSEN_BY_SERVER.contains(&name) && field.parent_message().name() != "KeyValue" => {

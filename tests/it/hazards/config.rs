@@ -45,7 +45,7 @@ fn h2_the_vote_guard_outlasts_every_lease_that_a_restarted_voter_may_have_promis
         let fastest = config.vote_guard(config.promise()).div_f64(1.0 + drift);
         assert!(
             slowest < fastest,
-            "drift {drift}: a slow leader's lease {slowest:?}, a fast voter's {fastest:?}"
+            "drift {drift}: a slow leader's lease is {slowest:?}, a fast voter's guard is {fastest:?}"
         );
     }
 }

@@ -130,7 +130,7 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
     .await;
     assert_eq!(term(&protected), 3, "raised after the same number of election timeouts");
     // The member does campaign once pre-vote is skipped, so only the missing quorum held it back.
-    protected.trigger().elect(false).await.expect("raft runs");
+    protected.trigger().elect(false).await.expect("Raft is running");
     protected
         .wait(Some(Duration::from_secs(10)))
         .metrics(|m| m.vote.leader_id.term > 3, "a vote without pre-vote")

@@ -61,22 +61,22 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
     };
     let transfer = pb::TransferRequest { from: vote(term, true), to: 1, last: beyond };
     vec![
-        (Forged::Vote(campaign(vote(GREATEST, false), greatest)), "greater than any cluster"),
+        (Forged::Vote(campaign(vote(GREATEST, false), greatest)), "exceeds the maximum term"),
         (Forged::Vote(campaign(vote(GREATEST / 2, false), greatest)), "after this member's term"),
         (Forged::Vote(campaign(vote(term + 1, false), far)), "no log reaches"),
         (Forged::Vote(campaign(vote(term + 1, true), None)), "not elected"),
         (Forged::Vote(campaign(of_another(false), None)), "for member 3"),
-        (Forged::PreVote(campaign(vote(GREATEST, false), greatest)), "greater than any cluster"),
+        (Forged::PreVote(campaign(vote(GREATEST, false), greatest)), "exceeds the maximum term"),
         (
             Forged::Append(pb::AppendRequest { vote: vote(GREATEST, true), ..append.clone() }),
-            "greater than any",
+            "exceeds the maximum term",
         ),
         (Forged::Append(pb::AppendRequest { vote: of_another(true), ..append.clone() }), "for member 3"),
         (Forged::Append(pb::AppendRequest { commit: far, ..append.clone() }), "no log reaches"),
         (Forged::Append(pb::AppendRequest { acknowledged: beyond, ..append }), "never acknowledged"),
         (
             Forged::Snapshot(pb::SnapshotHead { vote: vote(GREATEST, true), ..head.clone() }),
-            "greater than any",
+            "exceeds the maximum term",
         ),
         (Forged::Snapshot(head), "does not cover a membership"),
         (Forged::Transfer(pb::TransferRequest { last: far, ..transfer }), "no log reaches"),

@@ -18,7 +18,7 @@ const FIRST: u64 = 4;
 const SECOND: u64 = 10;
 
 fn leader(term: u64) -> Vote {
-    // Member 2 leads first, then member 3.
+    // Member 2 is the first leader, followed by member 3.
     Vote::new_committed(term, if term == TERM { 2 } else { 3 })
 }
 
@@ -31,10 +31,10 @@ fn image(term: u64, last: u64) -> Image {
 
 impl Follower {
     /// Waits until Raft has a snapshot up to `last`, which it may still be installing.
-    async fn has_accepted_snapshot(&self, last: u64) {
+    async fn wait_for_snapshot(&self, last: u64) {
         eventually("a snapshot is accepted", SOON, async || {
             let accepted = self.raft.with_raft_state(|state| state.snapshot_meta.last_log_id).await;
-            match accepted.expect("raft runs") {
+            match accepted.expect("Raft is running") {
                 Some(accepted) if accepted.index() == last => Ok(()),
                 accepted => Err(format!("{accepted:?}")),
             }
@@ -56,13 +56,13 @@ impl Follower {
         assert!(futures::poll!(appending.as_mut()).is_pending(), "Raft has the message");
         tokio::spawn(appending);
         // Raft handles messages in order.
-        self.raft.with_raft_state(|_| ()).await.expect("raft runs");
+        self.raft.with_raft_state(|_| ()).await.expect("Raft is running");
     }
 
     /// While the first snapshot is being installed, its leader appends four entries. A new leader
     /// then sends two appends to discover that the follower has them.
     async fn append_during_the_first_installation(&self) {
-        self.has_accepted_snapshot(FIRST).await;
+        self.wait_for_snapshot(FIRST).await;
         self.append(TERM, FIRST, (FIRST + 1..=8).map(|index| blank(TERM, index)).collect()).await;
         self.append(TERM + 1, 6, vec![]).await;
         self.append(TERM + 1, 6, vec![blank(TERM, 7)]).await;
@@ -81,7 +81,7 @@ async fn s3_a_second_snapshot_waits_until_the_entries_before_it_are_applied() {
     answers.0.expect("no panic").expect("the first snapshot is installed");
     answers.1.expect("no panic").expect("the second snapshot is installed");
     let wait = follower.raft.wait(Some(SOON));
-    wait.applied_index_at_least(Some(SECOND), "the second snapshot").await.expect("raft runs");
+    wait.applied_index_at_least(Some(SECOND), "the second snapshot").await.expect("Raft is running");
 }
 
 #[tokio::test]
@@ -89,11 +89,11 @@ async fn s3_control_openraft_panics_when_a_snapshot_purges_entries_that_it_has_n
     let follower = Follower::start().await;
     let images = [image(TERM, FIRST), image(TERM + 1, SECOND)];
     let mut first = pin!(follower.install_unprotected(leader(TERM), &images[0]));
-    assert!(futures::poll!(first.as_mut()).is_pending(), "the disk does not sync yet");
+    assert!(futures::poll!(first.as_mut()).is_pending(), "the disk has not synced yet");
     follower.append_during_the_first_installation().await;
     let mut second = pin!(follower.install_unprotected(leader(TERM + 1), &images[1]));
     assert!(futures::poll!(second.as_mut()).is_pending(), "the first one is being installed");
-    follower.has_accepted_snapshot(SECOND).await;
+    follower.wait_for_snapshot(SECOND).await;
     let installed = while_syncing(&follower.disk, second).await;
     let why = installed.expect_err("openraft has fixed issue 2116: review hazard S3");
     assert!(why.contains("panicked"), "{why}");

@@ -80,12 +80,12 @@ impl Members {
         let is_ready = tokio::time::timeout(SOON, ready.wait_for(|ready| *ready)).await;
         is_ready
             .unwrap_or_else(|_| panic!("member {id} is not ready after {SOON:?}"))
-            .expect("the member runs");
+            .expect("the member is running");
     }
 
     /// Stops a member, and returns how long the shutdown took.
     pub async fn stop(&mut self, id: NodeId) -> Duration {
-        let node = self.nodes.remove(&id).expect("the member runs");
+        let node = self.nodes.remove(&id).expect("the member is running");
         let began = Instant::now();
         node.shutdown().await.expect("a graceful shutdown");
         began.elapsed()
@@ -114,7 +114,7 @@ impl Members {
     /// Tries to restart a member that must refuse to start, and returns the error.
     async fn start_error(&mut self, id: NodeId) -> String {
         match self.restart(id, |_| ()).await {
-            Ok(()) => panic!("member {id} has started"),
+            Ok(()) => panic!("member {id} started unexpectedly"),
             Err(error) => error.to_string(),
         }
     }
@@ -148,7 +148,7 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
     members.restart(3, long_vote_guard).await.expect("a restart");
     let caller = members.caller(3);
     for pre in [true, false] {
-        let refused = caller.ask_for_vote(pre, false).await.expect_err("a vote within the guard");
+        let refused = caller.ask_for_vote(pre, false).await.expect_err("a vote during the guard");
         assert_eq!(refused.code(), Code::Unavailable, "{refused:?}");
         assert!(refused.message().contains("does not vote yet"), "{refused:?}");
     }
@@ -323,14 +323,14 @@ async fn h5_a_voter_that_lost_its_data_does_not_start_and_the_others_continue() 
     members.stop(3).await;
     let dir = members.config(3).data_dir.clone();
     let kept = dir.with_extension("kept");
-    fs::rename(&dir, &kept).expect("the directory moves");
+    fs::rename(&dir, &kept).expect("the directory is moved");
     let wiped = members.start_error(3).await;
     assert!(wiped.contains("has lost its data") && wiped.contains("must not come back"), "{wiped}");
     members.put(1, "meanwhile").await.expect("two of three members are a quorum");
 
-    fs::remove_dir_all(&dir).expect("the files of the refused start");
-    fs::rename(&kept, &dir).expect("the directory comes back");
-    members.restart(3, |_| ()).await.expect("control: with its data it starts");
+    fs::remove_dir_all(&dir).expect("the files left by the failed start");
+    fs::rename(&kept, &dir).expect("the directory is restored");
+    members.restart(3, |_| ()).await.expect("control: it starts once its data is restored");
     members.ready(3).await;
 }
 
@@ -367,7 +367,7 @@ async fn h5_a_member_restored_from_an_old_copy_stops_and_does_not_start_again() 
     assert!(why.contains("has lost entries") && why.contains("its leader knows"), "{why}");
     members.stop(id).await;
     let refused = members.start_error(id).await;
-    assert!(refused.contains("this member had reached entry"), "it does not start again: {refused}");
+    assert!(refused.contains("this member had reached entry"), "it must not start again: {refused}");
     members.put(leader, "after").await.expect("the others continue");
 }
 
@@ -386,19 +386,19 @@ async fn h5_a_directory_without_log_or_identity_is_refused() {
     let mut members = Members::start_ready(1, |_| ()).await;
     members.stop(1).await;
     let dir = members.config(1).data_dir.clone();
-    fs::rename(dir.join("identity.toml"), dir.join("identity-away")).expect("the identity moves");
+    fs::rename(dir.join("identity.toml"), dir.join("identity-away")).expect("the file is moved");
     let refused = members.start_error(1).await;
     assert!(refused.contains("identity.toml"), "{refused}");
-    fs::rename(dir.join("log"), dir.join("log-away")).expect("the log moves");
+    fs::rename(dir.join("log"), dir.join("log-away")).expect("the log is moved");
     let refused = members.start_error(1).await;
     assert!(refused.contains("has a state but no identity.toml"), "{refused}");
-    fs::rename(dir.join("identity-away"), dir.join("identity.toml")).expect("the identity comes back");
+    fs::rename(dir.join("identity-away"), dir.join("identity.toml")).expect("the file is restored");
     let emptied = members.start_error(1).await;
     assert!(emptied.contains("log is empty"), "{emptied}");
 
-    fs::remove_dir_all(dir.join("log")).expect("the log of the refused start");
-    fs::rename(dir.join("log-away"), dir.join("log")).expect("the log comes back");
-    members.restart(1, |_| ()).await.expect("control: with both it starts");
+    fs::remove_dir_all(dir.join("log")).expect("the log left by the failed start");
+    fs::rename(dir.join("log-away"), dir.join("log")).expect("the log is restored");
+    members.restart(1, |_| ()).await.expect("control: it starts when both are present");
     members.ready(1).await;
 }
 
@@ -436,7 +436,7 @@ async fn h7_a_leader_without_peers_shuts_down_within_its_timeout() {
     assert!(futures::poll!(writing.as_mut()).is_pending(), "the write is in flight when the shutdown begins");
     let writing = tokio::spawn(writing);
     let took = members.stop(leader).await;
-    assert!(took < Duration::from_secs(5), "took {took:?} of 4 s");
+    assert!(took < Duration::from_secs(5), "took {took:?}, but the timeout is 4 s");
     let error = writing.await.expect("no panic").expect_err("no quorum could commit it");
     assert!(error.maybe_committed() || error.retryable(), "{error:?}");
 }

@@ -67,7 +67,7 @@ async fn each_read_index_request_gets_its_own_answer_and_a_refused_one_is_not_re
     let server = tonic::transport::Server::builder().add_service(PeerServer::new(recorder));
     tokio::spawn(server.serve(addr.parse().expect("an address")));
     let listening = async || tokio::net::TcpStream::connect(&addr).await.map_err(|error| error.to_string());
-    eventually("it listens", SOON, listening).await;
+    eventually("the server is listening", SOON, listening).await;
     let peer_clients = PeerClients::new(1, 7, Env::real().net(), BTreeMap::new());
     let client = peer_clients.to(2, &addr).expect("an address");
     let mut stream = ReadIndexStream::default();

@@ -49,7 +49,7 @@ async fn h9_a_member_restarted_alone_serves_nothing_older_than_before_the_crash(
 /// Starts one member alone, and checks what it serves. Returns whether it refused the read.
 async fn refuses_or_serves_nothing_older(cluster: &mut Cluster, id: u64, before: Revision) -> bool {
     cluster.launch(id, &[]);
-    let status = eventually("it answers", SOON, async || {
+    let status = eventually("the member responds", SOON, async || {
         cluster.node(id).status().await.map_err(|error| error.to_string())
     })
     .await;

@@ -97,7 +97,7 @@ async fn serve_refusals(answer: Status) -> (String, Deadlines) {
     let server = tonic::transport::Server::builder().add_service(service);
     tokio::spawn(server.serve(addr.parse().expect("an address")));
     let listening = async || tokio::net::TcpStream::connect(&addr).await.map_err(|error| error.to_string());
-    eventually("it listens", SOON, listening).await;
+    eventually("the server is listening", SOON, listening).await;
     (addr, deadlines)
 }
 
@@ -134,7 +134,7 @@ async fn a_snapshot_reported_as_damaged_is_set_aside_only_if_its_file_is_damaged
     sender.send(&addr).await.expect_err("a refusal");
     assert!(
         sender.file().is_none() && sender.snapshots.needs_replacement(),
-        "it would be sent again forever"
+        "the damaged snapshot would be resent forever"
     );
     sender.publish(&sender.image.bytes);
     assert!(!sender.snapshots.needs_replacement(), "a new snapshot replaces it");

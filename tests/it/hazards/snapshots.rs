@@ -138,7 +138,7 @@ fn head(parts: &mut [Part]) -> &mut pb::SnapshotHead {
 fn data(parts: &mut [Part], nth: usize) -> Vec<u8> {
     match &parts[nth] {
         Part::Data(data) => data.to_vec(),
-        Part::Head(_) => panic!("the head is the first"),
+        Part::Head(_) => panic!("only the first part is a head"),
     }
 }
 
@@ -158,7 +158,7 @@ const BAD: [(&str, Change, Code, &str); 11] = [
         "damaged",
     ),
     ("noise", |parts| parts[1] = Part::Data(vec![0xa5; CHUNK].into()), Code::DataLoss, "damaged"),
-    ("another position", |parts| head(parts).last = at(head(parts), 1), Code::DataLoss, "disagree"),
+    ("another position", |parts| head(parts).last = at(head(parts), 1), Code::DataLoss, "does not match"),
     ("no position", |parts| head(parts).last = None, Code::InvalidArgument, "covers nothing"),
     (
         "from a candidate",
@@ -224,10 +224,10 @@ async fn h8_a_bad_snapshot_is_refused_with_a_reason_and_the_member_keeps_running
         assert_eq!(local_value(&members).await, Err("nothing".to_owned()), "{what}: nothing was installed");
         assert!(members.node(1).header("").term < term + 5, "{what}: it did not reach Raft");
     }
-    peer.send(&image, |_| ()).await.expect("control: the same snapshot unchanged is installed");
+    peer.send(&image, |_| ()).await.expect("control: the unmodified snapshot is installed");
     assert_eq!(local_value(&members).await.as_deref(), Ok("snapshot"));
     let leftovers = std::fs::read_dir(members.config(1).data_dir.join("snapshots")).expect("a directory");
-    assert_eq!(leftovers.count(), 1, "the refused ones are deleted");
+    assert_eq!(leftovers.count(), 1, "refused snapshots are deleted");
 }
 
 /// A leader that steps down closes the connection. The received file must survive until Raft has
@@ -258,7 +258,7 @@ async fn a_snapshot_shorter_than_the_log_only_commits_the_entries_it_covers() {
     let image = Image::of(members.config(1), later, last + 10);
     peer.send(&image, |_| ()).await.expect("the snapshot is accepted");
     let status = members.node(1).status().await;
-    assert_eq!(status.last_log_index, last + 20, "the log is as long as before");
+    assert_eq!(status.last_log_index, last + 20, "the log length is unchanged");
     assert!(status.commit_index >= last + 10, "{} is committed", status.commit_index);
     let next = peer.append(pb::LogId { term: later, index: last + 20 }, later, 1).await;
     next.expect("the member is running, and accepts more entries");

@@ -68,7 +68,7 @@ impl UnsyncedWrite {
         let raft = Raft::<M>::new(1, settings, network, log.clone(), machine).await.expect("raft");
         while_syncing(&disk, async {
             raft.initialize(peers(&config)).await.expect("a new cluster");
-            raft.wait(Some(SOON)).applied_index_at_least(Some(1), "leads").await.expect("a leader");
+            raft.wait(Some(SOON)).applied_index_at_least(Some(1), "elected").await.expect("a leader");
         })
         .await;
         let put = Put { key: "k".into(), value: "v".into(), ..Put::default() };
@@ -201,7 +201,7 @@ async fn append(raft: &Raft<Applier>, upto: u64) {
         entries: std::iter::once(bootstrap(&config)).chain(entries).collect(),
     };
     let answer = raft.append_entries(request).await;
-    assert!(answer.expect("raft runs").is_success());
+    assert!(answer.expect("Raft is running").is_success());
 }
 
 impl Follower {
@@ -306,6 +306,9 @@ async fn s1_control_openraft_acknowledges_a_snapshot_covered_by_memory_alone() {
     let follower = Follower::start_unsynced().await;
     let image = image();
     let installing = follower.install_unprotected(Vote::new_committed(TERM, 2), &image);
-    tokio::time::timeout(Duration::from_secs(10), installing).await.expect("at once").expect("raft runs");
+    tokio::time::timeout(Duration::from_secs(10), installing)
+        .await
+        .expect("no delay")
+        .expect("Raft is running");
     assert!(!follower.disk.queued_sizes().is_empty(), "the entries are not on the disk yet");
 }

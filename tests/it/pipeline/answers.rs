@@ -140,7 +140,7 @@ fn refused() -> Vec<(&'static str, Request)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_pipelined_request_is_refused_with_the_error_of_a_unary_call() {
+async fn a_pipelined_request_fails_with_the_same_error_as_a_unary_call() {
     let cluster = one_member(&[]).await;
     let node = cluster.node(1);
     let mut pipe = Pipe::open(&node).await;

@@ -17,7 +17,7 @@ fn client(cluster: &Cluster, sessions: bool) -> Client {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_request_of_the_client_works_in_a_pipeline() {
+async fn every_client_request_works_in_a_pipeline() {
     let cluster = Cluster::three().await;
     let client = client(&cluster, true);
     let first = client.put("k", "v").await.expect("written");

@@ -57,7 +57,7 @@ impl Pipe {
     async fn next(&mut self) -> Result<Option<(u64, Answer)>, Status> {
         loop {
             if let Some(answer) = self.arrived.next() {
-                return Ok(Some((answer.id, answer.answer.expect("an answer has content"))));
+                return Ok(Some((answer.id, answer.answer.expect("a non-empty answer"))));
             }
             let message = timeout(SOON, self.answers.message()).await.expect("a message in time");
             match message? {
@@ -71,8 +71,8 @@ impl Pipe {
     async fn answers(&mut self, count: usize) -> BTreeMap<u64, Answer> {
         let mut found = BTreeMap::new();
         while found.len() < count {
-            let (id, answer) = self.next().await.expect("no error").expect("not the end");
-            assert!(found.insert(id, answer).is_none(), "{id} is answered twice");
+            let (id, answer) = self.next().await.expect("no error").expect("the stream is open");
+            assert!(found.insert(id, answer).is_none(), "call {id} was answered twice");
         }
         found
     }
@@ -124,14 +124,14 @@ fn failure(answer: Answer) -> Error {
 fn written(answer: &Answer) -> &v1::PutResponse {
     match answer {
         Answer::Put(put) => put,
-        other => panic!("not written: {other:?}"),
+        other => panic!("not a put response: {other:?}"),
     }
 }
 
 fn read(answer: &Answer) -> &v1::RangeResponse {
     match answer {
         Answer::Range(range) => range,
-        other => panic!("not read: {other:?}"),
+        other => panic!("not a range response: {other:?}"),
     }
 }
 

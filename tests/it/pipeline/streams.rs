@@ -133,7 +133,7 @@ async fn malformed_calls_and_oversized_messages_are_refused() {
     pipe.send([(1, get("k", Level::Eventual)), (2, Request::Put(large))]).await;
     let (answered, status) = pipe.end().await;
     let refused = error(&status.expect("an error"));
-    assert!(answered.is_empty(), "no call of an oversized message may start");
+    assert!(answered.is_empty(), "no call in an oversized message may start");
     assert!(
         matches!(&refused, Error::TooLarge { what, .. } if what == "limits.request_bytes_max"),
         "{refused}"

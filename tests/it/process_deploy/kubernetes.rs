@@ -23,7 +23,7 @@ struct Pods {
 }
 
 impl Pods {
-    fn of_manifest() -> Pods {
+    fn from_manifest() -> Pods {
         let documents = YamlLoader::load_from_str(&read("deploy/kubernetes/quorate.yaml")).expect("YAML");
         let stateful_set =
             documents.into_iter().find(|document| document["kind"].as_str() == Some("StatefulSet"));
@@ -55,7 +55,7 @@ impl Pods {
     fn resolve(&self, pods: &[(u8, u8)]) {
         let line = |(id, host): &(u8, u8)| format!("{} quorate-{id}.quorate\n", address(self.network, *host));
         // Overwrite the file in place. The bind mounts of running pods would not see a replacement.
-        fs::write(self.hosts(), pods.iter().map(line).collect::<String>()).expect("a file for names");
+        fs::write(self.hosts(), pods.iter().map(line).collect::<String>()).expect("the hosts file");
     }
 
     /// Starts the container for pod `id` on the address that ends in `host`.
@@ -86,11 +86,11 @@ impl Pods {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_find_each_other_by_name_and_follow_a_pod_that_moves() {
-    let pods = Pods::of_manifest();
+    let pods = Pods::from_manifest();
     assert_eq!(pods.ids(), [1, 2, 3]);
     pods.resolve(&[(1, 1), (2, 2)]);
     let _others = [pods.start(1, 1), pods.start(2, 2)];
-    eventually("member 1 waits for the one whose name does not resolve", SOON, async || {
+    eventually("member 1 waits for the peer whose name does not resolve", SOON, async || {
         let log = fs::read_to_string(pods.log(1)).unwrap_or_default();
         if log.contains("missing\":\"[3]") { Ok(()) } else { Err(log) }
     })

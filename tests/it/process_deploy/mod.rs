@@ -75,7 +75,7 @@ fn client(host: &str, arguments: &[&str]) -> Done {
 
 /// Waits until a probe succeeds.
 async fn wait_for_probe(host: &str, path: &str) {
-    eventually(&format!("{path} of {host} succeeds"), SOON, async || {
+    eventually(&format!("{path} on {host} succeeds"), SOON, async || {
         match http::request(&format!("{host}:{CLIENTS}"), "GET", path).await {
             Ok((200, _)) => Ok(()),
             other => Err(format!("{other:?}")),

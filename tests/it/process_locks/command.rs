@@ -51,7 +51,7 @@ fn line(started: &mut Started) -> (String, BufReader<std::process::ChildStdout>)
 
 /// Waits until the command has written a complete line to a file.
 async fn written_line(path: &Path) -> String {
-    eventually("the command has written", SOON, async || match fs::read_to_string(path) {
+    eventually("the command writes a line", SOON, async || match fs::read_to_string(path) {
         Ok(text) if text.ends_with('\n') => Ok(text),
         Ok(text) => Err(text),
         Err(error) => Err(error.to_string()),
@@ -86,7 +86,7 @@ async fn lock_runs_a_command_with_key_and_token_and_returns_its_exit_code() {
 /// Some container runtimes start a process whose process group and session have no id in the
 /// container's PID namespace.
 #[tokio::test]
-async fn a_lock_works_where_its_group_and_session_have_no_number() {
+async fn lock_works_without_a_process_group_id_or_session_id() {
     let isolated = ["--map-root-user", "--pid", "--fork", "--mount-proc"];
     if !Command::new("unshare").args(isolated).arg("true").status().is_ok_and(|status| status.success()) {
         println!("not tested: this user cannot create a PID namespace");
@@ -109,7 +109,7 @@ async fn waiters_are_listed_and_served_in_order_or_time_out() {
     cluster.cli(&["lock", "seat", "--wait", "0s", "--", "true"]).expect(1);
     let late = cluster.cli(&["lock", "seat", "--wait", "2s", "--", "true"]).expect(1);
     assert!(
-        late.stderr.contains("waiting for the lock, 1 ahead") && late.stderr.contains("not free in time"),
+        late.stderr.contains("waiting for the lock, 1 ahead") && late.stderr.contains("timed out waiting"),
         "{late:?}"
     );
     let mut waiter = start(quorate(&cluster, &["lock", "seat", "--shared", "--value", "second"]));
@@ -133,7 +133,7 @@ async fn waiters_are_listed_and_served_in_order_or_time_out() {
 }
 
 #[tokio::test]
-async fn a_signal_ends_the_command_and_all_its_descendants() {
+async fn a_signal_terminates_the_command_and_all_its_descendants() {
     let cluster = Cluster::three().await;
     let dir = tempfile::tempdir().expect("a directory");
     let output = dir.path().join("output");
@@ -166,7 +166,7 @@ async fn lock_with_descendant(cluster: &Cluster, arguments: &[&str], dir: &Path)
 }
 
 #[tokio::test]
-async fn every_signal_that_can_be_caught_ends_the_command() {
+async fn every_catchable_signal_terminates_the_command() {
     let cluster = Cluster::three().await;
     let dir = tempfile::tempdir().expect("a directory");
     for sent in [Signal::HUP, Signal::QUIT, Signal::USR1, Signal::USR2, Signal::ALARM, Signal::IO] {
@@ -225,7 +225,7 @@ async fn descendants_in_other_groups_do_not_outlive_the_lock() {
 
 /// Regression: `lock` exited with code 0 when it failed to print a status message.
 #[tokio::test]
-async fn a_closed_standard_error_does_not_matter() {
+async fn a_closed_stderr_does_not_change_the_exit_code() {
     let cluster = Cluster::three().await;
     let mut holder = start(quorate(&cluster, &["lock", "mute"]));
     let (_, _out) = line(&mut holder);
@@ -296,7 +296,7 @@ async fn a_command_that_ignores_signals_is_killed_before_its_lock_expires() {
     let running = tokio::task::spawn_blocking(move || (finish(prepared), Instant::now()));
     let frozen_at = stopping.await;
     let (ended_within, code) = {
-        let ended = eventually("the command has ended", SOON, async || {
+        let ended = eventually("the command exits", SOON, async || {
             let shell = fs::read_dir("/proc").expect("processes").flatten().find(|process| {
                 let line = fs::read(process.path().join("cmdline")).unwrap_or_default();
                 let line = String::from_utf8_lossy(&line).into_owned();

@@ -75,7 +75,7 @@ async fn every_waiter_gets_the_lock_and_tokens_grow_while_members_are_killed() {
     grants.sort_unstable();
     assert!(
         grants.windows(2).all(|pair| pair[0].1 < pair[1].1),
-        "tokens do not grow with the writes: {grants:?}"
+        "tokens do not increase in write order: {grants:?}"
     );
     println!(
         "{} hand-overs and {kills} kills in {:.1?}; longest wait {:.2?}; {} locks lost to elections",

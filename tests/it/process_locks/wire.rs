@@ -79,7 +79,7 @@ async fn a_lock_is_queued_for_granted_inspected_and_released() {
     locks[2].release(release.clone()).await.expect("the lock is held");
     let Some(Progress::Granted(next_held)) = next(&mut waiting).await.progress else { panic!("it is next") };
     assert!(next_held.fencing_token > held.fencing_token);
-    let lost = locks[2].release(release).await.expect_err("twice");
+    let lost = locks[2].release(release).await.expect_err("already released");
     let (owner_key, token) = (held.owner_key, held.fencing_token);
     assert_eq!(error(&lost), Error::LockLost { owner_key, token, current_token: next_held.fencing_token });
 }
@@ -106,11 +106,11 @@ async fn a_repeated_release_or_proclamation_is_deduplicated() {
     let mut writes = Vec::new();
     for channel in [&channel, &other] {
         let proclaimed = ElectionClient::new(channel.clone()).proclaim(proclaim.clone()).await;
-        writes.push(proclaimed.expect("the candidate leads").into_inner().write.expect("evidence"));
+        writes.push(proclaimed.expect("the candidate is leader").into_inner().write.expect("evidence"));
     }
     let released = LockClient::new(channel).release(release).await.expect("the lock is held");
     writes.push(released.into_inner().write.expect("evidence"));
-    let resigned = ElectionClient::new(other).resign(resign).await.expect("answered before");
+    let resigned = ElectionClient::new(other).resign(resign).await.expect("the stored result");
     writes.push(resigned.into_inner().write.expect("evidence"));
     assert_eq!(writes.iter().map(|write| write.deduplicated).collect::<Vec<_>>(), [false, true, false, true]);
     assert!(writes[0].log_index > 0 && writes[2].log_index > writes[0].log_index, "{writes:?}");
@@ -132,7 +132,7 @@ async fn a_lock_wait_is_limited_only_by_the_clients_deadline() {
     request.set_timeout(Duration::from_millis(700));
     let mut short = lock.acquire(request).await.expect("a stream").into_inner();
     next(&mut short).await;
-    let late = tokio::time::timeout(SOON, short.message()).await.expect("told").expect_err("too late");
+    let late = tokio::time::timeout(SOON, short.message()).await.expect("a reply").expect_err("too late");
     assert!(matches!(error(&late), Error::Deadline { .. }), "{late:?}");
 
     let mut long = lock.acquire(acquire(session(&channel).await)).await.expect("a stream").into_inner();
@@ -181,7 +181,7 @@ async fn an_election_is_won_proclaimed_observed_and_resigned() {
         v1::CampaignRequest { name: "e".into(), session_id: session(&channels[0]).await, value: "a".into() };
     let mut campaign = elections[0].campaign(candidate).await.expect("a stream").into_inner();
     let Some(Progress::Granted(held)) = next(&mut campaign).await.progress else {
-        panic!("the only candidate")
+        panic!("the only candidate was not elected")
     };
     let (owner_key, fencing_token) = (held.owner_key, held.fencing_token);
     let proclaim = v1::ProclaimRequest {
@@ -190,13 +190,13 @@ async fn an_election_is_won_proclaimed_observed_and_resigned() {
         value: "b".into(),
         write_options: None,
     };
-    elections[1].proclaim(proclaim.clone()).await.expect("the candidate leads");
+    elections[1].proclaim(proclaim.clone()).await.expect("the candidate is leader");
     let leader = v1::LeaderRequest { name: "e".into() };
-    let leader = elections[2].leader(leader).await.expect("an answer").into_inner().leader.expect("one");
+    let leader = elections[2].leader(leader).await.expect("an answer").into_inner().leader.expect("a leader");
     assert_eq!((&leader.value[..], leader.create_revision), (&b"b"[..], fencing_token));
     let resign = v1::LockReleaseRequest { owner_key, fencing_token, write_options: None };
-    elections[0].resign(resign).await.expect("the candidate leads");
-    let lost = elections[1].proclaim(proclaim).await.expect_err("it does not lead");
+    elections[0].resign(resign).await.expect("the candidate is leader");
+    let lost = elections[1].proclaim(proclaim).await.expect_err("it is no longer the leader");
     assert_eq!(error(&lost).reason(), "lock_lost");
 
     let mut values = Vec::new();

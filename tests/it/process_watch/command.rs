@@ -91,7 +91,7 @@ async fn watch_prints_events_runs_commands_and_exits_cleanly() {
     assert_eq!(run.line(), format!("delete k/1 {}\n", first + 1));
     let (code, errors) = run.end(Signal::TERM);
     assert_eq!(code, Some(0));
-    assert!(errors.contains("sh ended with exit status: 3"), "{errors}");
+    assert!(errors.contains("sh failed with exit status: 3"), "{errors}");
 
     cluster.cli(&["compact", &(first + 1).to_string()]).expect(0);
     let gone = cluster.cli(&["watch", "k/1", "--from-revision", &from, "-o", "json"]).expect(3);
@@ -119,16 +119,16 @@ async fn a_command_that_ignores_signals_is_killed() {
     let asked = Instant::now();
     signal(signalled_twice.child.id(), Signal::TERM);
     assert_eq!(exit_code(&mut signalled_twice.child).await, Some(0));
-    assert!(asked.elapsed() < Duration::from_secs(5), "a second signal kills: {:?}", asked.elapsed());
+    assert!(asked.elapsed() < Duration::from_secs(5), "the second signal took {:?}", asked.elapsed());
     assert!(
         signalled_once.child.try_wait().expect("its state").is_none(),
-        "it was killed before its ten seconds were over"
+        "it was killed before its ten-second grace period ended"
     );
     assert_eq!(exit_code(&mut signalled_once.child).await, Some(0));
 }
 
 async fn exit_code(child: &mut Child) -> Option<i32> {
-    eventually("the command has ended", SOON, async || match child.try_wait() {
+    eventually("the command exits", SOON, async || match child.try_wait() {
         Ok(Some(status)) => Ok(status.code()),
         other => Err(format!("{other:?}")),
     })

@@ -161,7 +161,7 @@ fn prefix(reader: usize) -> String {
 async fn open_watch(client: &Client, prefix: &str, start_revision: Revision) -> WatchStream {
     let watch = Watch { start_revision, ..Watch::new(KeyRange::prefix(prefix.to_owned())) };
     let mut stream = client.watch_with(watch).await.expect("a stream");
-    let first = tokio::time::timeout(SOON, stream.next()).await.expect("soon").expect("an update");
+    let first = tokio::time::timeout(SOON, stream.next()).await.expect("no timeout").expect("an update");
     assert!(matches!(first, Ok(WatchUpdate::Created(_))), "{first:?}");
     stream
 }
@@ -200,11 +200,11 @@ pub fn revision_of(update: Option<Result<WatchUpdate, Error>>) -> Revision {
     }
 }
 
-/// All events of a prefix, read by a watch that starts in the past.
+/// All events under a prefix, read by a watch that starts in the past.
 pub struct History(Events);
 
 impl History {
-    /// Reads the events of the keys with this prefix, from revision `from` until the key `end`
+    /// Reads the events for the keys with this prefix, from revision `from` until the key `end`
     /// appears.
     pub async fn read(cluster: &Cluster, prefix: &str, from: Revision, end: &str) -> History {
         let mut stream = open_watch(&connect(cluster), prefix, from).await;

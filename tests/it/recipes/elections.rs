@@ -23,7 +23,7 @@ fn candidate(value: &str) -> LockOptions {
 }
 
 async fn elected(node: &Node, value: &str) -> Leadership<Node> {
-    tokio::time::timeout(SOON, node.campaign(candidate(value))).await.expect("in time").expect("elected")
+    tokio::time::timeout(SOON, node.campaign(candidate(value))).await.expect("no timeout").expect("elected")
 }
 
 /// Reads the current leader.
@@ -54,10 +54,10 @@ async fn an_observer_gets_each_change_once_and_in_order_and_can_resume_after_any
         if candidates == 2 { Ok(()) } else { Err(format!("{candidates}")) }
     })
     .await;
-    first.proclaim("a2").await.expect("the candidate leads");
-    first.proclaim("a2").await.expect("the candidate leads");
+    first.proclaim("a2").await.expect("the candidate is leader");
+    first.proclaim("a2").await.expect("the candidate is leader");
     let (token, guard) = (first.token(), first.guard());
-    first.resign().await.expect("the candidate leads");
+    first.resign().await.expect("the candidate is leader");
     let second = second.await.expect("no panic");
     let leader = leader_at(nodes.node(0)).await.leader.expect("a leader");
     assert_eq!((&leader.value[..], leader.create_revision), (&b"b"[..], second.token()));
@@ -66,7 +66,7 @@ async fn an_observer_gets_each_change_once_and_in_order_and_can_resume_after_any
         matches!(late.await, Err(Error::LockLost { current_token, .. }) if current_token == second.token())
     );
     let epoch = second.token();
-    second.resign().await.expect("the candidate leads");
+    second.resign().await.expect("the candidate is leader");
 
     let mut changes = Vec::new();
     for _ in 0..4 {
@@ -89,7 +89,7 @@ async fn an_observer_gets_each_change_once_and_in_order_and_can_resume_after_any
 async fn a_proclaimed_value_is_deleted_with_the_leaders_lease() {
     let nodes = Nodes::three().await;
     let leader = elected(nodes.node(0), "v").await;
-    leader.proclaim("w").await.expect("the candidate leads");
+    leader.proclaim("w").await.expect("the candidate is leader");
     nodes.revoke(leader.lease()).await;
     assert_eq!(leader_at(nodes.node(1)).await.leader, None);
     assert!(matches!(leader.proclaim("x").await, Err(Error::LockLost { current_token: 0, .. })));
@@ -100,7 +100,7 @@ async fn a_proclaimed_value_is_deleted_with_the_leaders_lease() {
 async fn observing_from_a_compacted_or_future_revision_is_refused() {
     let nodes = Nodes::three().await;
     let leader = elected(nodes.node(0), "v").await;
-    leader.proclaim("w").await.expect("the candidate leads");
+    leader.proclaim("w").await.expect("the candidate is leader");
     let revision = leader_at(nodes.node(0)).await.header.revision;
     nodes.node(0).compact(revision, CallOptions::default()).await.expect("compacted");
     let past = nodes.node(0).observe("election", 1).await.map(drop);

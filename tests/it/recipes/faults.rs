@@ -31,7 +31,7 @@ async fn wait_in_queue(nodes: &Nodes, store: &Faulty, name: &str) -> JoinHandle<
 }
 
 async fn granted(waiter: JoinHandle<Result<Held, Error>>) -> Held {
-    let granted = tokio::time::timeout(SOON, waiter).await.expect("in time").expect("no panic");
+    let granted = tokio::time::timeout(SOON, waiter).await.expect("no timeout").expect("no panic");
     granted.expect("a grant")
 }
 
@@ -53,7 +53,7 @@ async fn a_waiter_survives_members_that_are_shutting_down() {
 }
 
 #[tokio::test]
-async fn a_member_with_too_many_watches_is_retried_only_after_the_time_it_named() {
+async fn a_member_with_too_many_watches_is_retried_only_after_its_retry_delay() {
     let nodes = Nodes::three().await;
     let holder = nodes.contend(0, "full", LockMode::Exclusive).await.held();
     let (waiter_store, observer_store) = (Faulty::new(nodes.node(1)), Faulty::new(nodes.node(2)));
@@ -76,13 +76,13 @@ async fn a_member_with_too_many_watches_is_retried_only_after_the_time_it_named(
     [&waiter_store, &observer_store].iter().for_each(|store| store.set_watches_full(false));
     nodes.release(&holder).await.expect("the lock is held");
     let held = granted(waiter).await;
-    let change = tokio::time::timeout(SOON, observer).await.expect("in time").expect("no panic");
+    let change = tokio::time::timeout(SOON, observer).await.expect("no timeout").expect("no panic");
     let leader = change.expect("a change").expect("no error").leader.expect("a leader");
     assert_eq!(leader.create_revision, held.fencing_token);
 }
 
 #[tokio::test]
-async fn a_lease_is_renewed_in_time_although_its_grant_was_answered_late() {
+async fn a_lease_is_renewed_in_time_despite_a_late_grant_response() {
     let nodes = Nodes::three().await;
     let (store, ttl) = (Faulty::new(nodes.node(1)), Duration::from_secs(4));
     store.delay_grants(ttl * 3 / 4);

@@ -41,7 +41,7 @@ impl Nodes {
         for node in &nodes {
             let mut ready = node.readiness();
             let ready = tokio::time::timeout(SOON, ready.wait_for(|ready| *ready)).await;
-            ready.expect("ready in time").expect("the member runs");
+            ready.expect("ready in time").expect("the member is running");
         }
         Nodes { nodes, _dir: dir }
     }
@@ -133,7 +133,7 @@ impl Contender {
     }
 
     /// Whether the client is still waiting after 200 ms.
-    pub async fn still_waits(&mut self) -> bool {
+    pub async fn is_still_waiting(&mut self) -> bool {
         let next = self.acquiring.next();
         matches!(
             tokio::time::timeout(Duration::from_millis(200), next).await,

@@ -13,7 +13,7 @@ fn options(name: &str, ttl_ms: u64) -> LockOptions {
     LockOptions { ttl: Duration::from_millis(ttl_ms), ..LockOptions::new(name.to_owned()) }
 }
 
-async fn queue_is_empty(nodes: &Nodes, prefix: &str) {
+async fn wait_for_empty_queue(nodes: &Nodes, prefix: &str) {
     eventually("the queue is empty", SOON, async || match nodes.pairs(prefix).await.len() {
         0 => Ok(()),
         entries => Err(format!("{entries} entries")),
@@ -32,10 +32,10 @@ async fn a_lock_is_held_until_its_guard_is_released_or_dropped() {
     let lost = guard.lost();
     guard.release().await.expect("the lock is held");
     assert!(lost.is_cancelled());
-    queue_is_empty(&nodes, "kept/").await;
+    wait_for_empty_queue(&nodes, "kept/").await;
 
     drop(nodes.node(2).lock_with(options("kept", 60_000)).await.expect("the lock"));
-    queue_is_empty(&nodes, "kept/").await;
+    wait_for_empty_queue(&nodes, "kept/").await;
     assert!(nodes.node(0).leases(0, 0, CallOptions::default()).await.expect("a list").leases.is_empty());
 }
 
@@ -70,7 +70,7 @@ async fn a_holder_is_notified_when_its_lease_is_revoked() {
     let nodes = Nodes::three().await;
     let guard = nodes.node(0).lock_with(options("ended", 1500)).await.expect("the lock");
     nodes.revoke(guard.lease()).await;
-    tokio::time::timeout(Duration::from_secs(1), guard.lost().cancelled()).await.expect("soon");
+    tokio::time::timeout(Duration::from_secs(1), guard.lost().cancelled()).await.expect("no timeout");
     assert!(!guard.is_held());
 }
 

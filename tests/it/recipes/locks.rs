@@ -22,7 +22,7 @@ use crate::support::{SOON, eventually};
 const WAITERS: usize = 12;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_exclusive_lock_is_granted_in_order_of_arrival_with_growing_tokens() {
+async fn an_exclusive_lock_is_granted_in_order_of_arrival_with_increasing_tokens() {
     let nodes = Arc::new(Nodes::three().await);
     let (inside, order) = (Arc::new(AtomicUsize::new(0)), Arc::new(Mutex::new(Vec::new())));
     let mut tasks = tokio::task::JoinSet::new();
@@ -67,10 +67,10 @@ async fn shared_holders_coexist_but_do_not_overtake_an_exclusive_waiter() {
     assert_eq!(late.position(), 3);
 
     nodes.release(&two).await.expect("the lock is held");
-    assert!(writer.still_waits().await && late.still_waits().await);
+    assert!(writer.is_still_waiting().await && late.is_still_waiting().await);
     nodes.release(&one).await.expect("the lock is held");
     let writing = writer.granted().await;
-    assert!(late.still_waits().await);
+    assert!(late.is_still_waiting().await);
     nodes.release(&writing).await.expect("the lock is held");
     late.granted().await;
 }
@@ -87,10 +87,10 @@ async fn a_semaphore_grants_its_permits_in_order() {
 
     nodes.release(&two).await.expect("the lock is held");
     let three = third.granted().await;
-    assert!(fourth.still_waits().await);
+    assert!(fourth.is_still_waiting().await);
     nodes.release(&one).await.expect("the lock is held");
     let four = fourth.granted().await;
-    assert!(exclusive.still_waits().await);
+    assert!(exclusive.is_still_waiting().await);
     nodes.release(&three).await.expect("the lock is held");
     nodes.release(&four).await.expect("the lock is held");
     exclusive.granted().await;
@@ -106,11 +106,11 @@ async fn changes_behind_a_waiter_do_not_affect_its_turn() {
     nodes.node(0).put(other_key, "").await.expect("a write");
     fifth.acquiring.give_up().await;
     nodes.node(0).delete(other_key).await.expect("a write");
-    assert!(third.still_waits().await && fourth.still_waits().await);
+    assert!(third.is_still_waiting().await && fourth.is_still_waiting().await);
 
     nodes.release(&two).await.expect("the lock is held");
     let three = third.granted().await;
-    assert!(fourth.still_waits().await);
+    assert!(fourth.is_still_waiting().await);
     nodes.release(&three).await.expect("the lock is held");
     fourth.granted().await;
     nodes.release(&one).await.expect("the lock is held");
@@ -176,7 +176,7 @@ async fn a_dropped_waiter_leaves_the_queue() {
 }
 
 #[tokio::test]
-async fn a_repeated_request_of_a_session_keeps_its_place_in_the_queue() {
+async fn a_session_that_repeats_its_request_keeps_its_queue_position() {
     let nodes = Nodes::three().await;
     let session = nodes.lease(LONG).await;
     let request = acquire_of("again", session, LockMode::Exclusive);
@@ -186,7 +186,7 @@ async fn a_repeated_request_of_a_session_keeps_its_place_in_the_queue() {
     let again = nodes.contend_as(1, session, again).await.expect("the same place").held();
     assert_eq!((&again.owner_key, again.fencing_token), (&first.owner_key, first.fencing_token));
     assert_eq!(nodes.pairs("again/").await.len(), 2);
-    let own = nodes.pairs("again/").await.into_iter().find(|kv| kv.key == first.owner_key).expect("there");
+    let own = nodes.pairs("again/").await.into_iter().find(|kv| kv.key == first.owner_key).expect("a key");
     assert_eq!((&own.value[..], own.lease), (&b"new"[..], session));
 
     // A waiting session repeats its request on another member, and keeps its position.
@@ -232,7 +232,7 @@ async fn exactly_one_of_several_simultaneous_tries_gets_the_lock() {
 }
 
 #[tokio::test]
-async fn unrelated_keys_below_the_locks_name_are_ignored() {
+async fn unrelated_keys_under_the_lock_prefix_are_ignored() {
     let nodes = Nodes::three().await;
     for key in
         ["near/0", "near/0000000000000001", "near/0000000000000002x/0000000000000001x", "near/fz", "near"]
@@ -261,7 +261,7 @@ async fn a_lock_name_may_contain_any_bytes() {
 }
 
 #[tokio::test]
-async fn a_queue_is_read_completely_although_it_needs_several_reads() {
+async fn a_queue_that_spans_several_pages_is_read_completely() {
     let nodes = Nodes::three().await;
     let session = nodes.lease(LONG).await;
     // Unrelated keys with large values fill the first answer, so that reading the queue takes a
@@ -303,7 +303,7 @@ async fn a_waiter_in_a_long_queue_reads_only_the_end_of_it() {
 }
 
 #[tokio::test]
-async fn a_member_that_stops_ends_the_waits_of_its_clients() {
+async fn waiters_get_an_error_when_their_member_stops() {
     let nodes = Nodes::three().await;
     let _holder = nodes.contend(0, "stop", LockMode::Exclusive).await;
     let waiter = nodes.contend(1, "stop", LockMode::Exclusive).await;

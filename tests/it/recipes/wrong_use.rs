@@ -73,7 +73,7 @@ async fn only_the_holders_own_guard_releases_a_lock() {
 }
 
 #[tokio::test]
-async fn invalid_times_to_live_and_empty_names_are_refused() {
+async fn invalid_ttls_and_empty_names_are_refused() {
     let nodes = Nodes::three().await;
     for ttl in [Duration::ZERO, Duration::from_secs(1000 * 365 * 24 * 3600)] {
         let options = LockOptions { ttl, ..LockOptions::new("ttl") };

@@ -51,7 +51,7 @@ fn read(reader: &StateReader, done: &AtomicBool) {
     let keys = KeyRange::all();
     let mut newest = 0;
     while !done.load(Ordering::SeqCst) {
-        let (result, view) = reader.range(&Range::new(keys.clone()), &Limits::default()).expect("the newest");
+        let (result, view) = reader.range(&Range::new(keys.clone()), &Limits::default()).expect("a read");
         assert_whole(&result.kvs);
         assert!(result.kvs.is_empty() || result.kvs[0].mod_revision == view.revision);
         assert!(view.revision >= newest, "{} after {newest}", view.revision);
@@ -240,7 +240,7 @@ fn a_revision_compacted_during_a_read_is_reported_as_compacted_not_damaged() {
 #[test]
 fn a_read_of_the_newest_revision_restarts_when_it_is_compacted_meanwhile() {
     let (result, view) =
-        reader_with_hook().range(&Range::new(KeyRange::all()), &Limits::default()).expect("the newest");
+        reader_with_hook().range(&Range::new(KeyRange::all()), &Limits::default()).expect("a read");
     assert_eq!((view.revision, result.kvs[0].mod_revision), (3, 3));
     assert_whole(&result.kvs);
 }

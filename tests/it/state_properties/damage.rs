@@ -18,7 +18,7 @@ fn sample() -> StateMachine {
     let mut machine = machine();
     let mut batch = machine.begin();
     let at = super::next(&machine);
-    machine.apply_membership(&mut batch, at, "members".into()).expect("noted");
+    machine.apply_membership(&mut batch, at, "members".into()).expect("applied");
     machine.commit(batch).expect("committed");
     for (key, length) in [("a", 5), ("b", 20_000), ("a", 9), ("c", 1)] {
         let put = Put { key: key.into(), value: vec![b'v'; length].into(), ..Put::default() };
@@ -58,7 +58,7 @@ proptest! {
     }
 
     #[test]
-    fn bytes_that_are_no_snapshot_are_refused(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn arbitrary_bytes_are_not_accepted_as_a_snapshot(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         assert_refused(&bytes);
         let disguised = [&b"QUORSNAP\x01\0\0\0"[..], &bytes].concat();
         assert_refused(&disguised);
@@ -98,11 +98,11 @@ fn a_snapshot_with_trailing_bytes_is_refused() {
 }
 
 #[test]
-fn a_snapshot_of_an_unknown_format_is_refused_with_its_number() {
+fn an_unknown_snapshot_format_is_refused_and_named_in_the_error() {
     let mut bytes = sample_snapshot().to_vec();
     bytes[8] = 9;
     let error = snapshot::read_header(&bytes[..]).unwrap_err();
-    assert_eq!(error.to_string(), "snapshot has format 9, this version reads 1");
+    assert_eq!(error.to_string(), "snapshot has format 9; this version reads 1");
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn the_header_can_be_read_alone() {
 #[test]
 fn a_snapshot_is_not_loaded_into_an_engine_with_data() {
     let error = StateMachine::load(sample().engine(), sample_snapshot()).err().expect("an error");
-    assert_eq!(error.to_string(), "the engine to load into is not empty");
+    assert_eq!(error.to_string(), "the target engine is not empty");
 }
 
 /// A crash while loading a snapshot leaves the engine in this state.

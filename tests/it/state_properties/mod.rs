@@ -192,7 +192,7 @@ proptest! {
         let revision = machine.reader().view().revision;
         apply(&mut machine, &Operation::Compact(revision));
         compact_fully(&machine);
-        let summary = quorate_store::state::snapshot::verify(&snapshot_of(&machine)[..]).expect("whole");
+        let summary = quorate_store::state::snapshot::verify(&snapshot_of(&machine)[..]).expect("intact");
         prop_assert_eq!(summary.records, machine.reader().view().keys);
     }
 }
@@ -219,7 +219,7 @@ fn a_stale_batch_is_refused() {
     let mut machine = machine();
     let mut stale = machine.begin();
     let at = next(&machine);
-    machine.apply_blank(&mut stale, at).expect("noted");
+    machine.apply_blank(&mut stale, at).expect("applied");
     apply(&mut machine, &Operation::Marker);
     let error = machine.commit(stale).unwrap_err();
     assert!(error.to_string().contains("a batch that began at None"), "{error}");
@@ -244,7 +244,7 @@ fn an_answer_with_too_many_deleted_pairs_is_refused_and_changes_nothing() {
     assert_eq!(
         shapes,
         [(2, 4, true), (0, 4, true)],
-        "all reads of a transaction share one limit, and truncated ones are marked"
+        "all reads in a transaction share one limit, and truncated ones are marked"
     );
     assert_eq!(apply(&mut machine, &delete(false)).revision, 6);
 }

@@ -9,7 +9,7 @@ use std::{
 use serde_json::Value;
 
 /// Time limit for any command in these tests, regardless of the command's own deadline.
-const HANGS_AFTER: Duration = Duration::from_secs(60);
+const HANG_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The binary under test: `QUORATE_TEST_BIN`, or the one that Cargo built for these tests.
 pub fn binary() -> PathBuf {
@@ -75,7 +75,7 @@ pub fn finish(mut command: Command) -> Done {
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
     let watchdog = Watchdog::over(child.id());
     let output = child.wait_with_output().expect("the program's output");
-    assert!(!watchdog.fired(), "{command:?} hung for {HANGS_AFTER:?}");
+    assert!(!watchdog.fired(), "{command:?} hung for {HANG_TIMEOUT:?}");
     Done {
         code: output.status.code(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -94,7 +94,7 @@ impl Watchdog {
     pub fn over(pid: u32) -> Watchdog {
         let (finished, waits) = std::sync::mpsc::sync_channel(1);
         let thread = std::thread::spawn(move || {
-            let late = waits.recv_timeout(HANGS_AFTER).is_err();
+            let late = waits.recv_timeout(HANG_TIMEOUT).is_err();
             if late {
                 super::cluster::signal(pid, rustix::process::Signal::KILL);
             }

@@ -191,7 +191,7 @@ impl Cluster {
             None => cli::command(),
         };
         command.arg("serve");
-        self.add_founding_flags(&mut command, data_dir, id);
+        self.add_bootstrap_flags(&mut command, data_dir, id);
         command.args(["--log-format", "json"]).args(&self.spec.flags).args(flags);
         if let Some(network) = &self.network {
             let file = self.dir.path().join(format!("dial_overrides-{id}.toml"));
@@ -210,7 +210,7 @@ impl Cluster {
     pub fn restore_with(&self, id: NodeId, backup: &Path, options: &[&str]) -> cli::Done {
         let mut command = cli::command();
         command.args(["restore", "-o", "json"]).arg(backup).args(options);
-        self.add_founding_flags(&mut command, &self.data_dir(id), id);
+        self.add_bootstrap_flags(&mut command, &self.data_dir(id), id);
         cli::finish(command)
     }
 
@@ -220,7 +220,7 @@ impl Cluster {
         self.launch_joining(id, via, flags);
         self.wait_ready(id).await;
         let status = self.node(id).status().await.expect("a status");
-        assert_eq!(status.id, id, "the cluster has assigned another id");
+        assert_eq!(status.id, id, "the cluster assigned a different id");
     }
 
     /// Like [`join`](Self::join), but does not wait.
@@ -237,7 +237,7 @@ impl Cluster {
     /// Waits until a member has exited on its own, and returns its exit code.
     pub fn wait_exit(&mut self, id: NodeId) -> Option<i32> {
         let child = self.member(id).child.as_mut().expect("the member is running");
-        let code = wait(child, SOON).unwrap_or_else(|| panic!("member {id} still runs after {SOON:?}"));
+        let code = wait(child, SOON).unwrap_or_else(|| panic!("member {id} is still running after {SOON:?}"));
         self.member(id).child = None;
         code
     }
@@ -248,7 +248,7 @@ impl Cluster {
         self.members.remove(&id).expect("a member of this cluster");
     }
 
-    fn add_founding_flags(&self, command: &mut Command, data_dir: &Path, id: NodeId) {
+    fn add_bootstrap_flags(&self, command: &mut Command, data_dir: &Path, id: NodeId) {
         command.args(["--log-store", self.spec.log_store]).arg("--data-dir").arg(data_dir);
         if let Some(join) = self.members.get(&id).and_then(|member| member.join.as_ref()) {
             command.args(join);
@@ -278,7 +278,7 @@ impl Cluster {
         fs::create_dir_all(&member.dir).expect("the member's directory");
         let log = member.dir.join("log");
         let log = File::options().create(true).append(true).open(log).expect("the member's log");
-        let errors = log.try_clone().expect("another handle of the log");
+        let errors = log.try_clone().expect("a second handle to the log");
         let child = command.stdout(log).stderr(errors).spawn();
         member.child = Some(child.expect("the program starts"));
     }
@@ -395,7 +395,7 @@ pub fn signal(pid: u32, signal: Signal) {
 fn wait(child: &mut Child, limit: Duration) -> Option<Option<i32>> {
     let start = std::time::Instant::now();
     while start.elapsed() < limit {
-        if let Some(status) = child.try_wait().expect("the state of a child") {
+        if let Some(status) = child.try_wait().expect("the child's status") {
             return Some(status.code());
         }
         thread::sleep(Duration::from_millis(10));

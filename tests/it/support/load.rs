@@ -59,7 +59,7 @@ impl Acknowledged {
             let found = node.keys(prefix).await.expect("an eventual read");
             let missing: Vec<_> = keys.difference(&found).take(5).collect();
             let lost = keys.difference(&found).count();
-            assert_eq!(lost, 0, "member {id} has lost {lost} of {} writes: {missing:?} …", keys.len());
+            assert_eq!(lost, 0, "member {id} lost {lost} of {} writes: {missing:?} …", keys.len());
             hashes.insert(node.hash(revision).await.expect("the hash of a member's state"));
         }
         assert_eq!(hashes.len(), 1, "the members differ at revision {revision}: {hashes:?}");
@@ -171,7 +171,7 @@ impl SteadyLoad {
     }
 
     /// Waits until another two seconds' worth of writes has been acknowledged.
-    pub async fn continues(&self) {
+    pub async fn wait_for_progress(&self) {
         self.acknowledged.grows_by(2 * self.rate as usize, SOON).await;
     }
 

@@ -32,7 +32,7 @@ pub async fn eventually<T>(
     loop {
         match condition().await {
             Ok(value) => return value,
-            Err(why) if start.elapsed() > limit => panic!("{what}: not within {limit:?}: {why}"),
+            Err(why) if start.elapsed() > limit => panic!("{what}: timed out after {limit:?}: {why}"),
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
     }
@@ -49,7 +49,7 @@ pub fn setting<T: FromStr>(name: &str, default: T) -> T {
 /// Creates a random number generator and prints its seed. Set `QUORATE_SEED` to reproduce a run's choices.
 pub fn random() -> StdRng {
     let seed = setting("QUORATE_SEED", rand::random::<u64>());
-    println!("QUORATE_SEED={seed} repeats the choices of this run");
+    println!("QUORATE_SEED={seed} reproduces this run's random choices");
     StdRng::seed_from_u64(seed)
 }
 

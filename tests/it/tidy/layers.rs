@@ -101,7 +101,7 @@ fn a_forbidden_use_is_found_however_it_is_written() {
 }
 
 #[test]
-fn an_allowed_use_and_a_comment_are_no_findings() {
+fn allowed_uses_and_comments_are_not_reported() {
     let code = "//! See [`crate::api`].\nuse crate::{Config, raft::peer_clients};\n";
     assert_eq!(check("src/node/mod.rs", code), [""; 0]);
 }

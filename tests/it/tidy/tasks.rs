@@ -6,7 +6,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("crates/store/src/log/queue.rs", "the log fails, which the node checks every second"),
     ("crates/store/src/log/wal.rs", "the writer joins the thread"),
     ("crates/store/src/storage/write_buffer.rs", "the next write or flush fails"),
-    ("src/api/etcd/queue.rs", "the task logs its failure, and the entry ends with its lease"),
+    ("src/api/etcd/queue.rs", "the task logs its failure, and the entry expires with its lease"),
     ("src/api/lease.rs", "the call waits for the task"),
     ("src/api/metrics.rs", "the scrape waits for the task"),
     ("src/api/request.rs", "the call waits for the task"),

@@ -38,7 +38,7 @@ pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {
     for op in &history.ops {
         let Call::Write { mark, session } = &op.call else { continue };
         let applied = applications.get(mark).map_or(&[][..], Vec::as_slice);
-        let write = format!("exactly once: {mark} of c{} ({}, session: {session})", op.client, op.outcome);
+        let write = format!("exactly once: {mark} by c{} ({}, session: {session})", op.client, op.outcome);
         if applied.len() > 1 {
             violations.push(format!("{write} was applied at {applied:?}"));
         }

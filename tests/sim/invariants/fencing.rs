@@ -5,7 +5,7 @@
 use quorate_store::state::Operation;
 
 use super::replay::Replayed;
-use crate::workload::{COUNTER, History, counted};
+use crate::workload::{COUNTER, History, parse_count};
 
 /// Without `clocks`, mutual exclusion is not checked. A holder's knowledge that it still holds the
 /// lock depends on its clock.
@@ -20,7 +20,7 @@ pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String
         }
         if later.token <= earlier.token {
             violations.push(format!(
-                "fencing: c{} got token {} of {} at {:?}, after c{} got {} at {:?}",
+                "fencing: c{} got token {} for {} at {:?}, after c{} got {} at {:?}",
                 later.client,
                 later.token,
                 later.name,
@@ -32,7 +32,7 @@ pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String
         }
         if let Some(until) = earlier.held_until.filter(|until| clocks && *until > later.granted) {
             violations.push(format!(
-                "mutual exclusion: c{} believed it held {} until {until:?}, c{} got it at {:?}",
+                "mutual exclusion: c{} believed it held {} until {until:?}, but c{} got it at {:?}",
                 earlier.client, later.name, later.client, later.granted
             ));
         }
@@ -49,7 +49,7 @@ fn counter(replayed: &Replayed) -> Vec<String> {
         if put.key != COUNTER || !replay.took_effect() {
             continue;
         }
-        let (text, count) = (String::from_utf8_lossy(&put.value), counted(&put.value));
+        let (text, count) = (String::from_utf8_lossy(&put.value), parse_count(&put.value));
         if count != last + 1 {
             violations.push(format!("guards: {text:?} at index {index} follows {last}"));
         }

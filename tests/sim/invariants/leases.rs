@@ -13,7 +13,7 @@ const TTL_FRACTION_MIN: f64 = 0.95;
 /// How late an abandoned lease may expire once its TTL has elapsed and all faults are healed. This
 /// allows for the leader's check interval and for elections, each of which resets the TTL (at most
 /// two seconds).
-const LATEST: Duration = Duration::from_secs(8);
+const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(8);
 
 pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {
     let mut violations = Vec::new();
@@ -21,16 +21,16 @@ pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {
         let least = leased.alive_from + leased.ttl.mul_f64(TTL_FRACTION_MIN);
         match replayed.ended.get(&leased.id) {
             Some(ended) if *ended < least => violations.push(format!(
-                "leases: {} of {:?}, alive at {:?}, ended at {ended:?}",
+                "leases: {} with TTL {:?}, alive at {:?}, ended at {ended:?}",
                 leased.id, leased.ttl, leased.alive_from
             )),
             None => violations.push(format!(
-                "leases: {} of {:?}, left at {:?}, has not ended",
+                "leases: {} with TTL {:?}, abandoned at {:?}, never ended",
                 leased.id, leased.ttl, leased.left_at
             )),
-            Some(ended) if *ended > (leased.left_at + leased.ttl).max(history.healed) + LATEST => {
+            Some(ended) if *ended > (leased.left_at + leased.ttl).max(history.healed) + EXPIRY_DELAY_MAX => {
                 violations.push(format!(
-                    "leases: {} of {:?}, left at {:?}, did not end until {ended:?}",
+                    "leases: {} with TTL {:?}, abandoned at {:?}, did not end until {ended:?}",
                     leased.id, leased.ttl, leased.left_at
                 ));
             }

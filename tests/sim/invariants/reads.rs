@@ -75,11 +75,7 @@ fn prefix(op: &Op, replayed: &Replayed) -> Option<String> {
         Ok((expected, _)) => {
             let same =
                 expected.kvs == read.pairs && expected.count == read.count && expected.more == read.more;
-            if same {
-                None
-            } else {
-                violation(&format!("the state there is {:?}, not {:?}", expected.kvs, read.pairs))
-            }
+            if same { None } else { violation(&format!("expected {:?}, got {:?}", expected.kvs, read.pairs)) }
         }
         Err(error) => violation(&format!("no such state was ever committed: {error:?}")),
     }
@@ -100,8 +96,8 @@ fn fresh(op: &Op, (writes, all): (&Floor, &Floor), clocks: bool) -> Option<Strin
             too_old("writes in order", *revision, all.before(op.began) + 1)
         }
         (Call::Read { level, .. }, Outcome::Read(read)) => {
-            let rests_on_clocks = matches!(level, Level::Lease | Level::LeaseOrIndex | Level::Bounded { .. });
-            if rests_on_clocks && !clocks {
+            let needs_clocks = matches!(level, Level::Lease | Level::LeaseOrIndex | Level::Bounded { .. });
+            if needs_clocks && !clocks {
                 return None;
             }
             let kept =
@@ -138,7 +134,7 @@ fn monotonic(history: &History) -> Vec<String> {
         Outcome::Read(read) => {
             let floor = floors[&read.member].before(op.began);
             (read.revision < floor).then(|| {
-                format!("monotonic member: n{} showed {floor}, then {} {}", read.member, op.call, op.outcome)
+                format!("monotonic member: n{} served {floor}, then {} {}", read.member, op.call, op.outcome)
             })
         }
         _ => None,

@@ -1,4 +1,4 @@
-//! Watches deliver every event of their keys once, in order, with all events of a revision together
+//! Watches deliver every event for their keys once, in order, with all events of a revision together
 //! (the guarantees of etcd's watch: ordered, unique, reliable, atomic, resumable).
 
 use quorate_store::state::Event;
@@ -80,7 +80,7 @@ fn differs(watched: &Watched, replayed: &Replayed) -> Option<String> {
         }
     };
     Some(format!(
-        "{} (from {} to {}): delivered {}, where {} happened",
+        "{} (from {} to {}): delivered {}, expected {}",
         watched.name,
         watched.from,
         watched.until,

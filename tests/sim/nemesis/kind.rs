@@ -16,7 +16,7 @@ pub enum Kind {
     /// Delays all messages until the fault ends.
     Held { a: String, b: String },
     /// Delays network segments by up to `most`.
-    Latent { a: String, b: String, most: Duration },
+    Delayed { a: String, b: String, most: Duration },
     /// Drops one in a hundred network segments.
     Loss,
     /// Delays each sync. The member may crash when the fault ends.
@@ -50,9 +50,9 @@ pub enum Part {
 }
 
 impl Kind {
-    pub fn is_of_network(&self) -> bool {
+    pub fn is_network_fault(&self) -> bool {
         match self {
-            Kind::Cut { .. } | Kind::Held { .. } | Kind::Latent { .. } | Kind::Loss => true,
+            Kind::Cut { .. } | Kind::Held { .. } | Kind::Delayed { .. } | Kind::Loss => true,
             kind => matches!(kind, Kind::Suspended { .. }),
         }
     }
@@ -69,7 +69,7 @@ impl Kind {
             Kind::Drifting { id, .. } | Kind::Suspended { id } | Kind::Wild { id, .. } => {
                 Some((*id, Part::Clock))
             }
-            Kind::Cut { .. } | Kind::Held { .. } | Kind::Latent { .. } | Kind::Loss | Kind::Transfer => None,
+            Kind::Cut { .. } | Kind::Held { .. } | Kind::Delayed { .. } | Kind::Loss | Kind::Transfer => None,
         }
     }
 
@@ -77,7 +77,7 @@ impl Kind {
         match self {
             Kind::Cut { name, .. } => name,
             Kind::Held { .. } => "held",
-            Kind::Latent { .. } => "latent",
+            Kind::Delayed { .. } => "latent",
             Kind::Loss => "loss",
             Kind::Stalled { .. } => "stalled",
             Kind::Down { .. } => "down",
@@ -100,7 +100,7 @@ impl Kind {
 pub fn draw(rng: &mut SmallRng, names: &[String], clocks: bool) -> Kind {
     let id = rng.random_range(1..=names.len() as u64);
     match rng.random_range(0..27) {
-        0..10 => of_network(rng, names, id),
+        0..10 => network_fault(rng, names, id),
         10..12 => Kind::Stalled { id, by: ms(rng.random_range(30..600)) },
         12..15 => Kind::Down { id },
         15..17 => Kind::Failing { id, what: broken(rng) },
@@ -130,7 +130,7 @@ fn broken(rng: &mut SmallRng) -> Broken {
     }
 }
 
-fn of_network(rng: &mut SmallRng, names: &[String], id: u64) -> Kind {
+fn network_fault(rng: &mut SmallRng, names: &[String], id: u64) -> Kind {
     let one = format!("n{id}");
     let others: Vec<String> = names.iter().filter(|name| **name != one).cloned().collect();
     let other = others.choose(rng).cloned().unwrap_or_default();
@@ -152,7 +152,7 @@ fn of_network(rng: &mut SmallRng, names: &[String], id: u64) -> Kind {
         6 => Kind::Cut { name: "halves", links: halves(rng, names) },
         7 => Kind::Cut { name: "clients", links: both(&one, CLIENTS).to_vec() },
         8 => Kind::Held { a: one, b: other },
-        9 => Kind::Latent { a: one, b: other, most: ms(rng.random_range(20..300)) },
+        9 => Kind::Delayed { a: one, b: other, most: ms(rng.random_range(20..300)) },
         _ => Kind::Loss,
     }
 }

@@ -63,7 +63,7 @@ fn wanted(faults: &[&Kind], a: &str, b: &str) -> Link {
             }
             Kind::Held { a: one, b: other } => link.held |= is_between(one, other),
             Kind::Suspended { id } => link.held |= [a, b].contains(&&*format!("n{id}")),
-            Kind::Latent { a: one, b: other, most } if is_between(one, other) => link.most = *most,
+            Kind::Delayed { a: one, b: other, most } if is_between(one, other) => link.most = *most,
             Kind::Loss => link.lossy = true,
             _ => {}
         }

@@ -21,7 +21,7 @@ use self::{
 use crate::world::{Flip, Loss, World, ms};
 
 /// Maximum number of concurrent faults.
-const AT_ONCE: usize = 3;
+const ACTIVE_FAULTS_MAX: usize = 3;
 
 /// Name of the host on which all clients run.
 pub const CLIENTS: &str = "clients";
@@ -84,7 +84,7 @@ impl Nemesis {
         self.end(sim, |fault| fault.ends <= now);
         if now >= self.next {
             self.next = now + ms(self.rng.random_range(200..2500));
-            if self.active.len() < AT_ONCE {
+            if self.active.len() < ACTIVE_FAULTS_MAX {
                 self.begin(sim);
             }
         }
@@ -107,10 +107,10 @@ impl Nemesis {
         let lasts = ms(self.rng.random_range(100..5000));
         self.world.cover(format!("fault {}", kind.name()));
         self.note(sim, &format!("{kind:?} for {lasts:?}"));
-        self.strike(sim, &kind);
+        self.inject(sim, &kind);
         self.active.push(Fault { kind, ends: sim.elapsed() + lasts });
         self.set_links(sim);
-        self.tell();
+        self.publish_faults();
     }
 
     /// Whether a fault is enabled, and compatible with the active ones.
@@ -119,9 +119,9 @@ impl Nemesis {
             return false;
         }
         let lossy = self.active.iter().any(|fault| matches!(fault.kind, Kind::Loss));
-        let network = self.active.iter().any(|fault| fault.kind.is_of_network());
+        let network = self.active.iter().any(|fault| fault.kind.is_network_fault());
         // turmoil repairs a lossy link by releasing it, which would undo other network faults.
-        if (lossy && kind.is_of_network()) || (network && matches!(kind, Kind::Loss)) {
+        if (lossy && kind.is_network_fault()) || (network && matches!(kind, Kind::Loss)) {
             return false;
         }
         if let Kind::Flipped { id, .. } | Kind::Lying { id } = kind
@@ -134,7 +134,7 @@ impl Nemesis {
     }
 
     /// Applies a new fault. Its effects on the network are applied separately.
-    fn strike(&mut self, sim: &mut Sim<'_>, kind: &Kind) {
+    fn inject(&mut self, sim: &mut Sim<'_>, kind: &Kind) {
         let now = sim.elapsed();
         match kind {
             Kind::Stalled { id, by } => self.world.member(*id).disk.stall(*by),
@@ -144,8 +144,8 @@ impl Nemesis {
                 clock.jump(*jump);
                 clock.set_rate(*rate, now);
             }
-            Kind::Suspended { id } => self.world.member(*id).clock.fall_asleep(now),
-            Kind::Failing { id, what } => self.world.member(*id).disk.break_down(*what),
+            Kind::Suspended { id } => self.world.member(*id).clock.suspend(now),
+            Kind::Failing { id, what } => self.world.member(*id).disk.fail_writes(*what),
             Kind::Full { id, hard } => self.world.member(*id).disk.fill_up(*hard),
             Kind::Flipped { id, what } => self.flip(sim, *id, *what),
             Kind::Lying { id } => {
@@ -161,7 +161,7 @@ impl Nemesis {
                 }
                 _ => self.crash(sim, *id, false),
             },
-            Kind::Cut { .. } | Kind::Held { .. } | Kind::Latent { .. } | Kind::Loss => {}
+            Kind::Cut { .. } | Kind::Held { .. } | Kind::Delayed { .. } | Kind::Loss => {}
         }
     }
 
@@ -184,11 +184,11 @@ impl Nemesis {
             self.undo(sim, &fault.kind);
         }
         self.set_links(sim);
-        self.tell();
+        self.publish_faults();
     }
 
     /// Publishes the active faults for coverage counts.
-    fn tell(&self) {
+    fn publish_faults(&self) {
         self.world.faults(self.active.iter().map(|fault| fault.kind.name()));
     }
 
@@ -204,17 +204,17 @@ impl Nemesis {
             Kind::Drifting { id, .. } | Kind::Wild { id, .. } => {
                 self.world.member(id).clock.set_rate(1.0, now);
             }
-            Kind::Suspended { id } => self.world.member(id).clock.wake_up(now),
+            Kind::Suspended { id } => self.world.member(id).clock.resume(now),
             Kind::Down { id } | Kind::Flipped { id, .. } | Kind::Lying { id } | Kind::Failing { id, .. } => {
                 self.crash(sim, id, true);
             }
             // A member that is still running has refused writes for lack of space, and can
             // continue.
             Kind::Full { id, hard: false } if self.world.member(id).node().is_some() => {
-                self.world.member(id).disk.mend();
+                self.world.member(id).disk.repair();
             }
             Kind::Full { id, .. } => self.crash(sim, id, true),
-            Kind::Cut { .. } | Kind::Held { .. } | Kind::Latent { .. } | Kind::Loss | Kind::Transfer => {}
+            Kind::Cut { .. } | Kind::Held { .. } | Kind::Delayed { .. } | Kind::Loss | Kind::Transfer => {}
         }
     }
 
@@ -228,13 +228,13 @@ impl Nemesis {
         let lost = member.crash(loss);
         sim.crash(member.name());
         if !self.active.iter().any(|fault| fault.kind.part() == Some((id, Part::Power))) {
-            member.disk.mend();
+            member.disk.repair();
         }
         if again {
             sim.bounce(member.name());
         }
-        let again = if again { ", starts" } else { "" };
-        self.note(sim, &format!("n{id} crashes, {} writes of its log are lost{again}", lost.pieces));
+        let again = if again { ", then restarts" } else { "" };
+        self.note(sim, &format!("n{id} crashes and loses {} log writes{again}", lost.pieces));
         self.world.cover(if lost.pieces > 0 { "crash that lost writes" } else { "crash" });
         if lost.torn {
             self.world.cover("crash that tore an append");

@@ -16,13 +16,13 @@ pub fn scenarios() -> Vec<Scenario> {
     let joint = |name, script: Script| Scenario::new(name, 3, script).with_spare();
     vec![
         joint("joint_read_shortcut", |s| Box::pin(read_shortcut(s)))
-            .falls(Mutant::OldVotersIgnored, "linearizable: read linearizable"),
+            .catches(Mutant::OldVotersIgnored, "linearizable: read linearizable"),
         joint("joint_lease_promises", |s| Box::pin(lease_promises(s)))
-            .falls(Mutant::PromisesIgnored, "lease: read lease"),
+            .catches(Mutant::PromisesIgnored, "lease: read lease"),
         joint("joint_vote_guard", |s| Box::pin(vote_guard(s)))
-            .falls(Mutant::VoteUnguarded, "lease: read lease"),
+            .catches(Mutant::VoteUnguarded, "lease: read lease"),
         joint("joint_shared_round", |s| Box::pin(shared_round(s)))
-            .falls(Mutant::RoundShared, "linearizable: read linearizable"),
+            .catches(Mutant::RoundShared, "linearizable: read linearizable"),
     ]
 }
 
@@ -32,7 +32,7 @@ async fn read_shortcut(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let rest = &stage.others(leader)[..2];
     let (old, new) = (stage.client_of(&[NEW]), stage.client_of(rest));
-    stage.put_surely(&new, "k").await;
+    stage.put_until_acked(&new, "k").await;
     stage.member(NEW).admit(false, rest[0]);
     stage.start(NEW).await;
     // The partition has to begin before the leader promotes the new member on its own.
@@ -51,7 +51,7 @@ async fn read_shortcut(stage: Arc<Stage>) {
 async fn lease_promises(stage: Arc<Stage>) {
     let first = add_replica(&stage).await;
     let leader = stage.others(first)[0];
-    stage.member(leader).promises(Some(Duration::from_secs(4)));
+    stage.member(leader).set_promise(Some(Duration::from_secs(4)));
     stage.crash(leader, Loss::Some, true).await;
     // The member cannot become leader until its vote guard expires.
     sleep(Duration::from_secs(5)).await;
@@ -115,7 +115,7 @@ async fn add_replica(stage: &Stage) -> u64 {
 /// Promotes the new member. All members receive the first step of the change, but the leader gets no answer, so
 /// it cannot take the second.
 async fn isolate_in_joint_consensus(stage: &Stage, leader: u64) {
-    stage.put_surely(&stage.client_of(&[leader]), "k").await;
+    stage.put_until_acked(&stage.client_of(&[leader]), "k").await;
     // A follower that has not answered the last append would not be sent any more entries.
     sleep(ms(200)).await;
     let others = stage.others(leader);

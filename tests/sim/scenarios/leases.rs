@@ -17,9 +17,9 @@ const TTL: Duration = Duration::from_secs(1);
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         Scenario::new("expired_by_an_old_leader", 3, |s| Box::pin(expired_by_an_old_leader(s)))
-            .falls(Mutant::ExpiredByOldLeader, "leases: "),
-        Scenario::new("keep_alive_and_the_end_of_its_lease", 3, |s| Box::pin(hanging_end(s)))
-            .falls(Mutant::ExpiryOutcomeIgnored, "leases: "),
+            .catches(Mutant::ExpiredByOldLeader, "leases: "),
+        Scenario::new("keep_alive_and_the_end_of_its_lease", 3, |s| Box::pin(stalled_expiry(s)))
+            .catches(Mutant::ExpiryOutcomeIgnored, "leases: "),
     ]
 }
 
@@ -42,7 +42,7 @@ async fn keep(stage: &Stage, client: &Client, lease: u64, until: Duration) -> Op
     while now() < until {
         let sent = now();
         if client.keep_alive(lease, CallOptions::default()).await.is_ok() {
-            stage.world().trace.event("script", format!("keeps lease {lease} alive, asked at {sent:?}"));
+            stage.world().trace.event("script", format!("keeps lease {lease} alive, sent at {sent:?}"));
             alive_from = Some(sent);
         }
         tokio::time::sleep(ms(23)).await;
@@ -72,7 +72,7 @@ async fn expired_by_an_old_leader(stage: Arc<Stage>) {
 /// One member is down, and the leader's disk is stalled. The expiry of a lease therefore reaches
 /// only the third member, and is not committed for a long time. The holder continues to send
 /// keep-alives.
-async fn hanging_end(stage: Arc<Stage>) {
+async fn stalled_expiry(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let down = stage.others(leader)[0];
     let client = stage.client_of(&[leader]);

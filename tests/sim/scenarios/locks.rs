@@ -27,11 +27,11 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario::new("a_session_that_ends_in_the_queue", 3, |s| {
             Box::pin(async move { report_error(&s, ends_in_the_queue(&s).await) })
         })
-        .falls(Mutant::LockToDeadSession, "locks: "),
+        .catches(Mutant::LockToDeadSession, "locks: "),
         Scenario::new("a_release_that_comes_late", 3, |s| {
             Box::pin(async move { report_error(&s, late_release(&s).await) })
         })
-        .falls(Mutant::UnlockWithoutToken, "mutual exclusion: "),
+        .catches(Mutant::UnlockWithoutToken, "mutual exclusion: "),
     ]
 }
 
@@ -46,7 +46,7 @@ fn report_error(stage: &Stage, done: Result<(), Error>) {
 async fn client(stage: &Stage) -> Client {
     stage.leader(None).await;
     let client = stage.client_for(&[1, 2, 3], Duration::from_secs(3));
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     client
 }
 
@@ -55,13 +55,13 @@ async fn session(client: &Client) -> Result<LeaseId, Error> {
     Ok(client.grant(grant, CallOptions::default()).await?.result.id)
 }
 
-fn place(session: LeaseId) -> Acquire {
+fn request(session: LeaseId) -> Acquire {
     Acquire { name: NAME.into(), session, mode: LockMode::Exclusive, value: "".into() }
 }
 
 /// Acquires the lock, which is free.
 async fn take(client: &Client, session: LeaseId) -> Result<Held, Error> {
-    let mut acquiring = lock::acquire(client, place(session), CallOptions::default()).await?;
+    let mut acquiring = lock::acquire(client, request(session), CallOptions::default()).await?;
     loop {
         if let LockProgress::Granted(held) = acquiring.next().await? {
             return Ok(held);
@@ -74,7 +74,7 @@ async fn ends_in_the_queue(stage: &Stage) -> Result<(), Error> {
     let client = client(stage).await;
     let holder = client.lock_with(LockOptions { ttl: TTL, ..LockOptions::new(NAME) }).await?;
     let session = session(&client).await?;
-    let mut waiting = lock::acquire(&client, place(session), CallOptions::default()).await?;
+    let mut waiting = lock::acquire(&client, request(session), CallOptions::default()).await?;
     // The first progress report shows that the session is queued.
     waiting.next().await?;
     client.revoke(session, CallOptions::default()).await?;

@@ -76,7 +76,7 @@ impl Scenario {
     }
 
     /// Adds the bug that the scenario must catch, and the expected violation.
-    fn falls(self, mutant: Mutant, violation: &'static str) -> Scenario {
+    fn catches(self, mutant: Mutant, violation: &'static str) -> Scenario {
         Scenario { twin: Some(Twin { mutant, violation }), ..self }
     }
 
@@ -100,7 +100,7 @@ impl Scenario {
         let mutant = self.twin.filter(|_| !protected).map(|twin| twin.mutant);
         simulating(seed, mutant, || {
             let world = World::new(seed, self.nodes, self.joiners + self.spares, true);
-            world.members.iter().for_each(|member| member.promises(self.promise));
+            world.members.iter().for_each(|member| member.set_promise(self.promise));
             let parts = Parts { kv: false, locks: false, leases: false, watches: false, registers: false };
             let clients =
                 Clients::new(world.clone(), Plan { seed, length: Duration::ZERO, parts, clocks: true });
@@ -116,7 +116,7 @@ impl Scenario {
                 workload::finish(&ends).await;
                 Ok(())
             });
-            let ended = drive(&mut sim, |sim| stage.obey(sim));
+            let ended = drive(&mut sim, |sim| stage.run_queued(sim));
             judge(&clients, sim, ended)
         })
     }
@@ -138,7 +138,7 @@ impl Stage {
         self.world().member(id)
     }
 
-    fn obey(&self, sim: &mut Sim<'static>) {
+    fn run_queued(&self, sim: &mut Sim<'static>) {
         let orders = std::mem::take(&mut *self.orders.lock().unwrap_or_else(PoisonError::into_inner));
         orders.into_iter().for_each(|order| order(sim));
     }
@@ -307,7 +307,7 @@ impl Stage {
     }
 
     /// Writes until a write is acknowledged.
-    pub async fn put_surely(&self, client: &Client, key: &str) {
+    pub async fn put_until_acked(&self, client: &Client, key: &str) {
         while !self.put(client, key, 0).await {
             tokio::time::sleep(ms(10)).await;
         }
@@ -315,7 +315,7 @@ impl Stage {
 
     /// Writes until a write is acknowledged, and returns its revision.
     pub async fn put_at(&self, client: &Client, key: &str) -> Revision {
-        self.put_surely(client, key).await;
+        self.put_until_acked(client, key).await;
         let last = |op: &Op| op.outcome.revision().filter(|_| matches!(op.call, Call::Write { .. }));
         self.clients.history().ops.iter().rev().find_map(last).unwrap_or(0)
     }

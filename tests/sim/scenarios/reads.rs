@@ -18,34 +18,34 @@ const LONG_PROMISE: Duration = Duration::from_secs(10);
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         Scenario::new("h2_voters_forget_a_lease", 3, |s| Box::pin(voters_forget(s)))
-            .falls(Mutant::VoteUnguarded, "lease: read lease"),
+            .catches(Mutant::VoteUnguarded, "lease: read lease"),
         Scenario::new("read_without_a_round", 3, |s| Box::pin(old_leader(s, Level::Linearizable)))
-            .falls(Mutant::ReadWithoutRound, "linearizable: read linearizable"),
+            .catches(Mutant::ReadWithoutRound, "linearizable: read linearizable"),
         Scenario::new("question_to_a_leader_in_a_minority_of_five", 5, |s| Box::pin(minority(s)))
-            .falls(Mutant::RequestCountsAsQuorum, "linearizable: read linearizable"),
+            .catches(Mutant::RequestCountsAsQuorum, "linearizable: read linearizable"),
         Scenario::new("voters_of_a_grown_cluster_forget_a_lease", 1, |s| Box::pin(voters_forget(s)))
             .growing_by(2)
-            .falls(Mutant::FoundersCounted, "lease: read lease"),
+            .catches(Mutant::FoundersCounted, "lease: read lease"),
         Scenario::new("question_to_a_leader_in_a_minority_of_a_grown_cluster", 3, |s| Box::pin(minority(s)))
             .growing_by(2)
-            .falls(Mutant::FoundersCounted, "linearizable: read linearizable"),
+            .catches(Mutant::FoundersCounted, "linearizable: read linearizable"),
         Scenario::new("read_before_the_first_commit_of_a_new_leader", 3, |s| {
             Box::pin(before_the_first_commit(s))
         })
-        .falls(Mutant::FirstCommitUnawaited, "linearizable: read linearizable"),
+        .catches(Mutant::FirstCommitUnawaited, "linearizable: read linearizable"),
         Scenario::new("staleness_from_receipt", 3, |s| Box::pin(late_proof(s)))
-            .falls(Mutant::StalenessFromReceipt, "bounded: read bounded"),
+            .catches(Mutant::StalenessFromReceipt, "bounded: read bounded"),
         Scenario::new("round_shared_with_a_later_read", 3, |s| Box::pin(late_proof(s)))
-            .falls(Mutant::RoundShared, "linearizable: read linearizable"),
+            .catches(Mutant::RoundShared, "linearizable: read linearizable"),
         Scenario::new("held_leader_and_late_answers", 3, |s| Box::pin(held(s)))
-            .falls(Mutant::ReadWithoutRound, "linearizable: read linearizable"),
+            .catches(Mutant::ReadWithoutRound, "linearizable: read linearizable"),
         Scenario::new("paused_leader_and_late_acknowledgements", 3, |s| Box::pin(paused(s)))
-            .falls(Mutant::SuspensionIgnored, "lease: read lease"),
+            .catches(Mutant::SuspensionIgnored, "lease: read lease"),
         Scenario::new("clocks_as_far_apart_as_they_may_be", 3, |s| Box::pin(apart(s)))
             .promising(LONG_PROMISE)
-            .falls(Mutant::LeaseWithoutMargin, "lease: read lease"),
+            .catches(Mutant::LeaseWithoutMargin, "lease: read lease"),
         Scenario::new("partial_partition_of_five", 5, |s| Box::pin(partial_partition(s)))
-            .falls(Mutant::QuorumUnprobed, "liveness: the member that reaches all others does not lead"),
+            .catches(Mutant::QuorumUnprobed, "liveness: the fully connected member is not the leader"),
     ]
 }
 
@@ -53,22 +53,22 @@ pub fn scenarios() -> Vec<Scenario> {
 /// disk is slow, which delays the first commit of its term.
 async fn before_the_first_commit(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
-    let [heir, other] = stage.others(old)[..] else { return };
-    let (client, reader) = (stage.client_for(&[old], ms(600)), stage.client_of(&[heir]));
-    stage.put_surely(&client, "k").await;
+    let [successor, other] = stage.others(old)[..] else { return };
+    let (client, reader) = (stage.client_for(&[old], ms(600)), stage.client_of(&[successor]));
+    stage.put_until_acked(&client, "k").await;
     // The third member cannot win an election, because its log is shorter.
     stage.cut(old, other).await;
-    stage.member(heir).disk.stall(ms(50));
+    stage.member(successor).disk.stall(ms(50));
     let cut = async {
         tokio::time::sleep(ms(25)).await;
-        stage.cut_one_way(old, heir).await;
+        stage.cut_one_way(old, successor).await;
     };
     tokio::join!(stage.put(&client, "k", 0), cut);
-    stage.member(heir).disk.stall(ms(250));
+    stage.member(successor).disk.stall(ms(250));
     let until = now() + Duration::from_secs(4);
     while now() < until {
-        stage.read(&reader, LINEARIZABLE, heir).await;
-        stage.read(&reader, Level::Lease, heir).await;
+        stage.read(&reader, LINEARIZABLE, successor).await;
+        stage.read(&reader, Level::Lease, successor).await;
         tokio::time::sleep(ms(7)).await;
     }
 }
@@ -81,7 +81,7 @@ async fn paused(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let others = stage.others(leader);
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&others));
-    stage.put_surely(&old, "k").await;
+    stage.put_until_acked(&old, "k").await;
     stage.read(&old, Level::Lease, leader).await;
     stage.hold(leader).await;
     others.iter().for_each(|id| stage.member(*id).leap(SLEEP));
@@ -111,26 +111,26 @@ async fn paused(stage: Arc<Stage>) {
 /// member campaigns just as the voter's promise expires.
 async fn apart(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
-    let [heir, voter] = stage.others(leader)[..] else { return };
-    let (old, new) = (stage.client_of(&[leader]), stage.client_of(&[heir]));
-    stage.put_surely(&old, "k").await;
+    let [successor, voter] = stage.others(leader)[..] else { return };
+    let (old, new) = (stage.client_of(&[leader]), stage.client_of(&[successor]));
+    stage.put_until_acked(&old, "k").await;
     tokio::time::sleep(ms(200)).await;
     // This member has all entries and loses contact with the leader long before the voter does.
-    stage.cut(leader, heir).await;
-    stage.member(heir).leap(LONG_PROMISE * 3);
+    stage.cut(leader, successor).await;
+    stage.member(successor).leap(LONG_PROMISE * 3);
     tokio::time::sleep(Duration::from_secs(4)).await;
     stage.isolate(leader).await;
     let ends = now() + LONG_PROMISE;
     stage.member(voter).leap(LONG_PROMISE.mul_f64(DRIFT));
     tokio::time::sleep(LONG_PROMISE.mul_f64(1.0 - 2.0 * DRIFT)).await;
     let elections = stage.world().ledger.elections();
-    let stand = async {
+    let campaign = async {
         while now() < ends && stage.world().ledger.elections() == elections {
-            stage.member(heir).leap(ms(200));
+            stage.member(successor).leap(ms(200));
             tokio::time::sleep(ms(20)).await;
         }
     };
-    tokio::join!(stand, contend(&stage, (leader, Level::Lease), (&old, &new)));
+    tokio::join!(campaign, contend(&stage, (leader, Level::Lease), (&old, &new)));
 }
 
 /// The followers of an isolated leader restart immediately and elect a new leader while the old
@@ -139,7 +139,7 @@ async fn voters_forget(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let others = stage.others(leader);
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&others));
-    stage.put_surely(&old, "k").await;
+    stage.put_until_acked(&old, "k").await;
     stage.isolate(leader).await;
     for id in &others {
         stage.crash(*id, Loss::Some, true).await;
@@ -151,7 +151,7 @@ async fn voters_forget(stage: Arc<Stage>) {
 async fn old_leader(stage: Arc<Stage>, level: Level) {
     let leader = stage.leader(None).await;
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&stage.others(leader)));
-    stage.put_surely(&old, "k").await;
+    stage.put_until_acked(&old, "k").await;
     stage.isolate(leader).await;
     contend(&stage, (leader, level), (&old, &new)).await;
 }
@@ -163,7 +163,7 @@ async fn minority(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let [follower, ref rest @ ..] = stage.others(leader)[..] else { return };
     let (old, new) = (stage.client_of(&[follower]), stage.client_of(rest));
-    stage.put_surely(&old, "k").await;
+    stage.put_until_acked(&old, "k").await;
     for other in rest {
         stage.cut(leader, *other).await;
         stage.cut(follower, *other).await;
@@ -199,7 +199,7 @@ async fn late_proof(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
     let (client, reader) = (stage.client_of(&[leader]), stage.client_of(&[follower]));
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.slow_down(leader, follower).await;
     let until = now() + Duration::from_secs(5);
     let write = async {
@@ -229,7 +229,7 @@ async fn held(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let others = stage.others(leader);
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&others));
-    stage.put_surely(&old, "k").await;
+    stage.put_until_acked(&old, "k").await;
     stage.hold(leader).await;
     contend(&stage, (leader, Level::Linearizable), (&old, &new)).await;
     stage.heal().await;
@@ -247,7 +247,7 @@ async fn partial_partition(stage: Arc<Stage>) {
     let hub = stage.others(leader)[0];
     let ends = stage.others(hub);
     let client = stage.client_of(&[1, 2, 3, 4, 5]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     for (at, a) in ends.iter().enumerate() {
         for b in &ends[at + 1..] {
             stage.cut(*a, *b).await;
@@ -261,9 +261,6 @@ async fn partial_partition(stage: Arc<Stage>) {
         tokio::time::sleep(ms(50)).await;
     }
     if !last {
-        stage
-            .world()
-            .trace
-            .violation("liveness: the member that reaches all others does not lead after 15 s");
+        stage.world().trace.violation("liveness: the fully connected member is not the leader after 15 s");
     }
 }

@@ -12,12 +12,12 @@ use crate::world::{Loss, ms, now};
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         Scenario::new("snapshot_over_a_log_that_is_lost", 3, |s| Box::pin(over_a_lost_log(s)))
-            .falls(Mutant::SnapshotBeforeDurable, "durable quorum"),
+            .catches(Mutant::SnapshotBeforeDurable, "durable quorum"),
         Scenario::new("snapshot_over_a_longer_log", 3, |s| Box::pin(over_a_longer_log(s))),
         Scenario::new("follower_behind_a_purged_log", 3, |s| Box::pin(behind_a_purged_log(s)))
-            .falls(Mutant::SessionsForgotten, "states differ"),
+            .catches(Mutant::SessionsForgotten, "states differ"),
         Scenario::new("two_snapshots_in_short_order", 3, |s| Box::pin(two_snapshots(s)))
-            .falls(Mutant::SnapshotWithoutWatchEvent, "watch of"),
+            .catches(Mutant::SnapshotWithoutWatchEvent, "watch of"),
         Scenario::new("new_leaders_during_installations", 3, |s| Box::pin(new_leaders(s))),
     ]
 }
@@ -35,21 +35,21 @@ async fn over_a_lost_log(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
     let client = stage.client_of(&[leader]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.member(follower).disk.stall(SLOW);
     for round in 1..=ROUNDS {
-        let look = Duration::from_secs((2 * round).into());
-        while now() + ms(450) < look {
+        let next_check = Duration::from_secs((2 * round).into());
+        while now() + ms(450) < next_check {
             tokio::time::sleep(ms(4)).await;
         }
-        while now() + ms(110) < look {
+        while now() + ms(110) < next_check {
             stage.put(&client, "k", 500).await;
         }
-        while now() < look + ms(800) && !counts_too_much(&stage, leader, follower).await {
+        while now() < next_check + ms(800) && !counts_too_much(&stage, leader, follower).await {
             tokio::time::sleep(ms(4)).await;
         }
         if counts_too_much(&stage, leader, follower).await {
-            let what = format!("durable quorum: n{leader} counts what is not on the disk of n{follower}");
+            let what = format!("durable quorum: n{leader} counts an entry that is not on n{follower}'s disk");
             return stage.world().trace.violation(what);
         }
     }
@@ -68,7 +68,7 @@ async fn over_a_longer_log(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let others = stage.others(leader);
     let client = stage.client_of(&[leader]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.member(others[0]).disk.stall(SLOW);
     stage.member(others[1]).disk.stall(ms(50));
     let until = Duration::from_secs(ROUNDS.into());
@@ -108,9 +108,9 @@ async fn behind_a_purged_log(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
     let (client, numbered) = (stage.client_of(&[leader]), stage.clients.client(true));
-    stage.put_surely(&numbered, "k").await;
+    stage.put_until_acked(&numbered, "k").await;
     stage.crash(follower, Loss::Some, false).await;
-    stage.put_surely(&numbered, "k").await;
+    stage.put_until_acked(&numbered, "k").await;
     leave_behind(&stage, leader, &client).await;
     stage.start(follower).await;
     for _ in 0..20 {
@@ -125,7 +125,7 @@ async fn two_snapshots(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
     let client = stage.client_of(&[leader]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     let watcher = Watcher::begin(&stage, &stage.client_of(&[follower])).await;
     let installed = || stage.world().coverage().get("snapshot installed").copied().unwrap_or(0);
     for pause in [20, 60, 120] {
@@ -138,7 +138,7 @@ async fn two_snapshots(stage: Arc<Stage>) {
     for _ in 0..20 {
         stage.put(&client, "k", 300).await;
     }
-    watcher.hear_all(&stage, &client).await;
+    watcher.wait_caught_up(&stage, &client).await;
 }
 
 /// A follower with a slow disk is still installing a snapshot when another member becomes leader, and

@@ -11,19 +11,19 @@ use crate::world::{Loss, ms, now};
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         Scenario::new("h1_leader_loses_its_end", 3, |s| Box::pin(leader_loses_its_end(s)))
-            .falls(Mutant::LeaderRestored, "state machine safety"),
+            .catches(Mutant::LeaderRestored, "state machine safety"),
         Scenario::new("acknowledged_before_durable", 5, |s| Box::pin(acknowledged_before_durable(s)))
-            .falls(Mutant::AcknowledgedBeforeDurable, "durable quorum"),
+            .catches(Mutant::AcknowledgedBeforeDurable, "durable quorum"),
         Scenario::new("h3_applied_before_durable", 3, |s| Box::pin(applied_before_durable(s)))
-            .falls(Mutant::ApplyBeforeDurable, "does not start"),
+            .catches(Mutant::ApplyBeforeDurable, "does not start"),
         Scenario::new("h9_shown_unrecovered", 3, |s| Box::pin(shown_unrecovered(s)))
-            .falls(Mutant::CommittedPositionForgotten, "monotonic member"),
+            .catches(Mutant::CommittedPositionForgotten, "monotonic member"),
         Scenario::new("a_vote_that_is_forgotten", 3, |s| Box::pin(vote_is_forgotten(s)))
-            .falls(Mutant::VoteNotPersisted, "election safety"),
+            .catches(Mutant::VoteNotPersisted, "election safety"),
         Scenario::new("read_at_the_compact_revision", 3, |s| Box::pin(at_the_compact_revision(s)))
-            .falls(Mutant::CompactionTooFar, "linearizable: "),
+            .catches(Mutant::CompactionTooFar, "linearizable: "),
         Scenario::new("synced_entries_are_lost", 3, |s| Box::pin(synced_entries_are_lost(s)))
-            .falls(Mutant::LostLogRebuilt, "leader completeness"),
+            .catches(Mutant::LostLogRebuilt, "leader completeness"),
         Scenario::new("all_traces_are_lost", 3, |s| Box::pin(all_traces_are_lost(s))),
     ]
 }
@@ -33,7 +33,7 @@ pub fn scenarios() -> Vec<Scenario> {
 async fn leader_loses_its_end(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let client = stage.client_of(&[leader]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.member(leader).disk.stall(Duration::from_secs(2));
     for _ in 0..3 {
         stage.put(&client, "k", 0).await;
@@ -46,7 +46,7 @@ async fn leader_loses_its_end(stage: Arc<Stage>) {
         stage.read(&all_members, Level::Eventual, leader).await;
         tokio::time::sleep(ms(50)).await;
     }
-    stage.put_surely(&all_members, "k").await;
+    stage.put_until_acked(&all_members, "k").await;
 }
 
 /// Of five members, the leader and two others have slow disks, so the two fast ones do not form a
@@ -54,7 +54,7 @@ async fn leader_loses_its_end(stage: Arc<Stage>) {
 async fn acknowledged_before_durable(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let client = stage.client_of(&[leader]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     let slow = [vec![leader], stage.others(leader)[..2].to_vec()].concat();
     slow.iter().for_each(|id| stage.member(*id).disk.stall(Duration::from_secs(3)));
     for _ in 0..3 {
@@ -65,7 +65,7 @@ async fn acknowledged_before_durable(stage: Arc<Stage>) {
         stage.member(*id).disk.stall(Duration::ZERO);
     }
     let all_members = stage.client_of(&[1, 2, 3, 4, 5]);
-    stage.put_surely(&all_members, "k").await;
+    stage.put_until_acked(&all_members, "k").await;
 }
 
 /// A follower with a stalled disk serves entries that the others have committed. It crashes, and
@@ -75,7 +75,7 @@ async fn applied_before_durable(stage: Arc<Stage>) {
     let follower = stage.others(leader)[0];
     let client = stage.client_of(&[leader]);
     let reader = stage.client_of(&[follower]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.read(&reader, Level::Linearizable, follower).await;
     stage.member(follower).disk.stall(Duration::from_secs(20));
     for _ in 0..5 {
@@ -87,11 +87,11 @@ async fn applied_before_durable(stage: Arc<Stage>) {
     stage.crash(follower, Loss::Log, true).await;
     stage.isolate(follower).await;
     stage.member(follower).disk.stall(Duration::ZERO);
-    show_for(&stage, follower).await;
+    read_isolated(&stage, follower).await;
 }
 
 /// Reads from an isolated member for a few seconds.
-async fn show_for(stage: &Stage, id: u64) {
+async fn read_isolated(stage: &Stage, id: u64) {
     let reader = stage.client_of(&[id]);
     let until = now() + Duration::from_secs(3);
     while now() < until {
@@ -113,7 +113,7 @@ async fn shown_unrecovered(stage: Arc<Stage>) {
     stage.read(&reader, Level::Linearizable, follower).await;
     stage.isolate(follower).await;
     stage.crash(follower, Loss::All, true).await;
-    show_for(&stage, follower).await;
+    read_isolated(&stage, follower).await;
 }
 
 /// One of three members is isolated. The second is elected with the vote of the third, whose disk
@@ -121,20 +121,20 @@ async fn shown_unrecovered(stage: Arc<Stage>) {
 /// already have voted.
 async fn vote_is_forgotten(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
-    let [heir, voter] = stage.others(old)[..] else { return };
+    let [successor, voter] = stage.others(old)[..] else { return };
     let client = stage.client_of(&[old]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.member(voter).disk.stall(Duration::from_secs(60));
     let elections = stage.world().ledger.elections();
     stage.isolate(old).await;
     // Make this member's election timeout fire first.
-    stage.member(heir).leap(Duration::from_secs(3));
+    stage.member(successor).leap(Duration::from_secs(3));
     stage.until(|| stage.world().ledger.elections() > elections).await;
-    let names = [old, heir, voter].map(|id| stage.member(id).name());
+    let names = [old, successor, voter].map(|id| stage.member(id).name());
     stage
         .order(move |sim| {
-            let [old, heir, voter] = names.each_ref().map(String::as_str);
-            sim.partition(heir, voter);
+            let [old, successor, voter] = names.each_ref().map(String::as_str);
+            sim.partition(successor, voter);
             sim.repair(old, voter);
         })
         .await;
@@ -142,7 +142,7 @@ async fn vote_is_forgotten(stage: Arc<Stage>) {
         stage.crash(id, Loss::All, true).await;
         stage.member(id).disk.stall(Duration::ZERO);
     }
-    stage.put_surely(&stage.client_of(&[old, voter]), "k").await;
+    stage.put_until_acked(&stage.client_of(&[old, voter]), "k").await;
 }
 
 /// A follower's disk lies about its syncs, and a crash loses an entry that only this follower and
@@ -152,10 +152,10 @@ async fn synced_entries_are_lost(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let [liar, other] = stage.others(leader)[..] else { return };
     let client = stage.client_of(&[leader]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.isolate(other).await;
     stage.member(liar).disk.lie();
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.read(&stage.client_of(&[liar]), Level::Linearizable, liar).await;
     stage.isolate(leader).await;
     stage.crash(liar, Loss::All, true).await;
@@ -174,10 +174,10 @@ async fn all_traces_are_lost(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let liar = stage.others(leader)[0];
     let client = stage.client_of(&[leader]);
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     stage.member(liar).disk.lie();
     for _ in 0..3 {
-        stage.put_surely(&client, "k").await;
+        stage.put_until_acked(&client, "k").await;
     }
     stage.read(&stage.client_of(&[liar]), Level::Linearizable, liar).await;
     stage.crash(liar, Loss::Synced, true).await;
@@ -199,10 +199,10 @@ async fn all_traces_are_lost(stage: Arc<Stage>) {
 async fn at_the_compact_revision(stage: Arc<Stage>) {
     stage.leader(None).await;
     let client = stage.client_for(&[1, 2, 3], Duration::from_secs(2));
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     let compact = stage.put_at(&client, "k").await;
     for _ in 0..3 {
-        stage.put_surely(&client, "k").await;
+        stage.put_until_acked(&client, "k").await;
     }
     while client.compact(compact, CallOptions::default()).await.is_err() {
         tokio::time::sleep(ms(10)).await;

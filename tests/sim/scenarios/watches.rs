@@ -17,7 +17,7 @@ use crate::{
 };
 
 /// How long a watch may take to deliver the last events.
-const PATIENCE: Duration = Duration::from_secs(30);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Number and size of the values in a large revision. Together they exceed the 1 MiB at which a
 /// watch splits its messages.
@@ -34,7 +34,7 @@ pub struct Watcher {
     until: watch::Sender<Revision>,
     /// Whether the stream is being read.
     reads: watch::Sender<bool>,
-    hearing: JoinHandle<()>,
+    task: JoinHandle<()>,
 }
 
 impl Watcher {
@@ -48,16 +48,16 @@ impl Watcher {
         };
         let ((until, wanted), (reads, reading)) = (watch::channel(0), watch::channel(true));
         let (stage, client) = (stage.clone(), client.clone());
-        let hearing = tokio::spawn(async move {
+        let task = tokio::spawn(async move {
             let name = "watch of the scripts' keys".to_owned();
             let mut watched = Watched { name, watch, from: 1, events: Vec::new(), until: 0 };
-            if let Err(why) = hear(&client, &mut watched, (wanted, reading)).await {
+            if let Err(why) = receive(&client, &mut watched, (wanted, reading)).await {
                 let until = watched.until;
-                stage.world().trace.violation(format!("liveness: a watch is at {until}: {why}"));
+                stage.world().trace.violation(format!("liveness: a watch is stuck at {until}: {why}"));
             }
             stage.clients.history().watched.push(watched);
         });
-        Watcher { until, reads, hearing }
+        Watcher { until, reads, task }
     }
 
     /// Resumes or pauses reading.
@@ -66,14 +66,14 @@ impl Watcher {
     }
 
     /// Waits until the watch has delivered everything that was written, then stops the watch.
-    pub async fn hear_all(self, stage: &Stage, client: &Client) {
+    pub async fn wait_caught_up(self, stage: &Stage, client: &Client) {
         let mark = stage.put_at(client, "k").await;
         self.until.send_replace(mark);
-        let _ = self.hearing.await;
+        let _ = self.task.await;
     }
 }
 
-async fn hear(
+async fn receive(
     client: &Client,
     watched: &mut Watched,
     (until, mut reading): (watch::Receiver<Revision>, watch::Receiver<bool>),
@@ -81,12 +81,12 @@ async fn hear(
     let mut updates = client.watch_with(watched.watch.clone()).await.map_err(|error| error.to_string())?;
     let mut deadline = None;
     while *until.borrow() == 0 || watched.until < *until.borrow() {
-        if *until.borrow() > 0 && now() > *deadline.get_or_insert(now() + PATIENCE) {
+        if *until.borrow() > 0 && now() > *deadline.get_or_insert(now() + CATCH_UP_TIMEOUT) {
             return Err("it never caught up".to_owned());
         }
         let _ = reading.wait_for(|reads| *reads).await;
         let Ok(update) = tokio::time::timeout(ms(200), updates.next()).await else { continue };
-        match update.ok_or("it has ended")?.map_err(|error| error.to_string())? {
+        match update.ok_or("its stream ended")?.map_err(|error| error.to_string())? {
             WatchUpdate::Created(_) => {}
             WatchUpdate::Progress(header) => watched.until = watched.until.max(header.revision),
             WatchUpdate::Events { header, events } => {
@@ -103,7 +103,7 @@ async fn hear(
 async fn unread(stage: Arc<Stage>) {
     stage.leader(None).await;
     let client = stage.client_for(&[1, 2, 3], Duration::from_secs(5));
-    stage.put_surely(&client, "k").await;
+    stage.put_until_acked(&client, "k").await;
     let watcher = Watcher::begin(&stage, &client).await;
     for round in 0..4 {
         watcher.read(round == 0);
@@ -120,5 +120,5 @@ async fn unread(stage: Arc<Stage>) {
         tokio::time::sleep(ms(500)).await;
     }
     watcher.read(true);
-    watcher.hear_all(&stage, &client).await;
+    watcher.wait_caught_up(&stage, &client).await;
 }

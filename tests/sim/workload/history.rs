@@ -5,7 +5,7 @@ use std::{fmt, time::Duration};
 use quorate_check::history::Operation;
 use quorate_types::{Error, Level, Range, RangeAnswer, Revision, Watch, WatchEvent, WriteAnswer};
 
-/// All calls of the clients, with their results.
+/// All client calls, with their results.
 #[derive(Default)]
 pub struct History {
     pub ops: Vec<Op>,
@@ -117,7 +117,7 @@ impl fmt::Display for Outcome {
                 write!(f, "revision {revision} at {index}{}", if *stored { " (stored)" } else { "" })
             }
             Outcome::Read(read) => {
-                write!(f, "revision {} by n{}, {} pairs", read.revision, read.member, read.pairs.len())
+                write!(f, "revision {} from n{}, {} pairs", read.revision, read.member, read.pairs.len())
             }
             Outcome::Failed(error) => write!(f, "failed: {error}"),
             Outcome::Unknown(error) => write!(f, "unknown: {error}"),

@@ -33,7 +33,7 @@ pub async fn work(clients: Arc<Clients>, number: u64) {
     let client = clients.client(sessions);
     let rng = clients.rng(number);
     let mut worker = Worker { clients, client, number, rng, sessions, seen: 0, serial: 0 };
-    while worker.clients.goes_on() {
+    while worker.clients.is_running() {
         pause(&mut worker.rng, 60, 600).await;
         worker.request().await;
     }

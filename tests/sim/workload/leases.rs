@@ -16,13 +16,13 @@ use crate::world::{ms, now};
 pub async fn work(clients: Arc<Clients>) {
     let (client, mut rng) = (clients.client(true), clients.rng(20));
     let mut serial = 0;
-    while clients.goes_on() {
+    while clients.is_running() {
         pause(&mut rng, 20, 300).await;
         serial += 1;
         match live(&client, &mut rng, serial).await {
             Ok(leased) => {
                 clients.world.cover_call("lease", "ok");
-                clients.world.trace.event("c20", format!("leaves lease {}", leased.id));
+                clients.world.trace.event("c20", format!("abandons lease {}", leased.id));
                 clients.history().leases.push(leased);
             }
             Err(error) => clients.world.cover_call("lease", Outcome::of(error).name()),

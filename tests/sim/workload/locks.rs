@@ -24,7 +24,7 @@ pub async fn work(clients: Arc<Clients>, number: u64) {
     let number = 10 + number;
     let (client, mut rng) = (clients.client(number.is_multiple_of(2)), clients.rng(number));
     let mut serial = 0;
-    while clients.goes_on() {
+    while clients.is_running() {
         pause(&mut rng, 200, 1500).await;
         let ttl = ms(rng.random_range(1000..3000));
         let options = LockOptions { ttl, wait: Some(ms(4000)), ..LockOptions::new(NAME) };
@@ -55,13 +55,13 @@ pub async fn work(clients: Arc<Clients>, number: u64) {
         let released = guard.release().await;
         clients.world.trace.event(&format!("c{number}"), format!("releases the lock: {released:?}"));
         if released.is_ok() && rng.random_bool(0.3) {
-            come_late(&clients, &client, stale).await;
+            write_after_release(&clients, &client, stale).await;
         }
     }
 }
 
 /// Parses the count from a counter value, ignoring the writer's name that follows it.
-pub fn counted(value: &[u8]) -> u64 {
+pub fn parse_count(value: &[u8]) -> u64 {
     let text = String::from_utf8_lossy(value);
     text.split(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)
 }
@@ -78,7 +78,7 @@ async fn add(
     let read =
         client.range_with(Range::new(KeyRange::key(COUNTER)), Consistency::default(), options.clone()).await;
     let Ok(read) = read else { return true };
-    let count = read.result.kvs.first().map_or(0, |kv| counted(&kv.value));
+    let count = read.result.kvs.first().map_or(0, |kv| parse_count(&kv.value));
     let mark = format!("{} l{number}.{serial}", count + 1);
     let put = Put { key: COUNTER.into(), value: mark.clone().into(), ..Put::default() };
     let began = now();
@@ -94,7 +94,7 @@ async fn add(
 }
 
 /// Writes under the guard of a released lock. The write must be refused.
-async fn come_late(clients: &Clients, client: &Client, stale: Guard) {
+async fn write_after_release(clients: &Clients, client: &Client, stale: Guard) {
     let options = CallOptions { timeout: Some(ms(1500)), guards: vec![stale], ..CallOptions::default() };
     let put = Put { key: "late".into(), value: "late".into(), ..Put::default() };
     match client.put_with(put, options).await {

@@ -17,7 +17,7 @@ use quorate_client::{Client, ClientBuilder};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 pub use self::history::{Call, History, Leased, Op, Outcome, Token, Watched};
-pub use self::locks::{COUNTER, counted};
+pub use self::locks::{COUNTER, parse_count};
 use crate::world::{World, client_addr, ms, now};
 
 /// How long a healed cluster has to recover fully.
@@ -75,7 +75,7 @@ impl Clients {
     }
 
     /// Whether clients still send new requests.
-    pub fn goes_on(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         now() < self.plan.length
     }
 
@@ -152,7 +152,7 @@ pub async fn finish(clients: &Clients) {
             Some(_) => tokio::time::sleep(ms(50)).await,
         }
     }
-    clients.world.trace.event("clients", "found everything in order");
+    clients.world.trace.event("clients", "the cluster has converged");
 }
 
 /// Returns `None` if all members have applied the same entries, at least up to `index`, and
@@ -164,7 +164,7 @@ async fn unsettled(world: &World, index: u64) -> Option<String> {
         applied.push(crate::world::compare(world, member.id, &node).await.unwrap_or(0));
     }
     let equal = applied.iter().all(|at| *at >= index && Some(at) == applied.first());
-    if equal { None } else { Some(format!("the members are at {applied:?} of {index}")) }
+    if equal { None } else { Some(format!("the members are at {applied:?} (target {index})")) }
 }
 
 /// Waits between two requests.

@@ -22,7 +22,7 @@ const KEYS: u64 = 3;
 const WORKERS_FROM: u64 = 100;
 
 /// Number of process ids per worker. A worker takes a new one after each unknown outcome.
-const PROCESSES_OF_A_WORKER: u64 = 10_000;
+const PROCESSES_PER_WORKER: u64 = 10_000;
 
 /// A client that makes one call at a time.
 struct Worker {
@@ -43,9 +43,9 @@ pub async fn work(clients: Arc<Clients>, number: u64) {
     // Some clients retry within a session. The others do not, so their calls can have unknown outcomes.
     let client = clients.client(number.is_multiple_of(2));
     let rng = clients.rng(WORKERS_FROM + number);
-    let process = number * PROCESSES_OF_A_WORKER;
+    let process = number * PROCESSES_PER_WORKER;
     let mut worker = Worker { clients, client, rng, process, seen: 0, serial: 0 };
-    while worker.clients.goes_on() {
+    while worker.clients.is_running() {
         pause(&mut worker.rng, 60, 500).await;
         worker.request().await;
     }

@@ -69,7 +69,7 @@ async fn follow(
     let mut updates = client.watch_with(watched.watch.clone()).await?;
     let deadline = clients.plan.length + LIVENESS;
     loop {
-        if !clients.goes_on() && until.is_none() {
+        if !clients.is_running() && until.is_none() {
             *until = last(client).await;
         }
         if until.is_some_and(|until| watched.until >= until) {

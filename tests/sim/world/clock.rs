@@ -51,12 +51,12 @@ impl SimClock {
     /// Stops the clock while the machine is suspended. The simulator cannot suspend the host
     /// itself, so anything the host does in the meantime appears to happen at the moment of
     /// suspension.
-    pub fn fall_asleep(&self, at: Duration) {
+    pub fn suspend(&self, at: Duration) {
         self.set_rate(0.0, at);
     }
 
     /// Ends a suspension. The clock moves forward by the time that has passed.
-    pub fn wake_up(&self, at: Duration) {
+    pub fn resume(&self, at: Duration) {
         let slept = at.saturating_sub(self.state().since);
         self.set_rate(1.0, at);
         self.sleep_through(slept);

@@ -29,7 +29,7 @@ use super::{
 const SYNC_MAX: u64 = 4;
 
 /// Interval at which the disk polls for writes to sync.
-const LOOK: Duration = Duration::from_millis(4);
+const POLL_INTERVAL: Duration = Duration::from_millis(4);
 
 /// Which writes a crash loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ pub enum Flip {
 pub struct SimDisk {
     log: log::Disk,
     health: Arc<Health>,
-    home: Arc<SimGenerations>,
+    generations: Arc<SimGenerations>,
     state: Mutex<State>,
 }
 
@@ -111,8 +111,8 @@ impl SimDisk {
             honest: None,
             lost_entries: false,
         };
-        let home = Arc::new(SimGenerations::new(health.clone()));
-        SimDisk { log: log::Disk::default(), health, home, state: Mutex::new(state) }
+        let generations = Arc::new(SimGenerations::new(health.clone()));
+        SimDisk { log: log::Disk::default(), health, generations, state: Mutex::new(state) }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -138,8 +138,8 @@ impl SimDisk {
     }
 
     /// The engine's storage.
-    pub fn home(&self) -> Arc<SimGenerations> {
-        self.home.clone()
+    pub fn generations(&self) -> Arc<SimGenerations> {
+        self.generations.clone()
     }
 
     /// Adds `by` to the duration of each sync.
@@ -148,7 +148,7 @@ impl SimDisk {
     }
 
     /// Makes writes fail from now on.
-    pub fn break_down(&self, what: Broken) {
+    pub fn fail_writes(&self, what: Broken) {
         self.state().broken = Some(what);
         match what {
             Broken::Log(how) => self.log.image().failure = Some(how),
@@ -160,16 +160,16 @@ impl SimDisk {
     pub fn fill_up(&self, hard: bool) {
         self.state().full = true;
         if hard {
-            self.break_down(Broken::Log(Failure::Full));
+            self.fail_writes(Broken::Log(Failure::Full));
         }
     }
 
     /// Makes writes succeed again. A log that has failed must still be reopened.
-    pub fn mend(&self) {
+    pub fn repair(&self) {
         let mut state = self.state();
         (state.broken, state.full) = (None, false);
         self.log.image().failure = None;
-        self.health.mend();
+        self.health.repair();
     }
 
     /// Makes log syncs report success without persisting anything. The next crash can lose
@@ -187,7 +187,7 @@ impl SimDisk {
     pub fn flip(&self, what: Flip, dir: &Path) -> bool {
         let flipped = match what {
             Flip::Engine => {
-                self.home.damage();
+                self.generations.damage();
                 true
             }
             Flip::Log => {
@@ -208,7 +208,7 @@ impl SimDisk {
     /// Records a write that Raft waits on (an append or a vote). If the disk is broken, the member
     /// is now required to stop. A failed sync alone does not count, because its caller leaves the
     /// error for Raft's next write to report.
-    pub fn log_is_used(&self) {
+    pub fn record_log_write(&self) {
         if matches!(self.state().broken, Some(Broken::Log(_))) {
             self.health.refuse();
         }
@@ -226,7 +226,7 @@ impl SimDisk {
     }
 
     /// Whether a member may refuse to start on this disk.
-    pub fn is_unwell(&self) -> bool {
+    pub fn is_unhealthy(&self) -> bool {
         let state = self.state();
         state.broken.is_some() || state.full || state.flipped || state.lost_entries
     }
@@ -242,7 +242,8 @@ impl SimDisk {
         // has lost entries.
         let lost = self.cut_power(if honest.is_some() && loss != Loss::Synced { Loss::Log } else { loss });
         if let Some(earlier) = honest
-            && (loss == Loss::Synced || self.home.applied() > earlier.state.last.map(|last| last.index))
+            && (loss == Loss::Synced
+                || self.generations.applied() > earlier.state.last.map(|last| last.index))
         {
             *self.log.image() = earlier;
             self.state().lost_entries = true;
@@ -269,7 +270,7 @@ impl SimDisk {
             // This fails only on a broken disk.
             let _ = driver.crash(kept);
         }
-        self.home.crash(|of| keep(of, Loss::Engine));
+        self.generations.crash(|of| keep(of, Loss::Engine));
         self.health.forget();
         lost
     }
@@ -277,7 +278,7 @@ impl SimDisk {
     /// Syncs the log while the host is running.
     pub async fn run(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(LOOK).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let (queued, takes) = {
                 let mut state = self.state();
                 let queued = state.driver.as_ref().map_or(0, |driver| driver.queued_sizes().len());
@@ -340,7 +341,7 @@ where
     }
 
     fn generations(&self, _: &Config, _: &Path) -> Arc<dyn Generations> {
-        self.disk.home()
+        self.disk.generations()
     }
 
     fn free_space(&self, _: &Path) -> io::Result<FreeSpace> {

@@ -50,7 +50,7 @@ impl Health {
     }
 
     /// Makes writes succeed again.
-    pub fn mend(&self) {
+    pub fn repair(&self) {
         self.engine_fails.store(false, Ordering::Relaxed);
         self.forget();
     }
@@ -65,7 +65,7 @@ impl Health {
             return Ok(());
         }
         self.refuse();
-        Err(EngineError::Io { what: "write the state".to_owned(), error: io::Error::other("a broken disk") })
+        Err(EngineError::Io { what: "write the state".to_owned(), error: io::Error::other("disk failure") })
     }
 }
 
@@ -199,7 +199,7 @@ impl SimEngine {
             view: MemoryEngine::default(),
             durable: Mutex::new(Durable { pairs, pending: Vec::new() }),
         };
-        survivor.view.write(&all).expect("memory does not fail");
+        survivor.view.write(&all).expect("in-memory writes cannot fail");
         survivor
     }
 }

@@ -84,7 +84,7 @@ impl Ledger {
             Ok(records) => records,
             // The member's log has failed, so the member is about to stop.
             Err(_) if world.member(id).disk.is_broken() => return,
-            Err(error) => return self.trace.violation(format!("n{id} cannot read what it commits: {error}")),
+            Err(error) => return self.trace.violation(format!("n{id} cannot read committed data: {error}")),
         };
         for record in records {
             self.commit(world, (id, log), record);
@@ -111,7 +111,7 @@ impl Ledger {
                     known.by,
                     known.at.term,
                     record.at.term,
-                    if known.at == record.at { " with another content" } else { "" },
+                    if known.at == record.at { " with a different payload" } else { "" },
                 ));
             }
             return;
@@ -125,7 +125,7 @@ impl Ledger {
         let memberships = self.memberships(log, &record);
         if !memberships.iter().any(|sets| sets.iter().all(is_majority)) {
             self.trace.violation(format!(
-                "durable quorum: n{id} commits index {index} of term {}, which the disks of {holders:?} hold",
+                "durable quorum: n{id} commits index {index} of term {}, durable only on {holders:?}",
                 record.at.term
             ));
         }
@@ -140,19 +140,19 @@ impl Ledger {
         inner.entries.insert(index, entry);
         if gap {
             self.trace.violation(format!(
-                "n{id} commits index {index}, but no member has committed the one before"
+                "n{id} commits index {index}, but no member has committed the previous index"
             ));
         }
     }
 
-    /// Records that member `id` leads in `term`, and checks election safety and leader completeness
+    /// Records that member `id` is the leader in `term`, and checks election safety and leader completeness
     /// (figure 3 of the Raft paper). Called when the member saves a committed vote for itself, and
     /// when its status first shows it as leader.
-    pub fn leads(&self, id: u64, term: u64, log: &dyn RaftLog) {
+    pub fn record_leader(&self, id: u64, term: u64, log: &dyn RaftLog) {
         let mut inner = self.inner();
         let first = *inner.leaders.entry(term).or_insert(id);
         if first != id {
-            self.trace.violation(format!("election safety: n{first} and n{id} lead in term {term}"));
+            self.trace.violation(format!("election safety: n{first} and n{id} both won term {term}"));
         }
         let earlier = inner.entries.values().rev().find(|entry| entry.at.term < term).cloned();
         drop(inner);
@@ -165,7 +165,7 @@ impl Ledger {
         let Ok(found) = log.read(last.at.index..last.at.index + 1, usize::MAX) else { return };
         if found.first().is_none_or(|record| record.at != last.at) {
             self.trace.violation(format!(
-                "leader completeness: n{id} leads in term {term} without {:?}, which was committed",
+                "leader completeness: n{id} is the leader in term {term} but lacks committed entry {:?}",
                 last.at
             ));
         }
@@ -182,7 +182,7 @@ impl Ledger {
         let (first, known) = inner.hashes.entry(applied).or_insert_with(|| (id, hash.clone())).clone();
         if known != hash {
             self.trace.violation(format!(
-                "states differ where {applied} is applied: n{first} {known}, n{id} {hash}"
+                "states differ at applied index {applied}: n{first} {known}, n{id} {hash}"
             ));
         }
     }

@@ -19,7 +19,7 @@ use super::{
 };
 
 /// Interval at which a member's status is polled.
-const LOOK: Duration = Duration::from_millis(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(40);
 
 /// How long a member may keep running after its disk has failed.
 const FAIL_STOP: Duration = Duration::from_millis(500);
@@ -29,7 +29,7 @@ const HASH_EVERY: u32 = 12;
 
 /// Timers leap ahead in steps of this size, so that the events they trigger can happen in between.
 const LEAP: Duration = Duration::from_millis(50);
-const LEAP_LOOK: Duration = Duration::from_millis(4);
+const LEAP_INTERVAL: Duration = Duration::from_millis(4);
 
 const PEER_PORT: u32 = 7501;
 
@@ -47,7 +47,7 @@ pub struct Member {
 
 #[derive(Default)]
 struct State {
-    lives: u32,
+    incarnation: u32,
     node: Option<Node>,
     log: Option<Arc<dyn RaftLog>>,
     /// The highest index that this run of the member has reported as committed. Each run starts
@@ -120,7 +120,7 @@ impl Member {
         self.state().leave.notify_one();
     }
 
-    /// Asks the member to transfer leadership, if it leads.
+    /// Asks the member to transfer leadership, if it is the leader.
     pub fn hand_over(&self) {
         self.state().hand_over.notify_one();
     }
@@ -140,7 +140,7 @@ impl Member {
     /// The peer address for the current run.
     fn peer_addr(&self) -> String {
         let state = self.state();
-        format!("n{}:{}", self.id, PEER_PORT + if state.moves { state.lives } else { 0 })
+        format!("n{}:{}", self.id, PEER_PORT + if state.moves { state.incarnation } else { 0 })
     }
 
     /// Allows the member to join the cluster on its next start.
@@ -179,7 +179,7 @@ impl Member {
     }
 
     /// Sets the lease promise, effective on the next start. `None` selects the default.
-    pub fn promises(&self, promise: Option<Duration>) {
+    pub fn set_promise(&self, promise: Option<Duration>) {
         self.state().promise = promise;
     }
 
@@ -262,12 +262,12 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
     }
     let leave = {
         let mut state = member.state();
-        state.lives += 1;
-        world.trace.event(&member.name(), format!("starts, life {}", state.lives));
+        state.incarnation += 1;
+        world.trace.event(&member.name(), format!("starts, incarnation {}", state.incarnation));
         (state.leave, state.hand_over, state.reported) = (Arc::default(), Arc::default(), None);
         state.leave.clone()
     };
-    let rebuilt = member.disk.home().set_aside_count();
+    let rebuilt = member.disk.generations().set_aside_count();
     tokio::spawn(member.disk.clone().run());
     tokio::spawn(leap(member.clone()));
     let (watching, env) = (
@@ -298,7 +298,7 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
     if member.disk.has_lost_entries() {
         world.cover("started without its synced entries");
     }
-    if member.disk.home().set_aside_count() > rebuilt {
+    if member.disk.generations().set_aside_count() > rebuilt {
         world.cover("state rebuilt");
     }
     {
@@ -318,7 +318,7 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
         () = leave.notified() => {
             world.trace.event(&member.name(), "is asked to shut down");
             let ended = node.shutdown().await;
-            world.trace.event(&member.name(), format!("has ended: {ended:?}"));
+            world.trace.event(&member.name(), format!("has shut down: {ended:?}"));
         }
     }
     observing.abort();
@@ -339,7 +339,7 @@ fn cannot_replace(error: &Error) -> bool {
 fn does_not_start(world: &World, member: &Member, error: &Error) {
     // The path differs between processes, and would change the trace.
     let what = format!("does not start: {error}").replace(&*member.dir.to_string_lossy(), "its directory");
-    match member.disk.is_unwell() {
+    match member.disk.is_unhealthy() {
         _ if matches!(error, Error::Removed(_)) => was_removed(world, member),
         true => {
             member.state().refuses = true;
@@ -392,7 +392,7 @@ async fn transfer(member: Arc<Member>, node: Node) {
             Err(Error::NotLeader { .. }) => {}
             done => {
                 world.cover(if done.is_ok() { "transfer ok" } else { "transfer failed" });
-                world.trace.event(&member.name(), format!("has handed leadership over: {done:?}"));
+                world.trace.event(&member.name(), format!("leadership transfer: {done:?}"));
             }
         }
     }
@@ -401,7 +401,7 @@ async fn transfer(member: Arc<Member>, node: Node) {
 /// Advances the host's timers whenever [`Member::leap`] is called.
 async fn leap(member: Arc<Member>) {
     loop {
-        tokio::time::sleep(LEAP_LOOK).await;
+        tokio::time::sleep(LEAP_INTERVAL).await;
         let step = {
             let mut state = member.state();
             let step = state.leap.min(LEAP);
@@ -416,10 +416,10 @@ async fn leap(member: Arc<Member>) {
 
 /// Observes a member's status, and checks that its term and positions never decrease.
 async fn observe(member: Arc<Member>, node: Node) {
-    let (mut seen, mut looks) = (None, 0);
+    let (mut seen, mut polls) = (None, 0);
     let (mut commit, mut applied) = (0, 0);
     while let Some(world) = member.world() {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         let status = node.status().await;
         let now = (status.role, status.header.term, status.leader_id);
         if seen.replace(now) != Some(now) {
@@ -430,7 +430,7 @@ async fn observe(member: Arc<Member>, node: Node) {
             if let (MemberRole::Leader, Some(log)) = (status.role, log)
                 && status.leader_id == Some(member.id)
             {
-                world.ledger.leads(member.id, status.header.term, &*log);
+                world.ledger.record_leader(member.id, status.header.term, &*log);
             }
         }
         if member.disk.refused().is_some_and(|since| super::now() > since + FAIL_STOP) {
@@ -446,11 +446,11 @@ async fn observe(member: Arc<Member>, node: Node) {
             ("applied", status.header.applied_index < applied),
         ];
         for (what, _) in went_back.into_iter().filter(|(_, went_back)| *went_back) {
-            world.trace.violation(format!("monotonic: the {what} of n{} went back", member.id));
+            world.trace.violation(format!("monotonic: {what} went backwards on n{}", member.id));
         }
         (commit, applied) = (status.commit_index, status.header.applied_index);
-        looks += 1;
-        if looks % HASH_EVERY == 0 {
+        polls += 1;
+        if polls % HASH_EVERY == 0 {
             compare(&world, member.id, &node).await;
         }
     }
@@ -476,7 +476,7 @@ impl RaftLog for WatchedLog {
     }
 
     fn append(&self, records: Vec<Record>, done: Completion) -> std::io::Result<()> {
-        self.member.disk.log_is_used();
+        self.member.disk.record_log_write();
         self.log.append(records, done)
     }
 
@@ -487,9 +487,9 @@ impl RaftLog for WatchedLog {
             && vote.committed
             && vote.node_id == self.member.id
         {
-            world.ledger.leads(self.member.id, vote.term, &*self.log);
+            world.ledger.record_leader(self.member.id, vote.term, &*self.log);
         }
-        self.member.disk.log_is_used();
+        self.member.disk.record_log_write();
         self.log.save_vote(vote, done)
     }
 
@@ -503,8 +503,8 @@ impl RaftLog for WatchedLog {
     }
 
     fn purge(&self, upto: LogId) -> std::io::Result<()> {
-        let news = self.log.state().purged.is_none_or(|purged| purged.index < upto.index);
-        if let Some(world) = self.member.world().filter(|_| news) {
+        let is_new = self.log.state().purged.is_none_or(|purged| purged.index < upto.index);
+        if let Some(world) = self.member.world().filter(|_| is_new) {
             let beyond = self.log.state().last.is_none_or(|last| last.index < upto.index);
             world.cover(if beyond { "snapshot installed" } else { "log purged" });
             let what =

@@ -42,7 +42,7 @@ impl Trace {
 
     /// Prints the timeline at the first panic, and exits with code 1. Otherwise a destructor might
     /// panic as well, and abort the process without output.
-    pub fn tell_at_panic(&self) {
+    pub fn print_on_panic(&self) {
         let trace = self.clone();
         std::panic::set_hook(Box::new(move |panic| {
             trace.lines().iter().for_each(|line| println!("{line}"));

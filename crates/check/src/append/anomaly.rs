@@ -108,8 +108,8 @@ fn explain(lists: &Lists, from: u64, to: u64, edge: &Edge) -> String {
     let key = lists.keys.get(edge.key as usize).map_or("", |key| key.name);
     match edge.kind {
         WW => format!("{from} appended to {key} before {to} did"),
-        WR => format!("{to} read from {key} what {from} had appended"),
-        RW => format!("{from} did not read from {key} what {to} appended"),
+        WR => format!("{to} observed {from}'s append to {key}"),
+        RW => format!("{from} did not observe {to}'s append to {key}"),
         SESSION => format!("{from} preceded {to} in their session"),
         _ => format!("{from} ended before {to} began"),
     }

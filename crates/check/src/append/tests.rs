@@ -204,7 +204,7 @@ fn is_strictly_serializable(history: &History) -> bool {
 }
 
 #[test]
-fn serial_histories_are_valid_and_changed_ones_agree_with_brute_force() {
+fn serial_histories_are_valid_and_mutated_ones_agree_with_brute_force() {
     let mut rng = StdRng::seed_from_u64(5);
     let (mut good, mut bad, mut missed) = (0, 0, 0);
     for _ in 0..3_000 {
@@ -248,7 +248,7 @@ fn change(rng: &mut StdRng, history: &mut History) {
 }
 
 #[test]
-fn a_hundred_thousand_transactions_take_seconds() {
+fn a_hundred_thousand_transactions_are_checked_in_seconds() {
     let history = long_history();
     let began = std::time::Instant::now();
     assert_eq!(anomalies(&history), [""; 0]);

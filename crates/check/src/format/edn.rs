@@ -291,7 +291,7 @@ impl<R: BufRead> Reader<R> {
             let digit = self.next()?.and_then(|byte| (byte as char).to_digit(16));
             code = code * 16 + digit.ok_or_else(|| self.error("expected four hexadecimal digits"))?;
         }
-        char::from_u32(code).ok_or_else(|| self.error("expected the code of a character"))
+        char::from_u32(code).ok_or_else(|| self.error("expected a valid Unicode code point"))
     }
 
     fn character(&mut self) -> Result<Edn, ReadError> {
@@ -318,7 +318,7 @@ impl<R: BufRead> Reader<R> {
     }
 
     fn utf8(&self, bytes: Vec<u8>) -> Result<String, ReadError> {
-        String::from_utf8(bytes).map_err(|_| self.error("expected text in UTF-8"))
+        String::from_utf8(bytes).map_err(|_| self.error("expected UTF-8 text"))
     }
 
     fn atom(&mut self) -> Result<Edn, ReadError> {
@@ -333,7 +333,7 @@ impl<R: BufRead> Reader<R> {
         }
         if let Some(name) = word.strip_prefix(':') {
             return match name.is_empty() {
-                true => Err(Malformed::new(line, column, "expected a keyword's name after \":\"").into()),
+                true => Err(Malformed::new(line, column, "expected a keyword name after \":\"").into()),
                 false => Ok(Edn::Keyword(name.to_owned())),
             };
         }

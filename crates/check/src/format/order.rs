@@ -46,7 +46,7 @@ fn check_indices(lines: &LineNumbers) -> Result<(), Malformed> {
         None => Ok(()),
         Some(pair) => {
             let ((index, first), (_, second)) = (pair[0], pair[1]);
-            let what = format!("index {index} is already used in line {first}");
+            let what = format!("index {index} is already used on line {first}");
             Err(Malformed::new(second as usize, 1, what))
         }
     }
@@ -61,7 +61,7 @@ fn check_processes(history: &History, lines: &LineNumbers) -> Result<(), Malform
             let (process, call, line) = (operation.process, operation.call, lines.line(before));
             let what = format!(
                 "process {process} began this operation at {call}, but its operation {before} (line {line}) \
-                 ended only at {ret}: a process runs one operation at a time"
+                 did not end until {ret}: a process runs one operation at a time"
             );
             return Err(lines.error(operation.index, what));
         }

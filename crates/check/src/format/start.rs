@@ -11,14 +11,14 @@ const START_BYTES: u64 = 1 << 12;
 const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// Magic numbers of files that are not UTF-8 text, each with a description and a remedy.
-const OTHERS: [(&[u8], &str, &str); 7] = [
+const MAGIC_NUMBERS: [(&[u8], &str, &str); 7] = [
     (b"\x1f\x8b", "a gzip archive", "decompress it first"),
     (b"\x28\xb5\x2f\xfd", "a zstd archive", "decompress it first"),
     (b"\xfd7zXZ", "an xz archive", "decompress it first"),
     (b"PK\x03\x04", "a zip archive", "unpack it first"),
-    (b"\xff\xfe", "text in UTF-16", "convert it to UTF-8 first"),
-    (b"\xfe\xff", "text in UTF-16", "convert it to UTF-8 first"),
-    (b"JEPSEN", "Jepsen's binary format", "use the file history.edn of the same run"),
+    (b"\xff\xfe", "UTF-16 text", "convert it to UTF-8 first"),
+    (b"\xfe\xff", "UTF-16 text", "convert it to UTF-8 first"),
+    (b"JEPSEN", "Jepsen's binary format", "use history.edn from the same run"),
 ];
 
 /// Returns the format of the input, and the input without its byte order mark.
@@ -28,8 +28,8 @@ const OTHERS: [(&[u8], &str, &str); 7] = [
 pub(super) fn recognize(mut input: impl BufRead) -> Result<(Format, impl BufRead), ReadError> {
     let mut start = Vec::new();
     input.by_ref().take(START_BYTES).read_to_end(&mut start)?;
-    if let Some((_, found, remedy)) = OTHERS.iter().find(|(first, ..)| start.starts_with(first)) {
-        let what = format!("expected text in UTF-8, found {found}: {remedy}");
+    if let Some((_, found, remedy)) = MAGIC_NUMBERS.iter().find(|(first, ..)| start.starts_with(first)) {
+        let what = format!("expected UTF-8 text, found {found}: {remedy}");
         return Err(Malformed::new(1, 1, what).into());
     }
     if start.starts_with(BYTE_ORDER_MARK) {

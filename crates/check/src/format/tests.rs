@@ -113,8 +113,8 @@ fn full() -> History {
 fn a_written_history_is_read_back() {
     let history = full();
     let mut bytes = Vec::new();
-    jsonl::write(&history, &mut bytes).expect("memory takes it");
-    let read = read(&bytes[..], Format::Jsonl).expect("what was written");
+    jsonl::write(&history, &mut bytes).expect("writing to a Vec cannot fail");
+    let read = read(&bytes[..], Format::Jsonl).expect("a valid history");
     assert_eq!(read.about, history.about);
     assert_eq!(read.operations, history.operations);
     assert_eq!(read.deliveries, history.deliveries);
@@ -127,8 +127,8 @@ fn rows_are_sorted() {
     let mut history = full();
     history.operations.reverse();
     let mut bytes = Vec::new();
-    jsonl::write(&history, &mut bytes).expect("memory takes it");
-    let read = read(&bytes[..], Format::Jsonl).expect("what was written");
+    jsonl::write(&history, &mut bytes).expect("writing to a Vec cannot fail");
+    let read = read(&bytes[..], Format::Jsonl).expect("a valid history");
     assert_eq!(read.operations, full().operations);
 }
 
@@ -161,7 +161,7 @@ fn an_error_names_line_column_and_what_was_expected() {
         ),
         (
             with("\"v\"}", "\"v\",\"token\":3}"),
-            "line 2, column 98: field \"token\" does not belong to a row with \"f\": \"write\"",
+            "line 2, column 98: field \"token\" is not allowed in a row with \"f\": \"write\"",
         ),
         (
             with("\"v\"}", "\"v\",\"level\":\"bounded\"}"),
@@ -170,7 +170,7 @@ fn an_error_names_line_column_and_what_was_expected() {
         (with("\"v\"}", "\"v\""), "line 2, column 88: EOF while parsing an object"),
         (
             with("\"ok\"", "\"ok\",\"error\":\"x\""),
-            "line 2, column 64: expected no \"error\" in an operation that is ok",
+            "line 2, column 64: \"error\" is not allowed if the outcome is \"ok\"",
         ),
         (
             with("\"write\",\"key\":\"k\",\"value\":\"v\"", "\"read\",\"key\":\"k\""),
@@ -182,13 +182,13 @@ fn an_error_names_line_column_and_what_was_expected() {
                 "\"ok\",\"f\":\"write\",\"key\":\"k\",\"value\":\"v\"",
                 "\"info\",\"f\":\"read\",\"key\":\"k\",\"found\":null",
             ),
-            "line 2, column 87: expected no result \"found\" in a read that is not ok",
+            "line 2, column 87: \"found\" is only allowed if the outcome of the read is \"ok\"",
         ),
-        (refused(&format!("{ROW}\n{ROW}")), "line 3, column 1: index 1 is already used in line 2"),
+        (refused(&format!("{ROW}\n{ROW}")), "line 3, column 1: index 1 is already used on line 2"),
         (
             refused(&format!("{ROW}\n{}", ROW.replace("\"index\":1", "\"index\":2").replace(":9", ":8"))),
-            "line 3, column 1: process 1 began this operation at 5, but its operation 1 (line 2) ended only at \
-             9: a process runs one operation at a time",
+            "line 3, column 1: process 1 began this operation at 5, but its operation 1 (line 2) did not end \
+             until 9: a process runs one operation at a time",
         ),
         (
             refused(r#"{"watch":1,"prefix":"","at":3}"#),
@@ -218,7 +218,7 @@ fn the_first_line_must_name_the_format() {
 }
 
 #[test]
-fn the_first_bytes_decide_the_format() {
+fn the_format_is_detected_from_the_first_bytes() {
     let history = |text: &[u8]| read(text, None::<Format>).map(|history| history.operations.len());
     let edn = b"{:process 0, :type :invoke, :f :write, :value 1}";
     let jsonl = format!("{{ \"quorate_history\":1}}\r\n{ROW}\r\n");
@@ -228,11 +228,11 @@ fn the_first_bytes_decide_the_format() {
     }
     for (text, expected) in [
         (&b"\x1f\x8b\x08"[..], "found a gzip archive: decompress it first"),
-        (b"\xff\xfe{\0:\0", "found text in UTF-16: convert it to UTF-8 first"),
-        (b"JEPSEN\0\0", "found Jepsen's binary format: use the file history.edn of the same run"),
+        (b"\xff\xfe{\0:\0", "found UTF-16 text: convert it to UTF-8 first"),
+        (b"JEPSEN\0\0", "found Jepsen's binary format: use history.edn from the same run"),
     ] {
         let error = history(text).expect_err(expected).to_string();
-        assert_eq!(error, format!("line 1, column 1: expected text in UTF-8, {expected}"));
+        assert_eq!(error, format!("line 1, column 1: expected UTF-8 text, {expected}"));
     }
 }
 
@@ -272,10 +272,10 @@ fn a_million_operations_are_read_in_seconds() {
     out.end().expect("written");
     (&file).rewind().expect("a file");
     let began = std::time::Instant::now();
-    let history = read(BufReader::with_capacity(1 << 20, &file), Format::Jsonl).expect("what was written");
+    let history = read(BufReader::with_capacity(1 << 20, &file), Format::Jsonl).expect("a valid history");
     let took = began.elapsed();
     let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
-    let peak = status.lines().find(|line| line.starts_with("VmHWM")).expect("a peak");
+    let peak = status.lines().find(|line| line.starts_with("VmHWM")).expect("a VmHWM line");
     assert_eq!(history.operations.len(), 1_000_000);
     let peak: u64 = peak.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number");
     assert!(took.as_secs() < 10 && peak < 600 << 10, "{took:?}, {peak} KiB");

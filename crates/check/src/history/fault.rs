@@ -9,7 +9,7 @@ use super::Nanos;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Fault {
-    /// Kind of the fault.
+    /// The kind of fault.
     pub kind: FaultKind,
     /// Details for the report, such as `n1 | n2 n3`.
     #[serde(default)]

@@ -27,7 +27,7 @@ pub enum DeliveryKind {
         /// First revision whose events will be delivered.
         from: Revision,
     },
-    /// Events of one or more complete revisions, in order.
+    /// Events from one or more complete revisions, in order.
     Events(Vec<Event>),
     /// All events up to a revision have been delivered.
     Progress {

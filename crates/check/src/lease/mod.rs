@@ -147,7 +147,7 @@ impl Check<'_, '_, '_> {
         self.promises.checked("not-revived", 1);
         if let Some((by, _)) = later {
             let why = format!(
-                "operation {} extended lease {} after operation {} had reported its end",
+                "operation {} extended lease {} after operation {} had reported it gone",
                 by.index, self.id, ended.index
             );
             let operations = vec![ended.index, by.index];

@@ -50,7 +50,7 @@ fn names(rows: &[String]) -> Vec<&'static str> {
 }
 
 #[test]
-fn a_lease_does_not_end_before_its_time() {
+fn a_lease_does_not_expire_early() {
     let at = |ret: u64| [grant(100), attach(2, "a"), read(3, (90, ret), false)];
     assert_eq!(names(&at(100)), [""; 0]);
     assert_eq!(names(&at(99)), ["lease-early"]);
@@ -64,7 +64,7 @@ fn a_lease_does_not_end_before_its_time() {
 }
 
 #[test]
-fn a_revocation_or_a_deletion_explains_the_end() {
+fn a_revocation_or_a_deletion_explains_a_missing_key() {
     let gone = || vec![grant(100), attach(2, "a"), read(3, (80, 90), false)];
     let revoke = row(4, (30, 40), "\"f\":\"revoke\",\"lease\":7").replace("\"ok\"", "\"info\"");
     assert_eq!(names(&[gone(), vec![revoke]].concat()), [""; 0]);
@@ -76,13 +76,13 @@ fn a_revocation_or_a_deletion_explains_the_end() {
 }
 
 #[test]
-fn a_lease_is_not_extended_after_its_end() {
+fn an_expired_lease_is_not_extended() {
     let back = [grant(100), keep_alive(2, (150, 160), 0), keep_alive(3, (161, 170), 100)];
     assert_eq!(names(&back), ["lease-early", "lease-revived"]);
 }
 
 #[test]
-fn a_lease_ends_soon_after_its_time_without_faults() {
+fn a_lease_expires_promptly_if_there_are_no_faults() {
     let over = 110 + LATE_MAX;
     let late = |call: u64| vec![grant(100), attach(2, "a"), read(3, (call, call + 5), true)];
     assert_eq!(names(&late(over)), [""; 0]);

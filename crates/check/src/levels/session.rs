@@ -101,7 +101,7 @@ fn check_write<'a>(
     judge.count(level, guarantee, true);
     if write.revision() <= revision {
         let why = format!(
-            "the write created revision {}, although its session already knew revision {revision}",
+            "the write created revision {}, although its session had already seen revision {revision}",
             write.revision()
         );
         let others = vec![by.index];

@@ -71,7 +71,7 @@ impl Explainer<'_> {
         let (slot, is_absent) = self.key_of(value);
         let is_written = self.ops.iter().any(|op| op.at != read.at && self.writes(op, value));
         let why =
-            || format!("{} of {:?} was read, but never written", self.values.text(value), self.name(slot));
+            || format!("{} was read from {:?}, but never written", self.values.text(value), self.name(slot));
         (!is_absent && !is_written).then(|| ("phantom-read", why()))
     }
 
@@ -82,7 +82,7 @@ impl Explainer<'_> {
             return None;
         }
         let (value, key) = (self.values.text(value), self.name(slot));
-        Some(("future-read", format!("{value} of {key:?} was read before its write began")))
+        Some(("future-read", format!("{value} was read from {key:?} before its write began")))
     }
 
     /// Detects a read of a value that had been overwritten before the read began and was not
@@ -117,7 +117,7 @@ impl Explainer<'_> {
         let (slot, is_absent) = self.key_of(value);
         let written = self.ops.iter().filter(|op| self.writes(op, value)).count() + usize::from(is_absent);
         let (value, key) = (self.values.text(value), self.name(slot));
-        let why = || format!("two operations replaced {value} of {key:?}, which was written once");
+        let why = || format!("two operations replaced {value} in {key:?}, a value written only once");
         (again && replaces(op) && written <= 1).then(|| ("lost-update", why()))
     }
 
@@ -132,7 +132,7 @@ impl Explainer<'_> {
             );
             return ("non-linearizable", why);
         }
-        let why = "no order of these operations respects real time and explains what they found in all keys";
+        let why = "no order of these operations respects real time and explains their reads across all keys";
         ("non-serializable", why.to_owned())
     }
 }

@@ -90,7 +90,7 @@ fn check_groups(
         }
     }
     if let Some(first) = unknown.first() {
-        let note = format!("{} searches did not finish, the first one for {first}", unknown.len());
+        let note = format!("{} searches did not finish; the first was for {first}", unknown.len());
         findings.tier(TIER).undecided(note);
     }
 }

@@ -21,15 +21,15 @@ pub struct Projection<'a> {
 
 /// Returns the operations on each group of keys. Groups without operations are left out.
 pub fn project<'a>(index: &Index<'a>, groups: Vec<Vec<Key>>) -> Vec<Projection<'a>> {
-    let mut places = vec![None; index.len()];
+    let mut slots = vec![None; index.len()];
     for (at, keys) in groups.iter().enumerate() {
-        (0..).zip(keys).for_each(|(slot, key)| places[*key as usize] = Some((at, slot)));
+        (0..).zip(keys).for_each(|(slot, key)| slots[*key as usize] = Some((at, slot)));
     }
     let new = |keys: Vec<Key>| {
         let lists = keys.iter().map(|key| index.lists[*key as usize]).collect();
         Projection { keys, ops: vec![], values: Values::new(lists) }
     };
-    let mut projector = Projector { index, places, projections: groups.into_iter().map(new).collect() };
+    let mut projector = Projector { index, slots, projections: groups.into_iter().map(new).collect() };
     for (at, operation) in (0..).zip(&index.history.operations) {
         let is_refused = !operation.is_ok() && !operation.is_unknown();
         let has_no_effect = operation.is_unknown() && effect::effect(operation) == Effect::None;
@@ -50,7 +50,7 @@ pub fn project<'a>(index: &Index<'a>, groups: Vec<Vec<Key>>) -> Vec<Projection<'
 struct Projector<'a, 'b> {
     index: &'b Index<'a>,
     /// For each key, its projection and its position there. `None` for keys that are left out.
-    places: Vec<Option<(usize, Slot)>>,
+    slots: Vec<Option<(usize, Slot)>>,
     projections: Vec<Projection<'a>>,
 }
 
@@ -96,8 +96,8 @@ impl<'a> Projector<'a, '_> {
     }
 
     /// Returns the projection with this key, and the key's position there.
-    fn place(&mut self, key: Key) -> Option<(&mut Projection<'a>, Slot)> {
-        let (projection, slot) = self.places[key as usize]?;
+    fn locate(&mut self, key: Key) -> Option<(&mut Projection<'a>, Slot)> {
+        let (projection, slot) = self.slots[key as usize]?;
         Some((&mut self.projections[projection], slot))
     }
 
@@ -109,7 +109,7 @@ impl<'a> Projector<'a, '_> {
         of: impl FnOnce(&mut Values<'a>, Slot) -> (Precondition, Update<'a>),
     ) {
         let key = self.index.key(key);
-        if let Some((projection, slot)) = self.place(key) {
+        if let Some((projection, slot)) = self.locate(key) {
             let (precondition, update) = of(&mut projection.values, slot);
             projection.ops.push(Op { precondition, update, ..op });
         }
@@ -122,7 +122,7 @@ impl<'a> Projector<'a, '_> {
         key: Key,
         of: impl FnOnce(&mut Values<'a>, Slot) -> (Precondition, Update<'a>),
     ) {
-        let Some((projection, slot)) = self.place(key) else { return };
+        let Some((projection, slot)) = self.locate(key) else { return };
         let (precondition, update) = of(&mut projection.values, slot);
         if precondition == Precondition::Any && update == Update::Keep {
             return;
@@ -166,18 +166,18 @@ impl<'a> Projector<'a, '_> {
     /// Adds a transaction whose conditions did not hold. The answer does not say which one failed,
     /// so it proves something only if all conditions refer to keys in the same projection.
     fn refusal(&mut self, op: Op<'a>, when: &'a [Condition]) {
-        let places = when.iter().map(|condition| self.places[self.index.key(&condition.key) as usize]);
-        let Some(places) = places.collect::<Option<Vec<(usize, Slot)>>>() else { return };
-        let Some((projection, _)) = places.first().copied() else { return };
+        let slots = when.iter().map(|condition| self.slots[self.index.key(&condition.key) as usize]);
+        let Some(slots) = slots.collect::<Option<Vec<(usize, Slot)>>>() else { return };
+        let Some((projection, _)) = slots.first().copied() else { return };
         // A revision cannot be compared with values.
-        if places.iter().any(|(other, _)| *other != projection) || when.iter().any(is_by_revision) {
+        if slots.iter().any(|(other, _)| *other != projection) || when.iter().any(is_by_revision) {
             return;
         }
         let projection = &mut self.projections[projection];
         let precondition = |((_, slot), condition): (&(usize, Slot), &'a Condition)| {
             condition_precondition(&mut projection.values, *slot, &condition.expected)
         };
-        let precondition = Precondition::NotAll(places.iter().zip(when).map(precondition).collect());
+        let precondition = Precondition::NotAll(slots.iter().zip(when).map(precondition).collect());
         projection.ops.push(Op { precondition, ..op });
     }
 }

@@ -35,8 +35,8 @@ pub enum Answer {
     Unknown(&'static str),
 }
 
-/// Number of steps between two checks of the clock.
-const STEPS_PER_LOOK: u32 = 1 << 12;
+/// Number of steps between deadline checks.
+const CLOCK_CHECK_STEPS: u32 = 1 << 12;
 
 /// Searches for a valid order, given the initial state. The operations must be in call order.
 pub fn search<'a>(ops: &[Op<'a>], values: &mut Values<'a>, initial: StateId, limits: Limits) -> Answer {
@@ -146,7 +146,7 @@ impl<'a, 'b> Search<'a, 'b> {
         if self.visited.bytes() + self.values.bytes() > self.limits.bytes_max {
             return Some("the memory limit was reached");
         }
-        let late = self.steps.is_multiple_of(STEPS_PER_LOOK) && Instant::now() >= self.limits.deadline;
+        let late = self.steps.is_multiple_of(CLOCK_CHECK_STEPS) && Instant::now() >= self.limits.deadline;
         late.then_some("the time limit was reached")
     }
 

@@ -52,7 +52,7 @@ impl<'a> Counterexample<'a, '_> {
         let mut ends: Vec<Nanos> =
             all.iter().map(|op| op.ret).filter(|ret| (from..NEVER).contains(ret)).collect();
         ends.sort_unstable();
-        // Try the first return first, since it is the most likely cut point.
+        // Start with the earliest return, since it is the most likely cut point.
         let (mut low, mut guess, mut high) = (0, 0, ends.len());
         while low < high && Instant::now() < self.limits.deadline {
             if self.accept(prefix(&all, ends[guess])) {

@@ -26,7 +26,7 @@ pub fn check(name: &str, mut calls: Vec<&Operation>, options: &Options, promises
         Answer::Valid => {}
         Answer::Violation(call) => promises.broken("mutual-exclusion", broken(name, &calls, call)),
         Answer::Unknown(why) => {
-            let note = format!("the search for an order of the calls of lock {name:?} did not finish: {why}");
+            let note = format!("the search for an order of the calls to lock {name:?} did not finish: {why}");
             promises.findings.tier(TIER).undecided(note);
         }
     }
@@ -44,7 +44,7 @@ fn broken(name: &str, calls: &[&Operation], call: &Operation) -> Broken {
     let index = call.index;
     let (anomaly, why) = match (is_acquire(call), before) {
         (true, before) => {
-            let before = before.map_or("another one".to_owned(), |before| format!("operation {before}"));
+            let before = before.map_or("its holder".to_owned(), |before| format!("operation {before}"));
             ("split-brain-lock", format!("operation {index} acquired {name} before {before} had released it"))
         }
         (false, _) => {

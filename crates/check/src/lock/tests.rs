@@ -139,7 +139,7 @@ fn a_lock_without_tokens_is_held_until_a_release_succeeds() {
 }
 
 #[test]
-fn a_client_that_releases_a_lock_does_not_rely_on_its_lease_any_more() {
+fn a_client_that_releases_a_lock_stops_relying_on_its_lease() {
     let both = acquire(1, (0, 10), (5, 101)) + &acquire(2, (0, 100), (6, 200));
     let failed = release(3, (90, 150), 5).replace("\"ok\"", "\"fail\"");
     assert_eq!(names(&history(&(both + &failed))), [""; 0]);

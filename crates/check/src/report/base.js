@@ -52,7 +52,7 @@ DATA.violations.forEach((violation, number) => {
   }
 });
 
-// Creates an element. Children are inserted as text, so values of the history never become markup.
+// Creates an element. Children are inserted as text, so values from the history never become markup.
 function el(name, attributes, ...children) {
   const element = document.createElement(name);
   for (const [key, value] of Object.entries(attributes || {})) {
@@ -67,7 +67,7 @@ function el(name, attributes, ...children) {
 const link = (text, action) => el('button', { type: 'button', class: 'link', onclick: action }, text);
 const swatch = (at) => el('i', { class: 'swatch', style: `background:var(--c${at})` });
 
-// Explanations of violations are phrases.
+// Turns a phrase, such as the explanation of a violation, into a sentence.
 const sentence = (text) => text.replace(/^[a-z]/, (first) => first.toUpperCase()).replace(/[^.]$/, '$&.');
 const grouped = (number) => String(number).replace(/\B(?=(\d{3})+$)/g, ',');
 const plural = (count, one, many) => `${grouped(count)} ${count === 1 ? one : many}`;
@@ -93,7 +93,7 @@ function share(part, whole) {
   return `${Math.min(99.99, Math.max(0.01, percent)).toFixed(percent > 99 || percent < 1 ? 2 : 1)} %`;
 }
 
-// Colours of the style sheet, resolved for use in a canvas.
+// Colours from the style sheet, resolved for use in a canvas.
 let colours = new Map();
 function colour(name) {
   if (!colours.has(name)) {
@@ -120,7 +120,7 @@ function fit(canvas, height) {
   return context;
 }
 
-// Returns round positions for the marks of an axis.
+// Returns round-numbered positions for axis ticks.
 function ticks(from, to, count) {
   const rough = (to - from) / Math.max(count, 1);
   const base = 10 ** Math.floor(Math.log10(Math.max(rough, 1)));

@@ -26,7 +26,7 @@ pub struct Comparison {
 /// A part of the run. It may consist of several time spans.
 #[derive(Debug, Serialize)]
 pub struct Phase {
-    /// Kind of the fault, or `no fault`.
+    /// The kind of fault, or `no fault`.
     pub name: &'static str,
     pub meaning: &'static str,
     /// Number of faults; 0 for `no fault`.

@@ -38,7 +38,7 @@ pub struct Page<'a> {
     finals: &'a [FinalState],
 }
 
-/// Totals of the history.
+/// Totals for the history.
 #[derive(Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Counts {
     pub operations: usize,
@@ -186,7 +186,7 @@ fn headline(findings: &Findings) -> String {
     let violations: u64 = findings.tiers.values().map(|tier| tier.violations).sum();
     match findings.verdict() {
         Verdict::Ok => "No violations were found.".to_owned(),
-        Verdict::Unknown => "Undecided: not everything could be judged. No violations were found.".to_owned(),
+        Verdict::Unknown => "Undecided: some checks were inconclusive. No violations were found.".to_owned(),
         Verdict::Void => "Void: this history proves nothing.".to_owned(),
         Verdict::Violated if violations == 1 => "One violation was found.".to_owned(),
         Verdict::Violated => format!("{} violations were found.", grouped(violations)),
@@ -219,7 +219,7 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
     if differences > 0 {
         let times = times(differences);
         remarks.push(format!(
-            "Weak levels did not deliver guarantees of stronger levels {times}. They do not promise them, so \
+            "Weak levels fell short of stronger guarantees {times}. They do not promise those guarantees, so \
              these are not violations."
         ));
     }

@@ -74,21 +74,21 @@ pub fn guarantee(name: &str) -> (usize, &'static str) {
 const PROMISES: [(&str, &str, &str); 18] = [
     ("watches", "reliable", "Every event is delivered."),
     ("watches", "unique", "No event is delivered twice."),
-    ("watches", "ordered", "Events are delivered in order of revision."),
+    ("watches", "ordered", "Events are delivered in revision order."),
     ("watches", "atomic", "All events of a revision are delivered together."),
     ("watches", "filter", "Only requested events are delivered."),
     ("watches", "bookmark", "After a progress report, no older events are delivered."),
     ("watches", "consistent", "Events match the acknowledged writes and each other."),
     ("watches", "previous", "The previous value in an event is the value that it replaced."),
     ("watches", "version", "Versions and create revisions match the earlier events."),
-    ("watches", "cancel", "Nothing is delivered after a cancellation, and its reason is true."),
+    ("watches", "cancel", "Nothing is delivered after a cancellation, and the stated reason is correct."),
     ("leases", "not-early", "A lease lives for its full TTL after each acknowledged keep-alive."),
     ("leases", "not-late", "A lease's keys are deleted soon after it expires."),
     ("leases", "not-revived", "A lease that has ended is not extended again."),
     ("leases", "at-once", "All keys of a lease are deleted in one revision."),
     ("locks", "mutual-exclusion", "No two clients hold the same lock at the same time."),
-    ("locks", "token-order", "Later holders have greater tokens."),
-    ("locks", "fencing", "Guarded writes of a client that has lost the lock are refused."),
+    ("locks", "token-order", "Later holders have higher tokens."),
+    ("locks", "fencing", "Guarded writes from a client that has lost the lock are refused."),
     ("locks", "held-while-sure", "A client does not lose a lock before its lease can expire."),
 ];
 
@@ -137,15 +137,15 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("member-went-back", "A member returned an older state than before."),
     // Transactions, with Adya's names.
     ("G0", "Dirty write: the writes of several transactions are interleaved."),
-    ("G1a", "Aborted read: a transaction read a write of an aborted transaction."),
+    ("G1a", "Aborted read: a transaction read a write from an aborted transaction."),
     ("G1b", "Intermediate read: a transaction read a state from the middle of another transaction."),
-    ("G1c", "Circular information flow: several transactions each read a write of the next."),
+    ("G1c", "Circular information flow: several transactions each read a write by the next."),
     ("G-single", "Read skew: a transaction saw one part of another transaction and missed the rest."),
     (
         "G-nonadjacent",
-        "A cycle of transactions in which some missed a write of the next, but no two in a row.",
+        "A cycle of transactions in which some missed a write by the next, but no two in a row.",
     ),
-    ("G2", "A cycle of transactions in which several in a row missed a write of the next."),
+    ("G2", "A cycle of transactions in which several in a row missed a write by the next."),
     ("write-skew", "Two transactions each missed the other's writes."),
     ("long-fork", "Two readers saw two writes in opposite orders."),
     ("internal", "A transaction did not see its own earlier steps."),
@@ -160,8 +160,8 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("watch-filter", "A watch delivered an event that was not requested."),
     ("watch-bookmark", "A watch delivered an event after reporting progress beyond it."),
     ("watch-mismatch", "A watch delivered an event that contradicts a write or another watch."),
-    ("watch-previous", "A watch delivered a wrong previous value."),
-    ("watch-version", "A watch delivered a wrong version or create revision."),
+    ("watch-previous", "A watch delivered the wrong previous value."),
+    ("watch-version", "A watch delivered the wrong version or create revision."),
     ("watch-cancel", "A watch was cancelled as compacted, although its events were available."),
     ("watch-after-cancel", "A watch delivered something after it was cancelled."),
     // Leases, locks and elections.
@@ -182,7 +182,7 @@ const ANOMALIES: [(&str, &str); 60] = [
 pub fn tier(name: &str) -> &'static str {
     match name {
         "t0" => "Is the history well-formed, and was every value read also written?",
-        "t1" => "Does the order by revision explain every answer and respect real time?",
+        "t1" => "Does revision order explain every answer and respect real time?",
         "t2" => {
             "Are the keys linearizable, judged by their values alone? Does not trust the store's revisions."
         }

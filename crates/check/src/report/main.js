@@ -1,14 +1,14 @@
 'use strict';
 // User actions: scrolling, zooming, selecting, following links, and restoring the view from the
-// address.
+// URL.
 
 const WINDOW_MIN = 50;
-let planned = false;
+let redrawScheduled = false;
 function redraw() {
-  if (planned) return;
-  planned = true;
+  if (redrawScheduled) return;
+  redrawScheduled = true;
   requestAnimationFrame(() => {
-    planned = false;
+    redrawScheduled = false;
     drawTimeline();
     drawMinimap();
     remember();
@@ -86,7 +86,7 @@ function showOperation(at) {
   showWindow(OPS.call[at] - 30000, opEnd(at) + 30000);
 }
 
-// Violations in order of time.
+// Violations in chronological order.
 const BY_TIME = DATA.violations.map((_, number) => number).sort((a, b) => began(a) - began(b));
 function began(number) {
   const calls = DATA.violations[number].operations.map((index) => OPS.call[POSITION.get(index)]);
@@ -99,7 +99,7 @@ function stepViolation(by) {
   showViolation(BY_TIME[next]);
 }
 
-const OUTCOMES = ['answered', 'not applied', 'unknown: it may have been applied, may still be, or never'];
+const OUTCOMES = ['answered', 'not applied', 'unknown: it may have been applied, or may still be'];
 function summary(at) {
   const outcome = OPS.outcome[at] === 0 ? '' : ` (${OUTCOMES[OPS.outcome[at]]})`;
   return `${OPS.verbs[OPS.verb[at]]} ${OPS.subjects[OPS.subject[at]]} ${OPS.detail[at]}${outcome}, ` +
@@ -338,7 +338,7 @@ function legendButton(at) {
     swatch(at), DATA.classes[at].name);
 }
 
-// The address contains the view, for example #t=12.3,15.1&op=17&theme=dark. v=0 selects the first
+// The URL encodes the view, for example #t=12.3,15.1&op=17&theme=dark. v=0 selects the first
 // violation.
 let restoring = true;
 let remembering = 0;
@@ -394,7 +394,7 @@ function start() {
   showLegend();
   const drawn = TIME.total > OPS.count
     ? ` It shows ${grouped(OPS.count)} of ${grouped(TIME.total)} operations: all that the findings refer to, ` +
-      'and an even selection of the others.' : '';
+      'and an evenly spaced sample of the rest.' : '';
   $('timeline-lead').append(drawn);
   $('previous').disabled = $('next').disabled = DATA.violations.length === 0;
   const actions = {

@@ -103,7 +103,7 @@ function drawChart(chart, most) {
   context.globalAlpha = 1;
 }
 
-// Labels the faults above the first chart, as far as the labels fit.
+// Labels the faults above the first chart, skipping labels that do not fit.
 function nameFaults({ canvas, scale }) {
   const context = canvas.getContext('2d');
   context.fillStyle = colour('ink');
@@ -117,7 +117,7 @@ function nameFaults({ canvas, scale }) {
   }
 }
 
-// Marks the requested `max_age` of bounded reads, if all requested the same.
+// Marks the requested `max_age` of bounded reads, if they all requested the same value.
 function bound(context, chart, right) {
   const asked = new Set(chart.points.map((at) => OPS.asked[POSITION.get(STALE.index[at])]));
   if (DATA.classes[chart.level.class].name !== 'bounded' || asked.size !== 1) return;

@@ -33,7 +33,7 @@ function keptGuarantees() {
       guarantees += 1;
     }
   }
-  return guarantees === 0 ? '' : `${plural(guarantees, 'guarantee was', 'guarantees were')} kept in all of ` +
+  return guarantees === 0 ? '' : `${plural(guarantees, 'guarantee was', 'guarantees were')} upheld across ` +
     `${plural(checked, 'test', 'tests')}. The table below shows each of them.`;
 }
 
@@ -56,7 +56,7 @@ function conditions(about) {
       `leases tolerate clock rates that differ by ${Number((bound * 100).toFixed(3))} %`],
     ['Duration', seconds(TIME.end)],
     ['Complete', about.complete ? 'yes, the history contains every change to the store'
-      : 'no, the history may lack changes to the store'],
+      : 'no, the history may be missing changes to the store'],
   ];
   return el('dl', { class: 'about' },
     rows.filter(([, value]) => value).map(([name, value]) => [el('dt', {}, name), el('dd', {}, value)]));
@@ -103,7 +103,7 @@ function cell(level, guarantee, counts, element = 'td') {
 
 function worstText(worst) {
   if (worst.stale_ms > 0) return `worst: ${millis(worst.stale_ms)} stale`;
-  return 'show the worst';
+  return 'show the worst case';
 }
 
 const levelHead = (level) => el('th', { scope: 'row' },
@@ -112,7 +112,7 @@ const levelHead = (level) => el('th', { scope: 'row' },
 function showMatrix() {
   const levels = DATA.levels.filter((level) => level.cells.some((cell) => cell));
   if (DATA.guarantees.length === 0) {
-    $('matrix').append(el('p', { class: 'note' }, 'This history tests no guarantees of reads and writes.'));
+    $('matrix').append(el('p', { class: 'note' }, 'This history tests no read or write guarantees.'));
     return;
   }
   $('matrix-key').append(...Object.entries(CELLS).map(([what, text]) =>
@@ -210,7 +210,7 @@ function showFindings() {
       fault.to === null ? 'the end' : seconds(fault.to), fault.landed ? 'yes' : 'not observed',
       fault.breaks || '–'])));
   $('finals').append(DATA.finals.length === 0 ? el('p', { class: 'note' }, 'Not recorded.') : table(
-    [['member'], ['revision', '', true], ['hash of the state'], ['']],
+    [['member'], ['revision', '', true], ['state hash'], ['']],
     DATA.finals.map((state) => [`n${state.node}`, grouped(state.revision), el('code', {}, state.hash), same(state)])));
 }
 
@@ -219,7 +219,7 @@ function tierVerdict({ verdict, note, checked }) {
   return note ? `${word}: ${note}` : word;
 }
 const same = (state) => DATA.finals.every((other) => other.hash === state.hash && other.revision === state.revision)
-  ? 'equal on all members' : 'differs';
+  ? 'identical on all members' : 'differs';
 
 // Only some violations of each anomaly are listed.
 function unlistedNote() {

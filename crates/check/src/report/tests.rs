@@ -61,7 +61,7 @@ fn fault(kind: FaultKind, (from, to): (u64, u64)) -> Fault {
 /// Writes sample pages for manual inspection:
 /// `cargo test report::tests::sample_pages -- --ignored`.
 #[test]
-#[ignore = "writes files to look at"]
+#[ignore = "writes files for manual inspection"]
 fn sample_pages() {
     let folder = std::env::temp_dir().join("quorate-report");
     fs::create_dir_all(&folder).unwrap();
@@ -123,7 +123,7 @@ fn a_clock_bound_that_is_not_a_number_is_left_out() {
 }
 
 #[test]
-fn a_percentile_is_the_smallest_value_not_exceeded_by_that_share() {
+fn percentiles_use_the_nearest_rank() {
     let hundred: Vec<u64> = (1..=100).collect();
     assert_eq!(percentile(&hundred, 50), Some(50));
     assert_eq!(percentile(&hundred, 99), Some(99));
@@ -186,7 +186,7 @@ fn overlapping_operations_of_a_session_use_separate_lanes() {
 }
 
 #[test]
-fn sessions_that_follow_one_another_share_a_row() {
+fn consecutive_sessions_share_a_row() {
     let of = |session, operation| Operation { session, ..operation };
     let lost = Operation { ret: u64::MAX, ..read(0, (0, 0), Outcome::Unknown("lost".into())) };
     let operations = vec![
@@ -257,7 +257,7 @@ fn numbers_are_grouped_by_thousands() {
 }
 
 #[test]
-fn a_long_history_keeps_operations_of_findings() {
+fn a_long_history_keeps_the_operations_that_findings_refer_to() {
     let mut operations: Vec<Operation> =
         (0..400_000).map(|index| read(index, (index, index + 1), Outcome::Ok)).collect();
     operations[1].action = Action::Read { key: "named".into(), found: Some(None) };

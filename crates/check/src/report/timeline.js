@@ -6,7 +6,7 @@ const SIZE = { axis: 20, fault: 17, leader: 20, gap: 4, lane: 15, right: 12, buc
 const WRITES_FIRST = [8, 0, 1, 2, 3, 4, 5, 6, 7, 9];
 
 // The rows: sessions, locks and watches. Each lane contains positions of operations, holds or
-// messages, in order of time and without overlaps. SESSION_ROWS has the order that operations refer
+// messages, sorted by time and without overlaps. SESSION_ROWS has the order that operations refer
 // to.
 const SESSION_ROWS = [];
 const ROWS = buildRows();
@@ -34,7 +34,7 @@ function buildRows() {
   return rows;
 }
 
-// Names a row of several sessions after the first.
+// Labels a row with its first session and the number of other sessions.
 function sessionLabel(row) {
   const more = row.sessions > 1 ? ` +${row.sessions - 1}` : '';
   return `${DATA.classes[row.class].name} s${row.session}${more}`;
@@ -117,7 +117,7 @@ function drawTimeline() {
   context.beginPath();
   context.rect(0, layout.head, layout.width, layout.body);
   context.clip();
-  for (const row of ROWS) drawRowGround(context, row);
+  for (const row of ROWS) drawRowBackground(context, row);
   context.beginPath();
   context.rect(layout.left, layout.head, layout.scale + SIZE.right, layout.body);
   context.clip();
@@ -133,7 +133,7 @@ function drawTimeline() {
   $('window').textContent = `${seconds(VIEW.from, VIEW.to - VIEW.from)} to ${seconds(VIEW.to, VIEW.to - VIEW.from)}`;
 }
 
-function drawRowGround(context, row) {
+function drawRowBackground(context, row) {
   const y = yOf(row);
   if (y > layout.height || y + row.height < layout.head) return;
   context.fillStyle = colour('panel');
@@ -158,7 +158,7 @@ function cut(context, text, width) {
 const DRAW = { session: drawOperations, watch: drawDeliveries, lock: drawHolds };
 
 // Draws the operations of a lane. Bars too narrow to be seen share a bucket of a few pixels. Its
-// height is divided among their classes, and it is paler the more of them were not applied.
+// height is divided among their classes, and the share that was not applied is drawn paler.
 function drawOperations(context, lane, y, height) {
   let bucket = -1, members = 0, undone = 0;
   const counts = new Array(DATA.classes.length).fill(0);

@@ -231,7 +231,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         let is_part = part.into_iter().any(|change| self.delivered.contains(&(revision, change.key)));
         let (watch, prefix) = (self.watch, self.prefix);
         let (guarantee, anomaly, what) = match is_part {
-            true => ("atomic", "watch-atomic", "delivered only a part of"),
+            true => ("atomic", "watch-atomic", "delivered only part of"),
             false => ("reliable", "watch-gap", "did not deliver"),
         };
         let why = format!(

@@ -96,7 +96,7 @@ fn an_acknowledged_write_must_be_delivered() {
 }
 
 #[test]
-fn versions_and_previous_values_follow_from_the_events_before() {
+fn versions_and_previous_values_follow_from_earlier_events() {
     let anomalies =
         |events: &str| names(&format!("{{\"watch\":1,\"prefix\":\"\",\"at\":1,\"events\":[{events}]}}\n"));
     let put = |revision: u64, rest: &str| {
@@ -162,7 +162,7 @@ fn whole(rng: &mut StdRng) -> History {
 }
 
 #[test]
-fn complete_watches_hold_and_any_modification_is_found() {
+fn complete_watches_pass_and_duplicate_or_late_events_are_detected() {
     let mut rng = StdRng::seed_from_u64(8);
     let found = |history: &History| {
         let mut findings = Findings::default();

@@ -116,16 +116,16 @@ fn judge(index: &Index<'_>, observation: Observation<'_>, origin: Origin) -> Opt
         _ if may_predate_history(index, observation) => return None,
         (Some((call, writer)), _) => {
             let early = (call - at) as f64 / 1e6;
-            let why = format!("{value:?} of {name:?} was {observed} {early:.3} ms before its write began");
+            let why = format!("{value:?} in {name:?} was {observed} {early:.3} ms before its write began");
             ("future-read", why, Some(writer))
         }
         (None, Some(writer)) => {
-            let why = format!("{value:?} of {name:?} was {observed}, but its write was not applied");
+            let why = format!("{value:?} in {name:?} was {observed}, but its write was not applied");
             ("aborted-read", why, Some(writer))
         }
         (None, None) if !index.is_known(key) => return None,
         (None, None) => {
-            ("phantom-read", format!("{value:?} of {name:?} was {observed}, but never written"), None)
+            ("phantom-read", format!("{value:?} in {name:?} was {observed}, but never written"), None)
         }
     };
     let operations = by.map(|operation| operation.index).into_iter().chain(writer).collect();

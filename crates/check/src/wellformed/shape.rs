@@ -42,7 +42,7 @@ fn contradiction(operation: &Operation) -> Option<&'static str> {
         (true, Presence::Missing) => Some("the operation was answered, but its result is missing"),
         (false, Presence::Present) => Some("the operation was not answered, but has a result"),
         _ => has_wrong_keys(&operation.action)
-            .then_some("the range contains keys without its prefix, or out of order"),
+            .then_some("the range contains keys that lack its prefix or are out of order"),
     }
 }
 

@@ -37,7 +37,7 @@ pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findin
     let mut unobserved = order.unobserved.iter().map(|at| index.history.operations[*at as usize].call);
     let is_late = |deadline: Nanos, call: Option<Nanos>| call.is_none_or(|call| call > deadline);
     if let Some((revision, _)) = each.clone().find(|(_, deadline)| is_late(*deadline, unobserved.next())) {
-        let why = format!("no operation can have created revision {revision}");
+        let why = format!("no operation could have created revision {revision}");
         return report(index, order, revision, why, findings);
     }
     let has_violations = findings.tiers.get(TIER).is_some_and(|tier| tier.violations > 0);
@@ -106,7 +106,7 @@ impl Search<'_, '_> {
         Some(false)
     }
 
-    /// Returns whether the write creates every observed change of the revision.
+    /// Returns whether the write creates every change observed at the revision.
     fn creates(&self, at: u32, revision: Revision) -> bool {
         let unattributed = &self.order.unattributed;
         let from = unattributed.partition_point(|(known, ..)| *known < revision);

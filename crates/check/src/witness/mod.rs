@@ -47,8 +47,8 @@ pub struct ReplayedChange {
     pub writer: Option<u32>,
 }
 
-/// Checks the history against its revisions. Returns `None` if its answers contain none. O(n log
-/// n).
+/// Checks the history against its revisions. Returns `None` if its answers contain none.
+/// O(n log n).
 pub fn check(index: &Index<'_>, findings: &mut Findings) -> Option<Replay> {
     let operations = &index.history.operations;
     if !operations.iter().any(|operation| operation.revision() > 0) {

@@ -23,7 +23,7 @@ pub struct RevisionOrder<'a> {
     /// Writes that may have been applied but were not observed, by position in the history, in call
     /// order.
     pub unobserved: Vec<u32>,
-    /// Unobserved writes of each key.
+    /// Unobserved writes to each key.
     pub unobserved_by_key: HashMap<Key, Vec<u32>>,
     /// Revisions without a known writer, in ascending order.
     pub gaps: Vec<Gap>,

@@ -11,7 +11,7 @@ use super::skew::process_time;
 pub struct Moment(Duration);
 
 impl Moment {
-    /// Creates the moment that lies `since` after the clock's origin.
+    /// Creates the moment that is `since` after the clock's origin.
     pub fn from_origin(since: Duration) -> Moment {
         Moment(since)
     }

@@ -119,18 +119,18 @@ impl dyn Net {
     /// # Errors
     /// Returns the last error if no address accepts.
     pub async fn dial_any(&self, addrs: &[String]) -> io::Result<(usize, BoxIo)> {
-        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name resolves to no address");
+        let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no addresses");
         let mut waiting = addrs.iter().enumerate();
         let mut attempts = FuturesUnordered::new();
         loop {
-            let patience = match waiting.next() {
+            let attempt_delay = match waiting.next() {
                 Some((at, addr)) => {
                     attempts.push(self.dial(addr.clone()).map(move |dialled| (at, dialled)));
                     NEXT_ADDRESS_AFTER
                 }
                 None => Duration::MAX,
             };
-            match timeout(patience, attempts.next()).await {
+            match timeout(attempt_delay, attempts.next()).await {
                 Ok(Some((at, Ok(io)))) => return Ok((at, io)),
                 Ok(Some((_, Err(error)))) => failure = error,
                 Ok(None) => return Err(failure),
@@ -150,7 +150,7 @@ impl dyn Net {
         // The HTTP/2 library measures this duration by the real clock, which would make simulations
         // nondeterministic.
         match is_simulated() {
-            true => endpoint.http2_reset_stream_duration(RESET_STREAMS_KEPT),
+            true => endpoint.http2_reset_stream_duration(RESET_STREAM_DURATION),
             false => endpoint,
         }
     }
@@ -196,7 +196,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
 /// How long the HTTP/2 library remembers cancelled calls in a simulation: longer than any
 /// simulation runs.
-const RESET_STREAMS_KEPT: Duration = Duration::from_secs(24 * 3600);
+const RESET_STREAM_DURATION: Duration = Duration::from_secs(24 * 3600);
 
 /// TCP with `TCP_NODELAY`.
 pub struct Tcp;

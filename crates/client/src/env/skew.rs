@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_slow_clock_lags_and_a_jump_sets_it_ahead() {
+    fn a_slow_clock_lags_and_a_jump_moves_it_forward() {
         let since = Instant::now();
         let skew = Skew { rate: 0.5, jumped: Duration::ZERO, lead: 0, since, latest: Duration::ZERO };
         let second = Duration::from_secs(1);

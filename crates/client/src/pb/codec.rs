@@ -30,7 +30,7 @@ const SHARED_BYTES_MAX: usize = 32 << 10;
 /// Messages nested deeper than this are not counted, because prost refuses them.
 const DEPTH_MAX: usize = 100;
 
-/// The fields through which the parts of a message are reached.
+/// The fields of a message that contain parts, directly or through nesting.
 pub struct Shape(pub &'static [Field]);
 
 /// A field that holds one or more parts.
@@ -172,7 +172,7 @@ fn count(mut message: &[u8], shape: &Shape, depth: usize, parts: &mut usize) -> 
             WireType::LengthDelimited => decode_varint(&mut message).ok()? as usize,
             WireType::ThirtyTwoBit => 4,
             WireType::SixtyFourBit => 8,
-            // The decoder skips a group, so its contents must not end the count.
+            // The decoder skips a group, so counting must continue past it.
             WireType::StartGroup | WireType::EndGroup => {
                 skip_field(wire_type, number, &mut message, DecodeContext::default()).ok()?;
                 continue;
@@ -211,24 +211,24 @@ mod tests {
     }
 
     #[test]
-    fn parts_are_counted_wherever_they_are() {
-        const MOST: usize = PARTS_MAX;
+    fn parts_are_counted_at_every_nesting_level() {
+        const MAX: usize = PARTS_MAX;
         let request = |txn| v1::TxnRequest { txn: Some(txn), write_options: None };
         let nested = |txn| {
             let op = v1::Op { op: Some(v1::op::Op::Txn(txn)) };
             v1::Txn { else_ops: vec![op], ..v1::Txn::default() }
         };
-        assert_eq!(excess(&request(txn(MOST))), None);
-        assert_eq!(excess(&request(txn(MOST + 1))), Some(MOST as u64 + 1));
-        assert_eq!(excess(&request(nested(txn(MOST - 1)))), None);
-        assert_eq!(excess(&request(nested(txn(780_000)))), Some(MOST as u64 + 1));
+        assert_eq!(excess(&request(txn(MAX))), None);
+        assert_eq!(excess(&request(txn(MAX + 1))), Some(MAX as u64 + 1));
+        assert_eq!(excess(&request(nested(txn(MAX - 1)))), None);
+        assert_eq!(excess(&request(nested(txn(780_000)))), Some(MAX as u64 + 1));
 
         let call = |request| v1::PipelineCall { request: Some(request), ..v1::PipelineCall::default() };
-        let in_pipeline = call(v1::pipeline_call::Request::Txn(request(txn(MOST / 2))));
+        let in_pipeline = call(v1::pipeline_call::Request::Txn(request(txn(MAX / 2))));
         assert_eq!(excess(&v1::PipelineRequest { calls: vec![in_pipeline.clone()] }), None);
         assert!(excess(&v1::PipelineRequest { calls: vec![in_pipeline; 2] }).is_some());
 
-        let guards = vec![v1::Guard::default(); MOST + 1];
+        let guards = vec![v1::Guard::default(); MAX + 1];
         let write_options = Some(v1::WriteOptions { guards, session: None });
         assert!(excess(&v1::PutRequest { write_options, ..v1::PutRequest::default() }).is_some());
     }

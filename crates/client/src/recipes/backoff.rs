@@ -89,7 +89,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stopped_member_is_temporary_for_a_client_and_final_for_a_node() {
+    fn a_member_shutdown_is_retryable_for_a_client_but_not_for_a_node() {
         for error in [Error::ShuttingDown, Error::Stopped("its disk".into())] {
             assert!(!is_temporary(&error, false), "{error:?}");
             assert!(is_temporary(&error, true), "{error:?}");

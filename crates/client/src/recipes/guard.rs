@@ -1,5 +1,5 @@
-//! The high-level API for locks and elections: [`Recipes`] acquires, and [`LockGuard`] and [`Leadership`]
-//! release when dropped.
+//! The high-level API for locks and elections: [`Recipes`] acquires them, and [`LockGuard`] and
+//! [`Leadership`] release them when dropped.
 
 use std::{
     future::{Future, pending},
@@ -88,7 +88,7 @@ pub trait Recipes: Api {
     }
 
     /// Acquires a lock like [`Recipes::lock_with`], reports each [`Waiter::next`] to `on_progress`,
-    /// and gives up when `stop` resolves. It then leaves the queue before it returns, unless the
+    /// and gives up when `stop` resolves. In that case it leaves the queue before returning, unless the
     /// cluster does not answer.
     ///
     /// ```no_run
@@ -234,7 +234,7 @@ pub trait Recipes: Api {
 
 impl<A: Api> Recipes for A {}
 
-/// Waits for the grant and reports the progress.
+/// Waits until the lock is granted, reporting progress along the way.
 async fn granted<A: Api>(
     waiter: &mut Waiter<A>,
     on_progress: &mut (impl FnMut(&LockProgress) + Send),
@@ -257,10 +257,10 @@ async fn granted<A: Api>(
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// let lock = store.lock("jobs/backup").await?;
-/// println!("{:?} has the fencing token {}", lock.owner_key(), lock.token());
+/// println!("{:?} has fencing token {}", lock.owner_key(), lock.token());
 /// println!("confirmed by member {}", lock.held().header.member_id);
 /// if lock.is_held() && lock.remaining() > lock.ttl() / 2 {
-///     // The guard fences the write. The lease deletes the key when the lock ends.
+///     // The guard fences the write. The lease deletes the key when the lock is released or lost.
 ///     store.put("backup/status", "running").guarded(&lock).lease(lock.lease()).await?;
 /// }
 /// lock.release().await?;
@@ -383,7 +383,7 @@ impl<A: Api> From<&LockGuard<A>> for Guard {
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
 /// let leadership = store.elect("scheduler").await?;
 /// // A leadership dereferences to a `LockGuard`.
-/// println!("leading with the fencing token {}", leadership.token());
+/// println!("elected with fencing token {}", leadership.token());
 /// store.put("jobs/42/worker", "worker-1").guarded(&leadership).await?;
 /// # Ok(()) }
 /// ```

@@ -192,7 +192,7 @@ impl<A: Api> KeptLease<A> {
     /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)
     /// # -> Result<(), quorate_client::Error> {
     /// lease.ended().await;
-    /// println!("lease {} has ended, so the worker must register again", lease.id());
+    /// println!("lease {} is gone, so the worker must register again", lease.id());
     /// # Ok(()) }
     /// ```
     pub async fn ended(&self) {

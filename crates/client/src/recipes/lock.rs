@@ -174,7 +174,7 @@ pub async fn release<A: Api>(
 /// use quorate_client::{CallOptions, recipes::lock};
 ///
 /// for entry in lock::inspect(store, &"jobs/backup".into(), CallOptions::default()).await?.entries {
-///     println!("{:?} {}", entry.kv.value, if entry.holds { "holds the lock" } else { "waits" });
+///     println!("{:?} {}", entry.kv.value, if entry.holds { "holds the lock" } else { "is waiting" });
 /// }
 /// # Ok(()) }
 /// ```
@@ -235,7 +235,7 @@ fn check_mode(entry: &Entry, acquire: &Acquire) -> Result<(), Error> {
 ///
 /// let mut waiter = lock::acquire(store, request, CallOptions::default()).await?;
 /// match waiter.next().await? {
-///     LockProgress::Granted(held) => println!("granted with the token {}", held.fencing_token),
+///     LockProgress::Granted(held) => println!("granted with token {}", held.fencing_token),
 ///     LockProgress::Queued { .. } => waiter.give_up().await,
 /// }
 /// # Ok(()) }
@@ -360,7 +360,7 @@ impl<A: Api> Waiter<A> {
     ///
     /// let held = loop {
     ///     match waiter.next().await? {
-    ///         LockProgress::Queued { position, .. } => println!("{position} entries are ahead"),
+    ///         LockProgress::Queued { position, .. } => println!("{position} entries ahead"),
     ///         LockProgress::Granted(held) => break held,
     ///     }
     /// };
@@ -631,7 +631,7 @@ fn own_keys(acquire: &Acquire) -> [KeyRange; 3] {
 fn foreign_keys(acquire: &Acquire) -> Error {
     let prefix = LockKey::of_session(&acquire.name, acquire.session).start;
     Error::Invalid(format!(
-        "keys that do not belong to this lock start with {}: delete them, or rename the lock",
+        "unrelated keys exist under the lock's prefix {}: delete them, or rename the lock",
         printable(&prefix)
     ))
 }

@@ -241,7 +241,7 @@ mod tests {
             }
             let blocker = blocker(mode, &ahead).expect("the lock is taken");
             drop(ahead);
-            assert!(answer.is_unique(), "{blocker:?} keeps the answer");
+            assert!(answer.is_unique(), "{blocker:?} keeps the answer in memory");
         }
     }
 
@@ -271,7 +271,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn an_entry_is_marked_as_holder_exactly_if_nothing_blocks_it(modes in modes()) {
+        fn an_entry_is_marked_as_a_holder_iff_nothing_blocks_it(modes in modes()) {
             let entries = entries(&modes);
             for (position, entry) in mark_holders(entries.clone()).iter().enumerate() {
                 let holds = blocker(entry.mode, &entries[..position]).is_none();

@@ -72,7 +72,7 @@ fn a_write_that_may_have_been_applied_is_never_retried() {
 }
 
 #[test]
-fn only_refusals_of_the_state_machine_are_final() {
+fn only_state_machine_refusals_are_final() {
     let table = table().into_iter().map(|(error, ..)| error);
     let mut refusals: Vec<_> = table.filter(is_final_refusal).map(|error| error.reason()).collect();
     refusals.sort_unstable();
@@ -106,11 +106,11 @@ fn a_write_is_not_retried_just_before_the_deadline() {
 
 #[test]
 fn the_caller_gets_the_most_informative_error() {
-    let said = || Some(Error::NoQuorum);
-    assert_eq!(more_informative(said(), connection(false)), Error::NoQuorum);
-    assert_eq!(more_informative(said(), deadline(false)), Error::NoQuorum);
-    assert_eq!(more_informative(said(), deadline(true)), deadline(true));
-    assert_eq!(more_informative(said(), Error::NoLeader), Error::NoLeader);
+    let earlier = || Some(Error::NoQuorum);
+    assert_eq!(more_informative(earlier(), connection(false)), Error::NoQuorum);
+    assert_eq!(more_informative(earlier(), deadline(false)), Error::NoQuorum);
+    assert_eq!(more_informative(earlier(), deadline(true)), deadline(true));
+    assert_eq!(more_informative(earlier(), Error::NoLeader), Error::NoLeader);
     assert_eq!(more_informative(None, connection(false)), connection(false));
     assert_eq!(more_informative(Some(connection(false)), deadline(false)), deadline(false));
     let silent = || Error::Deadline { waiting_for: format!("{ANSWER_FROM} a:1"), maybe_committed: false };
@@ -134,6 +134,6 @@ fn the_budget_runs_dry_and_is_refilled_by_answers() {
     for _ in 0..1000 {
         budget.refund();
     }
-    assert_eq!([budget.take(), budget.take(), budget.take()], [true, true, false], "never above its maximum");
+    assert_eq!([budget.take(), budget.take(), budget.take()], [true, true, false], "the budget is capped");
     assert!(!Budget::new(0).take());
 }

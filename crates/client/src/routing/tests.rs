@@ -4,7 +4,7 @@ fn now() -> Instant {
     Instant::now()
 }
 
-/// Three endpoints, known as members 1 to 3. Member 2 leads term 5.
+/// Three endpoints, known as members 1 to 3. Member 2 is the leader in term 5.
 fn cluster() -> ClusterView {
     let mut view = new_view();
     for (address, member) in [("a:1", 1), ("b:1", 2), ("c:1", 3)] {
@@ -130,10 +130,10 @@ fn the_leader_named_by_an_error_is_tried_next() {
 }
 
 #[test]
-fn a_leader_that_says_it_does_not_lead_is_forgotten() {
+fn a_leader_that_returns_not_leader_is_forgotten() {
     let mut view = cluster();
     view.learn_error("c:1", &Error::NotLeader { leader: None }, now());
-    assert!(!view.lacks_leader(), "a follower that knows no leader proves nothing");
+    assert!(!view.lacks_leader(), "a follower's error does not invalidate the leader");
     view.learn_error("b:1", &Error::NotLeader { leader: None }, now());
     assert!(view.lacks_leader());
 }
@@ -148,7 +148,7 @@ fn a_leader_without_a_quorum_is_forgotten() {
 }
 
 #[test]
-fn a_leader_that_only_advertised_its_address_is_forgotten_when_it_does_not_answer() {
+fn an_unresponsive_leader_at_an_advertised_address_is_forgotten() {
     let mut view = ClusterView::new(vec!["a:1".to_owned(), "b:1".to_owned()], 0);
     view.learn_error("a:1", &Error::NotLeader { leader: hint(9, "z:1") }, now());
     let pick = |view: &mut ClusterView| view.pick(Route::Leader, &BTreeSet::new(), now());

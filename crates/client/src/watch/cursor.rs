@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_watch_from_now_continues_on_a_lagging_member_without_duplicates() {
+    fn a_watch_from_the_current_revision_resumes_on_a_lagging_member_without_duplicates() {
         let mut cursor = cursor(0, None);
         assert_eq!(advance(&mut cursor, created(7)), "created 7");
         assert_eq!(cursor.next, 8);
@@ -140,7 +140,7 @@ mod tests {
         assert_eq!(cursor.next, 10);
         assert_eq!(advance(&mut cursor, progress(20)), "-", "not requested, but it moves the cursor");
         assert_eq!(cursor.next, 21);
-        assert_eq!(advance(&mut cursor, created(15)), "-", "another member, which lags");
+        assert_eq!(advance(&mut cursor, created(15)), "-", "resumed on a lagging member");
         assert_eq!(cursor.next, 21);
         assert_eq!(advance(&mut cursor, events(20, "a", false)), "-", "a duplicate");
         assert_eq!(advance(&mut cursor, events(21, "b", false)), "21: b");
@@ -153,7 +153,7 @@ mod tests {
         assert_eq!(cursor.next, 3);
         assert_eq!(advance(&mut cursor, events(3, "a", false)), "3: a");
         assert_eq!(advance(&mut cursor, progress(3)), "progress 3");
-        assert_eq!(advance(&mut cursor, progress(2)), "-", "progress never goes back");
+        assert_eq!(advance(&mut cursor, progress(2)), "-", "progress never goes backwards");
         assert_eq!(advance(&mut cursor, progress(9)), "progress 9");
         assert_eq!(cursor.next, 10);
     }

@@ -18,7 +18,7 @@ const BYTES_MAX: usize = 1 << 20;
 /// The reason a watch stopped receiving responses from its member.
 #[derive(Clone, Debug)]
 pub enum Interruption {
-    /// The caller reads too slowly, and the mailbox is full.
+    /// The caller is reading too slowly, and the mailbox is full.
     MailboxFull,
     /// The stream to the member has ended.
     StreamEnded(Error),

@@ -118,9 +118,9 @@ impl ResumingWatch {
 
     /// Backs off before the next attempt, or returns the error if the watch must not be retried.
     async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
-        let least = match retry::decide(Kind::Read, &error) {
+        let minimum = match retry::decide(Kind::Read, &error) {
             Retry::Never => return Err(error),
-            Retry::After(least) => least,
+            Retry::After(minimum) => minimum,
             Retry::OtherMember | Retry::EachMemberOnce => Duration::ZERO,
         };
         let is_full = matches!(error, Error::Overloaded { .. });
@@ -135,7 +135,7 @@ impl ResumingWatch {
             None => Duration::ZERO,
         };
         tracing::debug!(%error, ?pause, next = self.cursor.next, "resuming a watch");
-        sleep(pause.max(least)).await;
+        sleep(pause.max(minimum)).await;
         Ok(())
     }
 }

@@ -35,13 +35,13 @@ const PROGRESS_REQUESTS_MAX: u32 = 2;
 
 /// How long a new stream is kept even if its member has lost contact with the cluster. If all members have
 /// lost contact, this keeps the watches from constantly hopping between them.
-const ISOLATED_MEMBER_KEPT_FOR: Duration = Duration::from_secs(5);
+const ISOLATION_GRACE_PERIOD: Duration = Duration::from_secs(5);
 
 /// A stream without watches is closed after this many [`SILENCE_MAX`] intervals.
 const IDLE_INTERVALS_MAX: u32 = 5;
 
 /// How long a failure to open a stream is cached, so that the other watches do not each repeat the attempt.
-const FAILURE_SHARED_FOR: Duration = Duration::from_millis(20);
+const FAILURE_CACHE_TTL: Duration = Duration::from_millis(20);
 
 /// The client's most recently opened stream, or the time and cause of the failure to open it.
 pub(crate) type SharedStream = Option<Result<Arc<MemberStream>, (Instant, Error)>>;
@@ -68,7 +68,7 @@ impl Client {
         let mut shared = self.inner.watch_stream.lock().await;
         match &*shared {
             Some(Ok(stream)) if stream.watches.lock().ended.is_none() => return Ok(stream.clone()),
-            Some(Err((at, error))) if at.elapsed() < FAILURE_SHARED_FOR => return Err(error.clone()),
+            Some(Err((at, error))) if at.elapsed() < FAILURE_CACHE_TTL => return Err(error.clone()),
             _ => {}
         }
         self.refresh_if_old();
@@ -177,7 +177,7 @@ impl MemberStream {
             view.learn_cluster(&self.endpoint, header.cluster_id)?;
             view.learn_member(&self.endpoint, header.member_id);
         }
-        if response.out_of_touch && self.opened.elapsed() >= ISOLATED_MEMBER_KEPT_FOR {
+        if response.out_of_touch && self.opened.elapsed() >= ISOLATION_GRACE_PERIOD {
             return Err(Error::NotReady("it has lost contact with the other members".to_owned()));
         }
         let is_cancelled = response.canceled;
@@ -209,7 +209,7 @@ impl MemberStream {
         };
         drop(watches);
         if silent_intervals > PROGRESS_REQUESTS_MAX {
-            return Err(self.connection_error("the member does not respond"));
+            return Err(self.connection_error("the member is not responding"));
         }
         let progress = watch_request::Request::Progress(v1::WatchProgress { watch_id: id });
         // If the queue is full, the requests in it will be answered instead.

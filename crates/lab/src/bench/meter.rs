@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn brackets_in_a_programs_name_do_not_shift_the_fields() {
+    fn parentheses_in_the_command_name_do_not_shift_the_fields() {
         let stat = "7 (a ) b (c) S 1 7 7 0 -1 4194560 100 0 0 0 250 50 3 4 20 0 9 0 12345 1 2";
         assert_eq!(cpu_ticks(stat), Some(300));
         assert_eq!(cpu_ticks("7 (x) S 1"), None);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn work_uses_cpu_time_of_this_process_and_of_the_server() {
+    fn cpu_time_is_measured_for_this_process_and_the_server() {
         // This process is also the server.
         let meter = Meter::new(&[std::process::id()]).expect("this process exists");
         let (before, start) = (meter.sample(), Instant::now());
@@ -134,7 +134,7 @@ mod tests {
     }
 
     #[test]
-    fn no_servers_use_nothing_and_an_unknown_process_is_refused() {
+    fn usage_is_empty_without_servers_and_an_unknown_pid_is_rejected() {
         let sample = Meter::new(&[]).expect("no servers").sample();
         assert_eq!(sample, Sample { own_cpu: sample.own_cpu, ..Sample::default() });
         let refused = Meter::new(&[u32::MAX]).map(|_| ()).expect_err("there is no such process");

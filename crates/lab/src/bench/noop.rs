@@ -64,7 +64,7 @@ impl NoopServer {
     /// # Errors
     /// Fails if the process cannot be started or exits before it starts listening.
     pub fn start(value_bytes: usize) -> Result<NoopServer, BenchError> {
-        let program = env::current_exe().map_err(BenchError::io("cannot find this program"))?;
+        let program = env::current_exe().map_err(BenchError::io("cannot find the current executable"))?;
         let started = Command::new(program)
             .args(["noop-server", &value_bytes.to_string()])
             .stdin(Stdio::piped())

@@ -7,7 +7,7 @@ use quorate_types::{Consistency, Level, Route};
 
 use super::BenchError;
 
-/// The operations of the clients.
+/// The operations that the clients perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Workload {
     /// Put a key.
@@ -209,21 +209,21 @@ impl Options {
         let (workload, level, route) = (self.workload, self.consistency.level, self.consistency.route);
         let (is_etcd, is_read) = (self.driver == Driver::Etcd, workload.is_read());
         let conflict = if !is_read && level != Level::Linearizable {
-            format!("--consistency does not apply to the workload {workload}")
+            format!("--consistency does not apply to the {workload} workload")
         } else if !is_read && !matches!(route, Route::Any | Route::Leader) {
-            format!("--route {route} does not apply to the workload {workload}: it uses the leader")
+            format!("--route {route} does not apply to the {workload} workload: it uses the leader")
         } else if workload == Workload::Lock && self.load.rate.is_some() {
-            "--rate does not apply to the workload lock: each client takes the lock when it is free".into()
+            "--rate does not apply to the lock workload: each client takes the lock when it is free".into()
         } else if matches!(self.driver, Driver::Plain | Driver::Etcd) && !workload.is_plain() {
-            format!("the workload {workload} needs the Rust client: omit --plain and --etcd")
+            format!("the {workload} workload needs the Rust client: omit --plain and --etcd")
         } else if self.pipeline && !workload.is_single_key() {
-            format!("--pipeline does not apply to the workload {workload}")
+            format!("--pipeline does not apply to the {workload} workload")
         } else if self.tls.is_some() && matches!(self.driver, Driver::Plain | Driver::Etcd) {
             "TLS needs the Rust client: omit --plain and --etcd".into()
         } else if is_etcd && self.is_pipelined() {
             "etcd has no pipelines: omit --etcd".into()
         } else if is_etcd && !matches!(level, Level::Linearizable | Level::Eventual) {
-            "etcd supports the levels linearizable and eventual (serializable)".into()
+            "etcd supports only the linearizable and eventual (serializable) levels".into()
         } else if is_etcd && matches!(route, Route::Member(_)) {
             "etcd supports the routes any, leader and follower".into()
         } else {

@@ -130,7 +130,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_operations_that_start_within_the_measured_time_count() {
+    fn only_operations_that_start_within_the_measurement_window_count() {
         let window = Window::start_now(Duration::from_millis(50), Duration::from_millis(50));
         let recorder = Recorder::new(window);
         recorder.record(0, window.start, Ok(()));

@@ -36,7 +36,7 @@ impl Threads {
         Ok(Threads { threads, clients: JoinSet::new() })
     }
 
-    /// Runs a future on the thread of a connection, and waits for its result.
+    /// Runs a future on a connection's thread, and waits for its result.
     ///
     /// # Errors
     /// Fails if the future panics.
@@ -49,7 +49,7 @@ impl Threads {
         done.map_err(|error| BenchError::io("a client failed")(error.into()))
     }
 
-    /// Starts a client on the thread of its connection.
+    /// Starts a client on its connection's thread.
     pub fn spawn(&mut self, connection: usize, client: impl Future<Output = ()> + Send + 'static) {
         let runtime = self.runtime(connection).clone();
         self.clients.spawn_on(client, &runtime);

@@ -66,7 +66,7 @@ impl Monitor {
         self.client.status(self.members.get(&id).ok_or_else(unknown)?, timeout(STATUS_TIMEOUT)).await
     }
 
-    /// Returns the current leader and its term. If several members claim to lead, the one with the
+    /// Returns the current leader and its term. If several members claim leadership, the one with the
     /// highest term wins.
     pub async fn leader(&self) -> Option<(NodeId, u64)> {
         let answers = join_all(self.members.keys().map(|id| self.status(*id))).await;
@@ -91,12 +91,12 @@ impl Monitor {
                     if revisions.values().all(|revision| *revision >= target) {
                         return Ok(target);
                     }
-                    format!("the target is revision {target}, the members are at {revisions:?}")
+                    format!("the target is revision {target}, but the members are at {revisions:?}")
                 }
                 Err(why) => why,
             };
             if Instant::now() >= deadline {
-                return Err(format!("the members have not converged after {limit:?}: {why}"));
+                return Err(format!("the members did not converge within {limit:?}: {why}"));
             }
             sleep(Duration::from_millis(100)).await;
         }

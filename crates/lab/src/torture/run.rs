@@ -236,7 +236,7 @@ async fn join_all(mut tasks: JoinSet<()>) -> Result<(), TortureError> {
 }
 
 fn panicked(error: JoinError) -> TortureError {
-    TortureError::Broken(format!("a task of the run failed: {error}"))
+    TortureError::Broken(format!("a task failed during the run: {error}"))
 }
 
 async fn record_leaders(monitor: Monitor, recorder: Arc<Recorder>) {

@@ -151,7 +151,7 @@ impl Summary {
             self.reasons.push(why);
         }
         if lost > 0 {
-            self.reasons.push(format!("{lost} guarded increments were acknowledged but are lost"));
+            self.reasons.push(format!("{lost} guarded increments were acknowledged but lost"));
         }
         self.reasons.extend(live.crashes.iter().chain(&live.warnings).cloned());
         self.reasons.extend(void);
@@ -172,7 +172,7 @@ fn void_reasons(options: &Options, history: &History, live: &LiveStats) -> Vec<S
     let ok_min = options.duration.as_secs() * OPERATIONS_PER_SECOND_MIN;
     if live.ok < ok_min {
         reasons.push(format!(
-            "too little traffic: {} operations succeeded, at least {ok_min} are needed",
+            "too little traffic: {} operations succeeded, but at least {ok_min} are needed",
             live.ok
         ));
     }
@@ -185,7 +185,7 @@ fn void_reasons(options: &Options, history: &History, live: &LiveStats) -> Vec<S
     // Watches record deliveries, not operations.
     let parts = options.parts.iter().map(|part| part.name()).filter(|part| *part != "watch");
     let idle = parts.filter(|part| !active.contains(part));
-    reasons.extend(idle.map(|part| format!("no operation of the workload {part} succeeded")));
+    reasons.extend(idle.map(|part| format!("no operation in the {part} workload succeeded")));
     reasons
 }
 

@@ -126,7 +126,7 @@ pub trait RaftLog: Send + Sync + 'static {
     /// Reports when everything submitted so far is durable.
     fn sync(&self, done: Completion) -> io::Result<()>;
 
-    /// Reads the entries of `range` in order, up to the last one that exists.
+    /// Reads the entries in `range` in order, up to the last one that exists.
     ///
     /// Stops once `bytes_max` of payload have been read, but returns at least one entry if there is any.
     ///

@@ -62,7 +62,7 @@ struct Group {
     last_op: u64,
 }
 
-/// The reason why the log accepts no more calls.
+/// The reason the log no longer accepts calls.
 #[derive(Clone)]
 enum End {
     Closed,

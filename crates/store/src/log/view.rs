@@ -109,7 +109,7 @@ impl View {
         }
     }
 
-    /// Locates the entries of `range`. Those up to some index are in the backend, and the rest are
+    /// Locates the entries in `range`. Those up to some index are in the backend, and the rest are
     /// pending.
     pub fn plan(&self, range: Range<u64>) -> io::Result<ReadPlan> {
         let end = range.end.min(self.next());

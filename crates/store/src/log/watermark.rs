@@ -60,7 +60,7 @@ impl Watermark {
     pub fn check(&self, log: Synced) -> io::Result<()> {
         match self.found {
             Some(found) if log.records < found.records => Err(damaged(format!(
-                "it ends at {}, but was synced up to {}: {} of {} records are gone",
+                "it ends at {}, but was synced up to {}: {} of {} records are lost",
                 display(log.last),
                 display(found.last),
                 found.records - log.records,
@@ -123,12 +123,12 @@ mod tests {
         assert_eq!(lost.kind(), io::ErrorKind::InvalidData);
         assert_eq!(
             lost.to_string(),
-            "it ends at entry 1200 (term 7), but was synced up to entry 1313 (term 7): 2 of 14 records are gone"
+            "it ends at entry 1200 (term 7), but was synced up to entry 1313 (term 7): 2 of 14 records are lost"
         );
     }
 
     #[test]
-    fn an_unreadable_watermark_proves_nothing() {
+    fn an_unreadable_watermark_is_ignored() {
         let dir = tempfile::tempdir().unwrap();
         Watermark::open(dir.path()).unwrap().raise(Synced { records: 14, last: None });
         let file = dir.path().join(FILE);

@@ -88,7 +88,7 @@ fn applied(batch: &ApplyBatch, at: LogId, outcome: Outcome) -> Applied {
     Applied { log_index: at.index, log_term: at.term, revision, outcome, deduplicated: false }
 }
 
-/// Applies a new request of a session and stores its response. If the response does not fit, the command is
+/// Applies a new request from a session and stores its response. If the response does not fit, the command is
 /// rolled back and refused. A refusal caused by a limit is not stored, so that the client can retry the
 /// request under the same sequence number.
 fn apply_and_store(
@@ -191,11 +191,11 @@ impl Execution<'_> {
             true => Err(Refusal::Alarm(alarm)),
             false => Ok(()),
         };
-        let is_own = matches!(
+        let is_exempt = matches!(
             op,
             Operation::Marker | Operation::Time { .. } | Operation::Expire(_) | Operation::SetAlarm(_)
         );
-        refuse(Alarm::Corrupt, !is_own)?;
+        refuse(Alarm::Corrupt, !is_exempt)?;
         refuse(Alarm::NoSpace, op.adds_data())
     }
 
@@ -311,7 +311,7 @@ impl Execution<'_> {
     /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0
     /// means the newest, including this command's earlier changes.
     ///
-    /// A range at an old revision also passes over keys that did not exist then. It is charged in advance for
+    /// A range at an old revision also has to skip keys that did not exist then. It is charged in advance for
     /// all keys that are not compacted.
     pub(super) fn visit<'a>(
         &'a self,
@@ -334,7 +334,7 @@ impl Execution<'_> {
     }
 
     /// Charges for the keys in a range that this command has deleted. They stay in the index until the batch
-    /// is committed, so every later range passes over them.
+    /// is committed, so every later range has to skip them.
     fn charge_just_deleted(&self, keys: &KeyRange) -> Result<(), Refusal> {
         if self.changes == 0 || !is_range(keys) {
             return Ok(());

@@ -156,7 +156,7 @@ impl ApplyBatch {
         (!meta.tombstone).then(|| FoundKey { key: key.clone(), meta, change: Some(change) })
     }
 
-    /// Iterates over the keys of a range that exist at a revision, in order. [`Revision::MAX`] includes the
+    /// Iterates over the keys in a range that exist at a revision, in order. [`Revision::MAX`] includes the
     /// command that is being applied.
     pub(super) fn range<'a>(
         &'a self,

@@ -23,7 +23,7 @@ pub const KEYS_VISITED_MAX: u64 = 100_000;
 /// more keys has them deleted in steps.
 pub const KEYS_DELETED_MAX: u64 = 10_000;
 
-/// A deleted key counts once for every this many bytes, rounded up, because its tombstone contains the key.
+/// A deleted key is charged in units of this many bytes, rounded up, because its tombstone contains the key.
 /// One command therefore writes at most 10 MiB of deleted keys.
 const DELETED_KEY_BYTES: u64 = 1 << 10;
 
@@ -65,7 +65,8 @@ impl Budget {
     }
 }
 
-/// Returns how many keys a deleted key counts as. Any single key can be deleted, however long it is.
+/// Returns the cost of deleting a key, in units of short keys. Any single key can be deleted, however long it
+/// is.
 fn delete_cost(key: &[u8]) -> u64 {
     (key.len() as u64).div_ceil(DELETED_KEY_BYTES).clamp(1, KEYS_DELETED_MAX)
 }
@@ -91,7 +92,7 @@ fn spend(spent: &Cell<u64>, amount: u64, what: &str, limit: u64) -> Result<(), R
 
 /// Checks whether a command is certain to be refused, so that it can be kept out of the log. Work that
 /// depends on a compare, a value, or an earlier delete in the same command is checked during apply.
-pub(super) fn check_certain_work(core: &Core, op: &Operation) -> Result<(), Refusal> {
+pub(super) fn precheck_work(core: &Core, op: &Operation) -> Result<(), Refusal> {
     let budget = Budget::default();
     match op {
         Operation::Delete(delete) => visit(core, &delete.keys, |key| budget.delete(key)),
@@ -128,7 +129,7 @@ fn check_etcd_ops(core: &Core, ops: &[EtcdOp], budget: &Budget) -> Result<(), Re
     Ok(())
 }
 
-/// Calls `count` for each existing key of a range. Stops early if the revision is compacted in the
+/// Calls `count` for each existing key in a range. Stops early if the revision is compacted in the
 /// meantime.
 fn visit(core: &Core, keys: &KeyRange, count: impl Fn(&[u8]) -> Result<(), Refusal>) -> Result<(), Refusal> {
     let revision = core.published.read().head.revision;

@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_or_too_large_record_is_removed() {
+    fn a_deleted_or_oversized_record_is_removed() {
         let mut cache = RecordCache::default();
         let deleted =
             Record { meta: RecordMeta::tombstone(RecordId { main: 2, sub: 0 }), ..record("k", 2, 0) };
@@ -193,7 +193,7 @@ mod tests {
             add(&mut cache, &uncacheable);
             assert_eq!((cache.get(b"k"), cache.bytes), (None, 0));
             add(&mut cache, &uncacheable);
-            assert_eq!(count_and_bytes(&cache), (0, 0), "nor is it added when the key was not cached");
+            assert_eq!(count_and_bytes(&cache), (0, 0), "an uncacheable record is never added");
         }
     }
 

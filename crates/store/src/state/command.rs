@@ -76,7 +76,7 @@ impl Operation {
         if let Operation::EtcdTxn(txn) = self { txn.copied_values() } else { 0 }
     }
 
-    /// Whether the operation has ranges or copies values, and can therefore take long even if it is small.
+    /// Whether the operation has ranges or copies values, and can therefore be slow even if it is small.
     pub fn is_expensive(&self) -> bool {
         self.has_ranges() || self.copied_values() > 0
     }

@@ -136,7 +136,7 @@ impl Core {
         }
         let (journal, leases) = Journal::load(&*engine)?;
         if content.is_some_and(|content| content.journal != journal.last_checksum) {
-            return Err(Corruption::Damaged("the end of the lease journal is lost".to_owned()));
+            return Err(Corruption::Damaged("the lease journal is truncated".to_owned()));
         }
         let (cache, holds) = (RecordCache::default(), Holds::default());
         let times = RevisionTimes::load(&*engine)?;
@@ -230,7 +230,7 @@ fn build_index(engine: &dyn Engine, head: Head) -> Result<(Index, SetDigest), Co
     Ok((index, found))
 }
 
-/// Iterates over the keys of a range that exist at one revision, in order. Looks them up one chunk
+/// Iterates over the keys in a range that exist at one revision, in order. Looks them up one chunk
 /// at a time.
 pub(super) struct Walk<'a> {
     core: &'a Core,

@@ -1,4 +1,4 @@
-//! Reads the events of past revisions, for watches that start in the past or have fallen behind.
+//! Reads events from past revisions, for watches that start in the past or have fallen behind.
 
 use quorate_types::{KeyRange, Revision};
 

@@ -220,7 +220,7 @@ impl Index {
         self.history(key)?.at(revision).filter(|change| !change.tombstone)
     }
 
-    /// Iterates over the keys of a range, starting after the key `after`. Each key comes with its last change
+    /// Iterates over the keys in a range, starting after the key `after`. Each key comes with its last change
     /// at or below `revision`, if any. That change can be a tombstone. With `Deleted::Skip`, the iterator
     /// visits only keys that exist at the newest revision.
     pub fn range<'a>(

@@ -52,11 +52,11 @@ const KIND_ALARM: u8 = 6;
 const ALARMS_MAX: u64 = 256;
 
 /// The ids that the state machine generates: numbers that JavaScript and other JSON parsers represent
-/// exactly. A client must not choose one of them; the proposer checks that.
+/// exactly. A client must not choose any of them; the proposer checks that.
 pub const GENERATED_IDS: Range<LeaseId> = 1 << 52..1 << 53;
 /// The lowest id that older versions generated.
 const GENERATED_ID_MIN_V1: LeaseId = GENERATED_IDS_V1.start;
-/// The ids that older versions generated. A client must not choose one of them, either.
+/// The ids that older versions generated. A client must not choose any of them, either.
 pub const GENERATED_IDS_V1: Range<LeaseId> = 1 << 62..(1 << 62) + (1 << 52);
 
 /// A lease as the replicated state stores it.
@@ -429,8 +429,8 @@ mod tests {
         let mut leases = table(&[1, 2]);
         respond(&mut leases, 1, 1, LARGE_RESPONSES_BYTES_MAX as usize);
         assert!(!fits(&leases, 2, 1, 1, 4096), "a first response counts, too");
-        assert!(fits(&leases, 2, 9, 1, 100), "small responses have room of their own");
-        assert!(fits(&leases, 1, 2, 2, 4096), "its acknowledgement frees enough");
+        assert!(fits(&leases, 2, 9, 1, 100), "space is reserved for small responses");
+        assert!(fits(&leases, 1, 2, 2, 4096), "its acknowledgement frees enough memory");
     }
 
     #[test]
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn acknowledged_and_ended_responses_are_no_longer_counted() {
+    fn acknowledging_responses_or_closing_the_session_frees_their_memory() {
         let mut leases = table(&[1, 2]);
         for seq in 1..=3 {
             respond(&mut leases, 1, seq, 10);
@@ -474,7 +474,7 @@ mod tests {
     /// Journals and snapshots from older versions must stay readable. If this test fails, a change has broken
     /// compatibility.
     #[test]
-    fn operations_of_older_versions_decode() {
+    fn operations_from_older_versions_decode() {
         let grant =
             |session, granted_at| LeaseOp::Grant(LeaseRecord { lease: 7, ttl_ms: 5, session, granted_at });
         let frozen: [(&'static [u8], LeaseOp); 5] = [

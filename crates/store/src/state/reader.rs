@@ -122,7 +122,7 @@ impl StateReader {
     /// Checks whether a command is certain to be refused with [`Refusal::TooMuchWork`] in this
     /// state. Can take as long as the command.
     pub fn check_work(&self, op: &Operation) -> Result<(), Refusal> {
-        budget::check_certain_work(&self.shared.core(), op)
+        budget::precheck_work(&self.shared.core(), op)
     }
 
     /// Returns whether reading even one uncached value can take milliseconds.

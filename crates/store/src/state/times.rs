@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_finds_the_newest_revision_recorded_until_then() {
+    fn lookup_returns_the_newest_revision_at_or_before_a_time() {
         let times = recorded(&[(10, 100), (20, 200), (30, 300)], 1);
         let found = [99, 100, 199, 200, 1000].map(|time| revision_at(&times, time));
         assert_eq!(found, [0, 10, 10, 20, 30]);
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_times_of_a_long_history_are_further_apart() {
+    fn a_long_history_is_downsampled() {
         let times: Vec<_> = (1..=10 * TIMES_MAX as u64).map(|at| (at, 1000 * at)).collect();
         let times = recorded(&times, 1);
         assert_eq!(times.0.len(), TIMES_MAX);

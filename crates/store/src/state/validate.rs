@@ -31,7 +31,7 @@ fn validate_session(request: &SessionSeq) -> Result<(), Error> {
     let SessionSeq { id, seq, ack_below } = *request;
     match (id, seq) {
         (0, _) => invalid("session_id is 0: open a session first"),
-        (_, 0) => invalid("seq is 0: the requests of a session are numbered from 1"),
+        (_, 0) => invalid("seq is 0: sequence numbers start at 1"),
         _ if ack_below > seq => {
             invalid(format!("ack_below is {ack_below}: it must be at most seq, which is {seq}"))
         }
@@ -73,7 +73,7 @@ pub fn validate(op: &Operation, limits: &Limits) -> Result<(), Error> {
             effects_of_txn(txn).map(drop)
         }
         Operation::Compact(0) => invalid("revision 0 cannot be compacted: the first revision is 1"),
-        Operation::Revoke(0) => invalid("lease id is 0: ids are positive"),
+        Operation::Revoke(0) => invalid("lease id is 0: ids start at 1"),
         Operation::Grant(grant) => validate_grant(grant, limits),
         Operation::EtcdTxn(txn) => etcd::check_sizes(txn, limits),
         Operation::Compact(_)
@@ -111,7 +111,7 @@ fn validate_keys(keys: &KeyRange, limits: &Limits) -> Result<(), Error> {
 }
 
 fn check_not_empty(keys: &KeyRange) -> Result<(), Error> {
-    if keys.is_empty() { invalid("range is empty: its end is not above its start") } else { Ok(()) }
+    if keys.is_empty() { invalid("range is empty: its end must sort after its start") } else { Ok(()) }
 }
 
 /// Validates the sizes of a range's bounds. An empty range is allowed.
@@ -167,7 +167,7 @@ fn validate_op(op: &Op, limits: &Limits) -> Result<(), Error> {
         Op::Put(put) => self::put(put, limits),
         Op::Delete(delete) => validate_keys(&delete.keys, limits),
         Op::Range(range) if range.revision != 0 => {
-            invalid("a range inside a transaction reads at the transaction's own revision: leave revision 0")
+            invalid("a range inside a transaction cannot specify a revision: set revision to 0")
         }
         Op::Range(range) => validate_range(range, limits),
         Op::Txn(nested) => validate_txn(nested, limits),

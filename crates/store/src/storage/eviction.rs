@@ -6,7 +6,7 @@
 //!
 //! The engine therefore gives sled no capacity at all, and keeps one tiny *decoy* page in each shard.
 //! Reading a decoy 65 times makes it the most recent page and triggers an eviction, which empties the shard.
-//! The shards take turns as data passes through the engine.
+//! The shards are emptied in turn as data passes through the engine.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

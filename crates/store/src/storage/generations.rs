@@ -154,7 +154,7 @@ impl Generations for DiskGenerations {
     }
 
     fn create_fresh(&self) -> Result<FreshGeneration, EngineError> {
-        fs::create_dir_all(&self.directory).map_err(failed("create the state's directory"))?;
+        fs::create_dir_all(&self.directory).map_err(failed("create the state directory"))?;
         let generation = self.next_generation().map_err(failed("list generations"))?;
         let engine = self.open(generation)?;
         engine.remove_when_dropped(true);

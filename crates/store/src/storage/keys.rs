@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn ends_are_between_the_kinds_of_keys() {
+    fn upper_bounds_sort_between_key_kinds() {
         let last = Key::Block { main: u64::MAX, sub: u32::MAX }.encode();
         assert!(last < Key::blocks_end());
         assert!(Key::blocks_end() < Key::Head.encode());

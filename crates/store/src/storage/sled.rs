@@ -33,7 +33,7 @@ use crate::sled_lock;
 /// separate file, which it rewrites on every change. A page holds up to 17 of the state's 4 KiB blocks.
 const SEGMENT_BYTES: usize = 2 << 20;
 
-/// sled reads whole pages. A page with values above this size can take a millisecond or more.
+/// sled reads whole pages. Reading a page with values above this size can take a millisecond or more.
 const LARGE_VALUE_BYTES: usize = 32 << 10;
 
 /// A sled database in its own directory.
@@ -160,12 +160,12 @@ fn guarded<T>(what: &str, call: impl FnOnce() -> sled::Result<T>) -> Result<T, E
 /// creates such errors itself when a file has unexpected contents.
 fn failed(what: &str, error: sled::Error) -> EngineError {
     match error {
-        sled::Error::Io(error) if !is_sleds_own(&error) => super::failed(&format!("{what} the state"))(error),
+        sled::Error::Io(error) if !is_from_sled(&error) => super::failed(&format!("{what} the state"))(error),
         error => EngineError::Damaged(format!("sled {what}: {error}")),
     }
 }
 
-fn is_sleds_own(error: &io::Error) -> bool {
+fn is_from_sled(error: &io::Error) -> bool {
     use io::ErrorKind::{InvalidData, Other, UnexpectedEof};
     error.raw_os_error().is_none() && matches!(error.kind(), Other | InvalidData | UnexpectedEof)
 }
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn errors_of_the_operating_system_are_not_damage() {
+    fn os_errors_are_not_treated_as_corruption() {
         let no_space = 28;
         let io = |error| is_io(failed("open", sled::Error::Io(error)));
         assert!(io(io::Error::from_raw_os_error(no_space)));

@@ -61,7 +61,7 @@ proptest! {
 }
 
 #[test]
-fn later_operations_of_a_batch_override_earlier_ones() {
+fn later_operations_in_a_batch_override_earlier_ones() {
     let (_dir, engines) = engines();
     for engine in engines {
         let mut batch = Batch::default();
@@ -75,7 +75,7 @@ fn later_operations_of_a_batch_override_earlier_ones() {
 }
 
 #[test]
-fn size_of_a_memory_engine_follows_its_contents() {
+fn memory_engine_size_reflects_its_contents() {
     let engine = MemoryEngine::default();
     put(&engine, b"key", b"value");
     put(&engine, b"key", b"v");
@@ -103,7 +103,7 @@ fn names(dir: &Path) -> Vec<String> {
 }
 
 #[test]
-fn flushed_data_is_there_after_reopening() {
+fn flushed_data_survives_reopening() {
     let dir = tempfile::tempdir().unwrap();
     let engine = generations(dir.path()).open_current().unwrap();
     put(&*engine, b"a", b"1");
@@ -153,7 +153,7 @@ fn superseded_generation_cannot_be_adopted() {
     let first = generations.create_fresh().unwrap();
     let second = generations.create_fresh().unwrap();
     assert!(generations.adopt(first).is_err());
-    assert!(generations.adopt(second).is_err(), "the failed attempt gave up both");
+    assert!(generations.adopt(second).is_err(), "the failed attempt discarded both");
 }
 
 /// Overwrites the database file with garbage.
@@ -196,7 +196,7 @@ fn damaged_current_file_is_an_error_and_can_be_set_aside() {
 }
 
 #[test]
-fn generations_in_memory_keep_their_data() {
+fn in_memory_generations_keep_their_data() {
     let generations = MemoryGenerations::default();
     put(&*generations.open_current().unwrap(), b"a", b"1");
     assert!(generations.open_current().unwrap().get(b"a").unwrap().is_some());

@@ -65,7 +65,7 @@ struct Buffer {
     /// The size of all memtables.
     bytes: usize,
     stop: bool,
-    /// The error of the first failed write. Every later call returns a copy.
+    /// The error from the first failed write. Every later call returns a copy.
     failure: Option<EngineError>,
 }
 
@@ -102,7 +102,7 @@ impl WriteBuffer {
         let shared = Arc::new(Shared { engine, buffer, changed, writing });
         let worker = shared.clone();
         let writer = thread::Builder::new().name("state-writer".into()).spawn(move || worker.run());
-        let writer = writer.map_err(failed("start the state's writer"))?;
+        let writer = writer.map_err(failed("start the state writer"))?;
         Ok(WriteBuffer { writer: Some(writer), shared })
     }
 }

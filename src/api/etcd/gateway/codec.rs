@@ -11,7 +11,7 @@ use tonic::{
 /// Returns the path of a call to `method`.
 pub fn path(method: &MethodDescriptor) -> PathAndQuery {
     let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
-    PathAndQuery::try_from(path).expect("names in protobuf are valid in a path")
+    PathAndQuery::try_from(path).expect("protobuf names are valid in a path")
 }
 
 /// The client's codec for all methods.

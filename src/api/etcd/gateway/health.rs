@@ -30,7 +30,7 @@ pub async fn page(etcd: &Etcd, path: &str, query: &str) -> Option<http::Response
     }
 }
 
-/// Returns why the member is not healthy, or `None` if it is. In the query, `exclude` ignores an alarm, and
+/// Returns the reason the member is unhealthy, if any. In the query, `exclude` ignores an alarm, and
 /// `serializable=true` checks this member without a quorum.
 async fn problem(etcd: &Etcd, query: &str) -> Option<String> {
     let has = |option: &str| query.split('&').any(|one| one == option);

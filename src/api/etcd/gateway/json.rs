@@ -16,8 +16,8 @@ use serde::ser::{Error as _, Serialize, SerializeMap, Serializer};
 use serde_json::{Deserializer, json};
 use tonic::Status;
 
-const READ: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
-const WRITTEN: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
+const READ_OPTIONS: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
+const WRITE_OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
 
 /// The approximate size of a parsed object, which takes only a few bytes as JSON. Other values are smaller.
 const VALUE_BYTES: usize = 768;
@@ -46,7 +46,7 @@ pub fn parse(body: &[u8], method: &MethodDescriptor) -> Result<Vec<Bytes>, Statu
         if !messages.is_empty() && !method.is_client_streaming() {
             return Err(Status::invalid_argument("trailing data after the request"));
         }
-        let message = DynamicMessage::deserialize_with_options(method.input(), &mut json, &READ);
+        let message = DynamicMessage::deserialize_with_options(method.input(), &mut json, &READ_OPTIONS);
         messages.push(Bytes::from(message.map_err(invalid)?.encode_to_vec()));
     }
     if messages.is_empty() {
@@ -95,10 +95,10 @@ impl Serialize for Encoded<'_> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         if self.bytes.len() <= WHOLE_BYTES_MAX {
             let message = DynamicMessage::decode(self.descriptor.clone(), self.bytes);
-            return message.map_err(S::Error::custom)?.serialize_with_options(serializer, &WRITTEN);
+            return message.map_err(S::Error::custom)?.serialize_with_options(serializer, &WRITE_OPTIONS);
         }
         let (scalars, nested) = self.split().map_err(S::Error::custom)?;
-        let scalars = scalars.serialize_with_options(serde_json::value::Serializer, &WRITTEN);
+        let scalars = scalars.serialize_with_options(serde_json::value::Serializer, &WRITE_OPTIONS);
         let scalars = scalars.map_err(S::Error::custom)?;
         let mut object = serializer.serialize_map(None)?;
         for field in self.descriptor.fields() {

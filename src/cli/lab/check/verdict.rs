@@ -110,7 +110,7 @@ fn print_violation(history: &History, violation: &Violation, out: &mut dyn Write
 }
 
 /// Prints a table of levels and guarantees: the violations of each, out of the number of checks.
-/// Guarantees that the level does not give are in parentheses.
+/// Guarantees that the level does not provide are in parentheses.
 fn print_guarantees(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
     // Watches, leases and locks have different guarantees from reads. Each set of guarantees gets
     // its own table.

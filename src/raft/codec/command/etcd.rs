@@ -49,7 +49,7 @@ impl TryFrom<pb::EtcdOp> for EtcdOp {
     type Error = CodecError;
 
     fn try_from(op: pb::EtcdOp) -> Result<Self, CodecError> {
-        Ok(match op.op.ok_or(CodecError::Newer("operation of an etcd transaction"))? {
+        Ok(match op.op.ok_or(CodecError::Newer("etcd transaction operation"))? {
             PbOp::Put(pb::EtcdPut { put, keep_value, keep_lease }) => {
                 let put = put.ok_or(CodecError::Missing("put"))?.into();
                 EtcdOp::Put(EtcdPut { put, keep_value, keep_lease })

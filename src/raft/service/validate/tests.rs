@@ -48,13 +48,13 @@ fn set(vote: &mut Option<pb::Vote>, change: impl FnOnce(&mut pb::Vote)) {
 }
 
 #[test]
-fn votes_that_no_candidate_sends_are_refused() {
+fn invalid_vote_requests_are_refused() {
     let valid = pb::VoteRequest { vote: vote(false), last: Some(at(2, 9)), leadership_transfer: true };
     let changes: [Change<pb::VoteRequest>; 8] = [
         (|m| m.vote = None, "vote is missing"),
         (|m| set(&mut m.vote, |vote| vote.node_id = 3), "for member 3"),
         (|m| set(&mut m.vote, |vote| vote.committed = true), "not elected yet"),
-        (|m| set(&mut m.vote, |vote| vote.term = u64::MAX), "greater than any cluster reaches"),
+        (|m| set(&mut m.vote, |vote| vote.term = u64::MAX), "exceeds the maximum term"),
         (
             |m| set(&mut m.vote, |vote| vote.term = u64::MAX / 2),
             "at most 4294967296 after this member's term, 3",
@@ -67,7 +67,7 @@ fn votes_that_no_candidate_sends_are_refused() {
 }
 
 #[test]
-fn a_member_that_was_away_for_years_accepts_the_others_and_they_accept_it() {
+fn a_member_can_rejoin_after_years_offline() {
     let long = TERMS_AHEAD_MAX;
     let returned = Validator { from: 2, own_term: 0 };
     let theirs = pb::AppendRequest {
@@ -83,7 +83,7 @@ fn a_member_that_was_away_for_years_accepts_the_others_and_they_accept_it() {
 }
 
 #[test]
-fn appends_that_no_leader_sends_are_refused() {
+fn invalid_appends_are_refused() {
     let valid = pb::AppendRequest {
         vote: vote(true),
         prev: Some(at(1, 7)),
@@ -132,7 +132,7 @@ fn an_append_commits_at_most_its_own_entries() {
 }
 
 #[test]
-fn snapshots_that_no_leader_sends_are_refused() {
+fn invalid_snapshots_are_refused() {
     let valid = pb::SnapshotHead {
         vote: vote(true),
         last: Some(at(2, 20)),
@@ -156,7 +156,7 @@ fn snapshots_that_no_leader_sends_are_refused() {
 }
 
 #[test]
-fn transfers_that_no_leader_sends_are_refused() {
+fn invalid_leadership_transfers_are_refused() {
     let valid = pb::TransferRequest { from: vote(true), to: 1, last: Some(at(3, 9)) };
     let changes: [Change<pb::TransferRequest>; 5] = [
         (|m| set(&mut m.from, |vote| vote.committed = false), "elected leader"),

@@ -105,7 +105,7 @@ impl Converter {
     fn value(&mut self, node: &Node) -> Result<Option<Text>, Malformed> {
         match is_single(node) {
             true => Ok(Some(self.text(node)).filter(|_| node.edn != Edn::Nil)),
-            false => Err(node.error("expected the value of a register: a number, a string or a keyword")),
+            false => Err(node.error("expected a register value: a number, a string or a keyword")),
         }
     }
 
@@ -166,7 +166,7 @@ impl Converter {
         let Some(key) = key else { return Ok(self.texts.get(SET)) };
         let name = self.name(Some(key))?;
         match name.contains('/') {
-            true => Err(key.error("expected the key of a set without \"/\"")),
+            true => Err(key.error("the key of a set must not contain \"/\"")),
             false => Ok(self.texts.get(&format!("{SET}{name}/"))),
         }
     }
@@ -175,7 +175,7 @@ impl Converter {
     fn set(&mut self, asked: &Node, answer: Option<&Node>) -> Result<Action, Malformed> {
         let (key, nothing) = split(asked);
         if nothing.edn != Edn::Nil || key.is_some() != self.is_keyed_set {
-            let what = if self.is_keyed_set { KEYED_SET } else { "expected no value for a read of a set" };
+            let what = if self.is_keyed_set { KEYED_SET } else { "a read of a set must not have a value" };
             return Err(asked.error(what));
         }
         let prefix = self.prefix(key)?;
@@ -199,7 +199,7 @@ impl Converter {
         let (key, _) = split(asked);
         for node in [Some(asked), answer].into_iter().flatten().filter(|node| node.edn != Edn::Nil) {
             if value_of(node, key)?.edn != Edn::Nil {
-                let what = "expected no value for a lock: owners, permits and tokens are not supported";
+                let what = "a lock takes no value: owners, permits and tokens are not supported";
                 return Err(node.error(what));
             }
         }
@@ -213,7 +213,7 @@ impl Converter {
             None => called,
             Some(node) => match node.seq().filter(|steps| steps.len() == called.len()) {
                 Some(steps) => steps,
-                None => return Err(node.error("expected the transaction of the call, with what it read")),
+                None => return Err(node.error("expected the invoked transaction with its read results")),
             },
         };
         let mut done = vec![];
@@ -225,7 +225,7 @@ impl Converter {
                 (this, called) => *this == called,
             };
             if !is_same {
-                return Err(step.error("expected the step of the call"));
+                return Err(step.error("expected the same step as in the :invoke"));
             }
             done.push(this);
         }
@@ -239,7 +239,7 @@ impl Converter {
         match &f.edn {
             Edn::Keyword(name) if name == "append" => Ok(Step::Append(key, self.text(value))),
             Edn::Keyword(name) if name == "w" => match self.value(value)? {
-                Some(_) if self.has_lists => Err(step.error("expected no [:w k v] in a file with :append")),
+                Some(_) if self.has_lists => Err(step.error("[:w k v] cannot be mixed with :append")),
                 Some(value) => Ok(Step::Write(key, value)),
                 None => Err(value.error("expected a value to write, found nil")),
             },
@@ -301,14 +301,14 @@ fn value_of<'n>(answer: &'n Node, key: Option<&Node>) -> Result<&'n Node, Malfor
     match split(answer) {
         (answered, value) if answered == key => Ok(value),
         _ if key.is_none() => Ok(answer),
-        _ => Err(answer.error("expected a tuple [key value] with the key of the call")),
+        _ => Err(answer.error("expected a tuple [key value] with the invoked key")),
     }
 }
 
 /// Rejects an answer whose value differs from the call's.
 fn check_same(asked: &Node, answer: Option<&Node>) -> Result<(), Malformed> {
     match answer.filter(|answer| answer.edn != Edn::Nil && *answer != asked) {
-        Some(answer) => Err(answer.error("expected the value of the call")),
+        Some(answer) => Err(answer.error("expected the same value as in the :invoke")),
         None => Ok(()),
     }
 }

@@ -81,7 +81,7 @@ impl Calls {
         self.now = match form.get("time").map(|time| (&time.edn, time)) {
             None | Some((Edn::Nil, _)) => self.now + 1,
             Some((Edn::Int(time), node)) => {
-                let time = Nanos::try_from(*time).map_err(|_| node.error("expected a time of 0 or more"))?;
+                let time = Nanos::try_from(*time).map_err(|_| node.error("expected a non-negative time"))?;
                 time.max(self.now.saturating_add(1))
             }
             Some((_, node)) => return Err(node.error("expected a time in nanoseconds")),
@@ -98,7 +98,7 @@ impl Calls {
             }
             Edn::Int(number) => {
                 let number = u64::try_from(*number)
-                    .map_err(|_| process.error("expected a process number of 0 or more"))?;
+                    .map_err(|_| process.error("expected a non-negative process number"))?;
                 match kind.name()? {
                     "invoke" => self.invoke(&form, (number, field("f")?), value),
                     "ok" => self.end_call(&form, (number, EndType::Ok), value),
@@ -115,9 +115,9 @@ impl Calls {
         if let Some(last) = self.last.get(&process).map(|last| &self.calls[*last]) {
             let line = last.line;
             let what = match &last.end {
-                None => format!("its call in line {line} has not ended"),
+                None => format!("its call on line {line} has not ended"),
                 Some(End { is: EndType::Info, .. }) => {
-                    format!("the outcome of its call in line {line} is unknown")
+                    format!("the outcome of its call on line {line} is unknown")
                 }
                 Some(_) => String::new(),
             };
@@ -128,9 +128,9 @@ impl Calls {
         let index = match form.get("index").map(|index| (&index.edn, index)) {
             None | Some((Edn::Nil, _)) => self.rows - 1,
             Some((Edn::Int(index), node)) => {
-                u64::try_from(*index).map_err(|_| node.error("expected an index of 0 or more"))?
+                u64::try_from(*index).map_err(|_| node.error("expected a non-negative index"))?
             }
-            Some((_, node)) => return Err(node.error("expected an index: a number")),
+            Some((_, node)) => return Err(node.error("expected a numeric index")),
         };
         self.last.insert(process, self.calls.len());
         let (line, call, f) = (form.line, self.now, f.clone());
@@ -141,13 +141,13 @@ impl Calls {
     fn end_call(&mut self, form: &Node, (process, is): (u64, EndType), value: Node) -> Result<(), Malformed> {
         let open = self.last.get(&process).map(|last| &mut self.calls[*last]);
         let Some(open) = open.filter(|call| call.end.is_none()) else {
-            return Err(form.error(format!("expected an :invoke of process {process} before this row")));
+            return Err(form.error(format!("expected an :invoke by process {process} before this row")));
         };
         if let Some(f) = form.get("f")
             && *f != open.f
         {
             let called = open.f.name()?;
-            return Err(f.error(format!("expected :{called}, as in the :invoke in line {}", open.line)));
+            return Err(f.error(format!("expected :{called}, as in the :invoke on line {}", open.line)));
         }
         let error = form.get("error").filter(|error| error.edn != Edn::Nil);
         let error = error.map(|error| text_of(&error.edn)).unwrap_or_default();

@@ -155,19 +155,19 @@ fn an_error_names_line_column_and_what_was_expected() {
         ),
         (
             again(call),
-            "line 2, column 1: process 0 cannot begin another call: its call in line 1 has not ended",
+            "line 2, column 1: process 0 cannot begin another call: its call on line 1 has not ended",
         ),
         (
             again(&format!("{{:process 0 :type :info :f :write}}\n{call}")),
-            "line 3, column 1: process 0 cannot begin another call: the outcome of its call in line 1 is unknown",
+            "line 3, column 1: process 0 cannot begin another call: the outcome of its call on line 1 is unknown",
         ),
         (
             again("{:process 1 :type :ok :f :write}"),
-            "line 2, column 1: expected an :invoke of process 1 before this row",
+            "line 2, column 1: expected an :invoke by process 1 before this row",
         ),
         (
             again("{:process 0 :type :ok :f :read}"),
-            "line 2, column 26: expected :write, as in the :invoke in line 1",
+            "line 2, column 26: expected :write, as in the :invoke on line 1",
         ),
         (
             again("{:process 1 :type :invoke :f :raed}"),
@@ -208,28 +208,28 @@ fn done(f: &str, asked: &str, answered: &str) -> String {
 }
 
 #[test]
-fn other_data_models_are_not_taken_for_a_register() {
+fn other_data_models_are_not_mistaken_for_a_register() {
     let write = done(":write", "1", "1");
     for (rows, expected) in [
         // The register in Jepsen's etcd tests returns [version value] pairs.
-        (done(":write", "[0 [nil 3]]", "[0 [1 3]]"), "expected the value of a register"),
+        (done(":write", "[0 [nil 3]]", "[0 [1 3]]"), "expected a register value"),
         (done(":write", "[nil 3]", "[1 3]"), "expected a key"),
         (done(":cas", "[nil [3 4]]", "[2 [3 4]]"), "expected a key"),
-        (write.clone() + &done(":read", "nil", "[1 2]"), "expected the value of a register"),
-        (write.clone() + &done(":read", "nil", "{:a 1}"), "expected the value of a register"),
-        (write.clone() + &done(":read", "[7 nil]", "[8 1]"), "with the key of the call"),
-        (write.clone() + &done(":write", "2", "3"), "expected the value of the call"),
+        (write.clone() + &done(":read", "nil", "[1 2]"), "expected a register value"),
+        (write.clone() + &done(":read", "nil", "{:a 1}"), "expected a register value"),
+        (write.clone() + &done(":read", "[7 nil]", "[8 1]"), "with the invoked key"),
+        (write.clone() + &done(":write", "2", "3"), "expected the same value as in the :invoke"),
         (write + &done(":add", "1", "1"), "expected :add or :read, as in the rest of the file"),
         // A counter, and a bank.
         (done(":add", "1", "1") + &done(":read", "nil", "1"), "expected the elements of a set"),
         (done(":transfer", "{:from 1}", "{:from 1}"), "found :transfer"),
         // Locks with owners, permits or tokens.
-        (done(":acquire", "nil", "{:fence 3}"), "expected no value for a lock"),
-        (done(":txn", "[[:r 1 nil]]", "[[:r 1 [2 3]]]"), "expected the value of a register"),
-        (done(":txn", "[[:r 1 nil]]", "[[:r 2 3]]"), "expected the step of the call"),
+        (done(":acquire", "nil", "{:fence 3}"), "a lock takes no value"),
+        (done(":txn", "[[:r 1 nil]]", "[[:r 1 [2 3]]]"), "expected a register value"),
+        (done(":txn", "[[:r 1 nil]]", "[[:r 2 3]]"), "expected the same step as in the :invoke"),
         (
             done(":txn", "[[:append 1 2] [:w 1 2]]", "[[:append 1 2] [:w 1 2]]"),
-            "expected no [:w k v] in a file with :append",
+            "[:w k v] cannot be mixed with :append",
         ),
         (done(":txn", "[[:read 1 nil]]", "[[:read 1 2]]"), "expected a step"),
         (
@@ -242,7 +242,7 @@ fn other_data_models_are_not_taken_for_a_register() {
 }
 
 #[test]
-fn transactions_may_be_called_reads_and_writes() {
+fn transactions_may_be_labelled_read_or_write() {
     let history =
         good(&(done(":write", "[[:w 1 5]]", "[[:w 1 5]]") + &done(":read", "[[:r 1 nil]]", "[[:r 1 5]]")));
     let steps = |at: usize| match &history.operations[at].action {
@@ -271,7 +271,7 @@ fn writing_nil_deletes_the_value() {
 }
 
 #[test]
-fn what_clojure_prints_beyond_edn_is_read() {
+fn non_edn_clojure_syntax_is_accepted() {
     let error =
         r##"{:a #:b{:c 1} :d #"x.*" :e #'core/f :f [##NaN ##-Inf] :g 99999999999999999999N :h "\b\f"}"##;
     let row = format!(

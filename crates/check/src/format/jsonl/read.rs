@@ -151,8 +151,8 @@ fn kind(line: &[u8]) -> Kind {
 
 fn parse<'a, T: Deserialize<'a>>(line: &'a [u8]) -> Result<T, ErrorAt> {
     serde_json::from_slice(line).map_err(|error| {
-        let said = error.to_string();
-        let what = said.rsplit_once(" at line ").map_or(said.as_str(), |(what, _)| what);
+        let message = error.to_string();
+        let what = message.rsplit_once(" at line ").map_or(message.as_str(), |(what, _)| what);
         let column = if error.is_data() { token_start(line, error.column()) } else { error.column().max(1) };
         (column, what.replace('`', "\""))
     })

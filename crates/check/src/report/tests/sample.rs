@@ -120,7 +120,7 @@ impl Run {
         self.state % below.max(1)
     }
 
-    fn led(at: Nanos) -> (u64, u64) {
+    fn leader_at(at: Nanos) -> (u64, u64) {
         match at / (100 * MS) {
             0..3 => (0, 0),
             3..135 => (1, 1),
@@ -174,7 +174,7 @@ impl Run {
     }
 
     fn header(&self, at: Nanos, node: u64, revision: u64) -> Seen {
-        let (leader, term) = Run::led(at);
+        let (leader, term) = Run::leader_at(at);
         let role = if leader == node { MemberRole::Leader } else { MemberRole::Follower };
         Seen { node, term, revision, applied: revision + term, role: Some(role), ..Seen::default() }
     }
@@ -182,7 +182,7 @@ impl Run {
     fn write(&mut self, client: u64, call: Nanos, (key, latency): (u64, Nanos)) -> Nanos {
         let value = format!("v{}", self.log.len() + self.history.operations.len());
         let action = Action::Write { key: format!("k{key}").into(), value: value.as_str().into() };
-        let leaderless = Run::led(call).0 == 0;
+        let leaderless = Run::leader_at(call).0 == 0;
         let lost = leaderless || (within(call, 12, 14) && client < 3) || self.random(2_000) == 0;
         if lost && self.random(3) == 0 {
             let ret = call + 60 * MS + latency;
@@ -198,7 +198,7 @@ impl Run {
         let committed = self.log.last().map_or(0, |last| last.0 + 1).max(call + latency);
         self.log.push((committed, key, value));
         let revision = self.log.len() as u64 + 1;
-        let seen = self.header(call, Run::led(call).0, revision);
+        let seen = self.header(call, Run::leader_at(call).0, revision);
         self.seen.entry(client).and_modify(|seen| *seen = revision.max(*seen)).or_insert(revision);
         self.push(client, (call, ret.max(committed + 1)), action, Outcome::Ok).seen = Some(seen);
         self.deliver(committed, revision);
@@ -234,7 +234,7 @@ impl Run {
         let class = (client - 4) / 2;
         let node = if client.is_multiple_of(2) { 1 } else { 2 + self.random(2) };
         let level = self.level(class, client);
-        let leaderless = Run::led(call).0 == 0;
+        let leaderless = Run::leader_at(call).0 == 0;
         let cut = within(call, 12, 20) && node == 1;
         let strict = matches!(class, 0..4);
         let refused = match class {
@@ -275,7 +275,7 @@ impl Run {
             }),
             served: Some(level),
             staleness_bound: (class == 4).then_some(lag + 20 * MS),
-            ..self.header(call, if strict { Run::led(call).0 } else { node }, found.0)
+            ..self.header(call, if strict { Run::leader_at(call).0 } else { node }, found.0)
         };
         self.judge(index, (call, class), found.0, key);
         let operation = self.push(client, (call, ret), action(Some(found.1)), Outcome::Ok);
@@ -346,7 +346,7 @@ impl Run {
         if class == 0 && stale > 0 {
             self.broken += 1;
             let why = format!(
-                "the read missed a write of k{key} that was acknowledged {} ms before the read was called",
+                "the read missed a write to k{key} that was acknowledged {} ms before the read was called",
                 stale / MS
             );
             let newest = self.log[from..now].iter().find(|change| change.1 == key).map(|change| &*change.2);

@@ -12,7 +12,7 @@ use quorate_types::{
 use super::{each, evidence, required};
 use crate::pb::v1;
 
-/// Whether a lost answer leaves an unknown outcome.
+/// The kind of request, which determines whether a lost answer leaves the outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
     /// Changes nothing.

@@ -16,7 +16,7 @@ use tonic::{Code, ConnectError, Status, TimeoutExpired};
 use super::{RequestKind, millis_ceil, millis_floor};
 use crate::pb::v1::{self, Reason, error_detail};
 
-/// The longest text in an error, in bytes. A status is sent in HTTP/2 headers, which clients limit
+/// The maximum length of an error string, in bytes. A status is sent in HTTP/2 headers, which clients limit
 /// to 16 KiB.
 pub const TEXT_BYTES_MAX: usize = 1024;
 
@@ -68,7 +68,7 @@ pub fn code(error: &Error) -> Code {
 
 /// Converts an error into a status with details.
 pub fn to_status(error: &Error, request_id: &str) -> Status {
-    let (code, message) = (code(error), cut(&error.to_string()));
+    let (code, message) = (code(error), truncate(&error.to_string()));
     let any =
         prost_types::Any { type_url: TYPE_URL.into(), value: detail(error, request_id).encode_to_vec() };
     let details = RpcStatus { code: code.into(), message: message.clone(), details: vec![any] };
@@ -183,7 +183,7 @@ pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
         | Error::Stopped(why)
         | Error::Protocol(why)
         | Error::WrongCluster(why)
-        | Error::ChangeRefused(why) => v1::ErrorDetail { why: cut(why), ..base },
+        | Error::ChangeRefused(why) => v1::ErrorDetail { why: truncate(why), ..base },
         Error::NoLeader | Error::NoQuorum | Error::ShuttingDown | Error::LeaseExpired => base,
         Error::LeaseNotFound(lease) | Error::LeaseExists(lease) | Error::SessionExpired(lease) => {
             v1::ErrorDetail { want: Some(*lease), ..base }
@@ -207,7 +207,7 @@ pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
         }
         Error::NoSpace { member, unit, free, needed } => v1::ErrorDetail {
             member_id: *member,
-            subject: cut(unit),
+            subject: truncate(unit),
             want: Some(*needed),
             have: Some(*free),
             ..base
@@ -225,15 +225,15 @@ pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
         },
         Error::NotLeader { leader } => v1::ErrorDetail { leader: leader.as_ref().map(Into::into), ..base },
         Error::WrongRoute { asked, member, role, leader } => v1::ErrorDetail {
-            subject: cut(asked),
+            subject: truncate(asked),
             have: Some(*member),
-            why: cut(role),
+            why: truncate(role),
             leader: leader.as_ref().map(Into::into),
             ..base
         },
-        Error::Deadline { waiting_for, .. } => v1::ErrorDetail { subject: cut(waiting_for), ..base },
+        Error::Deadline { waiting_for, .. } => v1::ErrorDetail { subject: truncate(waiting_for), ..base },
         Error::Connection { endpoint, why, .. } => {
-            v1::ErrorDetail { subject: cut(endpoint), why: cut(why), ..base }
+            v1::ErrorDetail { subject: truncate(endpoint), why: truncate(why), ..base }
         }
     }
 }
@@ -296,7 +296,7 @@ pub fn from_detail(detail: v1::ErrorDetail, message: &str) -> Error {
 
 impl From<&LeaderHint> for error_detail::Leader {
     fn from(leader: &LeaderHint) -> Self {
-        Self { id: leader.id, client_addr: cut(&leader.client_addr) }
+        Self { id: leader.id, client_addr: truncate(&leader.client_addr) }
     }
 }
 
@@ -307,11 +307,11 @@ impl From<error_detail::Leader> for LeaderHint {
 }
 
 fn exceeded(name: &str, limit: u64, actual: u64) -> error_detail::Limit {
-    error_detail::Limit { name: cut(name), limit, actual }
+    error_detail::Limit { name: truncate(name), limit, actual }
 }
 
 /// Truncates a string to [`TEXT_BYTES_MAX`] at a character boundary.
-fn cut(text: &str) -> String {
+fn truncate(text: &str) -> String {
     let end = text.floor_char_boundary(TEXT_BYTES_MAX);
     text[..end].to_owned()
 }

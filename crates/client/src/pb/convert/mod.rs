@@ -41,7 +41,7 @@ pub fn required<T>(field: &str, value: Option<T>) -> Result<T, Error> {
 
 /// Converts the numeric value of an enum field.
 fn enumerated<E: TryFrom<i32>>(field: &str, number: i32) -> Result<E, Error> {
-    E::try_from(number).map_err(|_| Error::Invalid(format!("{field} has the unknown value {number}")))
+    E::try_from(number).map_err(|_| Error::Invalid(format!("{field} has unknown value {number}")))
 }
 
 /// Whole milliseconds, rounded down. For requested limits.

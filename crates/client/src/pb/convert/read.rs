@@ -50,7 +50,7 @@ impl TryFrom<v1::Route> for Route {
                 Role::Follower => Route::Follower,
             },
             To::MemberId(0) => {
-                return Err(Error::Invalid("consistency.route.member_id is 0: ids are positive".into()));
+                return Err(Error::Invalid("consistency.route.member_id is 0: ids start at 1".into()));
             }
             To::MemberId(id) => Route::Member(id),
         })
@@ -204,7 +204,7 @@ pub fn evidence(wire: Option<v1::Evidence>, asked: Level) -> Result<Evidence, Er
     let level_asked = level_of("evidence.level_asked", wire.level_asked, asked)?;
     if level_asked != asked {
         return Err(Error::Invalid(format!(
-            "evidence.level_asked is {level_asked}, but the request had {asked}"
+            "evidence.level_asked is {level_asked}, but {asked} was requested"
         )));
     }
     Ok(Evidence {
@@ -228,7 +228,7 @@ fn level_of(field: &str, number: i32, asked: Level) -> Result<Level, Error> {
         _ if level == v1::Level::from(asked) => Ok(asked),
         v1::Level::Unspecified => required(field, None),
         v1::Level::Bounded | v1::Level::Session => {
-            Err(Error::Invalid(format!("{field} is {}, but the request had {asked}", level.as_str_name())))
+            Err(Error::Invalid(format!("{field} is {}, but {asked} was requested", level.as_str_name())))
         }
         _ => Ok(Consistency::try_from(v1::Consistency { level: number, ..Default::default() })?.level),
     }

@@ -1,4 +1,4 @@
-//! Finds the members of a cluster, and chooses those that a run connects to.
+//! Finds the members of a cluster, and chooses which ones a run connects to.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ pub(super) fn choose(members: &[Member], options: &Options) -> Result<Vec<String
         _ if !options.workload.is_read() => Route::Leader,
         Route::Any if options.is_served_by_leader() => Route::Leader,
         Route::Nearest => {
-            return Err(BenchError::Invalid("--route nearest is not supported: give a member's id".into()));
+            return Err(BenchError::Invalid("--route nearest is not supported: specify a member id".into()));
         }
         route => route,
     };
@@ -123,7 +123,8 @@ mod tests {
             (Workload::Put, Level::Linearizable, Route::Any, "2"),
             (Workload::Mixed, Level::Linearizable, Route::Any, "1 2 3"),
         ] {
-            let chosen = choose(&members, &options(workload, level, route)).expect("a member fits");
+            let chosen =
+                choose(&members, &options(workload, level, route)).expect("a member matches the route");
             assert_eq!(chosen.join(" "), expected, "{workload} {level} {route}");
         }
         let put = options(Workload::Put, Level::Linearizable, Route::Any);

@@ -70,7 +70,7 @@ impl UnaryClient {
         let request =
             Request::post(format!("http://{}{path}", self.connection.address)).version(Version::HTTP_2);
         let request = request.header(TE, "trailers").header(CONTENT_TYPE, "application/grpc").body(());
-        let invalid = |error| BenchError::Invalid(format!("{path:?} is not a method: {error}"));
+        let invalid = |error| BenchError::Invalid(format!("{path:?} is not a valid method: {error}"));
         Ok(Method(Arc::new(request.map_err(invalid)?)))
     }
 
@@ -83,7 +83,7 @@ impl UnaryClient {
     ///
     /// # Errors
     /// Returns the status from the server, `Unavailable` if the connection fails, or `Internal` if
-    /// the answer is not valid gRPC.
+    /// the response is not valid gRPC.
     pub async fn call<A: Message + Default>(
         &mut self,
         method: &Method,
@@ -164,7 +164,7 @@ async fn receive<A: Message + Default>(head: &Parts, mut body: RecvStream) -> Re
     if is_ok(end) {
         return decode(answer);
     }
-    let unknown = || Status::internal(format!("the answer has no gRPC status: HTTP {}", head.status));
+    let unknown = || Status::internal(format!("the response has no gRPC status: HTTP {}", head.status));
     Err(Status::from_header_map(end).unwrap_or_else(unknown))
 }
 
@@ -192,7 +192,7 @@ async fn next_frame(body: &mut RecvStream) -> Result<Option<Bytes>, Status> {
 }
 
 fn decode<A: Message + Default>(mut answer: Bytes) -> Result<A, Status> {
-    let invalid = |why: &dyn Display| Status::internal(format!("the answer is malformed: {why}"));
+    let invalid = |why: &dyn Display| Status::internal(format!("malformed response: {why}"));
     let (compressed, length) = match (answer.try_get_u8(), answer.try_get_u32()) {
         (Ok(compressed), Ok(length)) => (compressed, length as usize),
         _ => return Err(invalid(&"it is too short")),
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_answer_is_a_message_and_a_status_in_the_trailers() {
+    async fn the_status_is_read_from_the_trailers() {
         let server = Server::start().await;
         let mut client = server.client();
         assert_eq!(call(&mut client, "/test/Echo").await, Ok("hello".into()));
@@ -316,7 +316,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_status_without_an_answer_is_read_from_the_headers() {
+    async fn the_status_of_an_empty_response_is_read_from_the_headers() {
         let mut client = Server::start().await.client();
         assert_eq!(call(&mut client, "/test/HeadersOnly").await, Err(Code::ResourceExhausted));
         assert_eq!(call(&mut client, "/test/NotGrpc").await, Err(Code::Internal));

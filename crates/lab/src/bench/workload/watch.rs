@@ -29,7 +29,7 @@ use crate::bench::{
 
 const KEY: &str = "bench/watched";
 /// The number of watches that are opened concurrently.
-const OPENING_MAX: usize = 64;
+const OPEN_CONCURRENCY: usize = 64;
 /// How often the putter polls for outstanding events at the end of an open-loop run.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
@@ -57,7 +57,7 @@ pub(super) async fn open(
             Ok::<_, BenchError>((client, stream))
         })
     };
-    let opened = stream::iter(clients).map(open).buffered(OPENING_MAX);
+    let opened = stream::iter(clients).map(open).buffered(OPEN_CONCURRENCY);
     Ok(Watches(opened.map(|opened| opened?).try_collect().await?))
 }
 

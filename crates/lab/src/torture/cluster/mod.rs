@@ -205,7 +205,7 @@ impl Cluster {
         let member = self.members.get(&id).ok_or_else(|| unknown(id))?;
         let config = member.dir.join("peer-dial.toml");
         fs::write(&config, self.network.peer_dial_config(id))
-            .map_err(TortureError::io("cannot write the configuration of a member"))?;
+            .map_err(TortureError::io("cannot write a member's configuration"))?;
         let mut command = Command::new(&self.spec.program);
         command.args(["serve", "--listen-client", &member.client_addr]);
         command.arg("--data-dir").arg(self.data_dir(id)).arg("--config").arg(config);
@@ -237,12 +237,12 @@ impl Cluster {
         loop {
             let why = match self.monitor.status(id).await {
                 Ok(status) if status.ready => return Ok(()),
-                Ok(_) => "it answers, but is not ready".to_owned(),
+                Ok(_) => "it responds but is not ready".to_owned(),
                 Err(error) => error.to_string(),
             };
             let has_ended = !self.is_alive(id);
             if has_ended || Instant::now() >= deadline {
-                let why = if has_ended { "its process has ended".to_owned() } else { why };
+                let why = if has_ended { "its process has exited".to_owned() } else { why };
                 return Err(TortureError::NotReady { id, within: READY_TIMEOUT, why });
             }
             sleep(Duration::from_millis(50)).await;

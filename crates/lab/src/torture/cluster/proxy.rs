@@ -2,7 +2,7 @@
 //! members.
 //!
 //! There is one proxy for each ordered pair of members. The `peer_dial` setting routes the dialling
-//! member through it. Each member also has a proxy for clients, and advertises that proxy's
+//! member through it. Each member also has a client proxy, and advertises that proxy's
 //! address.
 //!
 //! Faults are independent: ending one does not heal another. A cut behaves like a network that
@@ -258,7 +258,7 @@ impl Flow {
     }
 }
 
-/// Accepts the connections of a link.
+/// Accepts connections on a link.
 async fn serve(listener: TcpListener, link: Link, faults: watch::Receiver<Faults>) {
     let mut connections = JoinSet::new();
     loop {

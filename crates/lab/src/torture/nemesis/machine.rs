@@ -72,7 +72,7 @@ impl FaultInjector {
             cluster.disk(id).is_some_and(|disk| disk.fill(left_bytes).is_ok())
         };
         if !is_filled {
-            return Injected::new(format!("the disk of n{id} could not be filled"), nodes, false);
+            return Injected::new(format!("cannot fill n{id}'s disk"), nodes, false);
         }
         self.wait(planned.duration).await;
         let monitor = self.cluster.lock().await.monitor().clone();
@@ -81,11 +81,11 @@ impl FaultInjector {
         let mut cluster = self.cluster.lock().await;
         let landed = is_noticed || !cluster.is_alive(id);
         if let Some(Err(error)) = cluster.disk(id).map(|disk| disk.empty()) {
-            self.recorder.warn(format!("the disk of n{id} stays full: {error}"));
+            self.recorder.warn(format!("cannot free space on n{id}'s disk: {error}"));
         }
         drop(cluster);
         self.start(nodes).await;
-        Injected::new(format!("the disk of n{id} is full except for {} MiB", left_bytes >> 20), nodes, landed)
+        Injected::new(format!("n{id}'s disk has only {} MiB free", left_bytes >> 20), nodes, landed)
     }
 
     /// Kills a member, damages one of its files, and restarts it. If the member refuses to start,
@@ -109,7 +109,7 @@ impl FaultInjector {
         Injected::new(what, nodes, landed)
     }
 
-    /// Damages a random file of a member. Returns a description.
+    /// Damages one of a member's files at random. Returns a description.
     async fn damage_file(&self, planned: &PlannedFault, id: NodeId) -> Result<String, TortureError> {
         let mut rng = SmallRng::seed_from_u64(planned.seed);
         let mut cluster = self.cluster.lock().await;
@@ -178,7 +178,7 @@ fn damage(file: &Path, rng: &mut SmallRng) -> io::Result<String> {
     handle.read_exact_at(&mut byte, offset)?;
     byte[0] ^= 1 << rng.random_range(0..8);
     handle.write_all_at(&byte, offset)?;
-    Ok(format!("a bit of byte {offset} is flipped"))
+    Ok(format!("one bit of byte {offset} is flipped"))
 }
 
 fn back_up(cluster: &Cluster, id: NodeId) -> Result<(), TortureError> {

@@ -28,7 +28,7 @@ impl FaultInjector {
             let change = if promotes { MemberChange::Promote(*id) } else { MemberChange::Demote(*id) };
             landed &= client.change_members(change, false, options()).await.is_ok();
         }
-        let what = if promotes { "votes for" } else { "no votes for" };
+        let what = if promotes { "promotion of" } else { "demotion of" };
         Injected::new(format!("{what} {}", super::processes::names(&changed)), &changed, landed)
     }
 }

@@ -235,7 +235,7 @@ impl FaultInjector {
         }
         while let Some(ended) = faults.join_next().await {
             if let Err(error) = ended {
-                self.recorder.warn(format!("a fault failed: {error}"));
+                self.recorder.warn(format!("fault injection failed: {error}"));
             }
         }
     }

@@ -63,7 +63,7 @@ impl Disturbance {
                     |other: &NodeId| if is_outgoing { (target, *other) } else { (*other, target) };
                 let (from, to) = if is_outgoing { (name, names(others)) } else { (names(others), name) };
                 Disturbance {
-                    what: format!("no bytes pass from {from} to {to}"),
+                    what: format!("traffic from {from} to {to} is blocked"),
                     directions: others.iter().map(direction).collect(),
                     fault: Some(LinkFault::Cut),
                 }
@@ -77,18 +77,18 @@ impl Disturbance {
                     false => (LinkFault::Throttle(rate), format!("{} KB/s", rate / 1000)),
                 };
                 Disturbance {
-                    what: format!("links of {name}: {what}"),
+                    what: format!("{name}'s links: {what}"),
                     directions: peer_links,
                     fault: Some(fault),
                 }
             }
             Nemesis::Drop => Disturbance {
-                what: format!("links of {name} lose connections"),
+                what: format!("{name}'s links drop connections"),
                 directions: [peer_links, client_links].concat(),
                 fault: Some(LinkFault::Lossy(0.02)),
             },
             Nemesis::Reset => Disturbance {
-                what: format!("connections of {name} reset"),
+                what: format!("{name}'s connections reset"),
                 directions: [peer_links, client_links].concat(),
                 fault: None,
             },

@@ -40,8 +40,8 @@ pub enum Part {
     Append,
     /// A growing set: each key is written once, and all are read at once.
     Set,
-    /// A key whose version counts its writes. The client retries them after any error, and each
-    /// must count once.
+    /// A key whose version counts its writes. The client retries after any error, and each write
+    /// must count exactly once.
     Counter,
     /// Two counters protected by locks, one written with a guard and one without. Some holders
     /// sleep until after their lease expires.

@@ -51,7 +51,7 @@ fn interrupted(during_read: impl FnOnce(&QueuedLog) + Send + 'static) -> Arc<Que
 }
 
 #[test]
-fn read_that_overlaps_with_a_truncation_sees_the_log_after_it() {
+fn read_that_overlaps_with_a_truncation_sees_the_truncated_log() {
     let log = interrupted(|log| {
         log.truncate_after(Some(record(1, 1).at)).unwrap();
         log.append(vec![record(2, 2)], Box::new(drop)).unwrap();
@@ -129,7 +129,7 @@ fn committed_position_alone_is_not_synced() {
         log.save_committed(record(1, index).at).unwrap();
     }
     assert_eq!(queue.queued_sizes(), [1], "only the last one is kept");
-    assert!(!queue.inner.lock().has_work(), "the writer sleeps");
+    assert!(!queue.inner.lock().has_work(), "the writer is not woken");
     log.append(vec![record(1, 9)], Box::new(drop)).unwrap();
     assert!(queue.inner.lock().has_work());
 }
@@ -165,7 +165,7 @@ fn completion_error(submit: impl FnOnce(Completion) -> io::Result<()>) -> String
 }
 
 #[test]
-fn panic_of_the_writer_fails_all_completions() {
+fn panic_in_the_writer_fails_all_completions() {
     let queue = Queue::new(Box::new(Panicking), LogState::default(), None);
     let log = QueuedLog::threaded(queue).unwrap();
     let expected = "the log has failed: the log store panicked: a broken page";
@@ -178,7 +178,7 @@ fn panic_of_the_writer_fails_all_completions() {
 }
 
 #[test]
-fn panic_of_a_completion_fails_the_log() {
+fn panic_in_a_completion_fails_the_log() {
     let queue = Queue::new(Box::new(Disk::default()), LogState::default(), None);
     let log = QueuedLog::threaded(queue).unwrap();
     log.append(vec![record(1, 0)], Box::new(|_| panic!("a bug"))).unwrap();

@@ -55,7 +55,7 @@ fn truncation_shortens_a_pack() {
 }
 
 #[test]
-fn failed_sync_ends_the_log() {
+fn failed_sync_is_fatal() {
     let dir = tempfile::tempdir().unwrap();
     let db = open_db(dir.path()).unwrap();
     // Syncing this file fails with EINVAL.
@@ -89,7 +89,7 @@ fn lost_pack_is_an_error() {
 /// Erasing a part can be harmless: sled rewrites its pages, so parts of the file may contain only obsolete
 /// versions.
 #[test]
-fn file_with_an_erased_part_is_refused_or_complete() {
+fn partly_erased_file_is_refused_unless_no_entry_is_lost() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path(), OWNER).unwrap();
     let records: Vec<_> = (0..120).map(|index| record(index, 100 << 10)).collect();
@@ -116,5 +116,5 @@ fn file_with_an_erased_part_is_refused_or_complete() {
             }
         }
     }
-    assert!(refused > 0, "no part of the file mattered");
+    assert!(refused > 0, "no erased part was detected");
 }

@@ -111,7 +111,7 @@ impl Recovered {
             let Some((header, body)) = self.intact_frame(&rest, used == 0) else {
                 if is_newest && self.is_torn(&rest) {
                     let segment = segment.name();
-                    tracing::warn!(segment, offset = used, "removed a write that a crash had interrupted");
+                    tracing::warn!(segment, offset = used, "discarded a torn write left by a crash");
                     break;
                 }
                 return Err(damaged(format!("{} is damaged at byte {used}", segment.name())));
@@ -152,9 +152,9 @@ impl Recovered {
         let is_oldest = begins_segment && self.segments.is_empty();
         let end = HEADER_BYTES + header.length as usize;
         let body = (header.frame_size() <= rest.len()).then(|| rest.slice(HEADER_BYTES..end))?;
-        let has_its_number = header.number == self.next_frame || is_oldest;
-        let has_its_group = header.group == header.number || (header.group == self.group && !begins_segment);
-        (has_its_number && has_its_group && header.matches(&body)).then_some((header, body))
+        let number_matches = header.number == self.next_frame || is_oldest;
+        let group_matches = header.group == header.number || (header.group == self.group && !begins_segment);
+        (number_matches && group_matches && header.matches(&body)).then_some((header, body))
     }
 
     /// Whether the broken frame at the beginning of `rest` is a torn write. See the module documentation for
@@ -206,7 +206,7 @@ impl Recovered {
         check_owner(header.owner, self.owner)?;
         let is_oldest = self.segments.is_empty();
         if header.segment != segment.number || !(is_oldest || header.state == self.state) {
-            return Err(damaged("the segment does not belong here".into()));
+            return Err(damaged("the segment header does not match the rest of the log".into()));
         }
         self.state = header.state;
         Ok(())

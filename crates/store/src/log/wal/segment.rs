@@ -131,7 +131,7 @@ pub fn numbers(dir: &Path, others: &[&str]) -> io::Result<Vec<u64>> {
             None if others.iter().any(|other| found == **other) => {}
             None => {
                 let text =
-                    format!("{} is not a file of this log (written by another version?)", found.display());
+                    format!("{} is not part of this log (written by another version?)", found.display());
                 return Err(damaged(text));
             }
         }

@@ -14,7 +14,7 @@ use super::{frame::HEADER_BYTES, *};
 use crate::log::{Disk, RaftLog, Vote, watermark};
 
 const SMALL: Sizes = Sizes { first: 4 * SECTOR, max: 4 * SECTOR };
-const ROOMY: Sizes = Sizes { first: 64 * SECTOR, max: 64 * SECTOR };
+const LARGE: Sizes = Sizes { first: 64 * SECTOR, max: 64 * SECTOR };
 
 const OWNER: Owner = Owner { cluster_id: 1, node_id: 1 };
 
@@ -121,10 +121,10 @@ struct LastGroup {
 impl LastGroup {
     /// Writes three entries, then `group` as one group.
     fn new(group: impl IntoIterator<Item = Record>) -> LastGroup {
-        let dir = written(3, ROOMY);
+        let dir = written(3, LARGE);
         let file = segments(&dir).remove(0);
         let before = fs::read(&file).unwrap();
-        let log = open(dir.path(), ROOMY).unwrap();
+        let log = open(dir.path(), LARGE).unwrap();
         append(&log, group);
         log.close().unwrap();
         let after = fs::read(&file).unwrap();
@@ -156,7 +156,7 @@ impl LastGroup {
         fs::write(&self.file, bytes).unwrap();
         segments(&self.dir).into_iter().skip(1).for_each(|file| fs::remove_file(file).unwrap());
         forget_watermark(&self.dir);
-        open(self.dir.path(), ROOMY)
+        open(self.dir.path(), LARGE)
     }
 }
 
@@ -171,7 +171,7 @@ fn torn_write_is_removed_whichever_sectors_were_written() {
         assert_eq!(log.state().vote, Some(VOTE));
         append(&log, [record(3), record(4)]);
         log.close().unwrap();
-        let log = open(group.dir.path(), ROOMY).unwrap();
+        let log = open(group.dir.path(), LARGE).unwrap();
         assert_eq!(
             read_all(&log),
             (0..5).map(record).collect::<Vec<_>>(),
@@ -183,10 +183,10 @@ fn torn_write_is_removed_whichever_sectors_were_written() {
 }
 
 #[test]
-fn group_of_two_frames_can_be_torn_in_either() {
+fn either_frame_of_a_group_can_be_torn() {
     // A truncation begins a new frame.
     let ops = [Op::Append(vec![large(3)]), empty_truncation(2), Op::Append(vec![large(3), large(4)])];
-    let group = LastGroup::of_ops(ROOMY, &ops);
+    let group = LastGroup::of_ops(LARGE, &ops);
     let count = group.sectors().len();
     assert!(count > 6, "{count}");
     for kept in 0..(1_u32 << count) - 1 {
@@ -234,7 +234,7 @@ fn commit_over_several_segments_is_torn_only_in_the_newest() {
 }
 
 #[test]
-fn flipped_bit_is_an_error_wherever_it_is() {
+fn flipped_bit_at_any_offset_is_an_error() {
     let group = LastGroup::new([large(3)]);
     let end = used(&group.after);
     // Every byte of the headers, and some of the rest.
@@ -243,7 +243,7 @@ fn flipped_bit_is_an_error_wherever_it_is() {
         bytes[at] ^= 0x10;
         fs::write(&group.file, bytes).unwrap();
         segments(&group.dir).into_iter().skip(1).for_each(|file| fs::remove_file(file).unwrap());
-        match open(group.dir.path(), ROOMY) {
+        match open(group.dir.path(), LARGE) {
             // The flipped bit was in the padding.
             Ok(log) => assert_eq!(read_all(&log).len(), 4, "byte {at} of {end}"),
             Err(error) => assert_eq!(error.kind(), io::ErrorKind::InvalidData, "byte {at}: {error}"),
@@ -253,12 +253,12 @@ fn flipped_bit_is_an_error_wherever_it_is() {
 
 #[test]
 fn flipped_bit_after_the_last_frame_is_harmless() {
-    let dir = written(4, ROOMY);
+    let dir = written(4, LARGE);
     let file = segments(&dir).remove(0);
     let mut bytes = fs::read(&file).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&file, bytes).unwrap();
-    let log = open(dir.path(), ROOMY).unwrap();
+    let log = open(dir.path(), LARGE).unwrap();
     assert_eq!(read_all(&log).len(), 4);
     log.close().unwrap();
     assert_eq!(fs::read(&file).unwrap().last(), Some(&0), "it was zeroed again");
@@ -266,7 +266,7 @@ fn flipped_bit_after_the_last_frame_is_harmless() {
 
 #[test]
 fn lost_sector_before_a_synced_group_is_an_error() {
-    let dir = written(6, ROOMY);
+    let dir = written(6, LARGE);
     let file = segments(&dir).remove(0);
     let bytes = fs::read(&file).unwrap();
     let sectors = used(&bytes).div_ceil(SECTOR);
@@ -274,7 +274,7 @@ fn lost_sector_before_a_synced_group_is_an_error() {
         let mut bytes = bytes.clone();
         bytes[sector * SECTOR..(sector + 1) * SECTOR].fill(0);
         fs::write(&file, bytes).unwrap();
-        let error = error_of(open(dir.path(), ROOMY), "a hole");
+        let error = error_of(open(dir.path(), LARGE), "a hole");
         assert!(error.to_string().contains("is damaged at byte"), "{error}");
     }
 }
@@ -299,8 +299,8 @@ fn missing_segment_is_an_error() {
 
 /// A crash can leave zeros at the end of the log, but not where data was synced.
 #[test]
-fn lost_end_of_a_synced_log_is_an_error() {
-    let dir = written(6, ROOMY);
+fn lost_tail_of_a_synced_log_is_an_error() {
+    let dir = written(6, LARGE);
     let file = segments(&dir).remove(0);
     let whole = fs::read(&file).unwrap();
     let sectors = used(&whole).div_ceil(SECTOR);
@@ -308,19 +308,19 @@ fn lost_end_of_a_synced_log_is_an_error() {
         let mut bytes = whole.clone();
         bytes[kept * SECTOR..].fill(0);
         fs::write(&file, &bytes).unwrap();
-        let error = error_of(open(dir.path(), ROOMY), &format!("{kept} of {sectors} sectors"));
+        let error = error_of(open(dir.path(), LARGE), &format!("{kept} of {sectors} sectors"));
         assert!(error.to_string().contains("was synced up to entry 5 (term 1)"), "{error}");
         assert_eq!(fs::read(&file).unwrap(), bytes, "the file was not changed");
     }
     fs::write(&file, whole).unwrap();
-    assert_eq!(read_all_of(&dir, ROOMY).len(), 6);
+    assert_eq!(read_all_of(&dir, LARGE).len(), 6);
 }
 
 #[test]
 fn log_of_another_member_is_refused() {
-    let dir = written(3, ROOMY);
+    let dir = written(3, LARGE);
     let other = Owner { node_id: 2, ..OWNER };
-    let error = error_of(super::open(dir.path(), other, ROOMY), "the log of member 1");
+    let error = error_of(super::open(dir.path(), other, LARGE), "the log of member 1");
     assert!(error.to_string().contains("belongs to member 1 of cluster 1, not to member 2"), "{error}");
 }
 
@@ -386,12 +386,12 @@ fn first_segment_without_an_entry_stays_until_a_purge() {
 
 #[test]
 fn foreign_file_with_the_name_of_the_next_segment_is_an_error_and_is_kept() {
-    let dir = written(1, ROOMY);
+    let dir = written(1, LARGE);
     let (wal, ..) = open_wal(dir.path(), SMALL).unwrap();
     let taken = dir.path().join(format!("{:020}.log", 2));
     fs::write(&taken, "whose?").unwrap();
     let fill = |index| wal.commit(&[Op::Append(vec![large(index)])]);
-    let error = (1..40).find_map(|index| fill(index).err()).expect("no second segment can be made");
+    let error = (1..40).find_map(|index| fill(index).err()).expect("creating segment 2 fails");
     assert_eq!(error.kind(), io::ErrorKind::AlreadyExists, "{error}");
     wal.close().unwrap();
     assert_eq!(fs::read(&taken).unwrap(), b"whose?");
@@ -399,7 +399,7 @@ fn foreign_file_with_the_name_of_the_next_segment_is_an_error_and_is_kept() {
 
 /// Compares the log against an in-memory log. Small segments force frequent rollovers.
 #[test]
-fn random_operations_agree_with_a_log_in_memory() {
+fn random_operations_match_the_in_memory_log() {
     for seed in 0..12 {
         let mut rng = SmallRng::seed_from_u64(seed);
         let (dir, disk) = (tempfile::tempdir().unwrap(), Disk::default());
@@ -450,10 +450,10 @@ fn step(rng: &mut SmallRng, term: &mut u64, logs: &[&dyn RaftLog]) {
 }
 
 #[test]
-fn segment_of_another_log_is_an_error() {
+fn segment_from_another_log_is_an_error() {
     let (dir, other) = (written(20, SMALL), written(23, SMALL));
     fs::copy(&segments(&other)[2], &segments(&dir)[3]).unwrap();
-    let error = error_of(open(dir.path(), SMALL), "a segment twice");
+    let error = error_of(open(dir.path(), SMALL), "a duplicate segment");
     assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
 }
 
@@ -473,13 +473,13 @@ fn damage_in_an_old_segment_is_an_error() {
         assert!(open(dir.path(), SMALL).is_err(), "byte {at}");
     }
     fs::write(&file, &whole[..whole.len() - SECTOR]).unwrap();
-    assert!(open(dir.path(), SMALL).is_err(), "the file ends early");
+    assert!(open(dir.path(), SMALL).is_err(), "the file is truncated");
 }
 
 #[test]
-fn damage_after_opening_is_an_error_of_the_read() {
-    let dir = written(4, ROOMY);
-    let log = open(dir.path(), ROOMY).unwrap();
+fn damage_after_opening_causes_a_read_error() {
+    let dir = written(4, LARGE);
+    let log = open(dir.path(), LARGE).unwrap();
     let file = segments(&dir).remove(0);
     let mut bytes = fs::read(&file).unwrap();
     let at = bytes.windows(4).position(|four| four == b"0002").unwrap();
@@ -490,8 +490,8 @@ fn damage_after_opening_is_an_error_of_the_read() {
 }
 
 #[test]
-fn log_of_a_later_format_is_refused() {
-    let dir = written(1, ROOMY);
+fn log_in_a_newer_format_is_refused() {
+    let dir = written(1, LARGE);
     let file = segments(&dir).remove(0);
     let mut bytes = fs::read(&file).unwrap();
     let mut body = frame::segment_header(&SegmentHeader {
@@ -504,32 +504,32 @@ fn log_of_a_later_format_is_refused() {
     frame::encode(&mut first, 0, 0, &body).unwrap();
     bytes[..first.len()].copy_from_slice(&first);
     fs::write(&file, bytes).unwrap();
-    let error = error_of(open(dir.path(), ROOMY), "another format");
+    let error = error_of(open(dir.path(), LARGE), "another format");
     assert!(error.to_string().contains("format 9"), "{error}");
 }
 
 #[test]
 fn foreign_file_is_an_error() {
-    let dir = written(1, ROOMY);
+    let dir = written(1, LARGE);
     fs::write(dir.path().join("r-00_000_000_000_000_000_000.wal"), "x").unwrap();
-    let error = error_of(open(dir.path(), ROOMY), "a foreign file");
-    assert!(error.to_string().contains("is not a file of this log"), "{error}");
+    let error = error_of(open(dir.path(), LARGE), "a foreign file");
+    assert!(error.to_string().contains("is not part of this log"), "{error}");
 }
 
 #[test]
-fn purge_frees_the_disk() {
+fn purge_frees_disk_space() {
     let dir = written(200, SMALL);
     let log = open(dir.path(), SMALL).unwrap();
     let (before, files) = (log.size(), segments(&dir).len());
     log.purge(record(150).at).unwrap();
     wait(|done| log.sync(done));
-    assert!(segments(&dir).len() < files / 2, "without waiting for a restart");
+    assert!(segments(&dir).len() < files / 2, "segments are removed without a restart");
     log.close().unwrap();
     let log = open(dir.path(), SMALL).unwrap();
     assert!(log.size() < before / 2, "{} of {before}", log.size());
     assert_eq!(read_all(&log)[0], record(151));
     assert_eq!(log.read(150..160, 1).unwrap_err().kind(), io::ErrorKind::NotFound);
-    assert_eq!(log.state().vote, Some(VOTE), "although its segment was removed");
+    assert_eq!(log.state().vote, Some(VOTE), "the vote outlives its segment");
 }
 
 #[test]
@@ -562,9 +562,9 @@ fn large_group_is_read_back() {
 
 #[test]
 fn log_cannot_be_opened_twice() {
-    let dir = written(1, ROOMY);
-    let _log = open(dir.path(), ROOMY).unwrap();
-    assert_eq!(error_of(open(dir.path(), ROOMY), "twice").kind(), io::ErrorKind::WouldBlock);
+    let dir = written(1, LARGE);
+    let _log = open(dir.path(), LARGE).unwrap();
+    assert_eq!(error_of(open(dir.path(), LARGE), "twice").kind(), io::ErrorKind::WouldBlock);
 }
 
 /// Segments are created and removed during the reads.

@@ -91,7 +91,7 @@ impl Store {
 /// Completes compaction and reopens the state. Neither may affect any answer.
 fn compact_and_reopen(mut store: Store) -> Store {
     while store.machine.compactor().step(1 << 20).expect("a step") == Step::More {}
-    store.machine = StateMachine::open(store.machine.engine()).expect("it opens");
+    store.machine = StateMachine::open(store.machine.engine()).expect("the state reopens");
     store
 }
 

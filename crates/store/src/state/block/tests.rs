@@ -72,7 +72,7 @@ proptest! {
 
     /// The checksum is recomputed after the damage, so the decoder itself must cope with it.
     #[test]
-    fn damaged_bodies_decode_or_fail(
+    fn decoding_a_damaged_body_never_panics(
         records in records(), at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<bool>(),
     ) {
         for Block { id, bytes } in pack(&records, 4000) {

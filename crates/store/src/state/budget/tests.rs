@@ -108,7 +108,7 @@ fn compares(target: CompareTarget, times: usize) -> Operation {
 }
 
 #[test]
-fn a_transaction_that_looks_at_all_keys_many_times_is_refused() {
+fn a_transaction_that_repeatedly_scans_all_keys_is_refused() {
     let mut store = Store::with_keys(1000, 0);
     let all = KeyRange::prefix("k/");
     assert_eq!(store.refused(compares(CompareTarget::Version(0), 100)), None);
@@ -144,14 +144,14 @@ fn a_large_delete_is_refused_before_it_enters_the_log() {
 /// No request can use the lease after the first step, on any member, even if the steps are proposed by
 /// different leaders.
 #[test]
-fn a_large_lease_ends_in_steps() {
+fn a_large_lease_is_revoked_in_steps() {
     let mut store = Store::with_keys(2 * KEYS_DELETED_MAX + 1, 7);
     let expire = || {
         let leases = vec![ExpiredLease { lease: 7, granted_at: 0 }];
         Operation::Expire(Expire { leases, term: 1 })
     };
     assert_eq!(store.apply([Operation::Revoke(7)]), Outcome::Revoke(Revoked { deleted: KEYS_DELETED_MAX }));
-    store.machine = StateMachine::open(store.machine.engine()).expect("it opens again");
+    store.machine = StateMachine::open(store.machine.engine()).expect("the state reopens");
     for use_of_lease in [put(0, 7), Operation::Revoke(7)] {
         assert_eq!(store.apply([use_of_lease]), Outcome::Refused(Refusal::LeaseNotFound(7)));
     }
@@ -164,7 +164,7 @@ fn a_large_lease_ends_in_steps() {
 }
 
 #[test]
-fn a_range_at_an_old_revision_pays_for_newer_and_deleted_keys() {
+fn a_range_at_an_old_revision_is_charged_for_newer_and_deleted_keys() {
     let mut store = Store::with_keys(1000, 0);
     assert_eq!(store.refused(etcd_counts(2, 100)), None);
     assert_eq!(store.refused(etcd_counts(2, 101)), Some(KEYS_VISITED_MAX));
@@ -180,7 +180,7 @@ fn a_range_at_an_old_revision_pays_for_newer_and_deleted_keys() {
 }
 
 #[test]
-fn a_transaction_pays_for_passing_over_its_own_deletes() {
+fn a_transaction_is_charged_for_skipping_its_own_tombstones() {
     let mut store = Store::with_keys(1000, 0);
     let all = EtcdOp::Delete(Delete { keys: KeyRange::prefix("k/"), prev_kv: false });
     assert_eq!(store.refused(etcd_repeated(all.clone(), 102)), Some(KEYS_VISITED_MAX));

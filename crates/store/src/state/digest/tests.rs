@@ -43,7 +43,7 @@ fn filled() -> (Arc<MemoryEngine>, StateMachine) {
 }
 
 #[test]
-fn a_state_that_lost_a_block_in_its_middle_does_not_open() {
+fn a_state_with_a_missing_block_fails_to_open() {
     let (engine, _machine) = filled();
     assert_eq!(blocks(&*engine).len(), 9);
     for block in 0..9 {

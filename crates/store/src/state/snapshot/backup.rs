@@ -62,7 +62,7 @@ pub fn read_head(source: &mut impl Read) -> Result<ClusterId, SnapshotError> {
     let (mut fields, mut checksum) = ([0; FIELDS_BYTES], [0; 4]);
     let read = source.read_exact(&mut fields).and_then(|()| source.read_exact(&mut checksum));
     read.map_err(|error| match error.kind() {
-        ErrorKind::UnexpectedEof => damaged("the file is too short for a backup"),
+        ErrorKind::UnexpectedEof => damaged("the file is too short to be a backup"),
         _ => error.into(),
     })?;
     let (magic, rest) = fields.split_at(MAGIC.len());
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backup_says_what_it_contains() {
+    fn inspect_summarizes_a_backup() {
         let backup = backup_of(&filled());
         let expected = BackupSummary {
             cluster_id: 42,
@@ -200,14 +200,14 @@ mod tests {
     }
 
     #[test]
-    fn damage_at_any_byte_is_noticed() {
+    fn damage_at_any_byte_is_detected() {
         let backup = backup_of(&filled());
         for at in 0..backup.len() {
-            assert!(inspect(&backup[..at]).is_err(), "cut off after {at} bytes");
+            assert!(inspect(&backup[..at]).is_err(), "truncated to {at} bytes");
             for bit in 0..8 {
                 let mut damaged = backup.clone();
                 damaged[at] ^= 1 << bit;
-                assert!(inspect(&damaged[..]).is_err(), "bit {bit} of byte {at} was changed");
+                assert!(inspect(&damaged[..]).is_err(), "bit {bit} of byte {at} was flipped");
             }
         }
         assert!(inspect(&[&backup[..], b"x"].concat()[..]).is_err(), "a byte was added");
@@ -235,7 +235,7 @@ mod tests {
 
     /// Otherwise a lock that was held at the restored revision would never be released.
     #[test]
-    fn a_lease_that_has_ended_since_is_granted_again_for_its_keys() {
+    fn a_lease_revoked_after_the_restored_revision_is_granted_again() {
         let mut old = filled();
         apply(&mut old, lease(8, false));
         apply(&mut old, Operation::Revoke(7));

@@ -78,10 +78,10 @@ pub enum SnapshotError {
         what: String,
     },
     /// The snapshot was written by an incompatible version.
-    #[error("snapshot has format {format}, this version reads {FORMAT}")]
+    #[error("snapshot has format {format}; this version reads {FORMAT}")]
     UnknownFormat { format: u32 },
     /// A snapshot can only be loaded into an empty engine.
-    #[error("the engine to load into is not empty")]
+    #[error("the target engine is not empty")]
     NotEmpty,
     /// The state that the snapshot was taken from or loaded into is corrupt.
     #[error(transparent)]

@@ -39,10 +39,10 @@ fn keys_and_values() {
     assert_eq!(check_put("k", 1536 << 10), "ok");
     assert_eq!(check_put("", 0), "key is empty");
     assert_eq!(check_put(vec![1; 8192], 0), "ok");
-    assert_eq!(check_put(vec![1; 8193], 0), "the key has 8193 bytes; limits.key_bytes_max is 8192");
+    assert_eq!(check_put(vec![1; 8193], 0), "the key is 8193 bytes; limits.key_bytes_max is 8192");
     assert_eq!(
         check_put("k", (1536 << 10) + 1),
-        "the value has 1572865 bytes; limits.value_bytes_max is 1572864"
+        "the value is 1572865 bytes; limits.value_bytes_max is 1572864"
     );
     assert_eq!(check(Operation::Compact(0)), "revision 0 cannot be compacted: the first revision is 1");
     assert_eq!(check(Operation::Compact(1)), "ok");
@@ -51,8 +51,8 @@ fn keys_and_values() {
 
 #[test]
 fn ranges() {
-    let empty = "range is empty: its end is not above its start";
-    let too_long = "the key has 8194 bytes; limits.key_bytes_max is 8192";
+    let empty = "range is empty: its end must sort after its start";
+    let too_long = "the key is 8194 bytes; limits.key_bytes_max is 8192";
     assert_eq!(check_delete(KeyRange::all()), "ok");
     assert_eq!(check_delete(KeyRange::key("")), "key is empty");
     assert_eq!(check_delete(KeyRange::interval("b", Some("a".into()))), empty);
@@ -66,7 +66,7 @@ fn ranges() {
 }
 
 #[test]
-fn one_key_changes_once_in_a_branch() {
+fn a_key_may_change_only_once_per_branch() {
     let twice = "key \"a\" is put twice in one branch of a transaction";
     let both = "key \"a\" is both put and deleted in one branch of a transaction";
     let nested = |op| Op::Txn(txn(vec![op], vec![]));
@@ -92,7 +92,7 @@ fn errors_truncate_long_keys() {
 }
 
 #[test]
-fn operations_are_counted_through_nesting() {
+fn nested_operations_count_towards_the_limit() {
     let gets = |count| vec![get("a", 0); count];
     let too_many = "the transaction has 129 operations; limits.txn_ops_max is 128";
     assert_eq!(check_txn(txn(gets(128), vec![])), "ok");
@@ -116,7 +116,7 @@ fn depth_is_bounded() {
 
 #[test]
 fn nested_operations_are_validated() {
-    let inside = "a range inside a transaction reads at the transaction's own revision: leave revision 0";
+    let inside = "a range inside a transaction cannot specify a revision: set revision to 0";
     assert_eq!(check_txn(txn(vec![get("a", 0)], vec![])), "ok");
     assert_eq!(check_txn(txn(vec![], vec![Op::Txn(txn(vec![get("a", 5)], vec![]))])), inside);
     assert_eq!(check_txn(txn(vec![], vec![put("")])), "key is empty");
@@ -127,5 +127,5 @@ fn nested_operations_are_validated() {
         target: CompareTarget::Value(vec![0; (1536 << 10) + 1].into()),
     };
     let txn = Txn { compares: vec![compare], ..Txn::default() };
-    assert_eq!(check_txn(txn), "the value has 1572865 bytes; limits.value_bytes_max is 1572864");
+    assert_eq!(check_txn(txn), "the value is 1572865 bytes; limits.value_bytes_max is 1572864");
 }

@@ -112,7 +112,7 @@ fn full_buffer_blocks_writes_but_not_reads() {
             thread::park_timeout(Duration::from_millis(1));
         }
         thread::park_timeout(Duration::from_millis(50));
-        assert!(written.load(Ordering::SeqCst) < 9, "the buffer takes 8 MiB");
+        assert!(written.load(Ordering::SeqCst) < 9, "the buffer holds at most 8 MiB");
         assert_eq!(buffer.floor(&[6, 0]).expect("a read").expect("a pair").0, vec![6]);
         assert!(engine.map.get(&[6]).expect("a read").is_none());
         engine.held.store(false, Ordering::SeqCst);
@@ -197,7 +197,7 @@ proptest! {
     }
 
     #[test]
-    fn buffer_reads_like_a_map(steps in steps()) {
+    fn buffer_behaves_like_a_map(steps in steps()) {
         let (model, (engine, buffer)) = (MemoryEngine::default(), buffered());
         for step in steps {
             match step {

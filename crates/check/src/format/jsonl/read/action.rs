@@ -81,7 +81,7 @@ impl Fields<'_, '_> {
         };
         let pairs: Vec<_> = pairs.into_iter().map(|pair| pair_of(pair, self.texts)).collect();
         if pairs.windows(2).any(|pair| pair[0].0 > pair[1].0) {
-            return Err(FieldError::new("pairs", "expected pairs in order of key"));
+            return Err(FieldError::new("pairs", "expected pairs sorted by key"));
         }
         Ok(Action::Range { prefix, found: Some(pairs) })
     }
@@ -203,14 +203,14 @@ fn check_result(step: Step, done: Option<bool>) -> Result<Step, FieldError> {
             Err(FieldError::new("steps", format!("expected \"{name}\" in a step that was applied")))
         }
         (false, true) => {
-            Err(FieldError::new("steps", format!("expected no \"{name}\" in a step that was not applied")))
+            Err(FieldError::new("steps", format!("\"{name}\" is only allowed if the step was applied")))
         }
         _ => Ok(step),
     }
 }
 
 fn unexpected(name: &'static str, f: Function) -> FieldError {
-    FieldError::new(name, format!("field \"{name}\" does not belong to a row with \"f\": \"{}\"", f.name()))
+    FieldError::new(name, format!("field \"{name}\" is not allowed in a row with \"f\": \"{}\"", f.name()))
 }
 
 fn refuse_other_fields(row: &OperationRow, f: Function) -> Result<(), FieldError> {
@@ -252,6 +252,6 @@ fn refuse_result(action: &Action, f: Function) -> Result<(), FieldError> {
         Action::KeepAlive { ttl: Some(_), .. } => "ttl",
         _ => return Ok(()),
     };
-    let what = format!("expected no result \"{field}\" in a {} that is not ok", f.name());
+    let what = format!("\"{field}\" is only allowed if the outcome of the {} is \"ok\"", f.name());
     Err(FieldError::new(field, what))
 }

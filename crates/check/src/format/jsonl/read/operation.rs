@@ -40,7 +40,7 @@ fn outcome(row: &OperationRow, texts: &mut Interner) -> Result<Outcome, FieldErr
     match (required(row.outcome, "outcome")?, error) {
         (Name(End::Ok), None) => Ok(Outcome::Ok),
         (Name(End::Ok), Some(_)) => {
-            Err(FieldError::new("error", "expected no \"error\" in an operation that is ok"))
+            Err(FieldError::new("error", "\"error\" is not allowed if the outcome is \"ok\""))
         }
         (Name(End::Fail), error) => Ok(Outcome::Fail(error.unwrap_or_default())),
         (Name(End::Info), error) => Ok(Outcome::Unknown(error.unwrap_or_default())),
@@ -64,7 +64,7 @@ fn level(row: &mut OperationRow) -> Result<Option<Level>, FieldError> {
                 return Err(FieldError::new("level", "the level \"bounded\" requires \"max_age_ms\""));
             };
             let max_age = Duration::try_from_secs_f64(ms / 1e3);
-            let error = || FieldError::new("max_age_ms", "expected a number of milliseconds, 0 or more");
+            let error = || FieldError::new("max_age_ms", "expected a non-negative number of milliseconds");
             Some(Level::Bounded { max_age: max_age.map_err(|_| error())? })
         }
         Some(Level::Session { .. }) => Some(Level::Session { min_revision: revision.unwrap_or(0) }),

@@ -1,6 +1,6 @@
 use super::*;
 
-const PATIENCE: Duration = Duration::from_millis(200);
+const READ_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns a network, and the two ends of a connection from member 1 to member 2.
 async fn connect() -> (Network, TcpStream, TcpStream) {
@@ -21,9 +21,9 @@ async fn a_cut_stops_bytes_in_one_direction_until_it_ends() {
 
     let cut = network.inject([(1, 2)], LinkFault::Cut);
     near.write_all(b"a").await.expect("a write");
-    tokio::time::timeout(PATIENCE, far.read_exact(&mut byte)).await.expect_err("requests are cut");
+    tokio::time::timeout(READ_TIMEOUT, far.read_exact(&mut byte)).await.expect_err("requests are cut");
     far.write_all(b"b").await.expect("a write");
-    near.read_exact(&mut byte).await.expect("answers still pass");
+    near.read_exact(&mut byte).await.expect("responses still get through");
     assert!(network.traffic(&[(1, 2)]).held > 0, "the cut is counted");
 
     network.end(cut);
@@ -34,20 +34,20 @@ async fn a_cut_stops_bytes_in_one_direction_until_it_ends() {
 }
 
 #[tokio::test]
-async fn the_end_of_one_fault_does_not_heal_another() {
+async fn ending_one_fault_does_not_heal_another() {
     let (network, mut near, mut far) = connect().await;
     let first = network.inject([(1, 2)], LinkFault::Cut);
     network.inject(Network::between(&[1], &[2]), LinkFault::Cut);
     network.end(first);
     near.write_all(b"a").await.expect("a write");
     let mut byte = [0];
-    tokio::time::timeout(PATIENCE, far.read_exact(&mut byte)).await.expect_err("the link is still cut");
+    tokio::time::timeout(READ_TIMEOUT, far.read_exact(&mut byte)).await.expect_err("the link is still cut");
     network.heal();
     far.read_exact(&mut byte).await.expect("the held byte arrives");
 }
 
 #[tokio::test]
-async fn a_delay_adds_latency_without_limiting_the_throughput() {
+async fn a_delay_adds_latency_without_limiting_throughput() {
     let (network, mut near, mut far) = connect().await;
     let (delay, chunks) = (Duration::from_millis(100), 50);
     network.inject([(1, 2)], LinkFault::Delay(delay));
@@ -62,7 +62,7 @@ async fn a_delay_adds_latency_without_limiting_the_throughput() {
     let (_, read) = tokio::join!(sending, far.read_exact(&mut bytes));
     read.expect("all bytes arrive");
     let took = start.elapsed();
-    assert!(took >= delay, "the bytes are late: {took:?}");
+    assert!(took >= delay, "the bytes are delayed: {took:?}");
     assert!(took < delay * (chunks as u32) / 2, "the delays overlap: {took:?}");
 }
 
@@ -71,10 +71,10 @@ async fn a_reset_and_a_lossy_link_close_the_connection() {
     let mut byte = [0];
     let (network, mut near, _far) = connect().await;
     network.reset([(1, 2)]);
-    assert!(!matches!(near.read(&mut byte).await, Ok(1..)), "the reset closes it");
+    assert!(!matches!(near.read(&mut byte).await, Ok(1..)), "a reset closes the connection");
     let (network, mut near, mut far) = connect().await;
     network.inject([(1, 2)], LinkFault::Lossy(1.0));
     near.write_all(b"a").await.expect("a write");
-    assert!(!matches!(far.read(&mut byte).await, Ok(1..)), "the loss closes it");
+    assert!(!matches!(far.read(&mut byte).await, Ok(1..)), "a lost chunk closes the connection");
     assert_eq!(network.traffic(&[(1, 2)]).closed, 1);
 }
