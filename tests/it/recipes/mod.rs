@@ -7,4 +7,5 @@ mod faulty;
 mod fixture;
 mod guards;
 mod locks;
+mod long_queues;
 mod wrong_use;

@@ -1,7 +1,10 @@
 //! Elections. An election is an exclusive lock: its holder leads, and the holder's key carries a
 //! value that describes the leader.
 
-use std::{collections::BTreeMap, pin::Pin};
+use std::{
+    hash::{DefaultHasher, Hasher},
+    pin::Pin,
+};
 
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
@@ -12,8 +15,7 @@ use quorate_types::{
 
 use super::{
     backoff::{Backoff, retry},
-    lock,
-    queue::{self, Entry, Query},
+    lock, queue,
 };
 use crate::api::{Api, WatchStream};
 
@@ -76,17 +78,16 @@ pub async fn proclaim<A: Api>(
 /// `Invalid` for an empty name; any error from a linearizable read.
 pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<ElectionLeader, Error> {
     lock::check_name(name)?;
-    let query = Query { values: true, entries_max: Some(1), ..Query::new(name) };
-    let queue = queue::read(api, &query, options).await?;
-    let leader = queue.entries.into_iter().next().map(|entry| entry.kv);
-    Ok(ElectionLeader { header: queue.header, leader })
+    let (header, leader) = queue::first(api, name, 0, options).await?;
+    Ok(ElectionLeader { header, leader })
 }
 
 /// Streams the current leader, then every change of the leader or its value, in order and without
 /// gaps. Changes within one revision are combined. If `after` is not 0, the stream starts with the
 /// first change after that revision instead.
 ///
-/// Keeps the values of all candidates in memory. Resumes a watch that breaks.
+/// Keeps no values in memory: when a leader leaves, the stream reads its successor at that revision.
+/// Resumes a watch that breaks.
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -100,7 +101,7 @@ pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Resu
 ///
 /// # Errors
 /// `Invalid` for an empty name. `Compacted` and `FutureRevision` refer to `after` and may also end the
-/// stream: call again with `after` = 0.
+/// stream, as does the compaction of a change that is not reported yet: call again with `after` = 0.
 pub async fn observe<A: Api>(
     api: &A,
     name: &Bytes,
@@ -108,14 +109,11 @@ pub async fn observe<A: Api>(
     options: CallOptions,
 ) -> Result<LeaderStream, Error> {
     lock::check_name(name)?;
-    let query = Query { values: true, revision: after, ..Query::new(name) };
-    let queue = queue::read(api, &query, options).await?;
-    let seen = if after == 0 { queue.header.revision } else { after };
-    let candidates = queue.entries.into_iter().map(|entry| (entry.kv.key.clone(), entry.kv)).collect();
+    let (header, leader) = queue::first(api, name, after, options).await?;
+    let seen = if after == 0 { header.revision } else { after };
     let (api, name, backoff) = (api.clone(), name.clone(), Backoff::default());
-    let mut observer = Observer { api, name, seen, candidates, reported: None, backoff };
-    observer.reported = observer.leader();
-    let first = ElectionLeader { header: queue.header, leader: observer.reported.clone() };
+    let observer = Observer { api, name, seen, leader: leader.as_ref().map(Fingerprint::of), backoff };
+    let first = ElectionLeader { header, leader };
     let first = stream::iter((after == 0).then_some(Ok(first)));
     let changes = stream::try_unfold((observer, None), |(mut observer, mut updates)| async {
         let change = observer.next(&mut updates).await?;
@@ -124,15 +122,33 @@ pub async fn observe<A: Api>(
     Ok(first.chain(changes).boxed())
 }
 
+/// Identifies a leader and its value without keeping the value, because a member runs many observers.
+#[derive(PartialEq, Eq)]
+struct Fingerprint {
+    key: Bytes,
+    token: Revision,
+    /// The hash need not be cryptographic: a crafted collision hides only the writer's own change.
+    value_hash: u64,
+}
+
+impl Fingerprint {
+    fn of(leader: &KeyValue) -> Fingerprint {
+        let mut hasher = DefaultHasher::new();
+        hasher.write(&leader.value);
+        // A slice would keep the whole answer in memory.
+        let key = Bytes::copy_from_slice(&leader.key);
+        Fingerprint { key, token: leader.create_revision, value_hash: hasher.finish() }
+    }
+}
+
 /// Follows the queue of an election.
 struct Observer<A: Api> {
     api: A,
     name: Bytes,
-    /// The last revision that `candidates` includes.
+    /// The last revision that the observer has applied.
     seen: Revision,
-    candidates: BTreeMap<Bytes, KeyValue>,
-    /// The leader most recently yielded by the stream.
-    reported: Option<KeyValue>,
+    /// The leader at the revision `seen`.
+    leader: Option<Fingerprint>,
     /// Used when the watch fails.
     backoff: Backoff,
 }
@@ -148,7 +164,7 @@ impl<A: Api> Observer<A> {
             let error = match stream.next().await {
                 Some(Ok(update)) => {
                     self.backoff = Backoff::default();
-                    match self.apply(update) {
+                    match self.apply(update).await? {
                         Some(change) => return Ok(change),
                         None => continue,
                     }
@@ -166,30 +182,33 @@ impl<A: Api> Observer<A> {
     }
 
     /// Applies an update. Returns the leader if it changed.
-    fn apply(&mut self, update: WatchUpdate) -> Option<ElectionLeader> {
-        let (header, events) = match update {
-            WatchUpdate::Created(_) => return None,
+    async fn apply(&mut self, update: WatchUpdate) -> Result<Option<ElectionLeader>, Error> {
+        let (header, mut events) = match update {
+            WatchUpdate::Created(_) => return Ok(None),
             WatchUpdate::Progress(header) => (header, Vec::new()),
             WatchUpdate::Events { header, events } => (header, events),
         };
         self.seen = self.seen.max(header.revision);
-        for event in events {
-            if event.deleted {
-                self.candidates.remove(&event.kv.key);
-            } else if let Some(entry) = Entry::decode(&self.name, event.kv) {
-                self.candidates.insert(entry.kv.key.clone(), entry.kv);
-            }
+        events.retain(|event| self.can_lead(&event.kv.key));
+        if events.is_empty() {
+            return Ok(None);
         }
-        let leader = self.leader();
-        let identity = |kv: &KeyValue| (kv.key.clone(), kv.create_revision, kv.value.clone());
-        if leader.as_ref().map(identity) == self.reported.as_ref().map(identity) {
-            return None;
-        }
-        self.reported = leader.clone();
-        Some(ElectionLeader { header, leader })
+        let leader = if events.len() == 1 && !events[0].deleted {
+            events.pop().map(|event| event.kv)
+        } else {
+            drop(events);
+            let read = || queue::first(&self.api, &self.name, header.revision, CallOptions::default());
+            retry(&self.api, read).await?.1
+        };
+        let previous = std::mem::replace(&mut self.leader, leader.as_ref().map(Fingerprint::of));
+        Ok((self.leader != previous).then_some(ElectionLeader { header, leader }))
     }
 
-    fn leader(&self) -> Option<KeyValue> {
-        self.candidates.values().min_by_key(|kv| (kv.create_revision, kv.key.clone())).cloned()
+    /// Returns whether the key is the leader's or, if the queue is empty, any candidate's.
+    fn can_lead(&self, key: &Bytes) -> bool {
+        match &self.leader {
+            Some(leader) => leader.key == *key,
+            None => LockKey::decode(key).is_some_and(|key| key.name == self.name),
+        }
     }
 }

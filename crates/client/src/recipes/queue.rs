@@ -15,8 +15,8 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    CallOptions, Error, Header, KeyValue, LeaseId, Level, LockEntry, LockKey, LockMode, Range, Revision,
-    SortBy,
+    CallOptions, Error, Header, KeyRange, KeyValue, LeaseId, Level, LockEntry, LockKey, LockMode, Range,
+    Revision, SortBy,
 };
 
 use crate::api::KvApi;
@@ -127,6 +127,38 @@ async fn read_once<A: KvApi>(api: &A, query: &Query, options: &CallOptions) -> R
         }
         range.revision = if query.revision == 0 { queue.header.revision } else { query.revision };
         answer = api.range_with(range.clone(), Level::Linearizable.into(), options.clone()).await?;
+    }
+}
+
+/// Reads the first entry of a queue at `revision` (0 for the newest), without the values of the others.
+///
+/// # Errors
+/// The same as for a linearizable read.
+pub(super) async fn first<A: KvApi>(
+    api: &A,
+    name: &Bytes,
+    revision: Revision,
+    options: CallOptions,
+) -> Result<(Header, Option<KeyValue>), Error> {
+    let oldest = |keys: KeyRange, revision: Revision| {
+        let range = Range { revision, sort_by: SortBy::CreateRevision, limit: 1, ..Range::new(keys) };
+        api.range_with(range, Level::Linearizable.into(), options.clone())
+    };
+    let mut answer = oldest(LockKey::queue(name), revision).await?;
+    let entry = answer.result.kvs.pop().and_then(|kv| Entry::decode(name, kv));
+    if entry.is_some() || !answer.result.more {
+        return Ok((answer.header, entry.map(|entry| entry.kv)));
+    }
+    // The oldest key is not an entry. Search the keys, then read one value.
+    let query = Query { revision, entries_max: Some(1), ..Query::new(name) };
+    loop {
+        let Queue { header, entries, .. } = read(api, &query, options.clone()).await?;
+        let Some(entry) = entries.into_iter().next() else { return Ok((header, None)) };
+        let read_at = if revision == 0 { header.revision } else { revision };
+        match oldest(KeyRange::key(entry.kv.key), read_at).await {
+            Err(Error::Compacted { .. }) if revision == 0 => {}
+            answer => return Ok((header, answer?.result.kvs.pop())),
+        }
     }
 }
 

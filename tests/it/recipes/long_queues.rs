@@ -1,0 +1,48 @@
+//! Calls that must not read the whole queue.
+
+use bytes::Bytes;
+use futures::StreamExt;
+use quorate_client::{api::KvApi, recipes::election};
+use quorate_types::{CallOptions, Delete, KeyRange, LockKey, LockMode, Put};
+
+use super::{faulty::Faulty, fixture::Nodes};
+use crate::support::SOON;
+
+fn key_of(session: u64) -> Bytes {
+    LockKey { name: "long".into(), session, mode: LockMode::Exclusive }.encode()
+}
+
+/// Creates the keys in order. The value of each is the key itself.
+async fn create(store: &Faulty, keys: impl IntoIterator<Item = Bytes>) {
+    for key in keys {
+        let put = Put { key: key.clone(), value: key, lease: 0, prev_kv: false };
+        store.put_with(put, CallOptions::default()).await.expect("written");
+    }
+}
+
+#[tokio::test]
+async fn an_observer_reads_only_the_leaders_and_skips_none() {
+    let nodes = Nodes::three().await;
+    let store = Faulty::new(nodes.node(0));
+    create(&store, (1..=10).map(key_of)).await;
+    let mut leaders =
+        election::observe(&store, &"long".into(), 0, CallOptions::default()).await.expect("observed");
+    for session in [2, 1, 3] {
+        let delete = Delete { keys: KeyRange::key(key_of(session)), prev_kv: false };
+        store.delete_with(delete, CallOptions::default()).await.expect("deleted");
+    }
+    for session in [1, 3, 4] {
+        let change = tokio::time::timeout(SOON, leaders.next()).await.expect("in time").expect("a change");
+        assert_eq!(change.expect("no error").leader.expect("a leader").value, key_of(session));
+    }
+    assert_eq!(store.keys_read(), 3);
+}
+
+#[tokio::test]
+async fn an_older_foreign_key_does_not_hide_the_leader() {
+    let nodes = Nodes::three().await;
+    let store = Faulty::new(nodes.node(0));
+    create(&store, [Bytes::from("long/config"), key_of(2), key_of(1)]).await;
+    let found = election::leader(&store, &"long".into(), CallOptions::default()).await.expect("an answer");
+    assert_eq!(found.leader.expect("a leader").value, key_of(2));
+}
