@@ -2,10 +2,16 @@
 
 use bytes::Bytes;
 use futures::StreamExt;
-use quorate_client::{api::KvApi, recipes::election};
+use quorate_client::{
+    api::KvApi,
+    recipes::{election, lock},
+};
 use quorate_types::{CallOptions, Delete, KeyRange, LockKey, LockMode, Put};
 
-use super::{faulty::Faulty, fixture::Nodes};
+use super::{
+    faulty::Faulty,
+    fixture::{LONG, Nodes, acquire_of},
+};
 use crate::support::SOON;
 
 fn key_of(session: u64) -> Bytes {
@@ -45,4 +51,22 @@ async fn an_older_foreign_key_does_not_hide_the_leader() {
     create(&store, [Bytes::from("long/config"), key_of(2), key_of(1)]).await;
     let found = election::leader(&store, &"long".into(), CallOptions::default()).await.expect("an answer");
     assert_eq!(found.leader.expect("a leader").value, key_of(2));
+}
+
+#[tokio::test]
+async fn try_acquire_reads_part_of_a_long_queue_and_recognizes_the_holder() {
+    let nodes = Nodes::three().await;
+    let store = Faulty::new(nodes.node(0));
+    let (holder, other) = (nodes.lease(LONG).await, nodes.lease(LONG).await);
+    let token_of = async |session: u64| {
+        let request = acquire_of("long", session, LockMode::Exclusive);
+        let (_, held) = lock::try_acquire(&store, request, CallOptions::default()).await.expect("an answer");
+        held.map(|held| held.fencing_token)
+    };
+    let token = token_of(holder).await.expect("the lock is free");
+    create(&store, (1000..1070).map(key_of)).await;
+    let before = store.keys_read();
+    assert_eq!(token_of(other).await, None);
+    assert_eq!(store.keys_read() - before, 64);
+    assert_eq!(token_of(holder).await, Some(token));
 }

@@ -117,19 +117,19 @@ pub async fn try_acquire<A: Api>(
     options: CallOptions,
 ) -> Result<(Header, Option<Held>), Error> {
     check(&acquire, api.lock_permits_max())?;
-    let queue = match queue::read(api, &Query::new(&acquire.name), options.clone()).await {
+    let queue = match read_ahead(api, &acquire, &options).await {
         // Report the length of the entry's key, which is the longest key that the lock uses.
         Err(error @ Error::TooLarge { .. }) => {
             return Err(own_entry(api, &acquire, options).await.err().unwrap_or(error));
         }
         queue => queue?,
     };
-    let entries = &queue.entries;
-    let own = entries.iter().position(|entry| entry.session == acquire.session).unwrap_or(entries.len());
-    if queue::blocker(acquire.mode, &entries[..own]).is_some() {
-        entries.get(own).map_or(Ok(()), |entry| check_mode(entry, &acquire))?;
+    if is_blocked(&queue, &acquire) {
+        let own = queue.entries.iter().find(|entry| entry.session == acquire.session);
+        own.map_or(Ok(()), |entry| check_mode(entry, &acquire))?;
         return Ok((queue.header, None));
     }
+    drop(queue);
     let mut waiter = Waiter::enqueue(api, acquire, options).await?;
     let Standing { header, blocker, .. } = waiter.standing().await?;
     if blocker.is_none() {
@@ -137,6 +137,30 @@ pub async fn try_acquire<A: Api>(
     }
     waiter.give_up().await;
     Ok((header, None))
+}
+
+/// Reads the entries just ahead of the session's entry, or the newest ones if it has no entry. If none of
+/// them blocks the session, reads all entries ahead.
+async fn read_ahead<A: Api>(api: &A, acquire: &Acquire, options: &CallOptions) -> Result<Queue, Error> {
+    let mut query = Query { newest: Some(NEWEST_ENTRIES), ..Query::new(&acquire.name) };
+    let mut queue = queue::read(api, &query, options.clone()).await?;
+    if queue.skipped > 0
+        && let (_, Some(own)) = own_entry(api, acquire, options.clone()).await?
+    {
+        query.created_until = own.kv.create_revision;
+        queue = queue::read(api, &query, options.clone()).await?;
+    }
+    if queue.skipped == 0 || is_blocked(&queue, acquire) {
+        return Ok(queue);
+    }
+    query.newest = None;
+    queue::read(api, &query, options.clone()).await
+}
+
+/// Returns whether the session's entry, or a new one if it has none, must wait.
+fn is_blocked(queue: &Queue, acquire: &Acquire) -> bool {
+    let ahead = queue.entries.iter().take_while(|entry| entry.session != acquire.session).count();
+    queue::blocker(acquire.mode, &queue.entries[..ahead]).is_some()
 }
 
 /// Releases a lock, or leaves its queue, if the session still has this exact entry.
