@@ -2,22 +2,27 @@
 //! cannot exhaust memory.
 
 use std::sync::{
-    Arc,
+    Arc, Weak,
     atomic::{AtomicUsize, Ordering},
 };
 
-use super::{HISTORY_BYTES, WATCHES_BYTES_MAX};
+use parking_lot::Mutex;
+
+use super::{HISTORY_BYTES, WATCHES_BYTES_MAX, overdraft::Overdraft};
 
 /// The bytes held by all watches of a member.
 #[derive(Default)]
 pub struct Budget {
+    /// The sum of all charges. It excludes the overdraft.
     bytes: AtomicUsize,
+    /// No other lock is taken while this one is held.
+    overdraft: Mutex<Overdraft>,
 }
 
 impl Budget {
     /// Returns whether another `bytes` bytes fit in the budget.
     pub fn has_room(&self, bytes: usize) -> bool {
-        self.held() + bytes <= WATCHES_BYTES_MAX
+        self.bytes.load(Ordering::Relaxed) + bytes <= WATCHES_BYTES_MAX
     }
 
     /// Returns how many bytes a watch may collect in one catch-up step. If the budget is exhausted,
@@ -33,9 +38,48 @@ impl Budget {
         Charge { budget: self.clone(), bytes }
     }
 
-    /// Returns the number of bytes held.
+    /// Holds `events` of size `bytes`: within the budget if they fit, and otherwise in the overdraft.
+    pub fn hold<T: Send + Sync + 'static>(self: &Arc<Self>, events: Arc<[T]>, bytes: usize) -> Held<T> {
+        if self.has_room(bytes) {
+            return Held::Charged { events, _charge: self.charge(bytes) };
+        }
+        // A weak reference to the slice itself would keep its allocation.
+        let events = Arc::new(events);
+        let weak = Arc::downgrade(&events);
+        let id = self.overdraft.lock().push(Box::new(events), bytes);
+        Held::Overdrawn { events: weak, budget: self.clone(), id }
+    }
+
+    /// Returns the number of bytes held, the overdraft included.
     pub fn held(&self) -> usize {
-        self.bytes.load(Ordering::Relaxed)
+        self.bytes.load(Ordering::Relaxed) + self.overdraft.lock().bytes()
+    }
+}
+
+/// Events that wait for a reader. Dropping this releases them.
+pub enum Held<T> {
+    /// The events fit in the budget.
+    Charged { events: Arc<[T]>, _charge: Charge },
+    /// The [`Overdraft`] owns the events, and may discard them at any time.
+    Overdrawn { events: Weak<Arc<[T]>>, budget: Arc<Budget>, id: u64 },
+}
+
+impl<T> Held<T> {
+    /// Returns the events, or `None` if they were discarded. The caller must not keep them across an
+    /// `await`, because an unread watch can stay there forever.
+    pub fn get(&self) -> Option<Arc<[T]>> {
+        match self {
+            Held::Charged { events, .. } => Some(events.clone()),
+            Held::Overdrawn { events, .. } => events.upgrade().map(Arc::unwrap_or_clone),
+        }
+    }
+}
+
+impl<T> Drop for Held<T> {
+    fn drop(&mut self) {
+        if let Held::Overdrawn { budget, id, .. } = self {
+            budget.overdraft.lock().remove(*id);
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! The watch hub receives every commit and delivers its events to the subscriptions.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::BTreeMap,
     fmt,
     future::Future,
     sync::{
@@ -22,11 +22,10 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    FAN_OUT_STEPS_MAX, HISTORY_BYTES, HISTORY_READS_MAX, LONG_KEYS_BYTES_MAX, PROGRESS_INTERVAL_MIN,
-    RETRY_AFTER, RING_COMMITS, SHORT_KEYS_BYTES,
+    FAN_OUT_STEPS_MAX, HISTORY_BYTES, HISTORY_READS_MAX, LONG_KEYS_BYTES_MAX, PREV_KV_READS_MAX,
+    PROGRESS_INTERVAL_MIN, RETRY_AFTER, RING_COMMITS, SHORT_KEYS_BYTES,
     budget::Budget,
     index::Index,
-    overdraft::{Overdraft, Slot},
     ring::{Commit, Recent, Ring},
     subscription::{Found, Group, Subscription, SyncState, copy_event},
     watcher::Watcher,
@@ -58,9 +57,10 @@ pub struct Shared {
     key_permits: Arc<Semaphore>,
     next_id: AtomicU64,
     pub budget: Arc<Budget>,
-    overdraft: Arc<Mutex<Overdraft>>,
     /// Limits the number of concurrent history reads.
     history_permits: Arc<Semaphore>,
+    /// Limits the number of concurrent reads of previous pairs.
+    pub prev_kv_permits: Arc<Semaphore>,
 }
 
 /// The synced subscriptions. The lock around this struct serializes adding subscriptions with dispatching.
@@ -87,8 +87,8 @@ impl Hub {
             key_permits: Arc::new(Semaphore::new(LONG_KEYS_BYTES_MAX)),
             next_id: AtomicU64::new(1),
             budget: Arc::default(),
-            overdraft: Arc::default(),
             history_permits: Arc::new(Semaphore::new(HISTORY_READS_MAX)),
+            prev_kv_permits: Arc::new(Semaphore::new(PREV_KV_READS_MAX)),
         };
         Hub { shared: Arc::new(shared) }
     }
@@ -184,6 +184,11 @@ impl Hub {
         self.shared.subscription(watch.clone(), 1)
     }
 
+    #[cfg(test)]
+    pub(super) fn budget(&self) -> &Arc<Budget> {
+        &self.shared.budget
+    }
+
     /// The number of open watches.
     pub fn count(&self) -> usize {
         self.shared.watches_max.min(Semaphore::MAX_PERMITS) - self.shared.watch_permits.available_permits()
@@ -236,36 +241,15 @@ impl Shared {
     }
 
     /// Reads a chunk of history for a watch that is catching up, as soon as a permit is free.
-    ///
-    /// This runs in a separate task, because a watch is polled only while its reader consumes
-    /// events: a permit held by an unread watch would never be released. If the [`Overdraft`] has
-    /// discarded the events in the meantime, the result is empty and continues at `from`.
     pub async fn history(&self, subscription: Arc<Subscription>, from: Revision) -> Result<Found, ReadError> {
-        let (state, permits, budget) =
-            (self.state.clone(), self.history_permits.clone(), self.budget.clone());
-        let overdraft = self.overdraft.clone();
-        let reading = AbortOnDropHandle::new(tokio::spawn(async move {
-            // The semaphore is never closed, so this cannot fail.
-            let permit = permits.acquire_owned().await;
-            let reading = blocking(move || {
-                let _permit = permit;
-                let bounds =
-                    HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: budget.catch_up_bytes() };
-                let HistoryPage { events, next, .. } =
-                    state.history(&subscription.watch.keys, from, bounds)?;
-                let found = subscription.find([&Commit::new(next, events)], from);
-                let bytes: usize = found.groups.iter().map(|group| group.bytes).sum();
-                let slot = Arc::new(Slot::new(Some(found)));
-                if bytes > 0 && !budget.has_room(0) {
-                    overdraft.lock().push(&slot, bytes);
-                }
-                Ok(slot)
-            });
-            reading.await.unwrap_or_else(read_failed)
-        }));
-        let slot: Arc<Slot> = reading.await.unwrap_or_else(read_failed)?;
-        let found = slot.lock().take();
-        Ok(found.unwrap_or_else(|| Found { groups: VecDeque::new(), next: from }))
+        let (state, budget) = (self.state.clone(), self.budget.clone());
+        let read = move || {
+            let bounds =
+                HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: budget.catch_up_bytes() };
+            let HistoryPage { events, next, .. } = state.history(&subscription.watch.keys, from, bounds)?;
+            Ok(subscription.find([&Commit::new(next, events)], from))
+        };
+        read_with_permit(self.history_permits.clone(), read).await
     }
 
     /// Reads a chunk of the history of all keys for the dispatcher. It needs no permit, so that it
@@ -309,11 +293,31 @@ impl Shared {
         let mut synced = self.synced.lock();
         let next = synced.next;
         if !synced.index.is_empty() {
-            commit.revisions(next).for_each(|events| synced.deliver(events));
+            commit.revisions(next).for_each(|events| synced.deliver(events, &self.budget));
         }
         synced.next = next.max(commit.end);
         self.dispatched.store(synced.next - 1, Ordering::Release);
     }
+}
+
+/// Runs `read` on a blocking thread as soon as a permit is free.
+///
+/// A separate task waits for the permit, because a watch is polled only while its reader consumes
+/// events: a permit held by an unread watch would never be released.
+pub async fn read_with_permit<T: Send + 'static>(
+    permits: Arc<Semaphore>,
+    read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,
+) -> Result<T, ReadError> {
+    let reading = AbortOnDropHandle::new(tokio::spawn(async move {
+        // The semaphore is never closed, so this cannot fail.
+        let permit = permits.acquire_owned().await;
+        let reading = blocking(move || {
+            let _permit = permit;
+            read()
+        });
+        reading.await.unwrap_or_else(read_failed)
+    }));
+    reading.await.unwrap_or_else(read_failed)
 }
 
 /// The error for a history read that panicked or was cancelled by runtime shutdown.
@@ -323,13 +327,13 @@ fn read_failed<T>(reason: impl fmt::Display) -> Result<T, ReadError> {
 
 impl Synced {
     /// Delivers the events of one revision to the subscriptions that match them.
-    fn deliver(&mut self, events: &[Event]) {
+    fn deliver(&mut self, events: &[Event], budget: &Arc<Budget>) {
         // Ordered by id, so that a simulation is deterministic.
         let mut matches: BTreeMap<u64, (Arc<Subscription>, Vec<usize>)> = BTreeMap::new();
         let mut steps = 0;
         for (at, event) in events.iter().enumerate() {
             if steps > FAN_OUT_STEPS_MAX {
-                return self.deliver_by_range(event.kv.mod_revision, events);
+                return self.deliver_by_range(event.kv.mod_revision, events, budget);
             }
             steps += self.index.lookup_steps();
             for subscription in self.index.matching(&event.kv.key) {
@@ -346,12 +350,15 @@ impl Synced {
             return;
         }
         let all: Arc<[Event]> = events.iter().map(copy_event).collect();
+        // Subscriptions that select the same events share them, so that the budget counts them once.
+        let mut groups: BTreeMap<Vec<usize>, Option<Group>> = BTreeMap::new();
         for (subscription, indexes) in matches.into_values() {
-            let selected = match indexes.len() == all.len() {
-                true => all.clone(),
-                false => indexes.iter().map(|at| all[*at].clone()).collect(),
-            };
-            if Group::new(selected).is_some_and(|group| !subscription.offer(group)) {
+            let group =
+                groups.entry(indexes).or_insert_with_key(|indexes| match indexes.len() == all.len() {
+                    true => Group::new(all.clone(), budget),
+                    false => Group::new(indexes.iter().map(|at| all[*at].clone()).collect(), budget),
+                });
+            if group.as_ref().is_some_and(|group| !subscription.offer(group.share())) {
                 self.index.remove(&subscription);
             }
         }
@@ -359,7 +366,7 @@ impl Synced {
 
     /// Delivers a revision with many events to many subscriptions. Each subscription costs two binary
     /// searches, and subscriptions that select the same events share them.
-    fn deliver_by_range(&mut self, revision: Revision, events: &[Event]) {
+    fn deliver_by_range(&mut self, revision: Revision, events: &[Event], budget: &Arc<Budget>) {
         let mut by_key: Vec<(usize, Event)> = events.iter().map(copy_event).enumerate().collect();
         by_key.sort_by(|(_, one), (_, other)| one.kv.key.cmp(&other.kv.key));
         let position = |key: &Bytes| by_key.partition_point(|(_, event)| event.kv.key < *key);
@@ -382,7 +389,7 @@ impl Synced {
                 let mut wanted: Vec<_> =
                     by_key[start..end].iter().filter(|(_, event)| subscription.wants(event)).collect();
                 wanted.sort_unstable_by_key(|(at, _)| *at);
-                Group::new(wanted.into_iter().map(|(_, event)| event.clone()).collect())
+                Group::new(wanted.into_iter().map(|(_, event)| event.clone()).collect(), budget)
             });
             if group.as_ref().is_some_and(|group| !subscription.offer(group.share())) {
                 self.index.remove(&subscription);

@@ -18,6 +18,8 @@
 //!   therefore costs one inbox and delays neither writers nor other watches.
 //! - A watcher only runs while its reader polls it. It must not hold anything that others wait for,
 //!   so history is read in a separate task, which releases its permit even if the reader is gone.
+//! - All events that wait for a reader count against one budget. Those that do not fit may be
+//!   discarded, even if they are partly sent. The watcher reads them again when it is polled.
 //!
 //! *Invariant.* A watch always knows the first revision it has not received (`next`). It becomes
 //! synced only if the dispatcher has not passed `next`, and the check holds the lock under which
@@ -80,8 +82,8 @@ const LONG_KEYS_BYTES_MAX: usize = 16 << 20;
 /// matches by range, with about as many steps again. Subscriptions that need more become unsynced.
 const FAN_OUT_STEPS_MAX: usize = 1 << 17;
 
-/// While [`WATCHES_BYTES_MAX`] is exceeded, the result of a history read is discarded unless its
-/// watch takes it before this many more bytes are read. The watch then repeats the read.
+/// Maximum bytes held beyond [`WATCHES_BYTES_MAX`], unless a single revision is larger. At the limit
+/// the oldest of these events are discarded, and their watches read them again.
 const OVERDRAFT_BYTES_MAX: usize = 32 << 20;
 
 /// Bytes of history per read. It bounds the memory of a watch that is catching up, and how long the
@@ -91,6 +93,10 @@ const HISTORY_BYTES: usize = 256 << 10;
 /// Maximum number of concurrent history reads by watches; others wait for a permit. Each read
 /// occupies a thread, and the state runs them one at a time. The dispatcher needs no permit.
 const HISTORY_READS_MAX: usize = 2;
+
+/// Maximum number of concurrent reads of previous pairs on blocking threads; others wait for a permit.
+/// It bounds the parts that are still being read, which the budget does not count yet.
+const PREV_KV_READS_MAX: usize = 2;
 
 /// Approximate size of one part of a revision, previous pairs included. Previous pairs are read
 /// part by part, because a single deletion may have removed more values than fit into memory. An

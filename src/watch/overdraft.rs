@@ -1,42 +1,40 @@
-//! Bounds the results of history reads that exceed the budget.
+//! Owns the events that do not fit in the budget.
 //!
-//! A watch may always read one revision, or unread watches would stall all others. A watch with an
-//! active reader takes the result at once. The result of an unread watch is discarded to make room.
+//! A watch may always hold one revision, or unread watches would stall all others. A watch with an
+//! active reader sends it at once. The events of an unread watch are discarded to make room.
 
-use std::{
-    collections::VecDeque,
-    sync::{Arc, Weak},
-};
+use std::collections::BTreeMap;
 
-use parking_lot::Mutex;
+use super::OVERDRAFT_BYTES_MAX;
 
-use super::{OVERDRAFT_BYTES_MAX, subscription::Found};
-
-/// Each result counts as at least this many bytes, which bounds the length of the queue.
-const RESULT_BYTES_MIN: usize = 1 << 10;
-
-/// Holds the result of a history read until it is taken or discarded.
-pub type Slot = Mutex<Option<Found>>;
-
-/// The latest results that exceeded the budget, with their sizes, oldest first.
+/// The latest events that exceeded the budget.
 #[derive(Default)]
 pub struct Overdraft {
-    results: VecDeque<(Weak<Slot>, usize)>,
+    /// The events and their sizes by id, oldest first.
+    entries: BTreeMap<u64, (Box<dyn Send>, usize)>,
+    last_id: u64,
     bytes: usize,
 }
 
 impl Overdraft {
-    /// Adds a result of any size, and discards the oldest ones to make room for it.
-    pub fn push(&mut self, slot: &Arc<Slot>, bytes: usize) {
-        let bytes = bytes.max(RESULT_BYTES_MIN);
+    /// Adds an entry of any size and returns its id. Discards the oldest entries to make room.
+    pub fn push(&mut self, events: Box<dyn Send>, bytes: usize) -> u64 {
         self.bytes += bytes;
         while self.bytes > OVERDRAFT_BYTES_MAX {
-            let Some((oldest, freed)) = self.results.pop_front() else { break };
+            let Some((_, (_, freed))) = self.entries.pop_first() else { break };
             self.bytes -= freed;
-            if let Some(oldest) = oldest.upgrade() {
-                *oldest.lock() = None;
-            }
         }
-        self.results.push_back((Arc::downgrade(slot), bytes));
+        self.last_id += 1;
+        self.entries.insert(self.last_id, (events, bytes));
+        self.last_id
+    }
+
+    /// Removes an entry, unless it has been discarded already.
+    pub fn remove(&mut self, id: u64) {
+        self.bytes -= self.entries.remove(&id).map_or(0, |(_, bytes)| bytes);
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
     }
 }

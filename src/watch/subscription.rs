@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::{
     INBOX_BYTES_MAX, INBOX_REVISIONS_MAX,
-    budget::{Budget, Charge},
+    budget::{Budget, Charge, Held},
     ring::{Commit, size},
 };
 
@@ -18,27 +18,30 @@ use super::{
 pub struct Group {
     pub revision: Revision,
     /// Shared by all watches that send the same events.
-    pub events: Arc<[Event]>,
+    pub events: Arc<Held<Event>>,
+    /// The number of events.
+    pub count: usize,
     pub bytes: usize,
-    /// Counts `bytes` against the member's budget for watches until the group is dropped.
+    /// Counts the group's slot in an inbox against the budget. Shared events count only once.
     _charge: Option<Charge>,
 }
 
 impl Group {
     /// Groups events of a single revision. Returns `None` if there are none.
-    pub fn new(events: Arc<[Event]>) -> Option<Group> {
+    pub fn new(events: Arc<[Event]>, budget: &Arc<Budget>) -> Option<Group> {
         let revision = events.first()?.kv.mod_revision;
         let bytes = events.iter().map(size).sum();
-        Some(Group { revision, events, bytes, _charge: None })
+        let count = events.len();
+        Some(Group { revision, events: Arc::new(budget.hold(events, bytes)), count, bytes, _charge: None })
     }
 
     /// Returns a group for another watch, without copying or measuring the events again.
     pub fn share(&self) -> Group {
-        Group { revision: self.revision, events: self.events.clone(), bytes: self.bytes, _charge: None }
+        Group { events: self.events.clone(), _charge: None, ..*self }
     }
 
     fn charged(self, budget: &Arc<Budget>) -> Group {
-        Group { _charge: Some(budget.charge(self.bytes)), ..self }
+        Group { _charge: Some(budget.charge(size_of::<Group>())), ..self }
     }
 }
 
@@ -134,7 +137,7 @@ impl Subscription {
                 }
                 if let Some(group) = self.select(events) {
                     bytes += group.bytes;
-                    found.groups.push_back(group.charged(&self.budget));
+                    found.groups.push_back(group);
                 }
             }
             found.next = commit.end;
@@ -146,7 +149,7 @@ impl Subscription {
     fn select(&self, events: &[Event]) -> Option<Group> {
         let matching =
             events.iter().filter(|event| self.watch.keys.contains(&event.kv.key) && self.wants(event));
-        Group::new(matching.map(copy_event).collect())
+        Group::new(matching.map(copy_event).collect(), &self.budget)
     }
 
     /// Delivers the events of a revision. If the inbox is full, the subscription becomes unsynced

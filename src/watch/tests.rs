@@ -543,3 +543,68 @@ async fn unread_watches_do_not_each_hold_a_large_revision_from_history() {
     }
     assert_eq!(store.hub.buffered_bytes(), 0);
 }
+
+/// Starts a watch and polls it until it is synced.
+async fn synced(store: &Store, watch: Watch) -> Watcher {
+    let mut watcher = store.watch(watch);
+    assert!(output(&mut watcher).await.starts_with("created "));
+    assert_eq!(output(&mut watcher).await, "nothing");
+    watcher
+}
+
+/// Discards everything in the overdraft. The budget must be full.
+fn discard_overdraft(store: &Store) {
+    drop(store.hub.budget().hold::<u8>(Arc::from([0]), OVERDRAFT_BYTES_MAX));
+}
+
+#[tokio::test(start_paused = true)]
+async fn empty_inboxes_do_not_each_hold_a_large_revision() {
+    let mut store = Store::new().dispatching();
+    let _full = store.hub.budget().charge(WATCHES_BYTES_MAX);
+    let value = "v".repeat(1 << 20);
+    let mut unread = Vec::new();
+    for n in 0..(OVERDRAFT_BYTES_MAX >> 20) + 4 {
+        let watcher = synced(&store, Watch::new(KeyRange::key(n.to_string()))).await;
+        unread.push((watcher, n, store.put(&n.to_string(), &value)));
+    }
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    assert!(store.hub.buffered_bytes() <= WATCHES_BYTES_MAX + OVERDRAFT_BYTES_MAX);
+    for (mut watcher, n, revision) in unread {
+        assert!(output(&mut watcher).await.starts_with(&format!("{revision}: {n}=v")));
+        assert_eq!(output(&mut watcher).await, "nothing");
+    }
+    assert_eq!(store.hub.buffered_bytes(), WATCHES_BYTES_MAX);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_discarded_half_sent_revision_continues_where_it_stopped() {
+    let mut store = Store::new().dispatching();
+    let _full = store.hub.budget().charge(WATCHES_BYTES_MAX);
+    let mut watcher = synced(&store, Watch::new(KeyRange::prefix("k"))).await;
+    let value = "v".repeat(PART_BYTES);
+    let then_ops = ["k3", "k1", "k2"].map(|key| Op::Put(put_op(key, &value))).to_vec();
+    store.commit(vec![Operation::Txn(Txn { then_ops, ..Txn::default() })]);
+    assert!(output(&mut watcher).await.starts_with("2: k3="));
+    discard_overdraft(&store);
+    assert!(store.hub.buffered_bytes() < WATCHES_BYTES_MAX + PART_BYTES);
+    assert!(output(&mut watcher).await.starts_with("2: k1="), "from the ring");
+    discard_overdraft(&store);
+    store.flood();
+    assert!(output(&mut watcher).await.starts_with("2: k2="), "from the history");
+    assert_eq!(output(&mut watcher).await, "nothing");
+}
+
+#[tokio::test(start_paused = true)]
+async fn pending_previous_pairs_are_counted_and_can_be_discarded() {
+    let mut store = Store::new().dispatching();
+    let _full = store.hub.budget().charge(WATCHES_BYTES_MAX);
+    let mut watcher = watch_of_large_deletion(&mut store).await;
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    let mut next = Box::pin(output(&mut watcher));
+    assert!(futures::poll!(&mut next).is_pending());
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert!(store.hub.buffered_bytes() > WATCHES_BYTES_MAX + PART_BYTES);
+    discard_overdraft(&store);
+    assert_eq!(store.hub.buffered_bytes(), WATCHES_BYTES_MAX);
+    assert!(next.await.starts_with("32: -large/00 was v"));
+}

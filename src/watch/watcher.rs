@@ -2,7 +2,6 @@
 
 use std::{collections::VecDeque, future::pending, sync::Arc, time::Duration};
 
-use quorate_client::env::blocking;
 use quorate_store::state::{Event, PageQuery, ReadError, StateReader};
 use quorate_types::{Error, KeyRange, KeyValue, Revision, Watch, WatchEvent};
 use tokio::{
@@ -13,7 +12,7 @@ use tokio::{
 
 use super::{
     INLINE_READS_MAX, PAIR_BYTES, PART_BYTES,
-    hub::Shared,
+    hub::{Shared, read_with_permit},
     ring::Recent,
     subscription::{Found, Group, ProgressRequest, Subscription, SyncState, copy_pair},
 };
@@ -105,8 +104,13 @@ impl Watcher {
         loop {
             self.hub.check_open()?;
             if let Some(sending) = &mut self.sending {
-                let events = sending.next_part(&self.hub.state, self.subscription.watch.prev_kv).await?;
-                let (revision, more) = (sending.group.revision, sending.sent < sending.group.events.len());
+                let prev_kv = self.subscription.watch.prev_kv;
+                let Some(events) = sending.next_part(&self.hub, prev_kv, PART_BYTES).await? else {
+                    sending.restore(&self.hub, &self.subscription).await?;
+                    continue;
+                };
+                sending.sent += events.len();
+                let (revision, more) = (sending.group.revision, sending.sent < sending.group.count);
                 if !more {
                     self.sending = None;
                     self.sent_revision = revision;
@@ -197,6 +201,8 @@ impl Watcher {
             Recent::Nothing => return Ok(()),
             Recent::Commits(commits) => {
                 let found = self.subscription.find(commits.iter().map(|commit| &**commit), next);
+                // An unread watch can stay at the yield forever, and must not keep the commits.
+                drop(commits);
                 if found.groups.is_empty() {
                     yield_now().await;
                 }
@@ -217,34 +223,66 @@ impl Drop for Watcher {
 }
 
 impl Sending {
-    /// Returns the next part of the events. Previous pairs are read one part at a time.
-    async fn next_part(&mut self, state: &StateReader, prev_kv: bool) -> Result<Vec<WatchEvent>, Error> {
-        let (events, from) = (self.group.events.clone(), self.sent);
-        let few = events.len() - from <= INLINE_READS_MAX;
-        let state = prev_kv.then(|| state.clone());
-        let read = move || part(&events[from..], state.as_ref());
-        let part = match few || !prev_kv {
-            true => read()?,
-            false => blocking(read).await.map_err(|panic| Error::Stopped(panic.to_string()))??,
+    /// Returns the next part of the events, or `None` if the events or the part were discarded.
+    /// Previous pairs are read one part at a time.
+    async fn next_part(
+        &self,
+        hub: &Shared,
+        prev_kv: bool,
+        part_bytes: usize,
+    ) -> Result<Option<Vec<WatchEvent>>, ReadError> {
+        let from = self.sent;
+        let quick = !prev_kv || self.group.count - from <= INLINE_READS_MAX;
+        if quick {
+            let Some(events) = self.group.events.get() else { return Ok(None) };
+            return part(&events[from..], prev_kv.then_some(&hub.state), part_bytes).map(Some);
+        }
+        let (events, state, budget) = (self.group.events.clone(), hub.state.clone(), hub.budget.clone());
+        let reading = read_with_permit(hub.prev_kv_permits.clone(), move || {
+            let Some(events) = events.get() else { return Ok(None) };
+            let part = part(&events[from..], Some(&state), part_bytes)?;
+            let bytes: usize = part.iter().map(|event| size_of::<WatchEvent>() + wire_bytes(event)).sum();
+            Ok(Some(budget.hold::<WatchEvent>(part.into(), bytes)))
+        });
+        Ok(reading.await?.and_then(|held| held.get()).map(|part| part.to_vec()))
+    }
+
+    /// Reads the events again if they were discarded. The ring and the history hold them in the same
+    /// order, so `sent` stays valid.
+    async fn restore(&mut self, hub: &Shared, subscription: &Arc<Subscription>) -> Result<(), Error> {
+        if self.group.events.get().is_some() {
+            return Ok(());
+        }
+        let requested = self.group.revision;
+        let found = match hub.recent(requested) {
+            Recent::Commits(commits) => subscription.find(commits.first().map(|commit| &**commit), requested),
+            Recent::Nothing | Recent::Gone(_) => hub.history(subscription.clone(), requested).await?,
         };
-        self.sent += part.len();
-        Ok(part)
+        let Some(group) = found.groups.into_iter().find(|group| group.revision == requested) else {
+            return Err(Error::Compacted { requested, compacted: hub.state.view().compact_revision });
+        };
+        self.group = group;
+        Ok(())
     }
 }
 
 /// Upper bound for a timer: tokio cannot represent arbitrarily distant instants.
 const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Converts up to about [`PART_BYTES`] of the leading events, and always at least one. If `state`
+/// Converts up to about `part_bytes` of the leading events, and always at least one. If `state`
 /// is given, each event includes its previous key-value pair.
-fn part(events: &[Event], state: Option<&StateReader>) -> Result<Vec<WatchEvent>, Error> {
+fn part(
+    events: &[Event],
+    state: Option<&StateReader>,
+    part_bytes: usize,
+) -> Result<Vec<WatchEvent>, ReadError> {
     let (mut part, mut bytes) = (Vec::new(), 0);
     for event in events {
         let prev_kv = state.map_or(Ok(None), |state| previous_pair(state, event))?;
         let event = WatchEvent { deleted: event.deleted, kv: event.kv.clone(), prev_kv };
         bytes += wire_bytes(&event);
         part.push(event);
-        if bytes >= PART_BYTES {
+        if bytes >= part_bytes {
             break;
         }
     }
@@ -259,7 +297,7 @@ pub fn wire_bytes(event: &WatchEvent) -> usize {
 
 /// Reads the pair that an event replaced or deleted. Returns `None` if there was none or it has
 /// been compacted.
-fn previous_pair(state: &StateReader, event: &Event) -> Result<Option<KeyValue>, Error> {
+fn previous_pair(state: &StateReader, event: &Event) -> Result<Option<KeyValue>, ReadError> {
     let query = PageQuery {
         keys: &KeyRange::key(event.kv.key.clone()),
         revision: event.kv.mod_revision - 1,
@@ -270,6 +308,6 @@ fn previous_pair(state: &StateReader, event: &Event) -> Result<Option<KeyValue>,
     match state.scan_page(&query) {
         Ok(page) => Ok(page.kvs.first().map(copy_pair)),
         Err(ReadError::Compacted { .. }) => Ok(None),
-        Err(error) => Err(error.into()),
+        Err(error) => Err(error),
     }
 }
