@@ -23,7 +23,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use super::{Handlers, Messages, Reply, request::RpcContext};
 use crate::{
-    node::{Node, RevisionLimit, join_parts},
+    node::{Node, RevisionLimit},
     watch::{Output, ProgressRequest},
 };
 
@@ -141,9 +141,8 @@ impl Multiplexer {
             let retry_after = self.node.config().default_timeout;
             return Err(Error::Overloaded { what, limit: limit as u64, retry_after });
         }
-        let fragment = create.fragment;
-        let (outputs, progress) = self.node.open_watch(Watch::try_from(create)?)?;
-        let outputs = if fragment { outputs } else { join_parts(outputs, REVISION_LIMIT) };
+        let revision_limit = (!create.fragment).then_some(REVISION_LIMIT);
+        let (outputs, progress) = self.node.open_watch(Watch::try_from(create)?, revision_limit)?;
         let (outputs, abort) = abortable(outputs);
         self.outputs.push(outputs.map(move |output| (id, output)).boxed());
         self.watches.insert(id, OpenWatch { progress, abort, created: false });

@@ -71,7 +71,7 @@ pub use self::restore::{RestorePoint, RestoredCluster, inspect_backup, restore};
 pub use self::scan::ScanStream;
 pub use self::status::{StateHash, Status};
 pub use self::stores::{Disks, FreeSpace, Stores};
-pub use self::watches::{RevisionLimit, WatchOutputs, join_parts};
+pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
     admission::Admission, applied::Applied, backup::Backups, bootstrap::Bootstrap, call::Call,
     deadlines::Deadlines, identity::DataDir, lifecycle::Lifecycle, read_index::ReadIndex,

@@ -20,7 +20,7 @@ const OUT_OF_TOUCH_ELECTIONS: u32 = 4;
 /// this watch alone; without them a revision is no larger than it already is in the state.
 const PREV_KV_REVISION_BYTES_MAX: usize = 64 << 20;
 
-/// The output of a watch, with large revisions split into parts. The stream ends after an error.
+/// The output of a watch. The stream ends after an error.
 pub type WatchOutputs = Pin<Box<dyn Stream<Item = Result<Output, Error>> + Send>>;
 
 /// Limits the size of a revision that is sent in one piece.
@@ -37,42 +37,30 @@ impl WatchApi for Node {
     /// MiB, previous pairs included.
     async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
-        let (outputs, _) = self.open_watch(watch)?;
+        let limit = RevisionLimit { name: "of a watch with prev_kv", bytes };
+        let (outputs, _) = self.open_watch(watch, Some(limit))?;
         let node = self.clone();
-        let updates = join_parts(outputs, RevisionLimit { name: "of a watch with prev_kv", bytes });
-        Ok(updates.map_ok(move |output| node.watch_update(output)).boxed())
+        Ok(outputs.map_ok(move |output| node.watch_update(output)).boxed())
     }
 }
 
-/// Joins the parts of each revision. A revision that exceeds the limit ends the stream with
-/// `TooLarge`.
-pub fn join_parts(outputs: WatchOutputs, limit: RevisionLimit) -> WatchOutputs {
-    stream::try_unfold(outputs, move |mut outputs| async move {
-        Ok(next_joined(&mut outputs, limit).await?.map(|output| (output, outputs)))
-    })
-    .boxed()
-}
-
-async fn next_joined(outputs: &mut WatchOutputs, limit: RevisionLimit) -> Result<Option<Output>, Error> {
-    let (mut joined, mut bytes) = (Vec::new(), 0);
-    while let Some(output) = outputs.try_next().await? {
-        let Output::Events { revision, mut events, more } = output else { return Ok(Some(output)) };
-        bytes += events.iter().map(wire_bytes).sum::<usize>();
-        if bytes > limit.bytes {
-            let (what, limit, actual) = (limit.name.to_owned(), limit.bytes as u64, bytes as u64);
+impl RevisionLimit {
+    /// Fails with `TooLarge` if the events of `output` exceed the limit.
+    fn check(self, output: &Output) -> Result<(), Error> {
+        let Output::Events { events, .. } = output else { return Ok(()) };
+        let bytes: usize = events.iter().map(wire_bytes).sum();
+        if bytes > self.bytes {
+            let (what, limit, actual) = (self.name.to_owned(), self.bytes as u64, bytes as u64);
             return Err(Error::TooLarge { what, limit, actual });
         }
-        joined.append(&mut events);
-        if !more {
-            return Ok(Some(Output::Events { revision, events: joined, more }));
-        }
+        Ok(())
     }
-    Ok(None)
 }
 
 impl Node {
-    /// Starts a watch. Unlike [`WatchApi::watch_with`] it sends large revisions in parts and adds
-    /// no headers. Use the returned handle to request progress reports.
+    /// Starts a watch. Unlike [`WatchApi::watch_with`] it adds no headers. Use the returned handle to
+    /// request progress reports. Without a `limit`, large revisions are sent in parts. With one, each
+    /// revision is sent whole, and one that exceeds the limit ends the stream with `TooLarge`.
     ///
     /// Dropping the stream ends the watch. A stream that is not read holds a bounded amount of
     /// memory and delays neither writers nor other watches.
@@ -82,7 +70,7 @@ impl Node {
     /// use futures::TryStreamExt;
     /// use quorate::{KeyRange, Watch};
     ///
-    /// let (mut outputs, progress) = node.open_watch(Watch::new(KeyRange::prefix("users/")))?;
+    /// let (mut outputs, progress) = node.open_watch(Watch::new(KeyRange::prefix("users/")), None)?;
     /// progress.send();
     /// while let Some(output) = outputs.try_next().await? {
     ///     println!("{output:?}");
@@ -94,20 +82,30 @@ impl Node {
     /// `Invalid` or `TooLarge` for a bad request; `Overloaded` if this member has too many watches;
     /// `NotReady` until it has recovered its state after a restart; `ShuttingDown`; `Stopped`.
     #[doc(hidden)]
-    pub fn open_watch(&self, watch: Watch) -> Result<(WatchOutputs, ProgressRequest), Error> {
+    pub fn open_watch(
+        &self,
+        watch: Watch,
+        limit: Option<RevisionLimit>,
+    ) -> Result<(WatchOutputs, ProgressRequest), Error> {
         let node = &self.inner;
         state::validate_range(&Range::new(watch.keys.clone()), &node.config.limits)?;
         if !node.is_recovered() {
             return Err(Error::NotReady("it has not applied its log yet".to_owned()));
         }
-        let watcher = node.watches.watch(watch)?;
+        let mut watcher = node.watches.watch(watch)?;
+        if let Some(limit) = limit {
+            watcher.split_only_above(limit.bytes);
+        }
         let progress = watcher.progress_request();
-        let outputs = stream::try_unfold((watcher, node.clone()), |(mut watcher, node)| async {
+        let outputs = stream::try_unfold((watcher, node.clone()), move |(mut watcher, node)| async move {
             let output = watcher.next().await.inspect_err(|error| {
                 if let Error::Stopped(reason) = error {
                     node.lifecycle.fail(reason);
                 }
             })?;
+            if let Some(limit) = limit {
+                limit.check(&output)?;
+            }
             Ok(Some((output, (watcher, node))))
         });
         Ok((outputs.boxed(), progress))
@@ -180,37 +178,21 @@ mod tests {
     use super::*;
     use quorate_types::{KeyValue, WatchEvent};
 
-    fn events(sizes: &[usize], more: bool) -> Result<Output, Error> {
+    fn events(sizes: &[usize]) -> Output {
         let event = |bytes: &usize| {
             let (key, value) = (bytes.to_string().into(), vec![0; *bytes].into());
             let kv = KeyValue { key, value, create_revision: 7, mod_revision: 7, version: 1, lease: 0 };
             WatchEvent { deleted: false, kv, prev_kv: None }
         };
-        Ok(Output::Events { revision: 7, events: sizes.iter().map(event).collect(), more })
+        Output::Events { revision: 7, events: sizes.iter().map(event).collect(), more: false }
     }
 
-    async fn joined(outputs: Vec<Result<Output, Error>>) -> Vec<Result<Output, Error>> {
+    #[test]
+    fn a_revision_above_the_limit_is_too_large() {
         let limit = RevisionLimit { name: "it", bytes: 2000 };
-        join_parts(stream::iter(outputs).boxed(), limit).collect().await
-    }
-
-    #[tokio::test]
-    async fn the_parts_of_a_revision_are_joined() {
-        let progress = || Ok(Output::Progress(7));
-        let parts = vec![progress(), events(&[1], true), events(&[2, 3], true), events(&[4], false)];
-        let parts = parts.into_iter().chain([events(&[5], false), Err(Error::ShuttingDown)]).collect();
-        let expected =
-            [progress(), events(&[1, 2, 3, 4], false), events(&[5], false), Err(Error::ShuttingDown)];
-        assert_eq!(joined(parts).await, expected);
-        assert_eq!(joined(vec![events(&[1], true)]).await, [], "an incomplete revision is not sent");
-    }
-
-    #[tokio::test]
-    async fn a_revision_above_the_limit_ends_the_watch() {
-        let parts =
-            vec![events(&[1000], false), events(&[1000], true), events(&[900], true), events(&[1], false)];
-        let (what, limit, actual) = ("it".to_owned(), 2000, 1000 + 900 + 2 * 64 + 4 + 3);
-        let error = Error::TooLarge { what, limit, actual };
-        assert_eq!(joined(parts).await, [events(&[1000], false), Err(error)]);
+        assert_eq!(limit.check(&events(&[1000])), Ok(()));
+        let error =
+            Error::TooLarge { what: "it".to_owned(), limit: 2000, actual: 1000 + 900 + 2 * 64 + 4 + 3 };
+        assert_eq!(limit.check(&events(&[1000, 900])), Err(error));
     }
 }

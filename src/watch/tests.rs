@@ -608,3 +608,12 @@ async fn pending_previous_pairs_are_counted_and_can_be_discarded() {
     assert_eq!(store.hub.buffered_bytes(), WATCHES_BYTES_MAX);
     assert!(next.await.starts_with("32: -large/00 was v"));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_without_fragments_reads_a_revision_in_one_part() {
+    let mut store = Store::new().dispatching();
+    let mut watcher = watch_of_large_deletion(&mut store).await;
+    watcher.split_only_above(4 << 20);
+    let next = watcher.next().await;
+    assert!(matches!(next, Ok(Output::Events { events, more: false, .. }) if events.len() == 30));
+}

@@ -45,6 +45,8 @@ pub struct Watcher {
     /// Events found while catching up that have not been sent yet. They precede everything in the inbox.
     found: VecDeque<Group>,
     sending: Option<Sending>,
+    /// A part ends as soon as it has reached this size.
+    part_bytes: usize,
     /// All matching events up to this revision have been sent.
     sent_revision: Revision,
     last_sent: Instant,
@@ -78,11 +80,18 @@ impl Watcher {
             created: false,
             found: VecDeque::new(),
             sending: None,
+            part_bytes: PART_BYTES,
             sent_revision: present.min(next - 1),
             last_sent: Instant::now(),
             tried_to_catch_up: false,
             _permits: permits,
         }
+    }
+
+    /// Sends revisions of up to `bytes` in one part. A reader must use this instead of joining parts,
+    /// because the budget would not count the parts that it has collected.
+    pub fn split_only_above(&mut self, bytes: usize) {
+        self.part_bytes = bytes.saturating_add(1);
     }
 
     /// Returns a handle that requests progress reports from this watch.
@@ -105,7 +114,7 @@ impl Watcher {
             self.hub.check_open()?;
             if let Some(sending) = &mut self.sending {
                 let prev_kv = self.subscription.watch.prev_kv;
-                let Some(events) = sending.next_part(&self.hub, prev_kv, PART_BYTES).await? else {
+                let Some(events) = sending.next_part(&self.hub, prev_kv, self.part_bytes).await? else {
                     sending.restore(&self.hub, &self.subscription).await?;
                     continue;
                 };

@@ -34,10 +34,7 @@ use super::{
     mvccpb::{Event, event::EventType},
     pb::{self, WatchCreateRequest, watch_create_request::FilterType, watch_request::RequestUnion},
 };
-use crate::{
-    node::{RevisionLimit, join_parts},
-    watch::ProgressRequest,
-};
+use crate::{node::RevisionLimit, watch::ProgressRequest};
 
 /// The id in the response to a rejected request, and in a progress report about all watches.
 const NO_ID: i64 = -1;
@@ -271,8 +268,8 @@ impl Multiplexer {
             progress_interval: create.progress_notify.then_some(PROGRESS_INTERVAL),
             ..Watch::new(keys)
         };
-        let (outputs, progress) = self.etcd.node.open_watch(watch)?;
-        let outputs = if create.fragment { outputs } else { join_parts(outputs, REVISION_LIMIT) };
+        let revision_limit = (!create.fragment).then_some(REVISION_LIMIT);
+        let (outputs, progress) = self.etcd.node.open_watch(watch, revision_limit)?;
         let (batches, abort) = abortable(batches(outputs, create.fragment));
         self.outputs.push(batches.map(move |batch| (id, batch)).boxed().into_future());
         self.watches.insert(id, OpenWatch { progress, abort });
