@@ -110,7 +110,7 @@ const PAIR_BYTES: usize = 64;
 const RING_COMMITS: usize = 32;
 
 /// Up to this many previous pairs are read on the runtime's thread; more are read on a blocking
-/// thread.
+/// thread. If the state has slow reads, all are read on a blocking thread.
 const INLINE_READS_MAX: usize = 8;
 
 /// Shortest progress interval that a client may ask for.

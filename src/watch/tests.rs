@@ -5,7 +5,7 @@ use std::{sync::Arc, task::Poll, time::Duration};
 
 use quorate_store::{
     state::{Command, Operation, StateMachine, Step},
-    storage::MemoryEngine,
+    storage::{Batch, Engine, EngineError, MemoryEngine, Pair, Pairs},
 };
 use quorate_types::{Delete, Error, KeyRange, LogId, Op, Put, Revision, Txn, Watch, WatchEvent};
 
@@ -616,4 +616,51 @@ async fn a_watch_without_fragments_reads_a_revision_in_one_part() {
     watcher.split_only_above(4 << 20);
     let next = watcher.next().await;
     assert!(matches!(next, Ok(Output::Events { events, more: false, .. }) if events.len() == 30));
+}
+
+/// An in-memory engine that reports slow reads.
+struct SlowEngine(MemoryEngine);
+
+impl Engine for SlowEngine {
+    fn get(&self, key: &[u8]) -> Result<Option<bytes::Bytes>, EngineError> {
+        self.0.get(key)
+    }
+
+    fn floor(&self, key: &[u8]) -> Result<Option<Pair>, EngineError> {
+        self.0.floor(key)
+    }
+
+    fn scan(&self, from: &[u8], to: &[u8]) -> Pairs<'_> {
+        self.0.scan(from, to)
+    }
+
+    fn write(&self, batch: &Batch) -> Result<(), EngineError> {
+        self.0.write(batch)
+    }
+
+    fn has_slow_reads(&self) -> bool {
+        true
+    }
+
+    fn flush(&self) -> Result<(), EngineError> {
+        self.0.flush()
+    }
+
+    fn size(&self) -> u64 {
+        self.0.size()
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_read_of_one_previous_pair_leaves_the_runtime_thread() {
+    let engine = Arc::new(SlowEngine(MemoryEngine::default()));
+    let machine = StateMachine::open(engine).expect("an empty engine opens");
+    let mut store = Store { hub: Hub::new(machine.reader(), 1), machine, index: 0 }.dispatching();
+    store.put("a", "1");
+    let mut watcher = synced(&store, Watch { prev_kv: true, ..Watch::new(KeyRange::key("a")) }).await;
+    store.put("a", "2");
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    let mut next = Box::pin(output(&mut watcher));
+    assert!(futures::poll!(&mut next).is_pending());
+    assert_eq!(next.await, "3: a=2 was 1");
 }

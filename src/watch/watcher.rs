@@ -241,7 +241,7 @@ impl Sending {
         part_bytes: usize,
     ) -> Result<Option<Vec<WatchEvent>>, ReadError> {
         let from = self.sent;
-        let quick = !prev_kv || self.group.count - from <= INLINE_READS_MAX;
+        let quick = !prev_kv || (self.group.count - from <= INLINE_READS_MAX && !hub.state.has_slow_reads());
         if quick {
             let Some(events) = self.group.events.get() else { return Ok(None) };
             return part(&events[from..], prev_kv.then_some(&hub.state), part_bytes).map(Some);
