@@ -58,11 +58,9 @@ impl Operator {
         let others = listed.iter().filter(|member| member.voter && member.id != target.id);
         let staying = others.filter(|member| !self.dismissed.contains(&member.id)).count();
         let may_lose_voter = staying >= VOTERS_MIN && !node.is_in_joint_consensus();
-        // A member that is removed before it knows its id joins again with another one. The invariants assume
-        // that a member's id equals its host number.
-        let knows_id = self.world.member(target.id).has_started();
+        let has_final_id = self.world.member(target.id).has_final_id();
         let change = match self.rng.random_range(0..4) {
-            0 if may_lose_voter && knows_id => MemberChange::Remove(target.id),
+            0 if may_lose_voter && has_final_id => MemberChange::Remove(target.id),
             1 if may_lose_voter => MemberChange::Demote(target.id),
             2 => MemberChange::Lead(target.id),
             _ => MemberChange::Promote(target.id),
@@ -82,7 +80,8 @@ impl Operator {
         if earlier.last().is_some_and(|last| !last.has_started()) {
             return;
         }
-        let replaced = earlier.choose(&mut self.rng).filter(|_| self.rng.random_bool(0.5));
+        let replaced =
+            earlier.choose(&mut self.rng).filter(|old| self.rng.random_bool(0.5) && old.has_final_id());
         self.dismissed.extend(replaced.map(|member| member.id));
         new.admit(replaced.is_none() && self.rng.random_bool(0.3), replaced.map_or(0, |member| member.id));
         self.world.trace.event_at(sim.elapsed(), "operator", format!("lets {} join", new.name()));

@@ -64,6 +64,8 @@ struct State {
     admitted: Option<Admission>,
     /// Whether the member's node has ever started.
     started: bool,
+    /// Whether the member has ever applied an entry.
+    has_applied: bool,
     removed: bool,
     /// Whether the member gets a new peer address on every start.
     moves: bool,
@@ -151,6 +153,12 @@ impl Member {
     /// Whether the member is a founder or has been allowed to join.
     pub fn is_admitted(&self) -> bool {
         self.id <= self.founders || self.state().admitted.is_some()
+    }
+
+    /// Whether the member keeps its id for good. One that is removed before Raft has run on it joins again
+    /// with a new id, but the invariants assume that an id equals the host number.
+    pub fn has_final_id(&self) -> bool {
+        self.state().has_applied
     }
 
     pub fn has_started(&self) -> bool {
@@ -448,6 +456,7 @@ async fn observe(member: Arc<Member>, node: Node) {
         for (what, _) in went_back.into_iter().filter(|(_, went_back)| *went_back) {
             world.trace.violation(format!("monotonic: {what} went backwards on n{}", member.id));
         }
+        member.state().has_applied |= status.header.applied_index > 0;
         (commit, applied) = (status.commit_index, status.header.applied_index);
         polls += 1;
         if polls % HASH_EVERY == 0 {
