@@ -721,7 +721,7 @@ pub mod status_response {
         /// The last log index that the peer is known to have stored.
         #[prost(uint64, optional, tag = "2")]
         pub matched_index: ::core::option::Option<u64>,
-        /// The number of log entries that the peer lacks.
+        /// The number of log entries that the peer is missing.
         #[prost(uint64, tag = "3")]
         pub entries: u64,
     }
@@ -1209,11 +1209,11 @@ pub struct PipelineCall {
     /// Identifies the call in its answer. The client chooses the id and may reuse it after the answer.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    /// Identifies the request in the logs, like the metadata `x-request-id` of a unary call. If empty,
+    /// Identifies the request in the logs, like the `x-request-id` metadata of a unary call. If empty,
     /// the member uses the first 43 characters of the stream's request id, '/' and `id`.
     #[prost(string, tag = "2")]
     pub request_id: ::prost::alloc::string::String,
-    /// Limits the call like the metadata `grpc-timeout`, counted from the arrival of the message. 0
+    /// Limits the call like the `grpc-timeout` metadata, counted from the arrival of the message. 0
     /// means the member's `default_timeout`. A `grpc-timeout` on the stream also limits all its calls.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
@@ -1887,7 +1887,7 @@ pub mod kv_client {
         /// Order: calls run concurrently, even those in one message, and answers arrive in any order. A
         /// client that needs one call to follow another must wait for the first answer.
         ///
-        /// Limits: a request message has at most 16,384 calls and `limits.request_bytes_max` bytes (at
+        /// Limits: a request is limited to 16,384 calls and `limits.request_bytes_max` bytes (at
         /// least 64 KiB). A stream has at most 1,024 calls that are in flight or whose answers the client
         /// has not read. No call is started while about 4 MiB of answers are unread. At most 16 calls in
         /// flight may have large answers: ranges of more than one key, transactions with ranges or
@@ -1986,7 +1986,7 @@ pub mod kv_server {
         /// Order: calls run concurrently, even those in one message, and answers arrive in any order. A
         /// client that needs one call to follow another must wait for the first answer.
         ///
-        /// Limits: a request message has at most 16,384 calls and `limits.request_bytes_max` bytes (at
+        /// Limits: a request is limited to 16,384 calls and `limits.request_bytes_max` bytes (at
         /// least 64 KiB). A stream has at most 1,024 calls that are in flight or whose answers the client
         /// has not read. No call is started while about 4 MiB of answers are unread. At most 16 calls in
         /// flight may have large answers: ranges of more than one key, transactions with ranges or
@@ -2462,7 +2462,7 @@ pub struct LeaseRevokeRequest {
 pub struct LeaseRevokeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
-    /// The number of keys that were deleted at the revision of this answer.
+    /// The number of keys that were deleted at this response's revision.
     #[prost(uint64, tag = "2")]
     pub deleted: u64,
     #[prost(message, optional, tag = "3")]
@@ -2521,7 +2521,7 @@ pub struct LeaseTimeToLiveResponse {
     pub key_count: u64,
     #[prost(bytes = "bytes", repeated, tag = "7")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// Whether more keys follow the last one. An answer has at most 10,000 keys and 3 MiB.
+    /// Whether more keys follow the last one. A response is limited to 10,000 keys and 3 MiB.
     #[prost(bool, tag = "8")]
     pub more: bool,
 }
@@ -2755,7 +2755,7 @@ pub mod lease_client {
                 .insert(GrpcMethod::new("quorate.v1.Lease", "KeepAlive"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Returns the remaining time of a lease and its keys.
+        /// Returns a lease's keys and its remaining time.
         pub async fn time_to_live(
             &mut self,
             request: impl tonic::IntoRequest<super::LeaseTimeToLiveRequest>,
@@ -2845,7 +2845,7 @@ pub mod lease_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::LeaseKeepAliveRequest>>,
         ) -> std::result::Result<tonic::Response<Self::KeepAliveStream>, tonic::Status>;
-        /// Returns the remaining time of a lease and its keys.
+        /// Returns a lease's keys and its remaining time.
         async fn time_to_live(
             &self,
             request: tonic::Request<super::LeaseTimeToLiveRequest>,
@@ -5513,7 +5513,7 @@ pub struct WatchProgress {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WatchResponse {
-    /// `revision` is that of the events. With `created`, only events after it follow. With `progress`,
+    /// `revision` is the events' revision. With `created`, only events after it follow. With `progress`,
     /// all events up to it have been sent. It never decreases within a watch.
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
@@ -5535,11 +5535,11 @@ pub struct WatchResponse {
     /// All matching events up to `header.revision` have been sent.
     #[prost(bool, tag = "7")]
     pub progress: bool,
-    /// Set if the next response of this watch holds more events of the same revision. Responses for
+    /// Set if the next response of this watch holds more events from the same revision. Responses for
     /// other watches may be interleaved.
     #[prost(bool, tag = "8")]
     pub fragment: bool,
-    /// All matching events of one revision, or a part of them if `fragment` is used.
+    /// All matching events of one revision, or some of them if `fragment` is used.
     #[prost(message, repeated, tag = "9")]
     pub events: ::prost::alloc::vec::Vec<Event>,
     /// Only with `progress`: no quorum has confirmed this member's state for four election timeouts.
