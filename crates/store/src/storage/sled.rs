@@ -21,7 +21,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_types::error::panic_text;
-use sled::{Db, IVec};
+use sled::{Db, IVec, Tree};
 
 use super::{
     Batch, Engine, EngineError, Pair, Pairs,
@@ -36,10 +36,17 @@ const SEGMENT_BYTES: usize = 2 << 20;
 /// sled reads whole pages. Reading a page with values above this size can take a millisecond or more.
 const LARGE_VALUE_BYTES: usize = 32 << 10;
 
+/// Large values cause one byte of padding for this many bytes: see [`SledEngine::pad_log`].
+const BYTES_PER_PADDING_BYTE: usize = 4;
+
+/// The most padding in one write. More would get a separate file as well.
+const PADDING_BYTES_MAX: usize = SEGMENT_BYTES / 8;
+
 /// A sled database in its own directory.
 pub struct SledEngine {
     db: Db,
     evictor: Evictor,
+    padding: Tree,
     /// Opening the state reads every block, so this covers values written before a restart.
     has_large_values: AtomicBool,
     // Must come last, so that the database is closed before its files are removed.
@@ -59,7 +66,8 @@ impl SledEngine {
         let db = guarded("open", || config.open())?;
         let directory = Directory { path: path.to_owned(), remove: AtomicBool::new(false) };
         let evictor = guarded("open", || Evictor::open(&db, cache_bytes))?;
-        Ok(SledEngine { db, evictor, has_large_values: AtomicBool::new(false), directory })
+        let padding = guarded("open", || db.open_tree("padding"))?;
+        Ok(SledEngine { db, evictor, padding, has_large_values: AtomicBool::new(false), directory })
     }
 
     /// Accounts for a value that passes through sled's cache.
@@ -68,6 +76,32 @@ impl SledEngine {
             self.has_large_values.store(true, Ordering::Relaxed);
         }
         guarded("trim the cache of", || self.evictor.record(value.len()))
+    }
+
+    /// Returns the total size of the large values that a batch writes or deletes.
+    fn large_bytes(&self, batch: &Batch) -> sled::Result<usize> {
+        let mut total = 0;
+        for (key, value) in batch.ops() {
+            let bytes = match value {
+                Some(value) => value.len(),
+                None if self.has_slow_reads() => self.db.get(key)?.map_or(0, |value| value.len()),
+                None => 0,
+            };
+            total += if bytes > LARGE_VALUE_BYTES { bytes } else { 0 };
+        }
+        Ok(total)
+    }
+
+    /// Appends garbage to sled's log, so that sled deletes the files of replaced pages.
+    ///
+    /// It deletes them only when the current segment is full, but such a page takes just a few bytes of the
+    /// segment. Without padding, large values take three times their size, and deleting them takes even more.
+    fn pad_log(&self, bytes: usize) -> sled::Result<()> {
+        for padding in vec![0; bytes].chunks(PADDING_BYTES_MAX) {
+            self.padding.insert("padding", padding)?;
+            self.padding.remove("padding")?;
+        }
+        Ok(())
     }
 
     /// Accounts for a pair that was read, and converts it without copying.
@@ -112,7 +146,11 @@ impl Engine for SledEngine {
                 None => writes.remove(&key[..]),
             }
         }
-        guarded("write", || self.db.apply_batch(writes))?;
+        guarded("write", || {
+            let large_bytes = self.large_bytes(batch)?;
+            self.db.apply_batch(writes)?;
+            self.pad_log(large_bytes / BYTES_PER_PADDING_BYTE)
+        })?;
         batch.ops().iter().filter_map(|(_, value)| value.as_ref()).try_for_each(|value| self.record(value))
     }
 
@@ -185,6 +223,27 @@ mod tests {
 
     fn is_io(error: EngineError) -> bool {
         matches!(error, EngineError::Io { .. })
+    }
+
+    #[test]
+    fn deleting_large_values_frees_disk_space() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let engine = SledEngine::open(dir.path(), 8 << 20).expect("sled opens");
+        let size_after = |change: fn(&mut Batch, Vec<u8>)| {
+            for key in 0..100 {
+                let mut batch = Batch::default();
+                change(&mut batch, vec![key]);
+                engine.write(&batch).expect("written");
+            }
+            engine.flush().expect("flushed");
+            engine.size() >> 20
+        };
+        let written = size_after(|batch, key| batch.put(key, vec![1; 1 << 20]));
+        let deleted = size_after(|batch, key| batch.delete(key));
+        assert!(
+            written < 200 && deleted < 100,
+            "{written} MiB for 100 MiB, {deleted} MiB after deleting them"
+        );
     }
 
     #[test]
