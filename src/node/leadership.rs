@@ -193,6 +193,7 @@ impl Inner {
                     error @ (Error::NotLeader { .. }
                     | Error::NoLeader
                     | Error::NotReady(_)
+                    | Error::WrongCluster(_)
                     | Error::Connection { maybe_committed: false, .. }),
                 ) => search.retry(error).await?,
                 answer => return answer,

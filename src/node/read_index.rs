@@ -12,6 +12,8 @@
 //!    [`NodeHandler::confirm_read_index`](ReadIndexHandler::confirm_read_index). In a cluster of
 //!    three, the request itself proves that a quorum still follows the leader.
 //!
+//! `Node::get` only builds the request (see `requests.rs` in the client crate).
+//!
 //! In larger clusters, and for its own reads, the leader sends heartbeats
 //! ([`Inner::confirm_by_quorum`]).
 
@@ -200,6 +202,7 @@ impl Inner {
                 | Error::Deadline { .. }
                 | Error::NotReady(_)
                 | Error::ShuttingDown
+                | Error::WrongCluster(_)
                 | Error::Stopped(_),
             ) => Err(Error::NoLeader),
             answer => answer,

@@ -230,7 +230,9 @@ fn forward_failed(id: NodeId, error: Error) -> Attempt {
         | Error::NotReady(_)
         | Error::ShuttingDown => Attempt::NotAppended(error),
         // An unreachable leader is treated as no leader.
-        Error::Connection { maybe_committed: false, .. } => Attempt::NotAppended(Error::NoLeader),
+        Error::Connection { maybe_committed: false, .. } | Error::WrongCluster(_) => {
+            Attempt::NotAppended(Error::NoLeader)
+        }
         Error::Connection { why, .. } => Attempt::Final(Error::UnknownOutcome(format!("member {id}: {why}"))),
         error => Attempt::Final(error),
     }
