@@ -152,7 +152,7 @@ pub struct Config {
     /// Number of log entries to keep after a snapshot, so that a slow follower does not need to
     /// install the snapshot. Default: 10,000.
     pub log_entries_kept: u64,
-    /// Size of the cache of decoded recent log entries, in bytes. Default: 16 MiB.
+    /// Size of the cache of decoded recent log entries, in bytes. Default: 4 MiB.
     pub entry_cache_bytes: usize,
     /// Bytes that the storage engine reads or writes before it evicts a page from its cache. Random reads load
     /// whole pages, so they can keep about ten times as much in memory. The newest values of recently used
@@ -210,7 +210,7 @@ impl Default for Config {
             snapshot_log_bytes: 64 << 20,
             history_kept: Duration::from_secs(3600),
             log_entries_kept: 10_000,
-            entry_cache_bytes: 16 << 20,
+            entry_cache_bytes: 4 << 20,
             engine_cache_bytes: 8 << 20,
             free_bytes_min: 128 << 20,
             backup_to: String::new(),

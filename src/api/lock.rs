@@ -12,8 +12,8 @@ use tonic::Request;
 use super::{Handlers, Messages, Reply, request::RpcContext};
 
 impl Handlers {
-    /// Queues for a lock, and streams the position until the lock is granted or the client's own
-    /// deadline has passed. Leaves the queue if the client cancels the stream before that.
+    /// Joins a lock's queue, and streams the client's position until the lock is granted or the client's
+    /// deadline passes. Leaves the queue if the client cancels the stream before that.
     fn queue(
         &self,
         request: v1::LockAcquireRequest,

@@ -199,7 +199,7 @@ struct StorageFlags {
     /// Log entries to keep after a snapshot, for slow followers [default: 10000]
     #[arg(long, env = "QUORATE_LOG_ENTRIES_KEPT", value_name = "ENTRIES")]
     log_entries_kept: Option<u64>,
-    /// Size of the cache of recent log entries [default: 16MiB]
+    /// Size of the cache of recent log entries [default: 4MiB]
     #[arg(long, env = "QUORATE_ENTRY_CACHE_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     entry_cache_bytes: Option<u64>,
     /// Data that the storage engine reads or writes before it evicts a cached page [default: 8MiB]

@@ -67,9 +67,9 @@ pub struct Network {
     pub promises: Arc<Promises>,
     /// The disk space reported by other members.
     pub followers: Arc<FollowerSpace>,
-    /// The timeout for an append. openraft suggests one heartbeat interval, but the answer waits
-    /// for the follower's disk, and a slow sync takes longer (hazard H6 in ADR 0002). For
-    /// heartbeats, openraft itself enforces its shorter timeout.
+    /// The timeout for an append. openraft suggests one heartbeat interval, but the follower replies only
+    /// after syncing, which can take longer (hazard H6 in ADR 0002). For heartbeats, openraft itself enforces
+    /// its shorter timeout.
     pub append_timeout: Duration,
 }
 
@@ -114,7 +114,7 @@ impl PeerNetwork {
         }
     }
 
-    /// Records the promise in an acknowledgement. Must be called before Raft counts the
+    /// Records the promise carried by an acknowledgement. Must be called before Raft counts the
     /// acknowledgement.
     fn record_promise(&self, promise_ms: u64, sent: Instant) {
         self.network.promises.record(self.target, Duration::from_millis(promise_ms), sent);
@@ -223,8 +223,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
 }
 
 /// Checks a snapshot that the receiver has rejected as damaged. If the file itself is damaged, it
-/// is set aside, and Raft retries with a new snapshot. Otherwise the damaged file would be sent
-/// forever.
+/// is set aside, and Raft retries with a new snapshot. Without this check, it would be resent forever.
 async fn check_rejected(snapshots: Arc<SnapshotStore>, file: SnapshotFile) {
     let checked = on_disk(move || snapshots.set_aside_if_damaged(&file, SnapshotFile::verify)).await;
     if let Err(error) = checked {

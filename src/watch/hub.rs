@@ -59,11 +59,12 @@ pub struct Shared {
     pub budget: Arc<Budget>,
     /// Limits the number of concurrent history reads.
     history_permits: Arc<Semaphore>,
-    /// Limits the number of concurrent reads of previous pairs.
+    /// Limits concurrent lookups of previous values (`prev_kv`).
     pub prev_kv_permits: Arc<Semaphore>,
 }
 
-/// The synced subscriptions. The lock around this struct serializes adding subscriptions with dispatching.
+/// The synced subscriptions. The lock around this struct prevents subscriptions from being added during a
+/// dispatch.
 struct Synced {
     /// The first revision that has not been dispatched yet.
     next: Revision,
@@ -150,13 +151,13 @@ impl Hub {
         let bytes = keys.start.len() + keys.end.as_ref().map_or(0, Bytes::len);
         let excess = u32::try_from(bytes.saturating_sub(SHORT_KEYS_BYTES)).unwrap_or(u32::MAX);
         self.shared.key_permits.clone().try_acquire_many_owned(excess).map_err(|_| Error::Overloaded {
-            what: "the memory for long keys of watches".to_owned(),
+            what: "the memory for long watch keys".to_owned(),
             limit: LONG_KEYS_BYTES_MAX as u64,
             retry_after: RETRY_AFTER,
         })
     }
 
-    /// Ends all watches with the error `reason`, and refuses new ones with it.
+    /// Ends all watches with `reason`, and rejects new ones with the same error.
     pub fn close(&self, reason: Error) {
         if self.shared.closed.set(reason).is_err() {
             return;

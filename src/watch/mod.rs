@@ -52,7 +52,7 @@ pub use self::{
 };
 
 /// Maximum size of the events in the ring. Older events are read from the history.
-const RING_BYTES_MAX: usize = 8 << 20;
+const RING_BYTES_MAX: usize = 2 << 20;
 
 /// Maximum number of revisions in the ring. This covers a few seconds of typical load, so that a
 /// watch that moves to another member rarely has to read the history.
