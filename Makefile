@@ -57,7 +57,7 @@ test: deps ## Run all tests except the long ones; the summary comes last
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
 	@scripts/sim.sh run --seed $(or $(SEED),1) $(if $(filter file,$(origin NODES)),,--nodes $(NODES)) $(if $(TRACE),--trace) $(ARGS)
 
-sweep: compiler ## Simulate many seeds: make sweep SEEDS=10000 [FIRST=1]
+sweep: compiler ## Simulate many seeds: make sweep SEEDS=10000 [FIRST=1] [PROFILE=sweep]
 	@scripts/sim.sh sweep --seeds $(or $(SEEDS),200) --first $(or $(FIRST),1) $(if $(ARGS),-- $(ARGS))
 
 mutants: compiler ## Check that the simulator catches each known bug: docs/mutants.md
