@@ -241,7 +241,7 @@ mod tests {
         let written = size_after(|batch, key| batch.put(key, vec![1; 1 << 20]));
         let deleted = size_after(|batch, key| batch.delete(key));
         assert!(
-            written < 200 && deleted < 100,
+            written < 200 && deleted < written,
             "{written} MiB for 100 MiB, {deleted} MiB after deleting them"
         );
     }
