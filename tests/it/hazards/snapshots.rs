@@ -1,5 +1,5 @@
-//! H8: a damaged, truncated, oversized or wrongly described snapshot is refused with a reason. It
-//! must never reach Raft, which would stop the member.
+//! H8: a snapshot that is corrupt, truncated or oversized, or has incorrect metadata, is rejected with a
+//! descriptive error. It must never reach Raft, which would stop the member.
 
 use std::{sync::Arc, time::Duration};
 

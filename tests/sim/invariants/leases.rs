@@ -11,8 +11,8 @@ use crate::workload::History;
 const TTL_FRACTION_MIN: f64 = 0.95;
 
 /// How late an abandoned lease may expire once its TTL has elapsed and all faults are healed. This
-/// allows for the leader's check interval and for elections, each of which resets the TTL (at most
-/// two seconds).
+/// allows for the leader's check interval and for elections. Each election resets the TTL, which is at most
+/// two seconds in this workload.
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(8);
 
 pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {

@@ -23,7 +23,7 @@ use super::history::History;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
 pub enum Format {
-    /// Quorate's JSON lines, with everything that a recorder can know.
+    /// Quorate's JSON Lines format, which preserves everything that the recorder captures.
     #[default]
     Jsonl,
     /// Jepsen's EDN.

@@ -1,16 +1,16 @@
 //! T4, leases: a lease expires neither early nor late, and its keys are deleted in one revision.
 //!
-//! **Not early.** An acknowledged keep-alive extends the lease from the time it arrives, which is
-//! no earlier than its call. The lease must therefore not expire before call + TTL, though it can
-//! be revoked. Expiry is observed when a keep-alive reports it, when a read at a later revision
-//! misses one of the lease's keys, or when a watch delivers their deletion. A key counts only if
-//! nothing but the lease could have deleted it.
+//! **Not early.** An acknowledged keep-alive extends the lease from the time it arrives, which cannot be
+//! before the client invoked it. The lease must therefore not expire before call + TTL, though it can be
+//! revoked. Expiry is observed when a keep-alive reports it, when a read no longer finds one of the lease's
+//! keys, or when a watch reports that key's deletion. A key counts only if nothing but the lease could have
+//! deleted it.
 //!
 //! **Not late.** A leader that has seen all keep-alives expires the lease on time. A new leader
 //! waits for a full TTL after its election. This guarantee is therefore tested only if the answers
 //! show a single term, there are no faults, and no keep-alive has an unknown outcome. In that case,
-//! a linearizable read must not find a key of the lease more than [`LATE_MAX`] after the last
-//! answer + TTL.
+//! a linearizable read must not find any of the lease's keys once TTL + [`LATE_MAX`] has passed since the
+//! last grant or keep-alive response.
 
 mod keys;
 

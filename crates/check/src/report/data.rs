@@ -23,7 +23,7 @@ pub struct Page<'a> {
     headline: String,
     /// Notes on the result.
     remarks: Vec<String>,
-    /// Index of the violation to show first, in `violations`.
+    /// Index into `violations` of the violation to show first.
     witness: Option<usize>,
     counts: Counts,
     classes: Vec<Named<'a>>,
@@ -75,7 +75,7 @@ struct LevelRow<'a> {
     cells: Vec<Option<&'a GuaranteeCounts>>,
 }
 
-/// A guarantee of watches, leases or locks.
+/// A guarantee provided by watches, leases or locks.
 #[derive(Debug, Serialize)]
 struct PromiseRow<'a> {
     subject: &'a str,
@@ -150,8 +150,8 @@ fn guarantees(findings: &Findings) -> Vec<&'static str> {
     names
 }
 
-/// Returns a row for each class of operations in the history, and for anything else with
-/// guarantees.
+/// Returns a row for each class of operations in the history, and for any other level whose guarantees were
+/// checked.
 fn levels<'a>(history: &History, findings: &'a Findings, guarantees: &[&'static str]) -> Vec<LevelRow<'a>> {
     let used = history.operations.iter().map(glossary::class).map(|class| CLASSES[class].0);
     let mut names: Vec<&'static str> = used.collect::<BTreeSet<_>>().into_iter().collect();

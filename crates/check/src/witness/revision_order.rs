@@ -20,8 +20,7 @@ pub struct RevisionOrder<'a> {
     pub entries: Vec<Entry>,
     /// Observed changes without a known writer, in revision order.
     pub unattributed: Vec<(Revision, Key, Option<&'a str>)>,
-    /// Writes that may have been applied but were not observed, by position in the history, in call
-    /// order.
+    /// History positions of writes that may have been applied but were never observed, sorted by call time.
     pub unobserved: Vec<u32>,
     /// Unobserved writes to each key.
     pub unobserved_by_key: HashMap<Key, Vec<u32>>,
@@ -31,8 +30,7 @@ pub struct RevisionOrder<'a> {
     pub has_leases: bool,
 }
 
-/// A range of revisions without a known writer. No answer refers to them, except possibly to the
-/// last one.
+/// A range of revisions without a known writer. Only the last of them can appear in a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub from: Revision,
@@ -157,7 +155,8 @@ impl<'a> RevisionOrder<'a> {
     }
 }
 
-/// Returns whether the action may end a lease. Its keys are then deleted at a separate revision.
+/// Returns whether the action may end a lease. When a lease ends, its keys are deleted in a separate
+/// revision.
 fn ends_leases(action: &Action) -> bool {
     use Action::{Acquire, Attach, Grant, Release, Revoke};
     matches!(action, Acquire { .. } | Attach { .. } | Grant { .. } | Release { .. } | Revoke { .. })
@@ -176,7 +175,7 @@ impl Writers {
         self.positions.contains_key(&revision)
     }
 
-    /// Adds answered writes that do not say whether they changed anything. Such a write created the
+    /// Adds acknowledged writes whose responses do not say whether anything changed. Such a write created the
     /// revision in its answer, unless the revision has another writer or was known before the call.
     fn add_uncertain(&mut self, index: &Index<'_>) {
         let is_uncertain =
@@ -198,7 +197,7 @@ impl Writers {
     }
 }
 
-/// Returns the revisions that answers claim to have created.
+/// Returns the revisions created by acknowledged writes, according to their responses.
 fn acknowledged_writers(index: &Index<'_>) -> Writers {
     let operations = &index.history.operations;
     let mut writers = Writers { revisions: HashMap::new(), positions: HashMap::new() };
@@ -235,7 +234,7 @@ struct Attribution<'a, 'b> {
 type ObservedChange<'a> = (Key, &'a str, Revision);
 
 impl<'a> Attribution<'a, '_> {
-    /// Returns the observed changes at revisions that no answer claims, each with the position of a
+    /// Returns the changes observed at revisions with no acknowledged writer, each with the position of a
     /// read that observed it. Changes observed only by watches have no position.
     fn observed_changes(&mut self) -> HashMap<ObservedChange<'a>, Option<u32>> {
         let mut changes = HashMap::new();

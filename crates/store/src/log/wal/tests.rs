@@ -359,7 +359,8 @@ fn lost_beginning_of_the_oldest_segment_is_an_error() {
     assert_eq!(open(dir.path(), SMALL).unwrap().state().vote, Some(VOTE));
 }
 
-/// Until a purge, the first segment shows that no segment is missing, even if it has no entries.
+/// The first segment is kept until a purge, even if it is empty: it proves that the start of the log is
+/// intact.
 #[test]
 fn first_segment_without_an_entry_stays_until_a_purge() {
     let dir = tempfile::tempdir().unwrap();
