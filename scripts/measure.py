@@ -403,16 +403,19 @@ def tls(options):
 
 def overload(_):
     with Cluster() as cluster:
-        def goodput(clients, warmup="2s", duration="4s"):
+        def goodput(clients, warmup="1s", duration="2s"):
             return cluster.measured("put", "--timeout", "300ms", "--clients", clients, "--connections", 64,
                                     "--warmup", warmup, "--duration", duration)["ops_per_s"]
 
-        peak, clients = max((goodput(clients), clients) for clients in (500, 1000, 2000))
-        burst, after = goodput(10 * clients), goodput(clients, warmup="1s", duration="1s")
-    row("load", "clients", "puts/s in time", "relative")
-    row(*["---"] * 4)
-    for name, count, rate in [("peak", clients, peak), ("ten times", 10 * clients, burst), ("a second later", clients, after)]:
-        row(name, count, round(rate), f"{rate / peak:.2f}")
+        clients = max((500, 1000, 2000), key=goodput)
+        # The loads alternate, because snapshots and the machine's own noise last for seconds.
+        turns = [(goodput(clients), goodput(10 * clients, warmup="2s"), goodput(clients, duration="1s")) for _ in range(6)]
+    row("load", "clients", "puts/s in time", "relative", "lowest and highest")
+    row(*["---"] * 5)
+    peak = statistics.mean(turn[0] for turn in turns)
+    for (name, factor), rates in zip([("peak", 1), ("ten times", 10), ("a second later", 1)], zip(*turns)):
+        mean = statistics.mean(rates)
+        row(name, factor * clients, round(mean), f"{mean / peak:.2f}", f"{min(rates):.0f} to {max(rates):.0f}")
 
 
 def soak(options):

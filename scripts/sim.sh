@@ -6,6 +6,7 @@
 #   scripts/sim.sh mutants [NAMES]           run each known bug until it is caught
 #   scripts/sim.sh test [ARGUMENTS]          run the simulator's tests
 #   scripts/sim.sh --help                    show all options
+# PROFILE=sweep selects a fully optimized build, which pays off for thousands of seeds.
 # Exit code of `run`, `scenario` and `mutants`: 0 if every invariant held, 1 if not. (`make` turns 1
 # into 2.)
 set -euo pipefail
