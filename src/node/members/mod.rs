@@ -177,6 +177,11 @@ impl Inner {
         if membership.get_joint_config().len() > 1 {
             return Err(in_progress());
         }
+        // A leader that has committed its own removal stays in office for a moment, but openraft asserts that
+        // it makes no further change.
+        if membership.get_node(&self.config.id).is_none() {
+            return Err(Error::NoLeader);
+        }
         plan(Current { membership, log_id, highest_id: self.members.highest_id() })
     }
 
