@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::TryFutureExt;
 use quorate_client::env::Env;
 use quorate_types::{Error, NodeId};
 use tokio::time::{sleep, timeout};
@@ -80,7 +81,8 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
             Err(error) => (Vec::new(), error),
         };
         for address in &addresses {
-            match ask(&peers, 0, address, &request).await {
+            let asking = ask(&peers, 0, address, &request);
+            match asking.and_then(|reply| follow_redirect(&peers, reply, &request)).await {
                 Err(error @ (Error::Invalid(_) | Error::MemberNotFound(_) | Error::TooLarge { .. })) => {
                     return Err(error);
                 }
@@ -96,21 +98,26 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
     }
 }
 
-/// Sends a join request to member `id` at `address`, or to whichever member is there if `id` is 0. Follows
-/// one redirect to the leader and returns the leader's reply.
+/// Sends a join request to member `id` at `address`, or to whichever member is there if `id` is 0.
 pub async fn ask(
     peers: &PeerClients,
     id: NodeId,
     address: &str,
     request: &JoinRequest,
 ) -> Result<JoinReply, Error> {
-    let ask_one = async |id: NodeId, address: &str| {
-        debug!(address, "asking the cluster to accept this member");
-        let mut client = peers.to(id, address).map_err(Error::Invalid)?;
-        let late = |_| Err(Error::deadline(format!("an answer from {address}")));
-        timeout(REQUEST_TIMEOUT, client.join(request.clone())).await.unwrap_or_else(late)
-    };
-    let reply = ask_one(id, address).await?;
-    let reply = if reply.leader_addr.is_empty() { reply } else { ask_one(0, &reply.leader_addr).await? };
+    debug!(address, "asking the cluster to accept this member");
+    let mut client = peers.to(id, address).map_err(Error::Invalid)?;
+    let late = |_| Err(Error::deadline(format!("an answer from {address}")));
+    timeout(REQUEST_TIMEOUT, client.join(request.clone())).await.unwrap_or_else(late)
+}
+
+/// Returns the leader's reply, after repeating the request there if `reply` is a redirect.
+pub async fn follow_redirect(
+    peers: &PeerClients,
+    reply: JoinReply,
+    request: &JoinRequest,
+) -> Result<JoinReply, Error> {
+    let reply =
+        if reply.leader_addr.is_empty() { reply } else { ask(peers, 0, &reply.leader_addr, request).await? };
     if reply.member_id == 0 { Err(Error::NoLeader) } else { Ok(reply) }
 }

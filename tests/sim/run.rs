@@ -143,6 +143,8 @@ fn random(setup: &Setup) -> Report {
         }
         if sim.elapsed() < healed {
             operator.tick(sim);
+        } else {
+            operator.rescue_stranded(sim.elapsed());
         }
     });
     judge(&clients, sim, ended)

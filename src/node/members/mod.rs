@@ -11,7 +11,11 @@
 mod plan;
 mod upkeep;
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures::future::join_all;
 use openraft::{
@@ -135,12 +139,14 @@ impl Inner {
             self.check_reachable(member_id, &peer_addr).await?;
             self.members.use_announced(member_id, peer_addr.clone());
         }
+        let redirect = |leader_addr| {
+            let peer_addrs = if member_id == 0 { BTreeMap::new() } else { self.peer_addrs() };
+            Ok(JoinReply { leader_addr, peer_addrs, ..JoinReply::default() })
+        };
         match self.leader() {
             Leader::Me => {}
-            Leader::Other(_, peer) => {
-                return Ok(JoinReply { leader_addr: peer.peer_addr, ..JoinReply::default() });
-            }
-            Leader::Unknown => return Err(Error::NoLeader),
+            Leader::Other(_, peer) => return redirect(peer.peer_addr),
+            Leader::Unknown => return redirect(String::new()),
         }
         let member = NewMember { peer_addr, client_addr, is_replica, replaces };
         let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
@@ -157,7 +163,11 @@ impl Inner {
             info!(id, change = ?plan.change, "a member is joining or announcing its addresses");
             self.execute_plan(plan, &self.begin_internal(JOIN_TIMEOUT)).await?;
         }
-        Ok(JoinReply { cluster_id: self.cluster_id, member_id: id, leader_addr: String::new() })
+        Ok(JoinReply { cluster_id: self.cluster_id, member_id: id, ..JoinReply::default() })
+    }
+
+    fn peer_addrs(&self) -> BTreeMap<NodeId, String> {
+        self.membership().nodes().map(|(id, peer)| (*id, peer.peer_addr.clone())).collect()
     }
 
     /// Returns the last membership in the log. Fails until it is applied, because the highest id is not known

@@ -1,10 +1,11 @@
 //! Background tasks that complete membership changes, announce this member's addresses and detect its
 //! removal.
 
-use std::{convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use openraft::{ChangeMembers, async_runtime::WatchReceiver};
+use parking_lot::Mutex;
 use quorate_types::{Error, MemberChange, NodeId};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
@@ -12,7 +13,10 @@ use tracing::{debug, info, warn};
 use super::{Plan, in_progress};
 use crate::{
     discovery::discover,
-    node::{Inner, join::ask},
+    node::{
+        Inner,
+        join::{ask, follow_redirect},
+    },
     raft::{members::MemberStatus, types::StoredMembership, wire::JoinRequest},
 };
 
@@ -103,8 +107,9 @@ async fn announce_until_accepted(node: &Inner) {
     let (member_id, own) = (node.config.id, node.config.advertised());
     let request =
         JoinRequest { peer_addr: own.peer, client_addr: own.client, member_id, ..JoinRequest::default() };
+    let learned = Mutex::default();
     for attempt in 1.. {
-        match node.announce_once(&request).await {
+        match node.announce_once(&request, &learned).await {
             Ok(()) => return,
             Err(error) if attempt % ATTEMPTS_PER_REPORT == 0 => {
                 warn!(%error, "the cluster has not confirmed this member's addresses yet");
@@ -117,18 +122,30 @@ async fn announce_until_accepted(node: &Inner) {
 
 impl Inner {
     /// Announces this member to the leader.
-    async fn announce_once(&self, request: &JoinRequest) -> Result<(), Error> {
+    ///
+    /// Adds the members that the replies list to `learned`, for the next attempt. A voter that joined while this
+    /// member was down may need its new address to get elected.
+    async fn announce_once(
+        &self,
+        request: &JoinRequest,
+        learned: &Mutex<BTreeMap<NodeId, String>>,
+    ) -> Result<(), Error> {
         if self.leads() {
-            return self.join_member(request.clone()).await.map(drop);
+            let reply = self.join_member(request.clone()).await?;
+            return follow_redirect(&self.peer_clients, reply, request).await.map(drop);
         }
-        let membership = self.membership();
-        let others = membership.nodes().filter(|(id, _)| **id != self.config.id);
-        let mut others: Vec<_> = others.map(|(id, peer)| (*id, peer.peer_addr.clone())).collect();
+        let mut known = learned.lock().clone();
+        known.extend(self.peer_addrs());
+        let mut others: Vec<_> = known.into_iter().filter(|(id, _)| *id != self.config.id).collect();
         if others.is_empty() {
             // A new member has not received the membership yet.
             others.extend(discover(&self.config.join).await?.into_iter().map(|address| (0, address)));
         }
-        let answers = others.iter().map(|(id, address)| ask(&self.peer_clients, *id, address, request));
+        let answers = others.iter().map(|(id, address)| async move {
+            let reply = ask(&self.peer_clients, *id, address, request).await?;
+            learned.lock().extend(reply.peer_addrs.clone());
+            follow_redirect(&self.peer_clients, reply, request).await
+        });
         let mut refused = Err(Error::NoLeader);
         for answer in join_all(answers).await {
             match answer {

@@ -577,7 +577,7 @@ pub struct JoinRequest {
     #[prost(uint64, tag = "7")]
     pub member_id: u64,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct JoinReply {
     #[prost(uint64, tag = "1")]
     pub cluster_id: u64,
@@ -586,6 +586,12 @@ pub struct JoinReply {
     /// The leader's peer address. Set instead of the ids if this member is not the leader.
     #[prost(string, tag = "3")]
     pub leader_addr: ::prost::alloc::string::String,
+    /// The peer addresses of all members, by id. Set if a member announces itself to one that is not the leader.
+    #[prost(btree_map = "uint64, string", tag = "4")]
+    pub peer_addrs: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyRequest {}

@@ -9,7 +9,7 @@ use quorate_types::MemberChange;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use turmoil::Sim;
 
-use crate::world::{Member, World, ms};
+use crate::world::{Member, World, client_addr, ms};
 
 /// The number of voters that must remain.
 const VOTERS_MIN: usize = 3;
@@ -69,6 +69,26 @@ impl Operator {
             self.dismissed.insert(id);
         }
         member.change(change, false);
+    }
+
+    /// Registers the address of a member whose known peers are all gone. It has no way to announce a new one.
+    /// Called between two steps after the faults are healed.
+    pub fn rescue_stranded(&mut self, now: Duration) {
+        if now < self.next || !self.has_mover {
+            return;
+        }
+        self.next = now + Duration::from_secs(2);
+        let is_stranded = |member: &&Arc<Member>| {
+            let known = member.node().map(|node| node.members()).unwrap_or_default();
+            known.len() > 1
+                && known.iter().all(|peer| peer.id == member.id || self.world.member(peer.id).is_gone())
+        };
+        let present = self.world.members.iter().filter(|member| !member.is_gone());
+        let (stranded, others): (Vec<_>, Vec<_>) = present.partition(is_stranded);
+        for (member, other) in stranded.into_iter().zip(others) {
+            let (id, peer_addr) = (member.id, member.peer_addr());
+            other.change(MemberChange::Update { id, peer_addr, client_addr: client_addr(id) }, false);
+        }
     }
 
     /// Admits the next member. The cluster assigns ids in order, so members must join one at a time for their

@@ -140,7 +140,7 @@ impl Member {
     }
 
     /// The peer address for the current run.
-    fn peer_addr(&self) -> String {
+    pub fn peer_addr(&self) -> String {
         let state = self.state();
         format!("n{}:{}", self.id, PEER_PORT + if state.moves { state.incarnation } else { 0 })
     }
