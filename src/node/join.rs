@@ -24,6 +24,8 @@ use crate::{
 
 /// The timeout for one request, during which the leader commits a log entry.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
+/// How long a member that already has an id tries to confirm it before starting anyway.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(8);
 /// The delay between rounds of join attempts.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The number of rounds between log messages that explain the wait.
@@ -32,8 +34,9 @@ const ROUNDS_PER_REPORT: u32 = 10;
 /// Joins a cluster if [`Config::join`] is set and Raft has never run here. Returns the configuration with the
 /// member's id and addresses.
 ///
-/// Until Raft has run, the leader may be unable to reach this member at the address it originally gave, so
-/// the current address is sent at every startup.
+/// A member that has an id but has not run Raft yet asks again, because it may have been removed or have a
+/// new address. If no leader answers, it starts with the stored id: the configured members may all have been
+/// replaced, or the cluster may need this member's vote.
 ///
 /// # Errors
 /// [`Error::Invalid`] if the cluster refuses the addresses, or the data directory cannot be used.
@@ -47,7 +50,17 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
     if let Some(own) = former.as_ref().filter(|own| own.initialized) {
         return Ok(with_id(own.node_id));
     }
-    let JoinReply { cluster_id, member_id, .. } = ask_for_id(&config, dir.join_key(env)?, env).await?;
+    let asking = ask_for_id(&config, dir.join_key(env)?, env);
+    let JoinReply { cluster_id, member_id, .. } = match &former {
+        None => asking.await?,
+        Some(own) => match timeout(CONFIRM_TIMEOUT, asking).await {
+            Ok(reply) => reply?,
+            Err(_) => {
+                info!(id = own.node_id, "no leader answered: starting with the stored id");
+                return Ok(with_id(own.node_id));
+            }
+        },
+    };
     let config = with_id(member_id);
     if former.is_none_or(|former| former.node_id != member_id) {
         // The member may have been removed before it received any entries. Its log then belongs to the old

@@ -9,6 +9,7 @@
 //! | client leases | `leases`, `deadlines`, `expirer` |
 //! | backups | `backup`, `restore` (a new cluster from a backup), `disaster_recovery` (from the data of one member), `times` (for a point in time) |
 //! | compaction | `history` (which revisions to discard), `housekeeping` |
+//! | a leadership transfer | `handover` |
 //! | shutdown | `shutdown` |
 
 mod admission;
@@ -21,6 +22,7 @@ mod disaster_recovery;
 mod disk;
 mod etcd;
 mod expirer;
+mod handover;
 mod history;
 mod housekeeping;
 mod identity;

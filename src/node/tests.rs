@@ -22,6 +22,7 @@ use tempfile::TempDir;
 use tracing_subscriber::filter::LevelFilter;
 
 mod disk;
+mod liveness;
 
 use super::*;
 use crate::{
@@ -99,19 +100,7 @@ impl Cluster {
         let mut config = node.config().clone();
         change(&mut config);
         drop(node);
-        let until = tokio::time::Instant::now() + SOON;
-        let node = loop {
-            match Node::start_on(self.disks[&config.id].clone(), Env::real(), config.clone()).await {
-                // The old instance's last task is about to unlock the directory.
-                Err(error) if error.to_string().contains("in use") => {
-                    assert!(tokio::time::Instant::now() < until, "{error}");
-                    tokio::time::sleep(Duration::from_millis(10)).await;
-                }
-                started => break started.expect("a restart"),
-            }
-        };
-        ready(&node).await;
-        self.nodes.push(node);
+        self.nodes.push(start_when_unlocked(self.disks[&config.id].clone(), config).await);
     }
 
     /// The leader, and the other members.
@@ -121,6 +110,23 @@ impl Cluster {
         let others = self.nodes.iter().filter(|node| node.id() != leader.id()).cloned().collect();
         (leader, others)
     }
+}
+
+/// Starts a member once its previous run has unlocked the data directory, and waits until it is ready.
+async fn start_when_unlocked(stores: Arc<dyn Stores>, config: Config) -> Node {
+    let starting = async {
+        loop {
+            match Node::start_on(stores.clone(), Env::real(), config.clone()).await {
+                Err(error) if error.to_string().contains("in use") => {
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                }
+                started => break started.expect("the member starts"),
+            }
+        }
+    };
+    let node = tokio::time::timeout(SOON, starting).await.expect("the member starts in time");
+    ready(&node).await;
+    node
 }
 
 async fn ready(node: &Node) {

@@ -23,6 +23,8 @@ pub struct Members(RwLock<Known>);
 #[derive(Debug, Default)]
 struct Known {
     peers: BTreeMap<NodeId, Peer>,
+    /// The peer addresses that members have announced since the last membership was applied.
+    announced: BTreeMap<NodeId, String>,
     /// The highest id that the cluster has ever assigned.
     highest_id: NodeId,
 }
@@ -31,6 +33,7 @@ impl Known {
     /// Records a membership and the highest previously assigned id. Returns the new highest id.
     fn update(&mut self, membership: &Membership, highest_id: NodeId) -> NodeId {
         self.peers = membership.nodes().map(|(id, peer)| (*id, peer.clone())).collect();
+        self.announced.clear();
         let newest = self.peers.keys().next_back().copied().unwrap_or(0);
         self.highest_id = self.highest_id.max(newest).max(highest_id);
         self.highest_id
@@ -65,14 +68,13 @@ impl Members {
     /// Uses the address that a member has announced, until the next membership is applied. Otherwise the
     /// leader might not reach enough members to commit the address change.
     pub fn use_announced(&self, id: NodeId, peer_addr: String) {
-        if let Some(peer) = self.0.write().peers.get_mut(&id) {
-            peer.peer_addr = peer_addr;
-        }
+        self.0.write().announced.insert(id, peer_addr);
     }
 
     /// Returns the peer address of a member.
     pub fn peer_addr(&self, id: NodeId) -> Option<String> {
-        self.0.read().peers.get(&id).map(|peer| peer.peer_addr.clone())
+        let known = self.0.read();
+        known.announced.get(&id).or_else(|| Some(&known.peers.get(&id)?.peer_addr)).cloned()
     }
 
     /// Checks that every member's log format supports `operation`.
@@ -120,6 +122,15 @@ mod tests {
     fn membership(ids: &[NodeId]) -> Membership {
         let peers: BTreeMap<_, _> = ids.iter().map(|id| (*id, Peer::default())).collect();
         Membership::new(vec![ids.iter().copied().collect()], peers).expect("a membership")
+    }
+
+    #[test]
+    fn a_member_can_announce_an_address_before_its_entry_is_applied() {
+        let members = Members::default();
+        members.update(&membership(&[1, 2, 3]));
+        members.use_announced(4, "moved:7501".to_owned());
+        assert_eq!(members.peer_addr(4).as_deref(), Some("moved:7501"));
+        assert_eq!(members.status(4), MemberStatus::Unknown);
     }
 
     #[test]

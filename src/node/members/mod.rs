@@ -134,7 +134,8 @@ impl Inner {
     /// is the leader, returns only the leader's address.
     pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
         let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id } = request;
-        if self.members.peer_addr(member_id).is_some_and(|known| known != peer_addr) {
+        let known = self.members.peer_addr(member_id).or_else(|| self.peer_addrs().remove(&member_id));
+        if known.is_some_and(|known| known != peer_addr) {
             check_syntax([&peer_addr, &client_addr])?;
             self.check_reachable(member_id, &peer_addr).await?;
             self.members.use_announced(member_id, peer_addr.clone());
@@ -166,8 +167,10 @@ impl Inner {
         Ok(JoinReply { cluster_id: self.cluster_id, member_id: id, ..JoinReply::default() })
     }
 
+    /// Returns the address that this member uses for each member of the last membership in the log.
     fn peer_addrs(&self) -> BTreeMap<NodeId, String> {
-        self.membership().nodes().map(|(id, peer)| (*id, peer.peer_addr.clone())).collect()
+        let newest = |id, logged: &String| self.members.peer_addr(id).unwrap_or_else(|| logged.clone());
+        self.membership().nodes().map(|(id, peer)| (*id, newest(*id, &peer.peer_addr))).collect()
     }
 
     /// Returns the last membership in the log. Fails until it is applied, because the highest id is not known

@@ -1,7 +1,7 @@
 //! Background tasks that complete membership changes, announce this member's addresses and detect its
 //! removal.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use openraft::{ChangeMembers, async_runtime::WatchReceiver};
@@ -57,6 +57,11 @@ impl Inner {
             let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
             return self.execute_plan(completion(&stored), &call).await.map(drop);
         }
+        // A member that is elected during its own demotion completes the demotion, and openraft lets it remain
+        // the leader. Without a vote, it cannot serve lease reads.
+        if membership.learner_ids().any(|id| id == self.config.id) {
+            return self.hand_over(None, call.deadline).await;
+        }
         let metrics = self.raft.metrics().borrow_watched().clone();
         let is_promotable = |id: &NodeId| {
             let is_replica = membership.get_node(id).is_none_or(|peer| peer.is_replica);
@@ -107,43 +112,48 @@ async fn announce_until_accepted(node: &Inner) {
     let (member_id, own) = (node.config.id, node.config.advertised());
     let request =
         JoinRequest { peer_addr: own.peer, client_addr: own.client, member_id, ..JoinRequest::default() };
-    let learned = Mutex::default();
+    let hints = Mutex::default();
     for attempt in 1.. {
-        match node.announce_once(&request, &learned).await {
+        match node.announce_once(&request, &hints).await {
             Ok(()) => return,
             Err(error) if attempt % ATTEMPTS_PER_REPORT == 0 => {
                 warn!(%error, "the cluster has not confirmed this member's addresses yet");
             }
             Err(error) => debug!(%error, "the announcement was not accepted"),
         }
+        // A new member knows no peers yet, and the peers of an old one may all have been replaced.
+        match discover(&node.config.join).await {
+            Ok(addresses) => hints.lock().extend(addresses),
+            Err(error) => debug!(%error, "cannot look up the join addresses"),
+        }
         sleep(ANNOUNCE_INTERVAL).await;
     }
 }
 
 impl Inner {
-    /// Announces this member to the leader.
+    /// Announces this member to the leader, by way of all known peers and the addresses in `hints`.
     ///
-    /// Adds the members that the replies list to `learned`, for the next attempt. A voter that joined while this
-    /// member was down may need its new address to get elected.
+    /// The replies list more addresses, which are added to `hints` for the next attempt. A voter that joined or
+    /// moved while this member was down may need this member's new address to get elected.
     async fn announce_once(
         &self,
         request: &JoinRequest,
-        learned: &Mutex<BTreeMap<NodeId, String>>,
+        hints: &Mutex<BTreeSet<String>>,
     ) -> Result<(), Error> {
         if self.leads() {
             let reply = self.join_member(request.clone()).await?;
             return follow_redirect(&self.peer_clients, reply, request).await.map(drop);
         }
-        let mut known = learned.lock().clone();
-        known.extend(self.peer_addrs());
-        let mut others: Vec<_> = known.into_iter().filter(|(id, _)| *id != self.config.id).collect();
-        if others.is_empty() {
-            // A new member has not received the membership yet.
-            others.extend(discover(&self.config.join).await?.into_iter().map(|address| (0, address)));
+        let mut others: Vec<_> =
+            self.peer_addrs().into_iter().filter(|(id, _)| *id != self.config.id).collect();
+        for hint in hints.lock().iter().filter(|hint| **hint != request.peer_addr) {
+            if others.iter().all(|(_, address)| address != hint) {
+                others.push((0, hint.clone()));
+            }
         }
         let answers = others.iter().map(|(id, address)| async move {
             let reply = ask(&self.peer_clients, *id, address, request).await?;
-            learned.lock().extend(reply.peer_addrs.clone());
+            hints.lock().extend(reply.peer_addrs.values().cloned());
             follow_redirect(&self.peer_clients, reply, request).await
         });
         let mut refused = Err(Error::NoLeader);

@@ -1,0 +1,127 @@
+//! Hands leadership to another voter (Raft thesis, section 3.10).
+//!
+//! During a transfer, openraft's leader refuses requests and sends no heartbeats. openraft has no timeout for
+//! this state (hazard H7 in docs/adr/0002-openraft-alpha.md), so this module adds one.
+
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use quorate_types::{Error, NodeId};
+use tokio::time::{Instant, sleep};
+use tracing::{info, warn};
+
+use super::{
+    Inner, Node,
+    leadership::Leader,
+    members::{has_answered, lagging_error},
+};
+use crate::raft::types::{RaftLogId, Vote, VoteRequest};
+
+/// The minimum time to wait for a new leader during a handover. The election involves disk syncs, however
+/// short the election timeout is.
+const HANDOVER_MIN: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Hands leadership to the reachable voter with the longest log, and returns the id of the new leader.
+    /// Requests are held up during the transfer. This member keeps its vote and may be elected again.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// use quorate::Error;
+    ///
+    /// match node.transfer_leadership().await {
+    ///     Ok(leader) => println!("member {leader} is now the leader"),
+    ///     Err(Error::NotLeader { .. }) => println!("this member was not the leader"),
+    ///     Err(error) => return Err(error),
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::NoQuorum`] if no other voter is reachable, or [`Error::Invalid`] if there is no other voter;
+    /// in both cases this member remains the leader. [`Error::NotLeader`] if it was not the leader.
+    /// [`Error::NoLeader`] if no leader is known after `election_timeout_max` or one second, whichever is
+    /// longer; the members then elect one.
+    pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
+        let call = self.inner.begin_internal(self.inner.handover_timeout());
+        self.inner.hand_over_to(0, &call).await.map(|handed| handed.id)
+    }
+}
+
+impl Inner {
+    /// How long to wait for a new leader.
+    pub fn handover_timeout(&self) -> Duration {
+        self.config.election_timeout_max.max(HANDOVER_MIN)
+    }
+
+    /// Hands leadership to the voter `to`, or to the best successor, and waits until another member takes
+    /// over or the deadline passes.
+    pub async fn hand_over(&self, to: Option<NodeId>, deadline: Instant) -> Result<(), Error> {
+        let successor = self.successor(to)?;
+        info!(successor, "handing leadership over");
+        // The timeout has its own task, so that it also applies if this call is cancelled.
+        self.lifecycle.spawn_finite("handover timeout", self.step_down_after_timeout(successor));
+        let handed = self.raft.trigger().transfer_leader(successor).await;
+        handed.map_err(|error| Error::Stopped(error.to_string()))?;
+        let until = deadline.min(Instant::now() + self.handover_timeout());
+        let mut changes = self.leadership_changes();
+        while Instant::now() < until && !matches!(self.leader(), Leader::Other(..)) {
+            changes.next(until).await;
+        }
+        if !matches!(self.leader(), Leader::Other(..)) {
+            warn!(successor, "no other member took over as leader in time");
+        }
+        Ok(())
+    }
+
+    /// Returns a task that ends this member's term if the transfer to `successor` has not ended it in time.
+    /// The member can then campaign again, which matters if no other member can win an election.
+    ///
+    /// Resuming the current term would be unsafe: a delayed transfer message makes the followers ignore the
+    /// leader's lease. Instead, this member votes for the successor in the next term. Nothing is sent to the
+    /// successor, which must still request the vote and pass the log check.
+    fn step_down_after_timeout(&self, successor: NodeId) -> impl Future<Output = ()> + use<> {
+        let (raft, timeout, term) = (self.raft.clone(), self.handover_timeout(), self.term());
+        async move {
+            sleep(timeout).await;
+            if raft.server_metrics().borrow_watched().vote.leader_id.term == term {
+                // Any position in the next term is ahead of this member's log, so Raft grants the vote.
+                let last_log_id = Some(RaftLogId::new_term_index(term + 1, 0));
+                let vote = Vote::new(term + 1, successor);
+                // This fails only if Raft has stopped.
+                let _ = raft.vote(VoteRequest { vote, last_log_id, leadership_transfer: true }).await;
+            }
+        }
+    }
+
+    /// Chooses the next leader: `to` if given, provided that it has caught up, or else the voter with the
+    /// longest log. The successor must have answered within an election timeout. Prefers members with enough
+    /// disk space. Fails if this member is not the leader.
+    fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
+        self.check_is_leader()?;
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let mut voters: Vec<NodeId> = metrics.membership_config.membership().voter_ids().collect();
+        if let Some(to) = to {
+            voters.retain(|id| *id == to);
+            if voters.is_empty() {
+                return Err(Error::Invalid(format!("member {to} is not a voter and cannot be leader")));
+            }
+            // Raft refuses all requests until a new leader is elected, and a lagging candidate would lose the
+            // election.
+            if !self.is_caught_up(&metrics, to, self.config.election_timeout_max) {
+                return Err(lagging_error(to));
+            }
+        }
+        let is_reachable = |id: &NodeId| has_answered(&metrics, *id, self.config.election_timeout_max);
+        let others = metrics.replication.iter().flatten();
+        let others = others.filter(|(id, _)| **id != metrics.id && voters.contains(id) && is_reachable(id));
+        let has_space = |id: &NodeId| !self.followers.is_low(*id);
+        match others.max_by_key(|(id, matched)| (has_space(id), matched.as_ref().map(|at| at.index()))) {
+            Some((id, _)) => Ok(*id),
+            None if to.is_none() && voters.len() < 2 => {
+                Err(Error::Invalid("there is no other voter to take over".to_owned()))
+            }
+            None => Err(Error::NoQuorum),
+        }
+    }
+}
