@@ -87,6 +87,15 @@ pub struct Admission {
     pub grants: Grants,
 }
 
+/// The queue in which a slow read waits for a blocking thread.
+#[derive(Clone, Copy)]
+pub enum ReadQueue {
+    /// The queue for ranges, pages of scans, backups and hashes.
+    Large,
+    /// The queue for single keys. It is separate so that they do not wait for ranges and hashes.
+    Point,
+}
+
 /// Admits requests of one kind.
 struct Gate {
     limit_name: &'static str,
@@ -199,36 +208,20 @@ impl Admission {
 
     /// Starts `work`, the blocking part of an admitted read, when it is the client's turn. `permit` is held
     /// until the work finishes.
-    pub async fn large_read<T: Send + 'static>(
-        &self,
-        permit: Permit,
-        deadline: Instant,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<impl Future<Output = Result<T, Error>>, Error> {
-        Self::start_read(self.large_reads.clone(), permit, deadline, work).await
-    }
-
-    /// Starts a slow read of a single key, like [`Admission::large_read`]. Such reads have their own queue, so
-    /// that they do not wait for ranges and hashes.
-    pub async fn point_read<T: Send + 'static>(
-        &self,
-        permit: Permit,
-        deadline: Instant,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<impl Future<Output = Result<T, Error>>, Error> {
-        Self::start_read(self.point_reads.clone(), permit, deadline, work).await
-    }
-
-    /// Waits for one of `turns`, and then starts `work` on a blocking thread.
     ///
     /// The wait runs in its own task. The caller may be a stream that is not polled while its client is not
     /// reading. At the head of the queue, such a stream would block every read behind it.
-    async fn start_read<T: Send + 'static>(
-        turns: Arc<Turns>,
+    pub async fn start_read<T: Send + 'static>(
+        &self,
+        queue: ReadQueue,
         permit: Permit,
         deadline: Instant,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<impl Future<Output = Result<T, Error>>, Error> {
+        let turns = match queue {
+            ReadQueue::Large => self.large_reads.clone(),
+            ReadQueue::Point => self.point_reads.clone(),
+        };
         permit.0.is_large.store(true, Ordering::Relaxed);
         let starting = AbortOnDropHandle::new(tokio::spawn(async move {
             let turn = timeout_at(deadline, turns.next(permit.0.origin)).await;
@@ -375,7 +368,12 @@ mod tests {
                     std::thread::sleep(Duration::from_millis(1));
                 }
             };
-            Box::pin(admission.large_read(permit, Instant::now() + Duration::from_secs(60), work))
+            Box::pin(admission.start_read(
+                ReadQueue::Large,
+                permit,
+                Instant::now() + Duration::from_secs(60),
+                work,
+            ))
         };
         let mut unpolled: Vec<_> = (0..LARGE_READS_MAX * 2).map(|_| read()).collect();
         for read in &mut unpolled {

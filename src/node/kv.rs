@@ -3,7 +3,6 @@
 
 use std::time::Duration;
 
-use futures::future::Either;
 use quorate_client::api::KvApi;
 use quorate_store::state::{self, Operation, Outcome, View};
 use quorate_types::{
@@ -13,7 +12,7 @@ use quorate_types::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{Inner, Node, call::Call, read_index::Proof, write::result_of};
+use super::{Inner, Node, admission::ReadQueue, call::Call, read_index::Proof, write::result_of};
 use crate::stages::Stage;
 
 impl KvApi for Node {
@@ -72,13 +71,9 @@ impl Node {
             node.state.range(&range, limits)
         } else {
             let (state, limits) = (node.state.clone(), limits.clone());
-            let is_point = range.keys.single().is_some();
+            let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
             let read = move || state.range(&range, &limits);
-            let reading = if is_point {
-                Either::Left(node.admission.point_read(admitted.clone(), call.deadline, read).await?)
-            } else {
-                Either::Right(node.admission.large_read(admitted.clone(), call.deadline, read).await?)
-            };
+            let reading = node.admission.start_read(queue, admitted.clone(), call.deadline, read).await?;
             call.within("the data to be read", reading).await??
         };
         let (result, view) = read.map_err(|error| node.unreadable(error))?;

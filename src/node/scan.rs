@@ -8,7 +8,11 @@ use quorate_store::state::{self, Hold, Page, PageQuery};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, KeyValue, Range, Scan};
 use tokio::time::Instant;
 
-use super::{Node, admission::Permit, call::Call};
+use super::{
+    Node,
+    admission::{Permit, ReadQueue},
+    call::Call,
+};
 
 /// The approximate size of a page, in bytes of keys and values.
 const PAGE_BYTES: usize = 1 << 20;
@@ -104,7 +108,7 @@ impl Cursor {
             };
             (state.scan_page(&query), scan)
         };
-        let reading = node.inner.admission.large_read(permit, call.deadline, read).await?;
+        let reading = node.inner.admission.start_read(ReadQueue::Large, permit, call.deadline, read).await?;
         let (page, scan) = call.within("the next page of the scan", reading).await??;
         let Page { kvs, next, .. } = page.map_err(|error| node.inner.unreadable(error))?;
         let rest = next.map(|after| Cursor { node, call, page_timeout, scan, hold, after: Some(after) });

@@ -10,7 +10,10 @@ use quorate_client::pb::v1::{
 use quorate_store::{log, state::RevisionHash};
 use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision};
 
-use super::{Inner, Node, ScheduledBackups, admission::Load};
+use super::{
+    Inner, Node, ScheduledBackups,
+    admission::{Load, ReadQueue},
+};
 use crate::{
     raft::types::{Joined, Peer, TypeConfig},
     stages::Stages,
@@ -212,7 +215,7 @@ impl Node {
             let _turn = turn;
             (state.hash(revision), state.leases_hash())
         };
-        let hashing = node.admission.large_read(permit, call.deadline, hash).await?;
+        let hashing = node.admission.start_read(ReadQueue::Large, permit, call.deadline, hash).await?;
         let (hashed, (leases_hash, view)) = hashing.await?;
         let RevisionHash { hash, revision, keys, .. } = hashed.map_err(|e| node.unreadable(e))?;
         let header = node.header(String::new(), &view);

@@ -30,7 +30,7 @@ use tokio::{
 use tokio_stream::wrappers::ReceiverStream;
 
 pub use self::schedule::{ScheduledBackups, run as run_schedule};
-use super::{Node, call::Call};
+use super::{Node, admission::ReadQueue, call::Call};
 
 /// The maximum size of a part.
 const PART_BYTES: u64 = 512 << 10;
@@ -222,7 +222,7 @@ async fn read(node: &Node, call: &Call, file: File) -> Result<(Bytes, File), Err
     let admission = &node.inner.admission;
     let permit = admission.next_read(call).await?;
     let read = move || read_part(&file).map(|part| (part, file));
-    let reading = admission.large_read(permit, call.deadline, read).await?;
+    let reading = admission.start_read(ReadQueue::Large, permit, call.deadline, read).await?;
     let part = call.within("the next part of the backup", reading).await??;
     part.map_err(|error| Error::NotReady(format!("it cannot read its snapshot: {error}")))
 }
