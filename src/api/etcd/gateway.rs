@@ -62,8 +62,11 @@ where
     let Some(method) = routes::method(head.uri.path()) else {
         return failure(&Status::not_found("Not Found"));
     };
-    let answered = match timeout(REQUEST_TIME_MAX, read(&head, body)).await {
-        Ok(Ok(body)) => call(services, head, body, method).await,
+    let Some(memory) = head.extensions.get::<Arc<CallMemory>>().cloned() else {
+        return failure(&Status::internal("the request has no memory budget"));
+    };
+    let answered = match timeout(REQUEST_TIME_MAX, read(&memory, body)).await {
+        Ok(Ok(body)) => call(services, memory, head, body, method).await,
         Ok(Err(status)) => Err(status),
         Err(_) => {
             Err(Status::deadline_exceeded(format!("the request is incomplete after {REQUEST_TIME_MAX:?}")))
@@ -74,6 +77,7 @@ where
 
 async fn call<S>(
     services: S,
+    memory: Arc<CallMemory>,
     head: Parts,
     body: Bytes,
     method: MethodDescriptor,
@@ -81,8 +85,6 @@ async fn call<S>(
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
-    let memory = head.extensions.get::<Arc<CallMemory>>().cloned();
-    let memory = memory.ok_or_else(|| Status::internal("the request has no memory budget"))?;
     let requests = stream::iter(parse(&memory, method.clone(), body).await?);
     let mut extensions = Extensions::default();
     extensions.insert(memory.clone());
@@ -153,15 +155,14 @@ fn own_headers(metadata: &MetadataMap) -> HeaderMap {
 }
 
 /// Reads a request body and charges it to the call's memory budget until the call completes.
-async fn read(head: &Parts, mut body: Body) -> Result<Bytes, Status> {
-    let memory = head.extensions.get::<Arc<CallMemory>>();
+async fn read(memory: &CallMemory, mut body: Body) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
         if read.len() + data.len() > REQUEST_BYTES_MAX {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
-        memory.map_or(Ok(()), |memory| memory.try_hold(data.len())).map_err(refused)?;
+        memory.try_hold(data.len()).map_err(refused)?;
         read.extend_from_slice(&data);
     }
     Ok(read.freeze())
