@@ -3,11 +3,12 @@
 use std::pin::Pin;
 
 use bytes::Bytes;
-use futures::{Stream, TryStreamExt};
+use futures::{Stream, TryStreamExt, future::BoxFuture};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Header};
 
 use super::{
     Client,
+    call::boxed,
     pipeline::Transport,
     retry::Kind,
     routing::route_of_read,
@@ -69,27 +70,29 @@ impl Client {
     ///
     /// # Errors
     /// The same as for [`Client::scan`]; `NoSpace` if the member has no space to prepare the file.
-    pub async fn backup(
+    pub fn backup(
         &self,
         consistency: Consistency,
         options: CallOptions,
-    ) -> Result<BackupAnswer, Error> {
-        let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
-        let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
-        let send = |to: Transport, request| async move {
-            let mut service = MaintenanceClient::new(to.channel);
-            let mut stream = service.backup(without_deadline(request)).await?.into_inner();
-            let first = stream.message().await?;
-            Ok(tonic::Response::new((first, stream)))
-        };
-        let request = || v1::BackupRequest { consistency: Some(consistency.into()) };
-        let answered = self.call(&plan, request, send).await?;
-        let (first, stream) = answered.message;
-        let first = first.ok_or_else(|| Error::Protocol("the backup stream is empty".into()))?;
-        let proof = (first.header, first.evidence);
-        let (header, evidence) = self.begin_stream(&answered.endpoint, proof, consistency.level)?;
-        let rest = Rest { stream, endpoint: answered.endpoint, chunk_timeout };
-        let parts = rest.into_chunks().map_ok(|part| part.data);
-        Ok(BackupAnswer { header, evidence, parts: Box::pin(parts) })
+    ) -> BoxFuture<'_, Result<BackupAnswer, Error>> {
+        boxed(async move {
+            let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
+            let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
+            let send = |to: Transport, request| async move {
+                let mut service = MaintenanceClient::new(to.channel);
+                let mut stream = service.backup(without_deadline(request)).await?.into_inner();
+                let first = stream.message().await?;
+                Ok(tonic::Response::new((first, stream)))
+            };
+            let request = || v1::BackupRequest { consistency: Some(consistency.into()) };
+            let answered = self.call(&plan, request, send).await?;
+            let (first, stream) = answered.message;
+            let first = first.ok_or_else(|| Error::Protocol("the backup stream is empty".into()))?;
+            let proof = (first.header, first.evidence);
+            let (header, evidence) = self.begin_stream(&answered.endpoint, proof, consistency.level)?;
+            let rest = Rest { stream, endpoint: answered.endpoint, chunk_timeout };
+            let parts = rest.into_chunks().map_ok(|part| part.data);
+            Ok(BackupAnswer { header, evidence, parts: Box::pin(parts) })
+        })
     }
 }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use quorate_types::{CallOptions, Error, NodeId, Route};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::{Code, Request, Response, Status, metadata::AsciiMetadataValue};
@@ -234,6 +235,16 @@ impl Plan {
         request.metadata_mut().insert(REQUEST_ID, self.request_id.clone());
         request
     }
+}
+
+/// Boxes the future of a public call, so that the call is compiled only in this crate.
+///
+/// An `async fn` is compiled again in every crate that awaits it, along with the retry loop and tonic's
+/// request path. The function that calls `boxed` must therefore be neither `async` nor generic over a type.
+pub(super) fn boxed<'a, T>(
+    call: impl Future<Output = Result<T, Error>> + Send + 'a,
+) -> BoxFuture<'a, Result<T, Error>> {
+    Box::pin(call)
 }
 
 fn parse_request_id(id: &str) -> Result<AsciiMetadataValue, Error> {

@@ -3,11 +3,17 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_types::{CallOptions, Error, MemberChange, Revision, Route};
 use tokio::time::{Instant, timeout};
 use tonic::transport::Channel;
 
-use super::{ANSWER_BYTES_MAX, Client, call::Plan, pipeline::Transport, retry::Kind};
+use super::{
+    ANSWER_BYTES_MAX, Client,
+    call::{Plan, boxed},
+    pipeline::Transport,
+    retry::Kind,
+};
 use crate::pb::{
     convert::{self, RequestKind},
     v1::{self, cluster_client::ClusterClient, maintenance_client::MaintenanceClient},
@@ -40,12 +46,14 @@ impl Client {
     ///
     /// # Errors
     /// Fails if no member answers within the deadline.
-    pub async fn members(&self, options: CallOptions) -> Result<v1::MembersResponse, Error> {
-        let plan = self.plan(Kind::Read, Route::Any, options)?;
-        let send = |to: Transport, request| async move { service(to.channel).members(request).await };
-        let answered = Box::pin(self.call(&plan, || v1::MembersRequest {}, send)).await?;
-        self.learn_members(&answered.endpoint, &answered.message)?;
-        Ok(answered.message)
+    pub fn members(&self, options: CallOptions) -> BoxFuture<'_, Result<v1::MembersResponse, Error>> {
+        boxed(async move {
+            let plan = self.plan(Kind::Read, Route::Any, options)?;
+            let send = |to: Transport, request| async move { service(to.channel).members(request).await };
+            let answered = self.call(&plan, || v1::MembersRequest {}, send).await?;
+            self.learn_members(&answered.endpoint, &answered.message)?;
+            Ok(answered.message)
+        })
     }
 
     /// Changes the cluster's membership or transfers leadership. The change is refused unless a majority of the
@@ -62,17 +70,20 @@ impl Client {
     /// # Errors
     /// `ChangeRefused`, `MemberNotFound`, `Invalid`. After an error with [`Error::maybe_committed`], the change may
     /// still take effect: list the members to check.
-    pub async fn change_members(
+    pub fn change_members(
         &self,
         change: MemberChange,
         force: bool,
         options: CallOptions,
-    ) -> Result<v1::ChangeMembersResponse, Error> {
-        let plan = self.plan(Kind::Write, Route::Leader, options)?;
-        let request = v1::ChangeMembersRequest { change: Some(change.into()), force };
-        let send = |to: Transport, request| async move { service(to.channel).change_members(request).await };
-        let answered = Box::pin(self.call(&plan, || request.clone(), send)).await?;
-        Ok(answered.message)
+    ) -> BoxFuture<'_, Result<v1::ChangeMembersResponse, Error>> {
+        boxed(async move {
+            let plan = self.plan(Kind::Write, Route::Leader, options)?;
+            let request = v1::ChangeMembersRequest { change: Some(change.into()), force };
+            let send =
+                |to: Transport, request| async move { service(to.channel).change_members(request).await };
+            let answered = self.call(&plan, || request.clone(), send).await?;
+            Ok(answered.message)
+        })
     }
 
     /// Reads the status of the member at `endpoint`. Makes one attempt and never fails over.
@@ -90,14 +101,20 @@ impl Client {
     ///
     /// # Errors
     /// `Connection` or `Deadline` if the member does not answer; `WrongCluster`.
-    pub async fn status(&self, endpoint: &str, options: CallOptions) -> Result<v1::StatusResponse, Error> {
-        let plan = self.plan(Kind::Read, Route::Any, options)?;
-        let send = |to: Transport, request| async move { service(to.channel).status(request).await };
-        let status = self.attempt(&plan, endpoint, plan.remaining(), v1::StatusRequest {}, &send).await?;
-        let header = status.header.clone().unwrap_or_default().into();
-        let leader = Some(status.leader_id).filter(|id| *id != 0);
-        self.learn_from_read(endpoint, &header, leader)?;
-        Ok(status)
+    pub fn status<'a>(
+        &'a self,
+        endpoint: &'a str,
+        options: CallOptions,
+    ) -> BoxFuture<'a, Result<v1::StatusResponse, Error>> {
+        boxed(async move {
+            let plan = self.plan(Kind::Read, Route::Any, options)?;
+            let send = |to: Transport, request| async move { service(to.channel).status(request).await };
+            let status = self.attempt(&plan, endpoint, plan.remaining(), v1::StatusRequest {}, &send).await?;
+            let header = status.header.clone().unwrap_or_default().into();
+            let leader = Some(status.leader_id).filter(|id| *id != 0);
+            self.learn_from_read(endpoint, &header, leader)?;
+            Ok(status)
+        })
     }
 
     /// Hashes all data visible at `revision` on the member at `endpoint`. 0 means its newest revision. Makes one
@@ -117,21 +134,23 @@ impl Client {
     /// # Errors
     /// `Compacted`, `FutureRevision`, `WrongCluster`; `Connection` or `Deadline` if the member does
     /// not answer.
-    pub async fn state_hash(
-        &self,
-        endpoint: &str,
+    pub fn state_hash<'a>(
+        &'a self,
+        endpoint: &'a str,
         revision: Revision,
         options: CallOptions,
-    ) -> Result<v1::StateHashResponse, Error> {
-        let plan = self.plan(Kind::Read, Route::Any, options)?;
-        let send = |to: Transport, request| async move {
-            MaintenanceClient::new(to.channel).state_hash(request).await
-        };
-        let request = v1::StateHashRequest { revision };
-        let answer = self.attempt(&plan, endpoint, plan.remaining(), request, &send).await?;
-        let cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
-        self.view().learn_cluster(endpoint, cluster)?;
-        Ok(answer)
+    ) -> BoxFuture<'a, Result<v1::StateHashResponse, Error>> {
+        boxed(async move {
+            let plan = self.plan(Kind::Read, Route::Any, options)?;
+            let send = |to: Transport, request| async move {
+                MaintenanceClient::new(to.channel).state_hash(request).await
+            };
+            let request = v1::StateHashRequest { revision };
+            let answer = self.attempt(&plan, endpoint, plan.remaining(), request, &send).await?;
+            let cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
+            self.view().learn_cluster(endpoint, cluster)?;
+            Ok(answer)
+        })
     }
 
     /// Refreshes the member list if a member has failed, or if the call needs a leader or member address that is not

@@ -10,13 +10,14 @@ use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{
     ANSWER_BYTES_MAX, Client,
+    call::boxed,
     pipeline::{Pipelined, Transport},
     retry::Kind,
     routing::route_of_read,
     session::SequenceNumber,
 };
 use crate::{
-    api::KvApi,
+    api::{AsyncResult, KvApi},
     pb::{
         convert::{self, answer},
         v1::{self, kv_client::KvClient},
@@ -28,53 +29,64 @@ pub(super) fn service(channel: Channel) -> KvClient<Channel> {
 }
 
 impl KvApi for Client {
-    async fn range_with(
+    fn range_with(
         &self,
         range: Range,
         consistency: Consistency,
         options: CallOptions,
-    ) -> Result<RangeAnswer, Error> {
-        let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
-        let request = v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
-        let in_flight = self.kv_call_started();
-        let send = |to: Transport, request| to.send(request, in_flight.pipelined);
-        let answered = self.call(&plan, || request.clone(), send).await?;
-        let answer = answer::range(answered.message, consistency.level)?;
-        self.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
-        Ok(answer)
+    ) -> impl AsyncResult<RangeAnswer> {
+        boxed(async move {
+            let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
+            let request =
+                v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
+            let in_flight = self.kv_call_started();
+            let send = |to: Transport, request| to.send(request, in_flight.pipelined);
+            let answered = self.call(&plan, || request.clone(), send).await?;
+            let answer = answer::range(answered.message, consistency.level)?;
+            self.learn_from_read(&answered.endpoint, &answer.header, answer.evidence.leader_id)?;
+            Ok(answer)
+        })
     }
 
-    async fn put_with(&self, put: Put, options: CallOptions) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
-        let request = |write_options| v1::PutRequest { write_options, ..put.clone().into() };
-        self.write_kv(options, request, answer::put).await
+    fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
+        boxed(async move {
+            let request = |write_options| v1::PutRequest { write_options, ..put.clone().into() };
+            self.write_kv(options, request, answer::put).await
+        })
     }
 
-    async fn delete_with(
+    fn delete_with(
         &self,
         delete: Delete,
         options: CallOptions,
-    ) -> Result<WriteAnswer<DeleteResult>, Error> {
-        let request = |write_options| v1::DeleteRequest { write_options, ..delete.clone().into() };
-        self.write_kv(options, request, answer::delete).await
+    ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
+        boxed(async move {
+            let request = |write_options| v1::DeleteRequest { write_options, ..delete.clone().into() };
+            self.write_kv(options, request, answer::delete).await
+        })
     }
 
-    async fn txn_with(&self, txn: Txn, options: CallOptions) -> Result<WriteAnswer<TxnResult>, Error> {
-        let request = |write_options| v1::TxnRequest { txn: Some(txn.clone().into()), write_options };
-        self.write_kv(options, request, answer::txn).await
+    fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+        boxed(async move {
+            let request = |write_options| v1::TxnRequest { txn: Some(txn.clone().into()), write_options };
+            self.write_kv(options, request, answer::txn).await
+        })
     }
 
-    async fn compact(&self, revision: Revision, options: CallOptions) -> Result<WriteAnswer<()>, Error> {
-        let send = |to: Transport, request| async move { service(to.channel).compact(request).await };
-        let request = |write_options| v1::CompactRequest { revision, write_options };
-        if !options.guards.is_empty() {
-            return self.write(options, request, send, answer::compact).await;
-        }
-        // Compacting twice is harmless, and a cluster that is low on disk space would refuse a session.
-        let plan = self.plan(Kind::IdempotentWrite, Route::Leader, options.clone())?;
-        let answered = self.call(&plan, || request(convert::write_options(&options)), send).await?;
-        let answer = answer::compact(answered.message)?;
-        self.learn_term(&answered.endpoint, &answer.header)?;
-        Ok(answer)
+    fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>> {
+        boxed(async move {
+            let send = |to: Transport, request| async move { service(to.channel).compact(request).await };
+            let request = |write_options| v1::CompactRequest { revision, write_options };
+            if !options.guards.is_empty() {
+                return self.write(options, request, send, answer::compact).await;
+            }
+            // Compacting twice is harmless, and a cluster that is low on disk space would refuse a session.
+            let plan = self.plan(Kind::IdempotentWrite, Route::Leader, options.clone())?;
+            let answered = self.call(&plan, || request(convert::write_options(&options)), send).await?;
+            let answer = answer::compact(answered.message)?;
+            self.learn_term(&answered.endpoint, &answer.header)?;
+            Ok(answer)
+        })
     }
 }
 

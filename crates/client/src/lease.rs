@@ -7,9 +7,9 @@ use quorate_types::{
 };
 use tonic::{Response, Status, transport::Channel};
 
-use super::{ANSWER_BYTES_MAX, Client, pipeline::Transport, retry::Kind};
+use super::{ANSWER_BYTES_MAX, Client, call::boxed, pipeline::Transport, retry::Kind};
 use crate::{
-    api::LeaseApi,
+    api::{AsyncResult, LeaseApi},
     pb::{
         convert::{self, error, lease},
         v1::{self, lease_client::LeaseClient},
@@ -21,63 +21,75 @@ fn service(channel: Channel) -> LeaseClient<Channel> {
 }
 
 impl LeaseApi for Client {
-    async fn grant(&self, grant: Grant, options: CallOptions) -> Result<WriteAnswer<Granted>, Error> {
-        if grant.session {
-            return Err(Error::Invalid(
-                "a client opens its own session automatically; use an embedded node to open others".into(),
-            ));
-        }
-        let send = |to: Transport, request| async move { service(to.channel).grant(request).await };
-        let message =
-            |write_options| v1::LeaseGrantRequest { write_options, ..v1::LeaseGrantRequest::from(grant) };
-        self.write(options, message, send, lease::granted).await
+    fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>> {
+        boxed(async move {
+            if grant.session {
+                return Err(Error::Invalid(
+                    "a client opens its own session automatically; use an embedded node to open others"
+                        .into(),
+                ));
+            }
+            let send = |to: Transport, request| async move { service(to.channel).grant(request).await };
+            let message =
+                |write_options| v1::LeaseGrantRequest { write_options, ..v1::LeaseGrantRequest::from(grant) };
+            self.write(options, message, send, lease::granted).await
+        })
     }
 
-    async fn revoke(&self, id: LeaseId, options: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {
-        let send = |to: Transport, request| async move { service(to.channel).revoke(request).await };
-        let message = |write_options| v1::LeaseRevokeRequest { id, write_options };
-        self.write(options, message, send, lease::revoked).await
+    fn revoke(&self, id: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>> {
+        boxed(async move {
+            let send = |to: Transport, request| async move { service(to.channel).revoke(request).await };
+            let message = |write_options| v1::LeaseRevokeRequest { id, write_options };
+            self.write(options, message, send, lease::revoked).await
+        })
     }
 
-    async fn keep_alive(&self, id: LeaseId, options: CallOptions) -> Result<KeptAlive, Error> {
-        let plan = self.plan(Kind::Read, Route::Leader, options)?;
-        let send = |to: Transport, request: tonic::Request<v1::LeaseKeepAliveRequest>| async move {
-            let (metadata, extensions, message) = request.into_parts();
-            let one = tonic::Request::from_parts(metadata, extensions, stream::iter([message]));
-            first(service(to.channel).keep_alive(one).await?.into_inner()).await
-        };
-        let answered = self.call(&plan, || v1::LeaseKeepAliveRequest { id }, send).await?;
-        let kept = lease::kept_alive(answered.message)?;
-        self.learn_term(&answered.endpoint, &kept.header)?;
-        Ok(kept)
+    fn keep_alive(&self, id: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
+        boxed(async move {
+            let plan = self.plan(Kind::Read, Route::Leader, options)?;
+            let send = |to: Transport, request: tonic::Request<v1::LeaseKeepAliveRequest>| async move {
+                let (metadata, extensions, message) = request.into_parts();
+                let one = tonic::Request::from_parts(metadata, extensions, stream::iter([message]));
+                first(service(to.channel).keep_alive(one).await?.into_inner()).await
+            };
+            let answered = self.call(&plan, || v1::LeaseKeepAliveRequest { id }, send).await?;
+            let kept = lease::kept_alive(answered.message)?;
+            self.learn_term(&answered.endpoint, &kept.header)?;
+            Ok(kept)
+        })
     }
 
-    async fn time_to_live(
+    fn time_to_live(
         &self,
         id: LeaseId,
         keys_after: Option<Bytes>,
         options: CallOptions,
-    ) -> Result<LeaseInfo, Error> {
-        let plan = self.plan(Kind::Read, Route::Any, options)?;
-        let send = |to: Transport, request| async move { service(to.channel).time_to_live(request).await };
-        let message = || v1::LeaseTimeToLiveRequest {
-            id,
-            keys: keys_after.is_some(),
-            keys_after: keys_after.clone().unwrap_or_default(),
-        };
-        let answered = self.call(&plan, message, send).await?;
-        let info = lease::lease_info(answered.message)?;
-        self.learn_term(&answered.endpoint, &info.header)?;
-        Ok(info)
+    ) -> impl AsyncResult<LeaseInfo> {
+        boxed(async move {
+            let plan = self.plan(Kind::Read, Route::Any, options)?;
+            let send =
+                |to: Transport, request| async move { service(to.channel).time_to_live(request).await };
+            let message = || v1::LeaseTimeToLiveRequest {
+                id,
+                keys: keys_after.is_some(),
+                keys_after: keys_after.clone().unwrap_or_default(),
+            };
+            let answered = self.call(&plan, message, send).await?;
+            let info = lease::lease_info(answered.message)?;
+            self.learn_term(&answered.endpoint, &info.header)?;
+            Ok(info)
+        })
     }
 
-    async fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> Result<LeaseList, Error> {
-        let plan = self.plan(Kind::Read, Route::Any, options)?;
-        let send = |to: Transport, request| async move { service(to.channel).list(request).await };
-        let answered = self.call(&plan, || v1::LeaseListRequest { after, limit }, send).await?;
-        let list = lease::lease_list(answered.message)?;
-        self.learn_term(&answered.endpoint, &list.header)?;
-        Ok(list)
+    fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
+        boxed(async move {
+            let plan = self.plan(Kind::Read, Route::Any, options)?;
+            let send = |to: Transport, request| async move { service(to.channel).list(request).await };
+            let answered = self.call(&plan, || v1::LeaseListRequest { after, limit }, send).await?;
+            let list = lease::lease_list(answered.message)?;
+            self.learn_term(&answered.endpoint, &list.header)?;
+            Ok(list)
+        })
     }
 }
 

@@ -5,12 +5,12 @@
 
 use std::{pin::Pin, time::Duration};
 
-use futures::{Stream, StreamExt, TryStreamExt, stream};
+use futures::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, KeyValue, Level, Scan};
 use tokio::time::timeout;
 use tonic::{Request, Streaming};
 
-use super::{Client, kv::service, pipeline::Transport, retry::Kind, routing::route_of_read};
+use super::{Client, call::boxed, kv::service, pipeline::Transport, retry::Kind, routing::route_of_read};
 use crate::pb::{
     convert::{self, RequestKind, answer},
     v1,
@@ -67,37 +67,39 @@ impl Client {
     ///
     /// # Errors
     /// The same as for [`Client::range`].
-    pub async fn scan(
+    pub fn scan(
         &self,
         scan: Scan,
         consistency: Consistency,
         options: CallOptions,
-    ) -> Result<ScanAnswer, Error> {
-        let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
-        let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
-        let Scan { keys, revision, keys_only } = scan;
-        let request = v1::ScanRequest {
-            keys: Some(keys.into()),
-            revision,
-            keys_only,
-            consistency: Some(consistency.into()),
-        };
-        // The first chunk is part of the attempt, because the member sends an error in its place if it cannot
-        // meet the consistency level.
-        let send = |to: Transport, request| async move {
-            let mut stream = service(to.channel).scan(without_deadline(request)).await?.into_inner();
-            let first = stream.message().await?;
-            Ok(tonic::Response::new((first, stream)))
-        };
-        let answered = self.call(&plan, || request.clone(), send).await?;
-        let (first, stream) = answered.message;
-        let first = first.ok_or_else(|| Error::Protocol("the scan stream is empty".into()))?;
-        let proof = (first.header, first.evidence);
-        let (header, evidence) = self.begin_stream(&answered.endpoint, proof, consistency.level)?;
-        let rest = Rest { stream, endpoint: answered.endpoint, chunk_timeout }.into_chunks();
-        let chunks = stream::once(async { Ok(pairs(first.kvs)) });
-        let chunks = chunks.chain(rest.map_ok(|chunk| pairs(chunk.kvs)));
-        Ok(ScanAnswer { header, evidence, chunks: Box::pin(chunks) })
+    ) -> BoxFuture<'_, Result<ScanAnswer, Error>> {
+        boxed(async move {
+            let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
+            let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
+            let Scan { keys, revision, keys_only } = scan;
+            let request = v1::ScanRequest {
+                keys: Some(keys.into()),
+                revision,
+                keys_only,
+                consistency: Some(consistency.into()),
+            };
+            // The first chunk is part of the attempt, because the member sends an error in its place if it
+            // cannot meet the consistency level.
+            let send = |to: Transport, request| async move {
+                let mut stream = service(to.channel).scan(without_deadline(request)).await?.into_inner();
+                let first = stream.message().await?;
+                Ok(tonic::Response::new((first, stream)))
+            };
+            let answered = self.call(&plan, || request.clone(), send).await?;
+            let (first, stream) = answered.message;
+            let first = first.ok_or_else(|| Error::Protocol("the scan stream is empty".into()))?;
+            let proof = (first.header, first.evidence);
+            let (header, evidence) = self.begin_stream(&answered.endpoint, proof, consistency.level)?;
+            let rest = Rest { stream, endpoint: answered.endpoint, chunk_timeout }.into_chunks();
+            let chunks = stream::once(async { Ok(pairs(first.kvs)) });
+            let chunks = chunks.chain(rest.map_ok(|chunk| pairs(chunk.kvs)));
+            Ok(ScanAnswer { header, evidence, chunks: Box::pin(chunks) })
+        })
     }
 
     /// Converts the header and the evidence in the first message of a stream, and updates the cluster view.

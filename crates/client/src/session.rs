@@ -11,6 +11,7 @@ use std::{
     time::Duration,
 };
 
+use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, LeaseId, Route, SESSION_RESPONSES_MAX, SessionSeq};
 use tokio::{
@@ -19,7 +20,7 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{Client, Inner, pipeline::Transport, retry::Kind};
+use super::{Client, Inner, call::boxed, pipeline::Transport, retry::Kind};
 use crate::{
     api::LeaseApi,
     pb::{
@@ -194,14 +195,16 @@ impl Client {
     ///
     /// # Errors
     /// The same as for a write. On failure, the session expires within a minute.
-    pub async fn close_session(&self) -> Result<(), Error> {
-        let session = self.inner.session.lock().await.take();
-        let Some(session) = session.filter(|session| session.is_usable()) else { return Ok(()) };
-        session.end();
-        match self.request_close(session.id, CallOptions::default()).await {
-            Ok(()) | Err(Error::LeaseNotFound(_)) => Ok(()),
-            Err(error) => Err(error),
-        }
+    pub fn close_session(&self) -> BoxFuture<'_, Result<(), Error>> {
+        boxed(async move {
+            let session = self.inner.session.lock().await.take();
+            let Some(session) = session.filter(|session| session.is_usable()) else { return Ok(()) };
+            session.end();
+            match self.request_close(session.id, CallOptions::default()).await {
+                Ok(()) | Err(Error::LeaseNotFound(_)) => Ok(()),
+                Err(error) => Err(error),
+            }
+        })
     }
 
     /// Closes a session. A retry is harmless: the session no longer exists.

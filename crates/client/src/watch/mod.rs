@@ -27,11 +27,11 @@ pub(super) use self::stream::SharedStream;
 use self::{cursor::Cursor, mailbox::Interruption, stream::Subscription};
 use super::{
     Client,
-    call::TIMEOUT_MAX,
+    call::{TIMEOUT_MAX, boxed},
     retry::{self, Kind, Retry},
 };
 use crate::{
-    api::{WatchApi, WatchStream},
+    api::{AsyncResult, WatchApi, WatchStream},
     pb::v1,
 };
 
@@ -40,9 +40,11 @@ use crate::{
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 impl WatchApi for Client {
-    async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
-        let watch = ResumingWatch::new(self.clone(), watch);
-        Ok(Box::pin(try_unfold(watch, |mut watch| async { Ok(Some((watch.next().await?, watch))) })))
+    fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream> {
+        boxed(async move {
+            let watch = ResumingWatch::new(self.clone(), watch);
+            Ok(watch.into_stream())
+        })
     }
 }
 
@@ -63,6 +65,10 @@ impl ResumingWatch {
         let start_deadline = Instant::now() + client.inner.settings.timeout.min(TIMEOUT_MAX);
         let cursor = Cursor::new(&watch);
         ResumingWatch { client, watch, cursor, subscription: None, start_deadline, failures: 0 }
+    }
+
+    fn into_stream(self) -> WatchStream {
+        Box::pin(try_unfold(self, |mut watch| async { Ok(Some((watch.next().await?, watch))) }))
     }
 
     async fn next(&mut self) -> Result<WatchUpdate, Error> {
