@@ -46,6 +46,7 @@ use std::{
     thread,
 };
 
+use futures::future::LocalBoxFuture;
 use tokio::{
     runtime::{Builder, Runtime},
     time::timeout,
@@ -222,14 +223,18 @@ fn processors() -> usize {
 }
 
 /// Runs a command inside a tokio runtime, and returns the exit code.
-pub async fn run(cli: Cli) -> ExitCode {
-    let form = cli.global.output;
-    let mut out = BufWriter::new(io::stdout().lock());
-    let result = match dispatch(cli, &mut out).await {
-        Ok(code) => out.flush().map(|()| code).map_err(Failure::from),
-        Err(failure) => Err(failure),
-    };
-    result.unwrap_or_else(|failure| fail(failure, form, &mut out))
+///
+/// The future is boxed so that the binary does not compile its own copy of the library's async code.
+pub fn run(cli: Cli) -> LocalBoxFuture<'static, ExitCode> {
+    Box::pin(async move {
+        let form = cli.global.output;
+        let mut out = BufWriter::new(io::stdout().lock());
+        let result = match dispatch(cli, &mut out).await {
+            Ok(code) => out.flush().map(|()| code).map_err(Failure::from),
+            Err(failure) => Err(failure),
+        };
+        result.unwrap_or_else(|failure| fail(failure, form, &mut out))
+    })
 }
 
 async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
