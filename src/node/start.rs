@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use openraft::{
     async_runtime::WatchReceiver,
     errors::{InitializeError, RaftError},
@@ -96,7 +96,16 @@ impl Node {
     /// Starts a member with injected storage, clock, network and source of random numbers. Its
     /// identity and snapshots are always files in the data directory.
     #[doc(hidden)]
-    pub async fn start_on(stores: Arc<dyn Stores>, env: Env, config: Config) -> Result<Node, Error> {
+    pub fn start_on(
+        stores: Arc<dyn Stores>,
+        env: Env,
+        config: Config,
+    ) -> BoxFuture<'static, Result<Node, Error>> {
+        // Without the box, every crate that starts a member would compile Raft and the peer service again.
+        Box::pin(Node::open_and_start(stores, env, config))
+    }
+
+    async fn open_and_start(stores: Arc<dyn Stores>, env: Env, config: Config) -> Result<Node, Error> {
         config.validate()?;
         let (env, tls) = tls::secure(env, &config)?;
         let dir = Arc::new(DataDir::open(&config, stores.clone())?);
