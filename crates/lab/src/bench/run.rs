@@ -31,15 +31,18 @@ pub async fn run(
     on_progress: impl Fn(&LiveStats) + Send + 'static,
 ) -> Result<Report, BenchError> {
     options.validate()?;
-    let run = tokio::task::spawn_blocking(move || {
-        let threads = Threads::start(options.load.threads)?;
-        let runtime = Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(BenchError::io("cannot start a runtime"))?;
-        let report = runtime.block_on(measure(options, threads, on_progress));
-        runtime.shutdown_background();
-        report
-    });
+    let run = tokio::task::spawn_blocking(move || run_blocking(options, &on_progress));
     run.await.unwrap_or_else(|error| Err(BenchError::io("the run failed")(error.into())))
+}
+
+/// Executes a run on its own runtime. It is not generic, so that the clients are compiled only in this crate.
+fn run_blocking(options: Options, on_progress: &dyn Fn(&LiveStats)) -> Result<Report, BenchError> {
+    let threads = Threads::start(options.load.threads)?;
+    let runtime = Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(BenchError::io("cannot start a runtime"))?;
+    let report = runtime.block_on(measure(options, threads, on_progress));
+    runtime.shutdown_background();
+    report
 }
 
 async fn measure(

@@ -7,7 +7,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::LocalBoxFuture};
 use quorate_check::{self as check, History, history::About, report};
 use quorate_client::{TlsFiles, env::random};
 use tokio::{
@@ -78,13 +78,28 @@ pub async fn run(
     options: &Options,
     on_progress: impl Fn(Phase, &LiveStats) + Send,
 ) -> Result<Summary, TortureError> {
+    run_boxed(options, &on_progress).await
+}
+
+/// Boxes the run, so that the workloads and faults are compiled only in this crate.
+fn run_boxed<'a>(
+    options: &'a Options,
+    on_progress: &'a dyn Fn(Phase, &LiveStats),
+) -> LocalBoxFuture<'a, Result<Summary, TortureError>> {
+    Box::pin(run_phases(options, on_progress))
+}
+
+async fn run_phases(
+    options: &Options,
+    on_progress: &dyn Fn(Phase, &LiveStats),
+) -> Result<Summary, TortureError> {
     create_out_dir(&options.out)?;
     on_progress(Phase::Starting, &LiveStats::default());
     let testbed = Testbed::prepare(options).await?;
     let about = about(options, testbed.monitor.ids().len());
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
     let recorder = Arc::new(recorder.map_err(TortureError::io("cannot create the history"))?);
-    testbed.inject_faults(options, &recorder, &on_progress).await?;
+    testbed.inject_faults(options, &recorder, on_progress).await?;
     on_progress(Phase::Converging, &recorder.live());
     let convergence = testbed.converge(options, &recorder).await;
     on_progress(Phase::Checking, &recorder.live());
@@ -173,7 +188,7 @@ impl Testbed {
         &self,
         options: &Options,
         recorder: &Arc<Recorder>,
-        on_progress: &(impl Fn(Phase, &LiveStats) + Send),
+        on_progress: &dyn Fn(Phase, &LiveStats),
     ) -> Result<(), TortureError> {
         let (stop, heal) = (CancellationToken::new(), CancellationToken::new());
         let mut tasks = self.workload(options).start(recorder, &stop)?;
