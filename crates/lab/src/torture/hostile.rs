@@ -13,7 +13,10 @@ use h2::{
 };
 use http::Request;
 use prost::Message;
-use quorate_client::pb::v1::{self, keys::Of, pipeline_call, watch_request};
+use quorate_client::{
+    env::BoxIo,
+    pb::v1::{self, keys::Of, pipeline_call, watch_request},
+};
 use tokio::{
     net::TcpStream,
     time::{sleep, timeout},
@@ -158,7 +161,8 @@ impl RawClient {
     /// # Errors
     /// Fails if the member does not accept the connection.
     pub async fn connect(addr: &str, window: u32) -> Result<RawClient, Interrupted> {
-        let stream = TcpStream::connect(addr).await?;
+        // The benchmark also uses `BoxIo`, so the two share one copy of the HTTP/2 code.
+        let stream = BoxIo::new(TcpStream::connect(addr).await?);
         let mut client = h2::client::Builder::new();
         client.initial_window_size(window).max_concurrent_reset_streams(1 << 20);
         let (requests, connection) = client.handshake(stream).await?;
