@@ -87,14 +87,13 @@ fn http2(settings: &Settings) -> h2::server::Builder {
 
 /// Serves a connection until the client closes it or is silent for too long. After `stop` it drains
 /// the calls in flight. Dropping the future closes the connection at once.
-pub async fn serve<IO, S>(
-    io: IO,
+pub async fn serve<S>(
+    io: BoxIo,
     mut service: S,
     admitted: Admitted,
     settings: Settings,
     stop: CancellationToken,
 ) where
-    IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
     S::Future: Send + 'static,
 {
@@ -159,10 +158,10 @@ pub async fn serve<IO, S>(
 }
 
 /// Performs the TLS handshake, if enabled. Returns the stream and whether the client speaks HTTP/2.
-async fn open<IO>(mut io: Counted<IO>, settings: &Settings) -> io::Result<(Either<Counted<IO>, BoxIo>, bool)>
-where
-    IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-{
+async fn open(
+    mut io: Counted<BoxIo>,
+    settings: &Settings,
+) -> io::Result<(Either<Counted<BoxIo>, BoxIo>, bool)> {
     let (io, is_http2) = match &settings.tls {
         Some(tls) => {
             let (io, is_http2) = tls.accept(io).await?;

@@ -28,6 +28,7 @@ use std::{any::Any, convert::Infallible, io, net::IpAddr, pin::pin, sync::Arc, t
 
 use futures::{Stream, StreamExt};
 use http::{Request, Response};
+use quorate_client::env::BoxIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     task::JoinSet,
@@ -87,6 +88,8 @@ pub async fn serve<IO, S>(
     let mut serving = JoinSet::new();
     accept(incoming, &stop, &mut serving, |io: IO| {
         let admitted = connections.admit(address(&io))?;
+        // With one stream type, both ports share one copy of the HTTP/2 and TLS code.
+        let io = BoxIo::new(io);
         // Each connection has its own token, because waiters on a shared one would contend for its lock.
         Some(connection::serve(io, service.clone(), admitted, settings.clone(), stop.child_token()))
     })

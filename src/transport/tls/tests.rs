@@ -159,7 +159,7 @@ async fn a_stalled_handshake_is_closed() {
     client.write_all(TLS_PREFIX).await.expect("written");
     let service = tower::service_fn(|_: http::Request<tonic::body::Body>| done());
     let began = Instant::now();
-    let serving = serve(server, service, admitted, settings, CancellationToken::new());
+    let serving = serve(BoxIo::new(server), service, admitted, settings, CancellationToken::new());
     timeout(Duration::from_secs(60), serving).await.expect("closed");
     assert_eq!((began.elapsed(), connections.count()), (Duration::from_secs(5), 0));
 }
