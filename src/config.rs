@@ -53,9 +53,8 @@ pub struct MemberAddr {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Id of this member: positive, and a key of `members`. Never reuse the id of another member, or of
-    /// a member that has lost its data. A member that joins a cluster is assigned an id by that cluster,
-    /// so leave this at 0.
+    /// Id of this member: positive, and a key of `members`. Never reuse the id of another member, or of a
+    /// member that has lost its data. Leave this at 0 when joining an existing cluster, which assigns the id.
     pub id: NodeId,
     /// Directory for the log, state, snapshots and identity. Created if missing.
     pub data_dir: PathBuf,
@@ -115,8 +114,8 @@ pub struct Config {
     #[serde(with = "humantime_serde")]
     pub election_timeout_min: Duration,
     /// Upper bound of the random election timeout. This is also how long this member refuses to vote for
-    /// another candidate after a message from its leader. The leader's lease is bounded by the shortest
-    /// such promise (docs/runbook.md, "Change the timeouts"). Default: 350 ms.
+    /// another candidate after a message from its leader. The leader's lease is bounded by the smallest value
+    /// of this setting among the members (docs/runbook.md, "Change the timeouts"). Default: 350 ms.
     #[serde(with = "humantime_serde")]
     pub election_timeout_max: Duration,
     /// Maximum difference between the clock rates of two members, as a fraction. Lease reads are
@@ -154,9 +153,10 @@ pub struct Config {
     pub log_entries_kept: u64,
     /// Size of the cache of decoded recent log entries, in bytes. Default: 4 MiB.
     pub entry_cache_bytes: usize,
-    /// Bytes that the storage engine reads or writes before it evicts a page from its cache. Random reads load
-    /// whole pages, so they can keep about ten times as much in memory. The newest values of recently used
-    /// keys have a separate cache of 32 MiB. Raise this if clients often read more than that. Default: 8 MiB.
+    /// Bytes that the storage engine reads or writes before it evicts a page from its cache. Random reads
+    /// load whole pages, so they can keep about ten times this amount in memory. The newest values of
+    /// recently used keys have a separate cache of 32 MiB. Raise this setting if the frequently read data
+    /// does not fit in that cache. Default: 8 MiB.
     pub engine_cache_bytes: u64,
     /// Disk space to keep free, in bytes. A leader with less free space rejects writes that add data
     /// with [`Error::NoSpace`]. Deletes and compaction may use part of the reserve (docs/runbook.md,

@@ -23,7 +23,7 @@ pub enum Stage {
     LogSync,
     /// An append, until it is committed and ready to be applied.
     Commit,
-    /// Applying a chunk of entries.
+    /// Applying a batch of entries.
     Apply,
     /// A read, waiting for a quorum to confirm the leader.
     Round,

@@ -75,7 +75,7 @@ impl Location {
         Location { store: self.store.clone(), path: self.path.clone().join(name), local, shown }
     }
 
-    /// Returns the names of the files in this directory, or none if the directory does not exist.
+    /// Returns the names of the files in this directory, or an empty list if the directory does not exist.
     pub async fn names(&self) -> Result<Vec<String>, StorageError> {
         let listed = self.store.list_with_delimiter(Some(&self.path)).await;
         let files = listed.map_err(|why| self.error("list", why))?.objects;
@@ -99,13 +99,13 @@ impl Location {
         }
     }
 
-    /// Deletes leftovers of interrupted uploads from a local directory: files that start with `prefix` and
-    /// have not been modified for `age`. Object stores handle this with lifecycle rules.
+    /// Deletes leftovers of interrupted uploads from a local directory: files whose names start with `prefix`
+    /// and have not been modified for `age`. Object stores handle this with lifecycle rules.
     pub async fn delete_unfinished(&self, prefix: String, age: Duration) {
         let Some(directory) = self.local.clone() else { return };
         let deleted = blocking(move || {
             for file in fs::read_dir(directory)?.flatten() {
-                // `LocalFileSystem` writes to NAME#NUMBER, and hides such files from the list.
+                // `LocalFileSystem` writes to NAME#NUMBER, and hides such files from directory listings.
                 let is_unfinished = |name: &str| name.starts_with(&prefix) && name.contains('#');
                 let is_old = file.metadata()?.modified()?.elapsed().is_ok_and(|unchanged| unchanged > age);
                 if is_old && file.file_name().to_str().is_some_and(is_unfinished) {

@@ -2,7 +2,7 @@
 //!
 //! - The concurrency limit adapts to request latency ([`limit`]).
 //! - A client with less than its fair share of in-flight requests is always admitted, regardless of other
-//!   clients. So are lease keep-alives.
+//!   clients. Lease keep-alives are always admitted too.
 //! - Large reads run a few at a time, and their clients take turns ([`turns`]).
 //! - No connection can take all leases or sessions ([`grants`]).
 //!
@@ -148,7 +148,7 @@ struct Admitted {
 }
 
 impl Admission {
-    /// Applies `inflight_reads_max` and `inflight_writes_max`.
+    /// Creates admission control with `inflight_reads_max` and `inflight_writes_max` as its upper limits.
     pub fn new(limits: &Limits) -> Admission {
         Admission {
             reads: Gate::new("limits.inflight_reads_max", limits.inflight_reads_max),
@@ -192,16 +192,16 @@ impl Admission {
     /// Waits for the client's turn to run a range write. Hold the returned turn until the write is applied.
     ///
     /// # Errors
-    /// `Deadline`. Nothing was written.
+    /// `Deadline` if the call times out in the queue. Nothing was written.
     pub async fn range_write(&self, call: &Call) -> Result<Turn, Error> {
         call.within("its turn among the range writes", self.range_writes.next(call.origin)).await
     }
 
     /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so
-    /// that the leader can tell whether the next one frees any space.
+    /// that the leader can tell whether the next compaction would free any space.
     ///
     /// # Errors
-    /// `Deadline`. Nothing was written.
+    /// `Deadline` if the call times out in the queue. Nothing was written.
     pub async fn compaction(&self, call: &Call) -> Result<Turn, Error> {
         call.within("its turn among the compactions", self.compactions.next(call.origin)).await
     }
@@ -231,8 +231,9 @@ impl Admission {
                 let _held = held;
                 work()
             });
-            // The turn is released only when this task runs again, after the tasks that were waiting for the
-            // thread. This keeps reads from producing more than the thread can encode and send.
+            // Release the turn from an async task rather than from the blocking thread. The task queues
+            // behind other work on the runtime, so reads cannot produce data faster than the runtime can
+            // encode and send it.
             Ok(AbortOnDropHandle::new(tokio::spawn(async move {
                 let done = reading.await;
                 drop(turn);

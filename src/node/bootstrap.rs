@@ -115,8 +115,9 @@ impl Bootstrap {
         self.update(|own| own.removed = true).map(drop)
     }
 
-    /// Records on disk the promise that this member is about to make to its leaders. Returns the longest
-    /// promise that may still bind it, including promises from earlier runs.
+    /// Records this member's promise on disk: how long it will refuse to vote for another candidate after
+    /// hearing from a leader. Returns the longest promise that may still be in effect, including those of
+    /// earlier runs.
     pub fn record_promise(&self) -> Result<Duration, Error> {
         let promise_ms = self.config.promise().as_millis() as u64;
         let identity = self.update(|own| own.promise_ms = own.promise_ms.max(promise_ms))?;
@@ -188,9 +189,10 @@ impl Bootstrap {
         (missing, answers.into_iter().flatten().collect())
     }
 
-    /// Returns whether this founder started Raft in an earlier run but stopped before recording it. Its
-    /// peers start Raft only when it asks for their votes, so a peer that has started is the proof. The
-    /// founder's log must then exist, because it was on disk before the first vote request.
+    /// Returns whether this founder started Raft in an earlier run but stopped before recording it. Its peers
+    /// start Raft only when it asks for their votes, so if a peer has started Raft, the founder must have
+    /// too. In that case the founder must also have a log, because it was on disk before the first vote
+    /// request.
     fn has_started_raft(&self, present: &[IdentifyReply]) -> bool {
         let own = self.identity().map(|own| own.cluster_id);
         present.iter().any(|peer| peer.initialized && Some(peer.cluster_id) == own)
@@ -233,7 +235,8 @@ impl Bootstrap {
     /// answer.
     async fn check_peers(&self, peer_clients: &PeerClients) -> Result<Vec<NodeId>, Error> {
         let (missing, present) = self.identify_all(peer_clients).await;
-        // If this member has joined in the meantime, its peers may have started Raft since then.
+        // Skip the check if the founder has enrolled this member in the meantime, because the peers are then
+        // expected to start Raft.
         if self.joined_cluster().is_err() {
             self.refuse_existing_cluster(&present)?;
         }
@@ -269,7 +272,7 @@ impl Bootstrap {
         ids.dedup();
         let cluster_id = match ids[..] {
             [] => env.random().max(1),
-            // An earlier attempt was interrupted.
+            // Reuse the id chosen by an earlier attempt that was interrupted.
             [one] => one,
             _ => return Err(Error::WrongCluster(format!("the founding members belong to clusters {ids:?}"))),
         };

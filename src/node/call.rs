@@ -72,8 +72,8 @@ impl Call {
         self.limited(what, future, true)
     }
 
-    /// This is not an `async fn`, because that would hold `future` twice and double the size of
-    /// every request's future.
+    /// Awaits `future` until the deadline. This is not an `async fn`, which would store `future` twice and
+    /// double the size of every request's future.
     fn limited<T>(
         &self,
         what: &str,

@@ -47,8 +47,9 @@ impl Deadlines {
         self.table.lock().as_ref().map(|table| table.term)
     }
 
-    /// Starts tracking `leases`, each with its full time to live. `leases` is called under the lock
-    /// that [`Deadlines::update`] needs, so no commit is missed between the two.
+    /// Starts tracking the leases returned by `leases`, each with its full time to live. The closure runs
+    /// under the lock that [`Deadlines::update`] takes, so no commit can be missed while the table is being
+    /// built.
     pub fn start(&self, term: u64, now: Moment, leases: impl FnOnce() -> Vec<LeaseRecord>) {
         let mut table = self.table.lock();
         let mut started = Table { term, leases: BTreeMap::new(), queue: BTreeSet::new() };
@@ -89,7 +90,7 @@ impl Deadlines {
         let mut table = self.table.lock();
         let table = tracked_in(term, &mut table)?;
         let Deadline { at, ttl, granted_at, expiring } = table.deadline(lease)?;
-        // A delayed keep-alive must not shorten the lease that a later one has extended.
+        // A delayed keep-alive must not undo the extension granted by a more recent keep-alive.
         if !expiring && from + ttl > at {
             table.set(lease, granted_at, ttl, from);
         }

@@ -1,6 +1,6 @@
 //! Disaster recovery: founds a new cluster from a single member's data, offline.
 //!
-//! The survivor may not know whether a quorum has stored the last entries of its log. All of them are
+//! The surviving member may not know whether a quorum has stored the last entries of its log. All of them are
 //! applied: some may have been acknowledged, and the others are writes whose outcome is unknown to their
 //! clients.
 
@@ -99,7 +99,7 @@ impl Survivor {
             Ok((restored, own))
         });
         dir.roll_back_replace()?;
-        // If the files cannot be deleted, they only take up space.
+        // Ignore errors: leftover files waste space but are otherwise harmless.
         let _ = remove_dir(&work);
         founded
     }

@@ -38,7 +38,7 @@ const BUFFERED_BYTES_MAX: u64 = 8 << 20;
 
 /// How often to check whether the state should be rewritten.
 const REWRITE_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause after a rewrite check, as a multiple of its duration. A check reads the whole state.
+/// The pause after a rewrite check, as a multiple of the check's duration. A check reads the whole state.
 const REWRITE_PAUSE_FACTOR: u32 = 10;
 /// A state smaller than this on disk is not worth rewriting.
 const REWRITE_BYTES_MIN: u64 = 16 << 20;
@@ -99,7 +99,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
 /// Deleted and compacted data leaves holes that only the engine itself can reuse.
 ///
 /// A member cannot apply entries during a rewrite, so the leader does not rewrite its state. Once the
-/// followers have space, one of them takes over.
+/// followers have space, one of them takes over, and the former leader can then do its own rewrite.
 pub async fn rewrite_state(node: Arc<Inner>) -> Infallible {
     loop {
         let began = Instant::now();
@@ -167,14 +167,15 @@ impl Inner {
             return Ok(file);
         }
         let _throttle = self.snapshots.throttle();
-        // If either happens later, the disk check or the shutdown ends the throttling.
+        // Do not throttle the snapshot if space is low or the member is not ready. If space runs low or a
+        // shutdown begins later on, the disk monitor or the shutdown lifts the throttle.
         if self.space.measured_shortage().is_some() || !self.lifecycle.is_ready() {
             self.snapshots.speed_up();
         }
         let mut checked = None;
         loop {
-            // Each new snapshot changes the free space. A snapshot in progress is covered by the previous
-            // check.
+            // Check the free space again only after another snapshot has been published. The previous check
+            // already accounted for the snapshot in progress.
             let newest = self.snapshots.newest().ok().flatten().and_then(|file| file.position());
             if checked != Some(newest) {
                 let size = snapshot_size(u64::MAX, 0, self.state.size());
@@ -183,7 +184,8 @@ impl Inner {
                 self.space.check_snapshot(size).map_err(|shortage| shortage.on(self.config.id))?;
                 checked = Some(newest);
             }
-            // Raft ignores this while it is taking another snapshot, which may be too old.
+            // Raft ignores the trigger while another snapshot is in progress. That snapshot may not reach
+            // `index`, so keep triggering.
             let triggered = self.raft.trigger().snapshot().await;
             triggered.map_err(|fatal| Error::Stopped(fatal.to_string()))?;
             sleep(SNAPSHOT_POLL_INTERVAL).await;

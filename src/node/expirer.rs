@@ -21,8 +21,9 @@ const PROPOSAL_DELAY: Duration = Duration::from_millis(5);
 /// Maximum number of leases per expiry proposal. A larger log entry would delay the writes after it.
 const LEASES_MAX: usize = 64;
 
-/// Maximum total number of keys attached to the leases in one proposal. A single lease can exceed
-/// this. If it has too many for one log entry, it remains due until its last keys are deleted.
+/// Maximum total number of keys attached to the leases in one proposal. A lease that exceeds this limit on
+/// its own is proposed alone. If it has too many keys to delete in one log entry, it remains due until its
+/// last keys are deleted.
 const KEYS_MAX: usize = 128;
 
 /// The timeout for committing a proposal, and for applying the log after an election.
@@ -53,8 +54,9 @@ impl Inner {
         self.leads().then(|| self.term())
     }
 
-    /// Starts tracking deadlines once this member has applied everything that was committed before
-    /// its term. Every renewal by an earlier leader happened before that.
+    /// Starts tracking deadlines once this member has applied everything that was committed before its term.
+    /// All renewals by earlier leaders predate this moment, so restarting the TTLs from here never shortens a
+    /// lease.
     async fn start_deadlines(&self, term: u64) {
         self.deadlines.stop();
         let Ok(confirmed) = self.confirm_by_quorum().await else { return };

@@ -15,8 +15,8 @@ use tracing::{debug, info};
 
 use super::Inner;
 
-/// The number of compactions per `history_kept`. Each reads all stored records, so they should be
-/// rare. As a result, history is kept up to a quarter longer than configured.
+/// The number of compactions per `history_kept`. Compactions should be rare, because each one scans the whole
+/// state. As a result, history is kept up to a quarter longer than configured.
 const COMPACTIONS: u32 = 4;
 
 /// Maximum number of records. It is reached only if the clock stops.

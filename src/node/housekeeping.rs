@@ -18,9 +18,9 @@ use crate::raft::space::Purpose;
 /// How often to sync the committed position, and to check whether there is enough space to compact.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The state is flushed after this time, or after [`FLUSH_ENTRIES`]. It need not be durable, but
-/// unflushed data occupies memory and is slow to flush in one go: 100,000 single puts once took 7 s
-/// and 300 MB.
+/// The maximum time between flushes of the state. A flush also happens after [`FLUSH_ENTRIES`] entries.
+/// Flushing is not needed for durability, but unflushed data occupies memory and is slow to write in one go:
+/// a backlog of 100,000 puts was measured at 300 MB and took 7 s to flush.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(5);
 /// The number of applied entries after which the state is flushed.
 const FLUSH_ENTRIES: u64 = 10_000;
@@ -35,8 +35,8 @@ const COMPACTION_PAUSE_MIN: Duration = Duration::from_millis(2);
 const COMPACTION_PAUSE_FACTOR: u32 = 4;
 /// How many bytes of blocks to read per step. This takes about a millisecond.
 const COMPACTION_BYTES: usize = 32 << 10;
-/// How many bytes to read per step while compaction is falling behind. It must then reclaim space as
-/// fast as clients write.
+/// How many bytes to read per step while compaction is falling behind. The larger step lets compaction
+/// reclaim space as fast as clients consume it.
 const COMPACTION_BYTES_LAGGING: usize = 256 << 10;
 /// How long a scan may delay a compaction. A stalled client must not be able to fill the disk.
 const HOLD_MAX: Duration = Duration::from_secs(60);
@@ -68,12 +68,11 @@ async fn renew_staleness_bound(node: Arc<Inner>) -> Infallible {
     }
 }
 
-/// Makes the committed position durable within a second. The log writes it only together with later
-/// entries.
+/// Syncs the log every second to make the committed position durable. Otherwise the position would reach the
+/// disk only with the next append.
 ///
-/// A restarted member must not serve an older state than before (hazard H9 in ADR 0002). With this
-/// position, it knows even without a quorum when it has applied enough, unless it stopped in the
-/// middle of writes.
+/// A restarted member must not serve an older state than before (hazard H9 in ADR 0002). The stored position
+/// lets it replay its log without contacting a quorum, unless writes were still in flight when it stopped.
 ///
 /// On an idle member, the sync verifies that the log still works. Such a sync does not touch the disk.
 async fn sync_log(node: Arc<Inner>) -> io::Error {

@@ -51,8 +51,8 @@ pub struct Identity {
     pub log_store: log::Kind,
     /// Whether Raft has started here. From then on, an empty log means that the log was lost.
     pub initialized: bool,
-    /// The longest promise to a leader that may still bind this member, in milliseconds. An earlier
-    /// run may have been configured with longer timeouts.
+    /// The longest time for which this member may have promised a leader not to vote for another candidate,
+    /// in milliseconds. It is stored because an earlier run may have used longer timeouts.
     #[serde(default)]
     pub promise_ms: u64,
     /// An entry that this member has acknowledged and then lost. The member does not start until

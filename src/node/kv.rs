@@ -83,9 +83,9 @@ impl Node {
 }
 
 impl Inner {
-    /// Obtains permission to answer a read with this consistency, and waits until this member has
-    /// applied the entries that the level requires. Returns the evidence so far, for
-    /// [`Inner::evidence`].
+    /// Obtains permission to answer a read with this consistency, and waits until this member has applied the
+    /// entries that the level requires. Returns partial evidence, which [`Inner::evidence`] completes after
+    /// the read.
     ///
     /// The futures for the less common levels are boxed, so that they do not inflate the future of
     /// every read.
@@ -198,7 +198,7 @@ impl Inner {
             let index = self.wait_for_read_index(Proof::Quorum, call).await?;
             self.applied.wait_for(index, call).await
         };
-        // An error is ignored, because the bound is checked below.
+        // Ignore errors: the check below fails if the bound is still too old.
         let _ = timeout_at(until, refresh).await;
         match self.staleness(&self.state.view()) {
             Some(age) if age <= max_age => Ok(()),

@@ -17,8 +17,8 @@ use crate::raft::{
     types::{Peer, TypeConfig},
 };
 
-/// The shortest time that a call waits for a leader. Elections involve disk syncs, so they can be slow
-/// even with a short election timeout.
+/// A lower bound on how long a call keeps looking for a leader, if its deadline allows. Elections involve
+/// disk syncs, so they can be slow even with a short election timeout.
 const LEADER_WAIT_MIN: Duration = Duration::from_secs(3);
 
 /// The leader, as this member sees it.
@@ -147,7 +147,7 @@ impl Inner {
     /// Subscribes to future leadership changes.
     pub fn leadership_changes(&self) -> LeadershipChanges {
         let mut metrics = self.raft.server_metrics();
-        // openraft hands out receivers for which the current value counts as a change.
+        // A new receiver from openraft reports the current value as a change, so mark that value as seen.
         let _ = metrics.borrow_and_update();
         LeadershipChanges { metrics, interval: self.config.heartbeat }
     }

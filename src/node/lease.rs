@@ -10,7 +10,8 @@ use tokio::time::Instant;
 
 use crate::{config::Config, raft::promises::Promises};
 
-/// Time spent suspended is derived from two clocks that are read in sequence, so smaller increases are noise.
+/// The increase in suspended time that is ignored as measurement noise. Suspended time is the difference
+/// between two clocks, which cannot be read at the same instant.
 const TOLERANCE: Duration = Duration::from_millis(5);
 
 /// This member's leader lease.
@@ -25,9 +26,9 @@ impl LeaderLease {
         LeaderLease { promises, suspensions: SuspensionGuard::new(config.promise(), clock.suspended()) }
     }
 
-    /// How long the lease lasts, counted from when the leader sent a message that a quorum
-    /// acknowledged. This is the shortest promise of any member, minus the clock drift and the
-    /// margin.
+    /// How long the lease lasts, counted from when the leader sent a message that a quorum acknowledged. Each
+    /// member promises not to vote for another candidate for some time after such a message. The lease is the
+    /// shortest of these promises, minus allowances for clock drift and scheduling delays.
     pub fn duration(&self, config: &Config) -> Duration {
         let promise =
             if Mutant::PromisesIgnored.is_on() { config.promise() } else { self.promises.shortest() };

@@ -141,8 +141,9 @@ impl Inner {
         self.call_leader(call, || self.lease_time_here(request, call), there).await
     }
 
-    /// Handles a lease request on the leader. A quorum confirms leadership after the call begins,
-    /// so any future leader resets the lease to its full TTL at a later time.
+    /// Handles a lease request on the leader. A quorum confirms leadership after the call begins, so any
+    /// successor is elected after that point. The successor restarts the lease's full TTL and therefore
+    /// cannot cut a renewal short.
     pub async fn lease_time_here(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let LeaseRequest { lease, renew } = request;
         let confirming = self.read_index.by_quorum.join(&call.request_id);

@@ -143,8 +143,8 @@ struct Inner {
     /// Milliseconds from startup to the last message from a leader, plus one. Zero means that none has
     /// arrived yet.
     contact: AtomicU64,
-    /// The highest commit index that this member has seen. A new leader may know a lower one at
-    /// first.
+    /// The highest commit index that this member has seen. It keeps the reported index from going backwards,
+    /// since a new leader may start with a lower one.
     committed: AtomicU64,
 }
 
@@ -314,8 +314,9 @@ impl Inner {
     /// started.
     ///
     /// The leader includes the last acknowledged entry in each append (ADR 0013), so accepting an append
-    /// proves that the log is complete. An append does not count if the leader could have sent it before
-    /// this member stopped. An elected leader has all entries that matter.
+    /// proves that the log is complete. An append does not count if the leader could have sent it before this
+    /// member stopped. A leader needs no such proof, because winning the election shows that it has every
+    /// committed entry.
     fn has_complete_log(&self) -> bool {
         let contacted = Duration::from_millis(self.contact.load(Ordering::Relaxed));
         contacted > self.config.election_timeout_max || self.leads()

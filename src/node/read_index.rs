@@ -45,9 +45,9 @@ use crate::raft::{
 /// How a member proves that it is still the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// A quorum acknowledges it after the read arrived. No clock is trusted.
+    /// A quorum acknowledges the leader after the read has arrived. This does not rely on clocks.
     Quorum,
-    /// Its lease has not expired.
+    /// The leader's lease has not expired.
     Lease,
 }
 
@@ -60,16 +60,16 @@ pub struct ReadIndex {
 
 /// Lets all waiting reads share one confirmation by the leader.
 ///
-/// A read joins only a batch whose confirmation starts after the read arrived: an earlier one may
-/// have been confirmed before a write that the read must see. While one batch is being confirmed,
-/// reads gather for the next.
+/// A read joins only a batch whose confirmation starts after the read arrived: a confirmation that started
+/// earlier could miss a write that the read must see. While one batch is being confirmed, reads gather for
+/// the next.
 pub struct Batcher(mpsc::Sender<WaitingRead>);
 
 /// The receiving side of a [`Batcher`]. When this is dropped, all waiting and later reads fail with
 /// [`Error::ShuttingDown`].
 pub struct JoinedReads(mpsc::Receiver<WaitingRead>);
 
-/// A read that waits for a read index. Dropping it without one fails the read with
+/// A read that is waiting for a read index. If this is dropped unanswered, the read fails with
 /// [`Error::ShuttingDown`].
 struct WaitingRead {
     request_id: String,
@@ -135,8 +135,9 @@ impl Inner {
         loop {
             match call.within(what, batcher.join(&call.request_id)).await? {
                 Err(error @ (Error::NotLeader { .. } | Error::NoLeader)) => match search.retry(error).await {
-                    // Let the next attempt fail with `Deadline`, which makes clients avoid this member for
-                    // a while. After `NoLeader`, they would keep sending it reads.
+                    // The deadline has passed, so let the next attempt fail with `Deadline`. That error makes
+                    // clients avoid this member for a while, whereas after `NoLeader` they would keep sending
+                    // it reads.
                     Err(_) if call.left().is_zero() => {}
                     retried => retried?,
                 },
@@ -196,7 +197,7 @@ impl Inner {
         let call = self.begin_internal(self.config.election_timeout_max * 2);
         let asked = call.within("the leader's read index", client.read_index(stream, request));
         match self.await_leader(leader, asked).await {
-            // The member is unreachable, starting or stopping, so it is no longer the leader.
+            // The peer is unreachable, starting or stopping, so treat it as no longer being the leader.
             Err(
                 Error::Connection { .. }
                 | Error::Deadline { .. }
@@ -230,10 +231,11 @@ impl Inner {
         }
         let within_lease = LinearizerOption::new(Some(lease), false).with_wait_timeout(Duration::ZERO);
         let id = self.ask_raft(within_lease, Error::LeaseExpired).await?;
-        // A leader that is about to lose its vote gets no lease: if only one voter remains, that voter
-        // elects itself immediately, regardless of its promise.
+        // A leader that is being demoted or removed must not use its lease. If only one voter remains, that
+        // voter elects itself immediately, without waiting for the lease to expire.
         let keeps_vote = self.voters().iter().all(|voters| voters.contains(&self.config.id));
-        // An acknowledgement that openraft has counted in the meantime may have come with a shorter promise.
+        // Check the duration again. While openraft was answering, it may have counted an acknowledgement that
+        // carried a shorter promise, which shortens the lease.
         let still_valid = keeps_vote
             && self.read_index.lease.duration(&self.config) >= lease
             && self.read_index.lease.is_trusted(self.env.clock());
@@ -274,10 +276,10 @@ impl ReadIndexHandler for NodeHandler {
             return node.confirm_by_lease().await;
         }
         // When `from` sent the request, it had voted for this member in `voted_term`, and in no later term.
-        // If the two form a quorum, no other leader had been elected by then, because that takes the vote
-        // of one of them. The request then proves as much as a round of heartbeats, provided that this
-        // member is still the leader in the same term. Only Raft's own task can verify that and supply the
-        // commit index.
+        // If the two members form a quorum, no newer leader could have been elected by then, because it would
+        // have needed a vote from one of them. The request therefore proves as much as a round of heartbeats,
+        // provided that this member is still the leader in the same term. Only Raft's own task can verify
+        // that and supply the commit index.
         if voted_term != 0 && node.forms_quorum_with(from) {
             // openraft answers without waiting if it has heard from a quorum within the lease period, which
             // is almost always the case.

@@ -122,8 +122,8 @@ pub fn recover(
     Ok(RecoveredState { log, generations, machine, snapshots: Arc::new(snapshots), bytes_since_snapshot })
 }
 
-/// Estimates the size of the entries between a snapshot and the last applied entry, from their share
-/// of the log's entries. Later entries are counted as they are applied.
+/// Estimates the size of the entries between a snapshot and the last applied entry, assuming that all entries
+/// in the log are the same size. Later entries are counted as they are applied.
 fn bytes_since(snapshot: Option<&SnapshotFile>, applied: Option<LogId>, log: &dyn RaftLog) -> u64 {
     let state = log.state();
     let after = |at: Option<LogId>| at.map_or(0, |at| at.index + 1);
@@ -134,8 +134,8 @@ fn bytes_since(snapshot: Option<&SnapshotFile>, applied: Option<LogId>, log: &dy
     u64::try_from(bytes).unwrap_or(u64::MAX)
 }
 
-/// Checks that there is enough space to open the sled database. Otherwise sled may panic or write
-/// half a segment.
+/// Checks that there is enough space to open the sled database. On a full disk, sled may panic or write half
+/// a segment.
 fn check_space(dir: &DataDir) -> Result<(), String> {
     let dir_name = dir.path().display();
     let free = dir.free_space().map_err(|e| format!("cannot read the free space under {dir_name}: {e}"))?;
@@ -215,8 +215,9 @@ fn check_first_entry(log: &dyn RaftLog) -> Result<(), RecoverError> {
     }
 }
 
-/// Checks that the log has, or has purged, the entry `at`, which `what` had reached on disk. Also
-/// checks the vote: a vote is on disk before any entry of its term.
+/// Checks that the log contains the entry `at` or has purged it. `what` names the source of that position in
+/// the error message, such as "its state". Also checks that the log's vote is at least as new as the entry,
+/// because a vote reaches the disk before any entry of its term.
 fn check_reaches(log: &dyn RaftLog, at: Option<LogId>, what: &str) -> Result<(), RecoverError> {
     let Some(at) = at else { return Ok(()) };
     let lost = |found: String| {

@@ -44,8 +44,8 @@ use crate::{
     },
 };
 
-/// The new cluster begins at least this far after the newest revision and log entry of the backup,
-/// even if the clock is wrong.
+/// The minimum gap between the backup's newest revision or log index and the new cluster's first one. It
+/// keeps the two apart even if the clock is wrong.
 const JUMP: u64 = 1_000_000_000;
 
 /// The point in a backup's history to restore.
@@ -53,7 +53,7 @@ const JUMP: u64 = 1_000_000_000;
 pub enum RestorePoint {
     Newest,
     Revision(Revision),
-    /// The newest revision whose recorded time is at or before this one, in milliseconds since the Unix
+    /// The newest revision whose recorded time is at or before the given time, in milliseconds since the Unix
     /// epoch.
     Time(u64),
 }

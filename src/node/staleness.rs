@@ -1,9 +1,9 @@
 //! Bounds on how stale this member's state can be, proved with its own clock alone.
 //!
-//! Each bound is a read index together with the moment just before it was requested. A quorum
-//! confirmed the index after that moment, so every write that was acknowledged before that moment
-//! is at or below the index. Once the member has applied the index, its state is at most as old as
-//! that moment. A heartbeat would prove nothing: a partitioned leader keeps sending them.
+//! Each bound is a read index together with the moment just before it was requested. A quorum confirmed the
+//! index after that moment, so every write that was acknowledged before that moment is at or below the index.
+//! Once the member has applied the index, its state was up to date as of that moment or later. A heartbeat
+//! would prove nothing: a partitioned leader keeps sending them.
 
 use std::{collections::VecDeque, time::Duration};
 
@@ -17,8 +17,8 @@ const KEPT_MAX: usize = 256;
 /// The staleness bounds of one member.
 #[derive(Default)]
 pub struct StalenessBounds {
-    /// In chronological order. A later read index is never lower, so this is also the order of the
-    /// indexes.
+    /// The bounds as (request time, read index) pairs, oldest first. Read indexes never decrease, so the
+    /// pairs are also sorted by index.
     kept: Mutex<VecDeque<(Moment, u64)>>,
 }
 

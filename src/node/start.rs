@@ -185,7 +185,8 @@ impl Starting {
         self.bootstrap.refuse_copy(&self.env, &members).await?;
         let peer_clients = PeerClients::new(self.config.id, cluster_id, self.env.net(), dial_overrides);
         let peer_clients = Arc::new(peer_clients.with_members(members.clone()));
-        // Otherwise a member that restarts often would never take a snapshot.
+        // Count the bytes applied before the restart. Otherwise a member that restarts often would never take
+        // a snapshot.
         applied_bytes.fetch_add(recovered.bytes_since_snapshot, Ordering::Relaxed);
         let promises = Arc::new(Promises::new(self.config.promise()));
         let silence_max = self.config.election_timeout_max * SILENT_TIMEOUTS;
@@ -259,7 +260,8 @@ impl Starting {
         let restored = restored.read_meta().map_err(unreadable)?.last_membership;
         let nodes = restored.membership().nodes().map(|(id, peer)| (*id, Peer { format: 0, ..peer.clone() }));
         let (restored, configured) = (nodes.collect::<BTreeMap<_, _>>(), self.bootstrap.founding_members());
-        // A sole member may have moved since the restore. It will announce its new addresses.
+        // The only member of a cluster may have changed its addresses since the restore. It will announce the
+        // new ones.
         let is_alone = restored.len() == 1 && restored.keys().eq(configured.keys());
         if is_alone || restored == configured {
             return Ok(true);
@@ -275,18 +277,19 @@ impl Starting {
         Arc::new(DiskSpace::new(self.config.free_bytes_min, move || dir.free_space()))
     }
 
-    /// Returns how long this member must not vote after a restart. It has forgotten when it last
-    /// promised a lease to its leader (hazard H2 in ADR 0002). `promise` is the longest promise
-    /// that it may have made. A member that never voted has made none, and neither has the only voter
-    /// of a cluster.
+    /// Returns the vote guard: how long this member must refrain from voting after a restart. The leader's
+    /// lease relies on followers promising not to vote for a while, and a restarted member has forgotten when
+    /// it last made that promise (hazard H2 in ADR 0002). `promise` is the longest promise that it may have
+    /// made. No guard is needed if the member has never voted or is the only voter.
     async fn vote_guard(
         &self,
         has_voted: bool,
         promise: Duration,
         raft: &Raft<Applier>,
     ) -> Result<Duration, Error> {
-        // An uncommitted membership may be rolled back, and the last committed one may be unknown here. If
-        // this member is the only voter in both, no other member can be the leader.
+        // Neither membership is conclusive on its own: the latest one may be rolled back, and the committed
+        // one known to this member may be out of date. If this member is the only voter in both, no other
+        // member can be the leader.
         let own_id = self.config.id;
         let is_alone = raft.with_raft_state(move |state| {
             let (committed, last) = (state.membership_state.committed(), state.membership_state.effective());
@@ -397,7 +400,7 @@ async fn allow_elections(node: Arc<Inner>, guard: Duration) {
     sleep(guard).await;
     node.raft.runtime_config().elect(true);
     if let Err(error) = node.bootstrap.clear_former_promises() {
-        // The next start will wait longer than necessary.
+        // This is harmless: the next start merely waits longer than necessary before voting.
         warn!(%error, "cannot record that the promises of earlier runs have expired");
     }
 }

@@ -443,11 +443,11 @@ async fn a_snapshot_waits_for_disk_space_and_warns_once() {
     fill(&cluster.nodes[0], 40).await;
     let captured = Captured::default();
     let capturing = captured.start();
-    // Enough to start, but not for the reserve and a snapshot.
+    // Leave enough space to start, but not enough for the reserve plus a snapshot.
     cluster.disks[&1].set_free(FreeSpace { bytes: 10 << 20, ..FreeSpace::UNLIMITED });
     cluster.restart(|config| config.snapshot_log_bytes = 16 << 10).await;
     eventually("a warning", || (captured.count("no space for a snapshot") > 0).then_some(())).await;
-    // Longer than the time between two checks.
+    // Wait long enough for another check to run.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     assert_eq!(captured.count("no space for a snapshot"), 1, "the warning is not repeated");
     assert_eq!(snapshot_index(&cluster.nodes[0]).await, 0);
@@ -461,7 +461,7 @@ async fn a_snapshot_waits_for_disk_space_and_warns_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_is_no_longer_than_the_shortest_promise() {
-    // With its own timeouts alone, the future leader would trust a lease of more than 7 s.
+    // Based on its own timeouts alone, member 1 would assume a lease of more than 7 s once it leads.
     let cluster = Cluster::start(3, |config| {
         if config.id == 1 {
             config.election_timeout_min = Duration::from_secs(4);

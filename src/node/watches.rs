@@ -1,5 +1,5 @@
-//! The node's watch API, which adds response headers to the hub's output. A member serves watches
-//! from its applied state, so they do not require a leader.
+//! The node's watch API, which adds response headers to the events from the `watch` module. A member serves
+//! watches from its applied state, so they do not require a leader.
 
 use std::{future::Future, pin::Pin};
 
@@ -12,12 +12,13 @@ use tokio::time::sleep;
 use super::Node;
 use crate::watch::{Output, ProgressRequest, wire_bytes};
 
-/// A member counts as out of touch after this many maximum election timeouts without confirmation
-/// by a quorum. An election takes fewer, even if it has to be repeated once.
+/// A member counts as out of touch after this many maximum election timeouts without confirmation by a
+/// quorum. This leaves enough time for an election, even one that needs a second round.
 const OUT_OF_TOUCH_ELECTIONS: u32 = 4;
 
-/// The size limit for one revision of an embedded watch with `prev_kv`. Previous pairs are read for
-/// this watch alone; without them a revision is no larger than it already is in the state.
+/// The maximum size of one revision's events for an in-process watch with `prev_kv`. The previous key-value
+/// pairs are loaded separately for each such watch. Other watches need no limit, because their events are no
+/// larger than the revision itself.
 const PREV_KV_REVISION_BYTES_MAX: usize = 64 << 20;
 
 /// The output of a watch. The stream ends after an error.
@@ -58,9 +59,9 @@ impl RevisionLimit {
 }
 
 impl Node {
-    /// Starts a watch. Unlike [`WatchApi::watch_with`] it adds no headers. Use the returned handle to
-    /// request progress reports. Without a `limit`, large revisions are sent in parts. With one, each
-    /// revision is sent whole, and one that exceeds the limit ends the stream with `TooLarge`.
+    /// Starts a watch. Unlike [`WatchApi::watch_with`] it adds no headers. Use the returned handle to request
+    /// progress reports. Without a `limit`, large revisions are sent in parts. With a `limit`, each revision
+    /// is sent whole, and a revision that exceeds the limit ends the stream with `TooLarge`.
     ///
     /// Dropping the stream ends the watch. A stream that is not read holds a bounded amount of
     /// memory and delays neither writers nor other watches.

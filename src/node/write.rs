@@ -201,7 +201,8 @@ impl Inner {
         self.members.check_format(op)?;
         let purpose = Purpose::of(proposal, || self.state.view());
         self.followers.check(purpose, || self.voters())?;
-        // Earlier entries may still change the values to copy, so assume the largest size.
+        // Entries that are still in flight may change the values that this command copies, so assume that
+        // each value has the maximum size.
         let copied_bytes = op.copied_values().saturating_mul(self.config.limits.value_bytes_max);
         let bytes = proposal.size() + copied_bytes.min(state::BYTES_READ_MAX as usize);
         self.space.accept(purpose, bytes).map_err(|shortage| shortage.on(self.config.id))

@@ -1,8 +1,8 @@
 //! The members of the cluster, as of the last entry that this member has applied.
 //!
-//! openraft also knows the members, but not which ids belonged to former ones. Ids are assigned in ascending
-//! order and never reused. Any id that has been assigned but is not in the membership therefore belongs to a
-//! removed member.
+//! openraft also tracks the current members, but does not remember removed ones. Ids are assigned in
+//! ascending order and never reused. Any id that has been assigned but is not in the membership therefore
+//! belongs to a removed member.
 
 use std::collections::BTreeMap;
 

@@ -63,7 +63,7 @@ pub struct Network {
     pub me: NodeId,
     /// The snapshots for followers whose next entry is already purged.
     pub snapshots: Arc<SnapshotStore>,
-    /// The promises received from other members.
+    /// How long each member has promised not to vote for another candidate.
     pub promises: Arc<Promises>,
     /// The disk space reported by other members.
     pub followers: Arc<FollowerSpace>,
@@ -148,8 +148,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         let peer_clients = &self.network.peer_clients;
         let acknowledged = peer_clients.last_acknowledged(self.target, term).map(Into::into);
         let request = pb::AppendRequest { acknowledged, ..rpc.into() };
-        // If this call times out, the stream is dropped with it, so no later append can receive the
-        // answer.
+        // If this call times out, the stream is dropped with it, so a later append cannot mistake the late
+        // answer for its own.
         let mut appends = mem::take(&mut self.appends);
         let open = async |requests| client.grpc.clone().append(client.request(requests)).await;
         let reply = self.within(RPCTypes::AppendEntries, limit, appends.send(request, open)).await?;
@@ -222,8 +222,8 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     }
 }
 
-/// Checks a snapshot that the receiver has rejected as damaged. If the file itself is damaged, it
-/// is set aside, and Raft retries with a new snapshot. Without this check, it would be resent forever.
+/// Checks a snapshot that the receiver has rejected as damaged. If the file itself is damaged, it is set
+/// aside, and Raft retries with a new snapshot. Without this check, the damaged file would be resent forever.
 async fn check_rejected(snapshots: Arc<SnapshotStore>, file: SnapshotFile) {
     let checked = on_disk(move || snapshots.set_aside_if_damaged(&file, SnapshotFile::verify)).await;
     if let Err(error) = checked {

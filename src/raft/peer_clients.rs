@@ -64,8 +64,8 @@ impl PeerClients {
         PeerClients { me, cluster_id, net, dial_overrides, members, channels, acknowledged, removed }
     }
 
-    /// Looks up current addresses in `members`. openraft keeps passing the address that a member had
-    /// when it last became a replication target.
+    /// Makes the clients look up current addresses in `members`. The address that openraft passes can be
+    /// stale, because it dates from when replication to that member started.
     pub fn with_members(self, members: Arc<Members>) -> PeerClients {
         PeerClients { members, ..self }
     }
@@ -230,9 +230,9 @@ pub type ReadIndexStream = RequestStream<pb::ReadIndexRequest, pb::ReadIndexRepl
 
 /// A stream of requests to one peer, with at most one request in flight.
 ///
-/// Separate calls would add headers, and double the messages and wake-ups on both sides. These
-/// dominate the cost of a heartbeat. The stream opens with the first request, and reopens after a
-/// failure.
+/// A separate call per request would add headers and double the number of messages and wake-ups on both
+/// sides. That overhead would dominate the cost of a heartbeat. The stream opens with the first request, and
+/// reopens after a failure.
 pub struct RequestStream<Q, A> {
     open: Option<Open<Q, A>>,
 }
@@ -252,9 +252,9 @@ impl<Q: Clone, A> RequestStream<Q, A> {
     /// Sends a request and waits for its answer. `open` opens the stream if there is none. Dropping
     /// this future drops the stream, so no later request can receive the answer.
     ///
-    /// The stream may have broken long ago, when the member restarted. A request that fails on an
-    /// existing stream is therefore retried once on a new one, and must be idempotent.
-    /// `InvalidArgument` and errors with details come from the peer itself and are not retried.
+    /// An idle stream can break unnoticed, for example when the peer restarts. A request that fails on an
+    /// existing stream is therefore retried once on a new one, and must be idempotent. `InvalidArgument` and
+    /// errors with details come from the peer itself and are not retried.
     ///
     /// # Errors
     /// Fails if the member cannot be reached, or refuses the request. Either failure closes the stream.

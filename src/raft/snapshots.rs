@@ -35,9 +35,10 @@ use super::{
 };
 
 const SUFFIX: &str = ".snapshot";
-/// A file that is being written or received.
+/// The suffix of a file that is being written or received.
 const UNFINISHED: &str = ".unfinished";
-/// A complete file from the leader. It keeps this suffix until the log is purged up to it.
+/// The suffix of a complete snapshot from the leader. The file keeps this suffix until the log has been
+/// purged up to the snapshot's last entry.
 const RECEIVED: &str = ".received";
 const DAMAGED: &str = ".damaged";
 
@@ -124,7 +125,8 @@ pub fn is_damage(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }
 
-/// An unknown format counts as damage, so the file is replaced with a new snapshot in a known format.
+/// Converts a snapshot error into an I/O error that [`is_damage`] can classify. An unknown format counts as
+/// damage, so the file is replaced with a new snapshot in a known format.
 fn read_error(error: SnapshotError) -> io::Error {
     match error {
         SnapshotError::Io(error) => error,
@@ -286,8 +288,8 @@ impl SnapshotStore {
         Ok(renamed)
     }
 
-    /// Sets a published file aside if `check` finds it damaged. Call this only if the file is not
-    /// needed, because the state, or the log from its beginning, is available.
+    /// Sets a published file aside if `check` finds it damaged. Call this only if the member can do without
+    /// the file, that is, if it has either an intact state or a complete log.
     pub fn set_aside_if_damaged(
         &self,
         file: &SnapshotFile,

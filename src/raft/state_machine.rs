@@ -121,12 +121,12 @@ impl Applier {
         Ok(writer.members.clone())
     }
 
-    /// The position of the state after each chunk.
+    /// Subscribes to the position of the state, which is updated after each batch.
     pub fn progress(&self) -> watch::Receiver<View> {
         self.writer.lock().progress.subscribe()
     }
 
-    /// Counts the bytes that were applied since this member last began a snapshot.
+    /// Returns the counter of bytes applied since this member last began a snapshot.
     pub fn applied_bytes(&self) -> Arc<AtomicU64> {
         self.writer.lock().applied_bytes.clone()
     }
@@ -187,7 +187,8 @@ impl Applier {
 }
 
 impl Writer {
-    /// Replaces the whole state. Dropping the old state can be slow.
+    /// Replaces the whole state. Returns the old state, which can be slow to drop, so that the caller can
+    /// drop it on a blocking thread.
     fn replace(&mut self, loaded: StateMachine) -> io::Result<RetiredState> {
         self.members.replace(loaded.membership()).map_err(io::Error::other)?;
         let former = self.machine.replace(loaded);
@@ -247,7 +248,8 @@ pub fn apply_entry(
     applied.map_err(io::Error::other)
 }
 
-/// Whether applying an entry can take tens of milliseconds. Heartbeats must not wait for that.
+/// Whether applying an entry can take tens of milliseconds. Such entries are applied on a blocking thread so
+/// that they do not delay heartbeats.
 fn is_slow(state: &StateReader, payload: &EntryPayload) -> bool {
     let EntryPayload::Normal(proposal) = payload else { return false };
     let is_large = |lease| state.lease_key_count(lease) > SMALL_LEASE_KEYS;

@@ -186,7 +186,7 @@ impl<T> Responder<T> {
 
 impl<T: Send + 'static> openraft::raft::responder::Responder<TypeConfig, T> for Responder<T> {
     fn on_complete(self, result: T) {
-        // The caller's next write may need the space.
+        // Release the reserved space before responding, because the caller's next write may need it.
         drop(self.space);
         let _ = self.result.send(result);
     }

@@ -1,4 +1,4 @@
-//! The client port, which is bound before the member starts and opened once it has recovered.
+//! The client port, which is bound before the member starts and opened once the member has recovered.
 
 use std::{io, net::SocketAddr};
 
@@ -74,8 +74,8 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpSocket> {
 }
 
 impl BoundPort {
-    /// Opens the port. Returns its address, since the configuration may ask for port 0, and the
-    /// incoming connections.
+    /// Starts listening. Returns the bound address and the stream of incoming connections. The address
+    /// includes the actual port if port 0 was configured.
     pub fn listen(self) -> Result<(SocketAddr, TcpIncoming), ServerError> {
         let listener = self.socket.listen(BACKLOG).map_err(|why| self.address.error(why))?;
         let address = listener.local_addr().map_err(|why| self.address.error(why))?;

@@ -88,7 +88,8 @@ pub enum ServerError {
 /// Runs a member until `shutdown` resolves or the member fails.
 ///
 /// The client port is bound before the member starts, but refuses connections until the member has recovered.
-/// A client then tries another member immediately, and knows that its request was not sent.
+/// A client whose connection is refused tries another member immediately, and knows that its request was not
+/// sent.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate::ServerError> {

@@ -15,8 +15,8 @@ const DESCRIPTORS_RESERVED: usize = 300;
 /// The default for `limits.client_bytes_max` on machines with enough memory.
 const CLIENT_BYTES_MAX: usize = 128 << 20;
 
-/// Raises the soft limit on open files to the hard one. Linux and systemd start a process with
-/// 1,024, for the sake of old programs that use `select`.
+/// Raises the soft limit on open files to the hard limit. Linux and systemd default to a soft limit of 1,024,
+/// for the sake of old programs that use `select`.
 pub fn raise_descriptor_limit() {
     let limit = getrlimit(Resource::Nofile);
     if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {

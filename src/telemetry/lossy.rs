@@ -1,9 +1,9 @@
 //! A writer that never blocks its caller and never fails. A background thread writes the lines, and
 //! counts and drops any that it cannot write.
 //!
-//! The `tracing-appender` crate has a similar writer. It bounds the number of lines, not their
-//! size, does not count lines that fail to be written, and prints to standard output when it is
-//! dropped, which can itself block or panic.
+//! The `tracing-appender` crate has a similar writer, but it limits the number of lines rather than their
+//! size and does not count failed writes. It also prints to standard output when it is dropped, which can
+//! itself block or panic.
 
 use std::{
     io::{self, ErrorKind, Write},

@@ -1,7 +1,7 @@
 //! Prevents a single connection from exhausting the cluster's leases or sessions.
 //!
-//! The last quarter of each limit is reserved for clients that have asked for only a few. The limit that
-//! applies is part of the command, so all members make the same decision.
+//! The last quarter of each limit is reserved for clients that have asked for only a few. The effective limit
+//! for a request is stored in its command, so all members make the same decision.
 
 use std::collections::HashMap;
 
@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::Origin;
 
-/// A client may use the reserve only for this many initial grants.
+/// The number of grants that a client can request before it loses access to the reserved quarter.
 const RESERVE_GRANTS: usize = 16;
 
 /// The maximum number of clients to track. Clients with few grants are evicted first.

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// The floor of the adaptive limit. So few requests cannot overload a member: if they are slow,
-/// the cause is something else, such as a slow disk or distant members.
+/// The floor of the adaptive limit. A load this small cannot overload a member. If requests are still slow,
+/// the cause lies elsewhere, such as a slow disk or distant members.
 const LIMIT_MIN: usize = 256;
 
 /// The minimum interval between adjustments.
@@ -23,7 +23,8 @@ const TIME_MIN: Duration = Duration::from_millis(50);
 const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(4);
 
-/// The spacing between suggested retry times. Retries are spread out because rejections also take time.
+/// The spacing between suggested retry times. Retries are spread out because even rejecting a request costs
+/// CPU time.
 const RETRY_GAP: Duration = Duration::from_micros(500);
 
 /// Limits concurrency so that requests complete before their callers time out.

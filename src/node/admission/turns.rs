@@ -29,7 +29,7 @@ impl Turns {
         Arc::new(Turns(Mutex::new(Waiting { free: count, clients: VecDeque::new() })))
     }
 
-    /// Waits for a turn. If the caller stops waiting, the next request gets it.
+    /// Waits for a turn. If the caller stops waiting, the next request gets the turn.
     pub async fn next(self: &Arc<Self>, origin: Origin) -> Turn {
         let turn = {
             let mut waiting = self.0.lock();

@@ -18,12 +18,13 @@ const TURNS: u64 = 4;
 const BACKUP: &str = ".backup";
 const RESERVED: &str = ".reserved";
 
-/// A period in which one member may make an interval's backup. Times are relative to the Unix epoch.
+/// A time slot in which one member may attempt a backup. Each backup interval is divided into [`TURNS`] such
+/// slots. Times are relative to the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Turn {
     pub start: Duration,
     pub length: Duration,
-    /// The start of the interval that needs a backup.
+    /// The start of the backup interval that contains this turn.
     interval: Duration,
 }
 
@@ -68,7 +69,7 @@ impl Files {
 
     /// Returns whether the interval that contains `turn` already has a backup.
     pub async fn has_backup(&self, turn: &Turn) -> Result<bool, StorageError> {
-        // A member whose clock is far ahead may have made a backup with a future timestamp.
+        // The upper bound excludes backups with future timestamps, made by a member whose clock is far ahead.
         let (start, end) = (self.name(turn.interval), self.name(turn.start + turn.length * TURNS as u32));
         Ok(self.names(BACKUP).await?.iter().any(|name| (&start..&end).contains(&name)))
     }

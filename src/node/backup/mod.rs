@@ -45,7 +45,8 @@ const IDLE_AFTER: Duration = Duration::from_millis(200);
 /// would time out if the state is large.
 const KEEPALIVE: Duration = Duration::from_millis(500);
 
-/// How long a client may leave a part unread. An abandoned backup would keep others from starting.
+/// How long a client may leave a part unread. Without this limit, an abandoned backup would keep other
+/// backups from starting.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The lowest rate at which a client must read. It may fall behind this rate by [`UNREAD_TIME_MAX`].
@@ -57,9 +58,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(10);
 /// The parts of a backup file.
 pub type BackupStream = Pin<Box<dyn Stream<Item = Result<Bytes, Error>> + Send>>;
 
-/// The running backup and the results of periodic backups.
+/// Limits concurrent backups and records the results of periodic ones.
 pub struct Backups {
-    /// A requested backup holds the only permit. Periodic backups need none, so clients cannot prevent them.
+    /// Allows one client-requested backup at a time. Periodic backups bypass this limit, so clients cannot
+    /// block them.
     turn: Arc<Semaphore>,
     scheduled: Mutex<ScheduledBackups>,
 }
@@ -81,8 +83,8 @@ impl Node {
     /// Streams this member's state as a backup file. The backup is taken at a single revision, no older than
     /// the one in the header. Parts are empty while the member prepares the file.
     ///
-    /// The timeout applies to each part, not to the whole backup. The backup fails if the caller falls a
-    /// minute behind a rate of 128 KiB per second.
+    /// The timeout applies to each part, not to the whole backup. The backup fails if the caller reads too
+    /// slowly: it must sustain 128 KiB per second, and may fall at most a minute behind that pace.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node, mut file: std::fs::File)
@@ -162,7 +164,8 @@ fn read_ahead(parts: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) 
         }
         Ok(())
     });
-    // Without this error, the backup would appear complete.
+    // If the producer fails, end the stream with its error. Otherwise a truncated backup would appear
+    // complete.
     let failure = producing.map(|ended| ended.unwrap_or_else(|panic| Err(Error::Stopped(panic.to_string()))));
     let failure = stream::once(failure).filter_map(|ended| ready(ended.err().map(Err)));
     ReceiverStream::new(received).chain(failure).boxed()

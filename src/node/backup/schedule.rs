@@ -1,10 +1,10 @@
 //! Periodic backups to [`Config::backup_to`](crate::Config::backup_to).
 //!
-//! The members coordinate only through the backup directory. Each interval has four turns. At the start of a
-//! turn, the members check one at a time whether the interval already has a backup: learners first, then
-//! followers, and the leader last. The first member that finds none creates a file that reserves the turn,
-//! and makes the backup. If it fails or stops, another member takes over in the next turn, within a quarter
-//! of the interval.
+//! The members coordinate only through the backup directory. Each backup interval is divided into four time
+//! slots, called turns. At the start of a turn, the members check one at a time whether the interval already
+//! has a backup: learners first, then followers, and the leader last. The first member that finds none
+//! creates a file that reserves the turn, and makes the backup. If it fails or stops, another member takes
+//! over in the next turn, within a quarter of the interval.
 //!
 //! Two members may make a backup at the same time, for example if one takes longer than a turn. This is
 //! harmless, because each writes its own file. If the members do not share the directory, each makes its own
@@ -92,8 +92,8 @@ pub async fn run(node: Arc<Inner>, directory: Location) -> Infallible {
 }
 
 impl Node {
-    /// Returns how long this member waits after the start of a turn. After a failure, it waits until all
-    /// others have had a chance to start.
+    /// Returns how long this member waits after the start of a turn. If its last attempt failed, it waits
+    /// until all other members have had a chance to start.
     fn delay(&self, turn: Duration) -> Duration {
         let mut members = self.members();
         members.sort_by_key(|member| (member.is_leader, member.voter, member.id));

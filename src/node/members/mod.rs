@@ -80,7 +80,8 @@ impl Node {
             async move { client.change_members(request, &call.request_id, call.left()).await }
         };
         let here = || node.change_members_here(&change, force, call);
-        // The leader's answer says whether anything was done, so it must be awaited.
+        // Wait for the answer even if the leader changes, because only the answer shows whether the change
+        // took effect.
         call.outcome("the membership change", node.call_leader(call, here, there)).await?
     }
 }
@@ -173,8 +174,8 @@ impl Inner {
         self.membership().nodes().map(|(id, peer)| (*id, newest(*id, &peer.peer_addr))).collect()
     }
 
-    /// Returns the last membership in the log. Fails until it is applied, because the highest id is not known
-    /// until then.
+    /// Returns the last membership in the log. Fails if that membership has not been applied yet, because the
+    /// highest assigned member id is updated only on apply.
     fn applied_membership(&self) -> Result<Arc<StoredMembership>, Error> {
         let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
         match stored.log_id().is_none_or(|at| self.applied.has(at.index())) {
@@ -190,8 +191,8 @@ impl Inner {
         if membership.get_joint_config().len() > 1 {
             return Err(in_progress());
         }
-        // A leader that has committed its own removal stays in office for a moment, but openraft asserts that
-        // it makes no further change.
+        // A leader that has committed its own removal remains the leader briefly. Another membership change
+        // during that time would trip an assertion in openraft.
         if membership.get_node(&self.config.id).is_none() {
             return Err(Error::NoLeader);
         }
@@ -216,7 +217,8 @@ impl Inner {
         };
         match call.outcome("the membership change", changing).await? {
             Ok(_) => Ok(self.changed(plan.id)),
-            // The first step may have succeeded, in which case the next leader completes the second.
+            // The joint membership may already be in the log, in which case the next leader completes the
+            // change.
             Err(RaftError::APIError(error)) if is_stale() => Err(Error::UnknownOutcome(error.to_string())),
             Err(RaftError::APIError(error)) => Err(refused(error)),
             Err(RaftError::Fatal(fatal)) => Err(Error::UnknownOutcome(fatal.to_string())),
@@ -309,9 +311,11 @@ impl Inner {
 /// Decides how much of the disk reserve a change may use.
 fn purpose(change: &MemberChange) -> Purpose {
     match change {
-        // These cannot add entries forever unless members are also added or demoted.
+        // These changes may use the whole reserve. A removal or promotion can be repeated only after a member
+        // is added or demoted, which requires free space.
         MemberChange::Remove(_) | MemberChange::Promote(_) | MemberChange::Lead(_) => Purpose::Lead,
-        // A member with a larger disk is a remedy for low space.
+        // Adding a member may use most of the reserve, because a member with a larger disk can resolve the
+        // shortage.
         MemberChange::Add(_) => Purpose::Follow,
         MemberChange::Update { .. } | MemberChange::Demote(_) | MemberChange::Upgrade => Purpose::Keep,
     }

@@ -78,8 +78,9 @@ impl Current<'_> {
         Ok(self.set(id, peer))
     }
 
-    /// Plans a join for the data directory identified by `key`. If an earlier request already added it, or
-    /// `quorate member add` registered its address, the id assigned at that time is reused.
+    /// Plans a join for the member whose data directory is identified by `key`. If an earlier request already
+    /// added the member, or `quorate member add` registered its address, it keeps the id assigned at that
+    /// time.
     pub fn join(&self, member: &NewMember, key: u64, format: u32) -> Result<Plan, Error> {
         if self.membership.nodes().any(|(_, peer)| format < peer.format) {
             let why = "the new member runs an older version than the cluster: upgrade it first";

@@ -109,7 +109,8 @@ async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() 
     write(&leader).await.expect("a write");
     for follower in &others {
         cluster.disks[&follower.id()].set_free(mib(20));
-        // The leader does not know yet, as happens right after a log segment is allocated.
+        // The leader has not heard about the shortage yet. In production, this happens right after a follower
+        // allocates a log segment.
         follower.inner.space.measure().expect("measured");
     }
     delete(&leader).await.expect("the followers store the delete");

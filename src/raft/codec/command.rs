@@ -15,9 +15,9 @@ use quorate_types::{
 use super::{CodecError, all, each, parse, parts};
 use crate::raft::wire::{self as pb, command::Op as PbCommand, op::Op as PbOp};
 
-/// Maximum depth of nested transactions in the log. Each level is two nested messages, and decoders
-/// allow 100. `Limits::txn_depth_max` is much lower. This limit guarantees that every member can
-/// decode the log.
+/// Maximum depth of nested transactions in the log. It guarantees that every member can decode the log: each
+/// level adds two nested protobuf messages, and the decoder allows a depth of 100. The limit for clients,
+/// `Limits::txn_depth_max`, is much lower.
 pub const TXN_DEPTH_MAX: usize = 32;
 
 /// The first byte of a command in the log. It distinguishes commands from other entries, because no

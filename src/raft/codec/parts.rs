@@ -1,5 +1,5 @@
-//! Describes the messages between members, so that their parts can be counted before they are
-//! decoded.
+//! Describes the structure of peer messages, so that the elements of their repeated fields can be counted and
+//! limited before a message is decoded.
 
 use std::any::TypeId;
 

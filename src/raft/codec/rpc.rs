@@ -55,7 +55,7 @@ impl From<AppendEntriesResponse> for pb::AppendReply {
             AppendEntriesResponse::Conflict => Reply::Conflict(true),
             AppendEntriesResponse::HigherVote(vote) => Reply::HigherVote(vote.into()),
         };
-        // `PeerService` adds the rest.
+        // `PeerService` fills in `promise_ms` and `low_space`.
         pb::AppendReply { result: Some(result), promise_ms: 0, low_space: None }
     }
 }

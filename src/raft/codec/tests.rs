@@ -414,7 +414,7 @@ proptest! {
     }
 }
 
-/// A member that adopted such a vote could not compute the next term.
+/// A member that adopted a vote with the largest possible term would overflow when computing the next term.
 #[test]
 fn answers_with_an_impossible_term_are_refused() {
     use pb::append_reply::Result as Reply;

@@ -75,8 +75,8 @@ impl LogStore {
         LogStore { log, recent, snapshots: None, on_vote: None, stages: Arc::default() }
     }
 
-    /// Suspends purging until a damaged snapshot has been replaced. openraft is unaware of the
-    /// damage, and would purge the log up to that snapshot.
+    /// Makes the store suspend purging whenever `snapshots` has a damaged snapshot that is not yet replaced.
+    /// openraft is unaware of the damage, and would otherwise purge entries that no usable snapshot covers.
     pub fn with_snapshots(self, snapshots: Arc<SnapshotStore>) -> Self {
         LogStore { snapshots: Some(snapshots), ..self }
     }
@@ -120,8 +120,9 @@ impl LogStore {
         Ok(())
     }
 
-    /// Whether the log may be purged up to `upto`. This is always the case if `upto` is after the
-    /// last entry: an installed snapshot covers it, and the log continues after that.
+    /// Whether the log may be purged up to `upto`. Purging is suspended while the snapshot is damaged, unless
+    /// `upto` is beyond the last entry. In that case a newly installed snapshot covers `upto`, and the log
+    /// must resume after it.
     fn may_purge(&self, upto: RaftLogId) -> bool {
         let is_damaged = self.snapshots.as_ref().is_some_and(|snapshots| snapshots.needs_replacement());
         !is_damaged || self.log.state().last.is_none_or(|last| last.index < upto.index())
@@ -137,8 +138,8 @@ impl LogStore {
         is_missing && !is_outdated
     }
 
-    /// The last term in which this member has voted, if that vote is for `candidate`. A vote counts
-    /// as soon as it is submitted to the disk, before any other member learns of it.
+    /// Returns the term of this member's latest vote, if that vote is for `candidate`. A vote counts as soon
+    /// as its write is submitted, which is before any other member learns of it.
     pub fn term_of_vote_for(&self, candidate: NodeId) -> Option<u64> {
         let vote = self.log.state().vote?;
         (vote.node_id == candidate).then_some(vote.term)

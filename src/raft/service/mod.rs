@@ -1,8 +1,8 @@
 //! The gRPC service for peers.
 //!
-//! It listens before Raft starts, because members also talk to each other to bootstrap a cluster. Until then
-//! it answers calls to Raft with `UNAVAILABLE`. Calls from another cluster, or for another member, never
-//! reach Raft. Nor do messages that no honest member sends (`validate`).
+//! It listens before Raft starts, because members also talk to each other to bootstrap a cluster. Until Raft
+//! is running, it answers Raft calls with `UNAVAILABLE`. Calls from another cluster, or for another member,
+//! never reach Raft. `validate` also rejects messages that a correct member would never send.
 
 mod refusals;
 mod snapshot;
@@ -71,7 +71,8 @@ pub trait ReadIndexHandler: Send + Sync + 'static {
     ) -> impl Future<Output = Result<LogId, Error>> + Send;
 }
 
-/// Answers the other calls to the leader, and reacts to what a leader reports.
+/// Handles the remaining calls that followers make to the leader, and a leader's report that this member has
+/// lost entries.
 pub trait LeaderHandler: ReadIndexHandler {
     /// Handles a leader's claim that this member had acknowledged the entry `acknowledged`, which
     /// its log does not have. Permanently stops the member if it may have lost the entry. Returns
@@ -109,7 +110,7 @@ pub trait LeaderHandler: ReadIndexHandler {
 /// The parts of a running member needed to serve peer calls.
 pub struct PeerContext<L> {
     pub raft: Raft<Applier>,
-    /// A snapshot is acknowledged only once the log is durable (hazard S1 in ADR 0002).
+    /// The log, which must be synced before a snapshot is acknowledged (hazard S1 in ADR 0002).
     pub log: LogStore,
     /// The store for received snapshots.
     pub snapshots: Arc<SnapshotStore>,
@@ -139,9 +140,9 @@ impl<L> PeerContext<L> {
         }
     }
 
-    /// Fails if a candidate cannot be a member, to keep it from raising the term. A new member's log contains
-    /// the entry that added it. If the candidate is unknown here, that entry must come after every applied
-    /// entry.
+    /// Rejects a candidate that cannot be a member, to keep it from raising the term. An unknown candidate is
+    /// legitimate only if it was added by an entry that this member has not applied yet. The candidate's log
+    /// would contain that entry, so it cannot end before this member's last applied entry.
     fn check_candidate(&self, id: NodeId, request: &VoteRequest) -> Result<(), Error> {
         let applied = self.raft.metrics().borrow_watched().last_applied;
         match self.members.status(id) == MemberStatus::Unknown && request.last_log_id < applied {
@@ -233,9 +234,9 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
 
     /// Decodes a request for a vote or a pre-vote.
     ///
-    /// Refuses to vote for one lease period after a restart, because this member has forgotten which lease it
-    /// promised before (hazard H2 in docs/adr/0002-openraft-alpha.md). Leadership transfers are exempt,
-    /// because the old leader has given up its lease.
+    /// Refuses to vote for one lease period after a restart, because this member may have promised its leader
+    /// not to vote just before it stopped (hazard H2 in docs/adr/0002-openraft-alpha.md). Leadership
+    /// transfers are exempt, because the old leader has given up its lease.
     fn vote_request(
         &self,
         request: Request<pb::VoteRequest>,

@@ -51,8 +51,8 @@ pub async fn receive<L: LeaderHandler>(
     store(&file.0, size, &mut chunks).await?;
     let snapshot = verify(&file, &meta).await?;
     let (raft, log) = (context.raft.clone(), context.log.clone());
-    // This call is dropped if the sender hangs up, for example when the leader steps down. Raft
-    // would still need the file and would fail without it, so a separate task owns the file.
+    // This call is dropped if the sender hangs up, for example when the leader steps down. Raft would carry
+    // on with the installation and fail if the file had been deleted, so a separate task owns the file.
     let installing = tokio::spawn(async move {
         let _file = file;
         install(&raft, &log, vote, Snapshot { meta, snapshot }).await
@@ -133,10 +133,10 @@ async fn install(
 
 /// Commits the entries that a snapshot covers, if the log already has them.
 ///
-/// A snapshot covers only committed entries. After an empty append that says so, Raft need not
-/// install the snapshot. Otherwise openraft's view of a log that is longer than the snapshot would
-/// go backwards (hazard S2 in ADR 0002): a debug build panics, and a release build has a wrong view
-/// until the next append.
+/// A snapshot covers only committed entries, so this passes Raft an empty append that marks them as
+/// committed. Raft then skips the installation. If it installed a snapshot that ends before the log does,
+/// openraft's view of the log would go backwards (hazard S2 in ADR 0002): a debug build panics, and a release
+/// build has a wrong view until the next append.
 async fn commit_existing(raft: &Raft<Applier>, vote: Vote, last: RaftLogId) -> Result<(), Status> {
     if Mutant::LongerLogReplaced.is_on() || Mutant::SnapshotBeforeDurable.is_on() {
         return Ok(());

@@ -2,7 +2,7 @@
 //!
 //! tonic reads a unary request before its handler can refuse the caller. Strangers cannot all be refused
 //! earlier, because a member that founds or joins a cluster does not know the id yet. With these limits,
-//! strangers on every connection together hold less than a quarter of the peer port's memory.
+//! strangers hold less than a quarter of the peer port's memory even if they occupy every connection.
 
 use std::{
     convert::Infallible,

@@ -21,10 +21,10 @@ use crate::raft::{
 
 /// How many terms a message may be ahead of its receiver.
 ///
-/// A member misses elections while it is offline. With the shortest timeouts that a configuration
-/// allows, 30 ms, it takes four years of uninterrupted elections to get this far. The limit is
-/// relative, because a vote for the last term below a fixed limit would leave no term for the next
-/// election.
+/// A member misses elections while it is offline. With the shortest timeouts that a configuration allows, 30
+/// ms, it takes four years of uninterrupted elections to get this far. The limit is relative to the
+/// receiver's term. With only a fixed limit, a single vote for the highest allowed term would make further
+/// elections impossible.
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
 
 /// The maximum log index. At a million entries per second, reaching it takes 2,000 years.
@@ -62,8 +62,8 @@ impl Validator {
             check_order(what, position, request.prev_log_id)?;
             check_order(what, position, last)?;
         }
-        // A follower commits at most up to the last entry of the request (Raft paper, figure 2).
-        // openraft would remember a later position, and apply the entries up to it as soon as they
+        // A follower commits at most up to the last entry of the request (Raft paper, figure 2). Without this
+        // cap, openraft would remember the higher commit index and apply later entries as soon as they
         // arrive.
         request.leader_commit = request.leader_commit.min(last);
         Ok(request)

@@ -56,7 +56,7 @@ impl FollowerSpace {
     /// Checks that this member forms a quorum with the followers that have space for an entry. The
     /// error names a follower without space.
     ///
-    /// This check does not report a missing quorum if all followers have space.
+    /// If no follower is short of space, the check passes even when a quorum is unreachable.
     pub fn check(&self, purpose: Purpose, voters: impl FnOnce() -> VoterSets) -> Result<(), Error> {
         if !self.any_low.load(Ordering::Relaxed) {
             return Ok(());

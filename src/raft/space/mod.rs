@@ -38,8 +38,8 @@ const INODES_RESERVE: u64 = 16;
 /// therefore be too high by this much.
 const MEASURE_BYTES: u64 = 512 << 10;
 
-/// An entry can take up this many times its size on disk by the time it is in both the log and the
-/// state. A page with several large values is rewritten for each of them.
+/// An entry can take up this many times its size on disk by the time it is in both the log and the state. The
+/// factor is this high because the engine rewrites a whole page for each large value added to it.
 const COPIES: u64 = 5;
 
 /// The disk space available to unprivileged processes.
@@ -166,7 +166,7 @@ impl DiskSpace {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
-    /// The reserve that is low, if any.
+    /// Returns the byte or inode reserve if free space has fallen below it.
     pub fn low(&self) -> Option<Reserve> {
         self.reserves().into_iter().find(Reserve::is_low)
     }
@@ -198,8 +198,7 @@ impl DiskSpace {
         total.fetch_add(bytes, Ordering::Relaxed);
         let accepted = InFlight { total: total.clone(), bytes };
         if self.unmeasured.fetch_add(bytes, Ordering::Relaxed) + bytes >= MEASURE_BYTES {
-            // If this fails, the last measurement remains valid, and the periodic one logs the
-            // error.
+            // If this fails, keep using the previous measurement. The periodic disk check logs the error.
             let _ = self.measure();
         }
         self.check(purpose).map(|()| accepted)

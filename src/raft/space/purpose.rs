@@ -1,20 +1,22 @@
 //! Classifies log entries by their effect on disk usage.
 //!
+//! The table shows how much of the disk reserve must still be free for an entry to be accepted.
+//!
 //! | entry | the leader needs | a follower needs |
 //! |---|---|---|
-//! | adds data, or is large | the reserve | an eighth of it, at most 16 MiB |
-//! | is small, and deletes, revokes a lease, or changes nothing | half of it, at most 64 MiB | the same eighth |
-//! | compacts more history, or expires leases | a quarter of it, at most 32 MiB | the same eighth |
-//! | updates, demotes or upgrades members | the same half | nothing |
-//! | adds a member, or records the addresses that it announces | the same eighth | nothing |
+//! | adds data, or is large | all | an eighth, at most 16 MiB |
+//! | is a small delete, lease revocation or no-op | half, at most 64 MiB | an eighth, at most 16 MiB |
+//! | compacts more history, or expires leases | a quarter, at most 32 MiB | an eighth, at most 16 MiB |
+//! | updates, demotes or upgrades members | half, at most 64 MiB | nothing |
+//! | adds a member, or records the addresses that it announces | an eighth, at most 16 MiB | nothing |
 //! | is a leader's first entry, or promotes or removes a member | nothing | nothing |
 //!
 //! A follower stores whatever the leader has accepted, because it cannot skip an entry: if it refused
 //! a delete, the compaction after it could not free any space. Followers therefore need less free
 //! space than the leader does for any entry, and the leader stops before they do.
 //!
-//! The last part of the reserve is for files that grow regardless: the log has segments of up to 16
-//! MiB, and the state is written a few seconds later than the log.
+//! The last part of the reserve is for files that keep growing even after writes are refused: the log has
+//! segments of up to 16 MiB, and the state is written a few seconds later than the log.
 
 use quorate_store::state::{Command, EtcdOp, Operation, View};
 use quorate_types::{Op, Txn};
@@ -57,7 +59,8 @@ impl Purpose {
         match op {
             _ if proposal.size() > SMALL_BYTES_MAX => Purpose::Add,
             Operation::Expire(_) => Purpose::Reclaim,
-            // A session or a guard can cause the command to be refused any number of times.
+            // A compaction with a session or a guard may be refused when it is applied. A client could repeat
+            // it indefinitely, growing the log without freeing any space.
             Operation::Compact(_) if session.is_some() || !guards.is_empty() => Purpose::Keep,
             Operation::Compact(to) => {
                 let View { compact_revision, revision, .. } = view();
@@ -79,8 +82,9 @@ impl Purpose {
 
     /// The purpose of the entries of an append, and their size.
     ///
-    /// An append that copies values counts as large enough to trigger a new free-space measurement. Reserving
-    /// the largest size for each value could keep a follower from ever accepting a long append.
+    /// A command that copies existing values writes more than its own size, so an append with such a command
+    /// is padded by enough bytes to trigger a new free-space measurement. Reserving the maximum size for each
+    /// copied value instead could keep a follower from ever accepting a long append.
     pub fn of_append(append: &AppendEntriesRequest) -> (Purpose, usize) {
         let sized = |entry: &Entry| match &entry.payload {
             EntryPayload::Normal(proposal) => (Purpose::Follow, proposal.size()),
@@ -91,7 +95,8 @@ impl Purpose {
         all.fold((Purpose::Lead, extra), |(purpose, bytes), (next, size)| (purpose.max(next), bytes + size))
     }
 
-    /// The amount that must be free, given the reserve.
+    /// Returns how much space must be free to accept an entry with this purpose, given the size of the
+    /// reserve.
     pub fn needs(self, unit: Unit, reserve: u64) -> u64 {
         let at_most = |bytes| if unit == Unit::Bytes { bytes } else { u64::MAX };
         match self {

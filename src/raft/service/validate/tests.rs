@@ -110,8 +110,8 @@ fn invalid_appends_are_refused() {
     refuses(&valid, |message| PEER.append(message), &changes);
 }
 
-/// The leader's commit index can be beyond the follower's log. It must not apply to entries that
-/// arrive later.
+/// The leader's commit index can be beyond the end of the follower's log. The follower must not use it to
+/// commit entries that arrive later.
 #[test]
 fn an_append_commits_at_most_its_own_entries() {
     let commit = |prev, entries: &[u64]| {
