@@ -18,8 +18,8 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
-    // mimalloc requests huge pages, which cost 60 MB per member and take 100 µs each to clear. If
-    // the kernel does not support this call, they remain enabled.
+    // Disable the huge pages that mimalloc requests: they cost 60 MB per member, and each takes 100 µs to
+    // zero. If the kernel does not support this call, huge pages stay enabled.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let runtime = match cli::runtime(&cli) {
         Ok(runtime) => runtime,

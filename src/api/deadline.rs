@@ -1,10 +1,9 @@
 //! Parses the `grpc-timeout` of a call, and caps it at the configured maximum.
 //!
-//! gRPC libraries enforce `grpc-timeout` in the client. When it expires, they drop the call and
-//! report a bare error, which does not say whether a write may have been applied. The node
-//! therefore gets slightly less time, so that its own answer arrives first (see
-//! [`margin`]). If it still arrives too late, because the timeout is very short or a machine
-//! stalls, the client treats the outcome of a write as unknown.
+//! gRPC libraries enforce `grpc-timeout` in the client. When it expires, they drop the call and report a bare
+//! error, which does not say whether a write may have been applied. The node therefore gets slightly less
+//! time, so that its own answer arrives first (see [`margin`]). That answer can still be late if the timeout
+//! is very short or a machine stalls. The client then treats the outcome of a write as unknown.
 
 use std::time::Duration;
 

@@ -16,7 +16,7 @@ impl v1::election_server::Election for Handlers {
     type CampaignStream = Messages<v1::LockAcquireResponse>;
     type ObserveStream = Messages<v1::LeaderResponse>;
 
-    /// A candidate queues for the exclusive lock with the election's name.
+    /// Campaigns by queueing for the exclusive lock that has the same name as the election.
     async fn campaign(&self, request: Request<v1::CampaignRequest>) -> Reply<Self::CampaignStream> {
         let request = request.map(|candidacy| {
             let v1::CampaignRequest { name, session_id, value } = candidacy;
@@ -41,8 +41,9 @@ impl v1::election_server::Election for Handlers {
         call.respond(leader.await)
     }
 
-    /// Streams the leader and its changes until the client's own deadline or an error. A member
-    /// that has lost touch with the others ends the stream, because it no longer learns of changes.
+    /// Streams the current leader and every later change, until the client's deadline passes or an error
+    /// occurs. A member that has lost touch with the others ends the stream, because it no longer learns of
+    /// changes.
     async fn observe(&self, request: Request<v1::ObserveRequest>) -> Reply<Self::ObserveStream> {
         let (call, request) = RpcContext::split(request)?;
         let v1::ObserveRequest { name, after_revision } = request;

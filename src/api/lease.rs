@@ -116,8 +116,8 @@ impl Session for Handlers {
     }
 }
 
-/// Handles up to [`IN_FLIGHT_MAX`] requests concurrently and returns the responses in any order.
-/// They are charged to `call`'s memory budget. While it is exhausted, they are handled one at a time
+/// Handles up to [`IN_FLIGHT_MAX`] requests concurrently and returns the responses in any order. Each request
+/// is charged to `call`'s memory budget. While the budget is exhausted, requests are handled one at a time
 /// rather than refused, so that leases stay alive.
 ///
 /// Each request runs in its own task. The response stream is polled only while the client reads, so

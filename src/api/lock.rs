@@ -13,7 +13,7 @@ use super::{Handlers, Messages, Reply, request::RpcContext};
 
 impl Handlers {
     /// Joins a lock's queue, and streams the client's position until the lock is granted or the client's
-    /// deadline passes. Leaves the queue if the client cancels the stream before that.
+    /// deadline passes. Leaves the queue if the client cancels the stream while it is still waiting.
     fn queue(
         &self,
         request: v1::LockAcquireRequest,

@@ -1,4 +1,4 @@
-//! A member's Prometheus metrics. Names end in a unit; those without one are counts.
+//! A member's Prometheus metrics. The names of sizes and times end in their unit.
 
 use std::{collections::BTreeMap, fmt, fs};
 

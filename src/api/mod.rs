@@ -4,8 +4,8 @@
 //! message, calls the node, and converts the result back. [`quorate_client::pb::convert::error`] turns all
 //! errors into gRPC statuses, including tonic's own refusals (`refusal`).
 //!
-//! The services keep no state between requests. Queues and admission control belong to the node,
-//! retries to the client.
+//! The services keep no state between requests. The node handles queueing and admission control, and the
+//! client handles retries.
 
 mod cluster;
 mod deadline;
@@ -83,8 +83,8 @@ type Reply<T> = Result<tonic::Response<T>, Status>;
 /// The messages of a gRPC stream.
 type Messages<T> = BoxStream<'static, Result<T, Status>>;
 
-/// Returns the size of the largest message that a service accepts. A single pipeline message
-/// carries many requests.
+/// Returns the size of the largest message that a service accepts. This can exceed the limit per request,
+/// because a pipeline message carries many requests.
 pub fn message_bytes_max(limits: &Limits) -> usize {
     limits.request_bytes_max.max(pipeline::REQUEST_BYTES_MIN)
 }

@@ -5,7 +5,7 @@
 //! a hundred calls therefore wakes one task, which sends one message. No answer waits for a batch
 //! to fill: a batch holds what was completed while the transport was busy with the previous one.
 //!
-//! Calls are not ordered, and a single call cannot be cancelled.
+//! Calls are not ordered, and cannot be cancelled individually.
 
 use std::{
     collections::{HashMap, HashSet, VecDeque, hash_map::Entry},
@@ -68,8 +68,9 @@ const CALL_BYTES: usize = 2 << 10;
 /// add noticeable overhead.
 const REPORTED_BYTES_MIN: usize = 32 << 10;
 
-/// A batch is accepted beyond the memory budget if it and the connection's other streams hold at most this
-/// much. Ending the stream would leave the client with an unknown outcome for every call that it has sent.
+/// How much memory a connection may hold when the budget is exhausted. An incoming batch of calls is still
+/// accepted if the batch and the connection's other streams together stay within this limit. Refusing a batch
+/// ends the stream, which leaves the client unsure of the outcome of every unanswered call.
 const OVERDRAFT_BYTES_MAX: usize = 512 << 10;
 
 /// During shutdown, a stream is closed after being idle for this long. Calls that arrive before
@@ -87,8 +88,8 @@ pub(super) fn responses(
     let stopping = handlers.node.watches_closed();
     let calls = Calls::new(requests.boxed(), stream.clone());
     let start = move |call, arrived| answer(&handlers, &stream, call, arrived);
-    // The task yields after each message's worth of work, so tokio's budget need not cut its
-    // batches short.
+    // The task yields after each message's worth of work, so it opts out of tokio's cooperative scheduling,
+    // which would cut its batches short.
     stream_from_task(|sender| unconstrained(serve(calls, start, sender, stopping)))
 }
 
@@ -165,7 +166,7 @@ async fn serve<M, F>(
         let more_may_follow = matches!(event, Event::Answered(_) | Event::Message(_));
         calls.handle(event);
         if more_may_follow {
-            // The task that completed these calls may be about to complete more on this thread.
+            // Yield so that the task that completed these calls can complete more for the same batch.
             // Yielding also keeps a steady flow of messages from starving other tasks.
             yield_now().await;
         }
@@ -228,7 +229,8 @@ fn request_bytes(call: &v1::PipelineCall) -> usize {
     }
 }
 
-/// Returns the memory used by a call's operations, compares and guards. Each may take two bytes on the wire.
+/// Returns the memory used by a call's operations, compares and guards. They can be far larger in memory than
+/// on the wire, where each may take as little as two bytes.
 fn parts_bytes(call: &v1::PipelineCall) -> usize {
     match &call.request {
         Some(Request::Put(put)) => guards_bytes(put.write_options.as_ref()),
@@ -358,7 +360,7 @@ impl<M> Calls<M> {
             self.large.extend(is_large.then_some(call.id));
             return Some(call);
         }
-        // The client could not tell which of the two calls an answer belongs to.
+        // Reject the duplicate id, because the client would be unable to tell the two answers apart.
         let why = format!("id {} is in use by a call in flight: choose another", call.id);
         let status = self.stream.status(&Error::Invalid(why));
         self.end_with(status);

@@ -43,8 +43,8 @@ pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
 /// Maximum length of a request id in bytes. Every log entry stores one.
 pub const REQUEST_ID_BYTES_MAX: usize = 64;
 
-/// The id of a pipelined call is the stream's id, truncated to this length, plus `/` and a number
-/// of up to 20 digits.
+/// The maximum length of the stream's id within the id of a pipelined call. It leaves room for a `/` and a
+/// call number of up to 20 digits.
 const STREAM_ID_BYTES_MAX: usize = REQUEST_ID_BYTES_MAX - "/".len() - u64::MAX.ilog10() as usize - 1;
 
 /// The context of one call: its request id, deadlines and memory.
@@ -179,8 +179,8 @@ impl RpcContext {
         timeout(self.part_timeout(), chunk).await.map_err(|_| Error::deadline("the next chunk"))
     }
 
-    /// Streams items that may be far apart. Only the client's own deadline applies; `what` names
-    /// the item in its error. The producer runs one item ahead of the client.
+    /// Streams items that may take arbitrarily long to arrive. Only the client's own deadline applies; `what`
+    /// names the awaited item in the deadline error. The producer runs one item ahead of the client.
     pub(super) fn items<T: Send + 'static>(
         self,
         what: &'static str,

@@ -76,7 +76,7 @@ async fn channel() -> Channel {
     Channel::from_shared(format!("http://{address}")).expect("a uri").connect().await.expect("connected")
 }
 
-/// Sends the encoded message where the server expects a `StateHashRequest`.
+/// Calls `StateHash` with an arbitrary message in place of a `StateHashRequest`.
 async fn send<T>(
     message: T,
     metadata: &[(&'static str, &str)],

@@ -4,8 +4,8 @@
 //! client is not reading, the stream accepts no requests and polls none of its watches, so it holds only one
 //! response and the bounded buffers of its watches. A large revision is sent in parts.
 //!
-//! The stream has no deadline. It ends when the client cancels it, when no watch is left and the
-//! client has finished its requests, or when the member stops.
+//! The stream has no deadline. It ends when the client cancels it, when no watch is left and the client has
+//! closed its side of the stream, or when the member stops.
 
 use std::collections::{BTreeMap, VecDeque};
 

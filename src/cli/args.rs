@@ -93,7 +93,7 @@ pub struct GlobalArgs {
     pub tls_key: Option<PathBuf>,
 }
 
-/// Parses one of these names.
+/// Returns a parser that maps each name in `values` to its value.
 fn one_of<T, const N: usize>(values: [(&'static str, T); N]) -> impl TypedValueParser<Value = T>
 where
     T: Copy + Send + Sync + 'static,
@@ -302,7 +302,7 @@ pub enum MemberCommand {
         /// Addresses of the new member.
         #[arg(value_name = "PEER[,CLIENT]", value_parser = member_addr)]
         addresses: MemberAddrArg,
-        /// Keep it a read replica, without a vote.
+        /// Add the member as a read replica, without a vote.
         #[arg(long)]
         learner: bool,
     },
@@ -352,7 +352,7 @@ pub enum MemberCommand {
         /// Id of the member.
         #[arg(value_name = "ID")]
         id: u64,
-        /// Its new addresses.
+        /// New addresses of the member.
         #[arg(value_name = "PEER[,CLIENT]", value_parser = member_addr)]
         addresses: MemberAddrArg,
     },
@@ -700,7 +700,7 @@ pub struct WatchArgs {
     /// After this long without events, report the revision up to which the watch is complete.
     #[arg(long, value_parser = positive_duration, value_name = "TIME")]
     pub progress: Option<Duration>,
-    /// Command to run for each event instead of printing it. Runs one at a time.
+    /// Command to run for each event instead of printing it. Events are handled one at a time.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
 }

@@ -159,7 +159,7 @@ fn since_epoch(time: SystemTime) -> Duration {
     time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Describes the restored state, and how its leases differ from those at that time.
+/// Describes the restore point, and how many leases had to be granted again because they ended after it.
 fn describe_point(restored: &RestoredCluster) -> String {
     let RestoredCluster { restored_revision, restored_time_ms, leases_granted_again, .. } = restored;
     let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));

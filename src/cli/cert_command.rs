@@ -163,10 +163,10 @@ fn is_valid_for_host(path: &Path, name: &str) -> bool {
     parsed.is_ok_and(|certificate| verify_server_name(&certificate, &host).is_ok())
 }
 
-/// Describes the CA. Its name is derived from its key, so that CAs can be told apart, and the CA's
-/// certificate need not be read to sign others.
+/// Returns the parameters of the CA's certificate. The name is derived from the key, so different CAs have
+/// different names, and signing needs only the CA's key file.
 fn ca(key: &KeyPair) -> CertificateParams {
-    // The first byte is the same in all keys.
+    // Skip the first byte, which is the same in all public keys.
     let id: String = key.public_key_raw()[1..5].iter().map(|byte| format!("{byte:02x}")).collect();
     let mut params = CertificateParams::default();
     params.distinguished_name = common_name(&format!("Quorate CA {id}"));

@@ -20,9 +20,9 @@ use super::{
     Failure, args::OutputForm, descendants, signals::Signals, supervisor::Supervised, terminal::Terminal,
 };
 
-/// The command gets SIGTERM when this fraction of the lock's time to live remains: a quarter.
+/// The command gets SIGTERM when the lock has `ttl / TERM_FRACTION` left.
 const TERM_FRACTION: u32 = 4;
-/// The command gets SIGKILL when this fraction of the lock's time to live remains: a sixteenth.
+/// The command gets SIGKILL when the lock has `ttl / KILL_FRACTION` left.
 pub(super) const KILL_FRACTION: u32 = 16;
 /// How often to check the lock's remaining time. A single long timer would not count time spent suspended.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(20);
@@ -84,9 +84,9 @@ pub(super) async fn run_locked(
     exit.map_err(failed)
 }
 
-/// Reports the lock's remaining time to the supervisor. Gives the terminal to the command whenever
-/// this process has it: at the start, and when the shell moves the job to the foreground. Then
-/// sends SIGCONT, in case the command was stopped for accessing the terminal.
+/// Reports the lock's remaining time to the supervisor. Gives the terminal to the command whenever this
+/// process has it: at the start, and when the shell moves the job to the foreground. After each handover the
+/// command gets SIGCONT, in case it was stopped for accessing the terminal.
 async fn serve(
     supervised: &Supervised,
     guard: &LockGuard<Client>,

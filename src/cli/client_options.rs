@@ -1,7 +1,7 @@
 //! Which client options each command accepts.
 //!
-//! The options are global to clap, so they may precede or follow the command. An option that has no
-//! effect on a command is hidden from its help and rejected on the command line. The variable
+//! The options are declared as global arguments in clap, so they may precede or follow the command. An option
+//! that has no effect on a command is hidden from its help and rejected on the command line. The variable
 //! `QUORATE_ENDPOINTS` is never rejected.
 
 use std::ffi::OsString;

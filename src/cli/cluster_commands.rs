@@ -33,8 +33,8 @@ enum Element<'a, T> {
     Unreachable(Unreachable<'a>),
 }
 
-/// Returns the endpoints to query. The default endpoints are a guess, so the members that the
-/// cluster reports replace them.
+/// Returns the endpoints to query. The default endpoints are a guess, so they are replaced by the addresses
+/// that the cluster reports.
 async fn endpoints(context: &Context<'_>) -> Vec<String> {
     let given = context.client.endpoints();
     if !context.global.endpoints_defaulted {
@@ -236,8 +236,8 @@ fn hashes_agree(answers: &Answers<v1::StateHashResponse>) -> bool {
     answered.all(|answer| *hashes.entry(answer.revision).or_insert(&answer.hash) == &answer.hash)
 }
 
-/// Fails if the endpoints belong to different clusters: the list of members comes from only one of
-/// them. An endpoint that does not answer within [`CLUSTER_TIMEOUT`] is ignored.
+/// Fails if the endpoints belong to different clusters, because the member list would describe only one of
+/// those clusters. An endpoint that does not answer within [`CLUSTER_TIMEOUT`] is ignored.
 async fn require_one_cluster(context: &Context<'_>) -> Result<(), Failure> {
     let query = async |endpoint: &str, options: CallOptions| {
         let timeout = options.timeout.map_or(CLUSTER_TIMEOUT, |timeout| timeout.min(CLUSTER_TIMEOUT));
@@ -265,7 +265,7 @@ fn print_errors<T>(out: &mut dyn Write, answers: &Answers<T>) -> io::Result<()> 
     Ok(())
 }
 
-/// Fails if no endpoint answered, or if they belong to different clusters. The error names all
+/// Fails if no endpoint answered, or if the endpoints belong to different clusters. The error names all
 /// unreachable endpoints. It has no JSON object, because the answers have been printed.
 fn require_one<T>(answers: Answers<T>) -> Result<(), Failure> {
     if let Some(error) = foreign_cluster(&answers) {

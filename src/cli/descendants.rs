@@ -59,7 +59,7 @@ pub(super) async fn kill_all(group: Pid) {
 
 /// Lists the children of this process, except those that created their own session.
 fn children_in_session() -> Vec<Pid> {
-    // 0 if the session was created outside of this PID namespace.
+    // The session id is 0 if the session was created outside of this PID namespace.
     let Ok(session) = getsid(None).map(|session| session.to_string()) else { return Vec::new() };
     let this = getpid().as_raw_nonzero().to_string();
     let processes = fs::read_dir("/proc").into_iter().flatten().flatten();

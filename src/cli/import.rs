@@ -1,9 +1,9 @@
 //! `import --from-etcd`: copies a running etcd cluster, then follows its changes until interrupted.
 //!
-//! 1. *Copy.* All keys are read at one revision, page by page. Each page is written together with the position
-//!    that it reaches ([`position`]), so a later run resumes exactly there.
+//! 1. *Copy.* All keys are read at one revision, page by page. Each page is written together with a
+//!    checkpoint ([`position`]), so a later run resumes exactly there.
 //! 2. *Follow.* A watch starting at the next revision delivers every change. Each revision is written as one
-//!    transaction, or as several if it is large. The last one advances the position.
+//!    transaction, or as several if it is large. The last transaction of a revision advances the position.
 //!
 //! Leases keep their ids. While the import runs, it renews those that etcd still has ([`leases`]).
 //! They may expire between runs, so a resumed import starts by copying the leased keys again.
@@ -32,7 +32,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay before retrying after an etcd error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The maximum number of operations per transaction, excluding the position update. Members allow 128.
+/// The maximum number of operations per transaction, excluding the position update. By default, members
+/// accept up to 128.
 const OPS_MAX: usize = 100;
 
 /// The maximum size of the keys and values in a transaction. A single pair can exceed it.
@@ -174,7 +175,8 @@ impl Import<'_> {
     }
 }
 
-/// Returns the index of the first change that does not fit into one transaction. The first always fits.
+/// Returns the index at which `changes` must be split to fit into a transaction, or `None` if they all fit. A
+/// transaction always takes at least one change.
 fn split_point(changes: &[Change]) -> Option<usize> {
     let mut bytes = 0;
     changes.iter().enumerate().position(|(index, change)| {

@@ -141,7 +141,7 @@ pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<Exit
 pub(super) async fn compact(context: &mut Context<'_>, revision: Revision) -> Result<ExitCode, Failure> {
     let compacted = context.client.compact(revision, context.options()).await;
     let answer = compacted.map_err(|error| match error {
-        // The log rejected the revision, so every member would: a retry is pointless.
+        // The replicated state machine rejected the revision, so retrying on another member would not help.
         Error::FutureRevision { .. } => Failure::not_retryable(&error),
         error => error.into(),
     })?;

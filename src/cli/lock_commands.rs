@@ -65,7 +65,7 @@ async fn hold(context: &mut Context<'_>, options: LockOptions, args: HoldArgs) -
     outcome
 }
 
-/// Waits for the lock until a signal arrives. With a wait of zero, makes a single attempt.
+/// Waits for the lock, and gives up if a signal arrives. With a wait of zero, makes a single attempt.
 async fn acquire(
     client: &Client,
     options: LockOptions,

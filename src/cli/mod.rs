@@ -1,7 +1,7 @@
 //! The `quorate` command line.
 //!
-//! `args` and `client_options` parse the arguments. The client commands (`kv_commands`,
-//! `watch_command`, `lease_commands`, `lock_commands`, `cluster_commands`, `backup_commands`) call the cluster through
+//! `args` and `client_options` parse the arguments. The client commands (`kv_commands`, `watch_command`,
+//! `lease_commands`, `lock_commands`, `cluster_commands`, `backup_commands`) call the cluster through
 //! [`quorate_client`]; `serve` runs a member. `output` prints the answer as text, JSON or a table.
 //!
 //! Exit codes: 0 success, 1 negative answer (not found, compare failed), 2 usage error, 3 server or
@@ -112,7 +112,8 @@ impl From<Error> for Failure {
     }
 }
 
-/// Converts a failure to print the answer. A closed pipe is not an error: the reader has seen enough.
+/// Converts an I/O error that occurred while printing the answer. A closed pipe is not an error: the reader
+/// has seen enough.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         let code = if error.kind() == io::ErrorKind::BrokenPipe { 0 } else { 3 };
@@ -148,8 +149,8 @@ impl Context<'_> {
         CallOptions { guards: guards.guards, ..self.options() }
     }
 
-    /// Prints the answer to a write: as JSON with the fields of `object`, or as `text` and the
-    /// evidence.
+    /// Prints the answer to a write. For JSON output, `object` supplies the fields. Otherwise `text` prints
+    /// the answer, and the evidence follows if it was requested.
     fn print_write<T, O: Serialize>(
         &mut self,
         answer: WriteAnswer<T>,
@@ -205,8 +206,8 @@ pub fn runtime(cli: &Cli) -> io::Result<Runtime> {
         Command::RunLocked(_) | Command::GuardLocked(_) => 1,
         _ => processors(),
     };
-    // A single-threaded runtime polls tasks in the order they became ready. Answers then collect in
-    // their connections' buffers, while a thread pool would send each one separately.
+    // A single-threaded runtime polls tasks in the order they became ready. Responses therefore accumulate in
+    // each connection's buffer and are written together, whereas a thread pool would write them one by one.
     let mut runtime = match threads {
         1 => Builder::new_current_thread(),
         _ => Builder::new_multi_thread(),
@@ -269,8 +270,8 @@ async fn client_command(
     global: GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    // Opening a session costs more than a single write. Without one, `maybe_committed` reports an
-    // unknown outcome.
+    // Opening a session costs more than a single write, so most commands do without one. A write with an
+    // unknown outcome is then reported as `maybe_committed` instead of being retried.
     let needs_session = matches!(&command, Command::Lock(_) | Command::Elect(_) | Command::Import(_));
     let client = ClientBuilder::new(global.endpoints.clone()).timeout(global.timeout);
     let client = client.tls(global.tls()).sessions(needs_session).build()?;

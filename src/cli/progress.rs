@@ -20,7 +20,7 @@ impl Progress {
         Progress { in_place: io::stderr().is_terminal(), interval, printed: Mutex::new(Instant::now()) }
     }
 
-    /// Prints a line. An `urgent` one ignores the interval.
+    /// Prints a line. If `urgent` is set, the minimum interval does not apply.
     pub fn print(&self, line: &str, urgent: bool) {
         if self.in_place {
             let _ = write!(io::stderr(), "\r\x1b[K{line}");

@@ -58,8 +58,7 @@ pub struct ConfigArgs {
 #[derive(Debug, Default, Args, Serialize)]
 #[command(next_help_heading = "Configuration")]
 pub struct ConfigFlags {
-    /// Id of this member: positive. Never reuse the id of another member, or of a member whose data
-    /// was lost.
+    /// Id of this member, above 0. Never reuse the id of another member, or of a member whose data was lost.
     #[arg(long, env = "QUORATE_ID", value_name = "ID")]
     id: Option<u64>,
     /// Directory for log, state, snapshots and identity.
@@ -82,7 +81,7 @@ pub struct ConfigFlags {
     #[arg(long, env = "QUORATE_LEARNER")]
     #[serde(skip_serializing_if = "ops::Not::not")]
     learner: bool,
-    /// With --join: replace this member, which leaves as soon as the new one has caught up
+    /// With --join: id of the member to replace, which leaves as soon as the new member has caught up
     #[arg(long, env = "QUORATE_REPLACE", value_name = "ID")]
     replace: Option<u64>,
     /// Address at which peers reach this member [default: the one in its --member entry]
@@ -123,7 +122,7 @@ pub struct ConfigFlags {
     limits: LimitFlags,
 }
 
-/// Options for TLS. A client command reads `--tls-cert` and `--tls-key` too.
+/// Options for TLS. Client commands have their own options named `--tls-cert` and `--tls-key`.
 #[derive(Debug, Default, Args, Serialize)]
 #[command(next_help_heading = "TLS")]
 struct TlsFlags {
@@ -328,7 +327,7 @@ fn log_store(text: &str) -> Result<log::Kind, value::Error> {
     log::Kind::deserialize(text.into_deserializer())
 }
 
-/// Hides the options that have no effect before the member runs.
+/// Hides an option from the help of `restore` if it affects only a running member.
 pub fn hide_while_offline(arg: Arg) -> Arg {
     let matters = ["backup", "at_revision", "at_time", "config", "id", "data_dir", "members", "log_store"];
     let is_hidden = !matters.contains(&arg.get_id().as_str());
@@ -358,7 +357,8 @@ impl ConfigArgs {
         let fail = |error: &dyn Display| format!("configuration: {}", one_line(&error.to_string()));
         let flags = toml::Table::try_from(&self.fields).map_err(|error| fail(&error))?;
         overlay(&mut table, flags);
-        // A member without a cluster forms one of its own.
+        // With no id or members configured, default to a single-member cluster. A member that joins an
+        // existing cluster takes only the default data directory.
         if !table.contains_key("id") && !table.contains_key("members") {
             let standalone = Config::standalone(STANDALONE_DIR);
             let standalone = toml::to_string(&standalone).map_err(|error| fail(&error))?;
@@ -368,14 +368,14 @@ impl ConfigArgs {
             overlay(&mut defaults, table);
             table = defaults;
         }
-        // Converted through text: member ids are table keys, which TOML parses as numbers only from
-        // text.
+        // Serialize the table and parse it again. Member ids are table keys, and the `toml` crate converts
+        // keys to numbers only when it parses text.
         let merged = toml::to_string(&table).map_err(|error| fail(&error))?;
         toml::from_str(&merged).map_err(|error| fail(&error.message()))
     }
 }
 
-/// Parses the file. Parsing it into [`Config`] first yields errors with line numbers.
+/// Parses the file. The text is first parsed as a [`Config`], so that errors in its fields have line numbers.
 fn read_table(text: &str) -> Result<toml::Table, String> {
     toml::from_str::<Config>(text).map_err(|error| located(text, &error))?;
     toml::from_str(text).map_err(|error| located(text, &error))

@@ -46,8 +46,8 @@ use super::{
     signals::Signals,
 };
 
-/// The supervisor sends SIGTERM when this fraction of the lock's time to live remains: an eighth. A
-/// holder that is running has already done so, at a quarter.
+/// The supervisor sends SIGTERM when the lock has `ttl / TERM_FRACTION` left. A healthy holder sends its own
+/// SIGTERM earlier, when a quarter of the time to live is left.
 const TERM_FRACTION: u32 = 8;
 
 /// The lock holder's handle to a command and its supervisor.
@@ -133,7 +133,7 @@ pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
 
 /// Terminates the command's process group if the lock holder fails.
 pub(super) async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
-    // Only the holder may terminate this process.
+    // Ignore termination signals. The holder ends this process with SIGKILL.
     let _ignored = Signals::all()?;
     let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is not a valid process group"))?;
     let reports = pipe::OpenOptions::new().open_receiver(format!("/proc/self/fd/{}", args.lifeline))?;
@@ -161,8 +161,8 @@ struct Holder {
 impl Holder {
     /// Resolves when the holder has died, or when less than `time` remains until the deadline.
     ///
-    /// Checks the time only after all reports have been read. If this process was paused, the
-    /// newest one may show that the lock was renewed.
+    /// Checks the time only after all reports have been read. If this process was paused, the newest report
+    /// may show that the lock was renewed.
     async fn wait_for_failure(&mut self, time: Duration) {
         loop {
             match timeout(CHECK_INTERVAL, self.read_report()).await {

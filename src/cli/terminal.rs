@@ -19,9 +19,9 @@ use rustix::{
 pub(super) struct Terminal(Option<File>);
 
 impl Terminal {
-    /// Opens the terminal, unless another process of the same group may use it: the reader of the
-    /// output in `quorate lock … | less`, or a script that runs `quorate lock … &`. In the
-    /// background of a script, standard input is not the terminal.
+    /// Opens the terminal, unless another process in the same group may need it. That is the case if standard
+    /// output is a pipe (`quorate lock … | less`), or if standard input is not a terminal, as when a script
+    /// runs `quorate lock … &`.
     pub fn open() -> Terminal {
         let output = fstat(io::stdout()).map(|stat| FileType::from_raw_mode(stat.st_mode));
         let is_free = io::stdin().is_terminal() && output != Ok(FileType::Fifo);
@@ -50,8 +50,9 @@ impl Terminal {
     }
 }
 
-/// Returns the group of this process. Some container runtimes create it outside of the PID
-/// namespace. Its number is then 0, which rustix does not expect.
+/// Returns this process's group, or `None` if it was created outside the PID namespace, as happens with some
+/// container runtimes. The kernel then reports group 0, which rustix's `getpgrp` does not expect, so this
+/// function uses nix.
 fn own_group() -> Option<Pid> {
     Pid::from_raw(getpgrp().as_raw())
 }

@@ -1,5 +1,5 @@
-//! Reports usage errors, by default with clap's message. With `-o json`, the output is one line and
-//! one object, as for any other failure.
+//! Reports usage errors, by default with clap's message. With `-o json`, it prints one line on standard error
+//! and a JSON object on standard output, as for any other failure.
 
 use std::{
     ffi::{OsStr, OsString},

@@ -40,7 +40,7 @@ pub(super) struct Watchdog {
     pub exit: DropGuard,
 }
 
-/// The watchdog's side of these handles.
+/// The watchdog thread's side of the handles in [`Watchdog`].
 struct Watched {
     signals: Signals,
     shutdown: CancellationToken,
@@ -65,8 +65,8 @@ impl Watchdog {
         thread::Builder::new().name("watchdog".into()).spawn(move || {
             let code = runtime.block_on(watched.run());
             telemetry::flush();
-            // `exit` runs the exit handlers of libraries, and waits forever if the main thread hangs in
-            // one.
+            // `exit` runs the exit handlers of libraries, and waits forever if the main thread hangs in one
+            // of them. Fall back to SIGKILL in that case.
             let killer = thread::Builder::new().name("killer".into()).spawn(|| {
                 thread::sleep(EXIT_HANDLERS_TIME_MAX);
                 kill_process(getpid(), Signal::KILL)

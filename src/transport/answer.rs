@@ -148,7 +148,7 @@ async fn send_data(
         let capacity = poll_fn(|cx| poll_capacity(stream, memory, patience, cx)).await?;
         let bytes = data.split_to(capacity.min(data.len()));
         patience.record(bytes.len());
-        // All pieces share one buffer, which is freed with the last.
+        // All pieces share one buffer, so the last piece carries the charge for all of them.
         let held = if data.is_empty() { held.take() } else { None };
         stream.send_data(Piece { bytes, _held: held }, false).map_err(|_| Ended)?;
     }

@@ -45,9 +45,9 @@ const EVICTION_GRACE: Duration = Duration::from_secs(1);
 const STREAM_WINDOW_BYTES: u32 = 512 << 10;
 const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
 
-/// The memory that the HTTP/2 library allows for small unread frames. Each costs up to 256 bytes,
-/// so a client that fills its window with two-byte messages stays below this limit.
-/// [`super::inbox`] soon coalesces such frames.
+/// The limit on the overhead of small unread frames in the HTTP/2 library, which counts up to 256 bytes per
+/// frame. It is high enough for a client to fill its window with two-byte messages. The overhead is
+/// short-lived, because [`super::inbox`] coalesces such frames.
 const SMALL_FRAMES_BYTES_MAX: usize = 40 << 20;
 
 /// The number of calls that a client can cancel before the member accepts them. The library reads up to 1 MiB
@@ -80,7 +80,8 @@ fn http2(settings: &Settings) -> h2::server::Builder {
         .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
         .max_concurrent_reset_streams(REFUSED_CALLS_MAX)
         .reset_stream_duration(REFUSED_CALLS_TIME)
-        // Disabled, because this limit counts resets over the connection's whole lifetime.
+        // This limit counts resets over the connection's whole lifetime, so it could eventually close a
+        // healthy connection.
         .max_local_error_reset_streams(None);
     http2
 }

@@ -81,7 +81,8 @@ impl Connection {
         }
     }
 
-    /// Counts bytes that have arrived. Only the connection's own task calls this.
+    /// Counts bytes that have arrived. Only the connection's own task calls this, so the separate load and
+    /// store cannot race.
     pub fn record_received(&self, bytes: usize) {
         self.received.store(self.received() + bytes as u64, Relaxed);
     }

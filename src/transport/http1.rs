@@ -61,7 +61,7 @@ where
         async move {
             let (mut head, body) = answer.await?.into_parts();
             is_working.store(false, Relaxed);
-            // `map_frame` hides the length from hyper.
+            // Set the length explicitly, because `map_frame` hides it from hyper.
             if let Some(length) = body.size_hint().exact() {
                 head.headers.insert(CONTENT_LENGTH, length.into());
             }
@@ -71,7 +71,7 @@ where
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADER_TIME_MAX).max_buf_size(HEADER_BYTES_MAX);
-    // Otherwise hyper copies each answer into a buffer that is not counted.
+    // Without vectored writes, hyper copies each answer into a buffer outside the memory budget.
     http.writev(true);
     let mut serving = pin!(http.serve_connection(TokioIo::new(io), answer));
     tokio::select! {

@@ -29,10 +29,10 @@ pub struct Inbox {
 #[derive(Debug)]
 struct Frames {
     stream: RecvStream,
-    /// Frames that were taken from `stream`, in order. Their capacity is not released yet, so the
-    /// client's window limits them.
+    /// Frames that were taken from `stream`, in order. Their flow-control capacity has not been released yet,
+    /// so the stream's window bounds their total size.
     joined: VecDeque<Bytes>,
-    /// Small frames after `joined`.
+    /// The concatenated small frames that arrived after those in `joined`.
     small: BytesMut,
     joined_bytes: usize,
 }
@@ -57,7 +57,7 @@ impl Inbox {
     /// Coalesces the unread frames.
     fn join(&self, cx: &mut Context<'_>) {
         let mut frames = self.frames.lock();
-        // This never waits, so it does not replace the waker of the request's reader.
+        // Poll only while data is buffered. A pending poll would replace the waker of the request's reader.
         while frames.stream.flow_control().used_capacity() > frames.joined_bytes {
             let Poll::Ready(Some(Ok(data))) = frames.stream.poll_data(cx) else { return };
             self.memory.hold(data.len());

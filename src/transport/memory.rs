@@ -1,7 +1,7 @@
 //! Accounts for the memory held by calls: requests being received or processed, and unsent answers.
 //!
-//! The limit applies to all connections on a port together. Three quarters of it are shared: any
-//! connection may use them, up to half of the limit. The last quarter is divided evenly among the
+//! The limit applies to all connections on a port together. Three quarters of it form a shared pool, from
+//! which a single connection may take at most half of the limit. The last quarter is divided evenly among the
 //! connections, so a client with small requests is served even if others hold all the rest.
 
 use std::{
@@ -54,7 +54,7 @@ impl Memory {
         self.blocks.load(Relaxed).max(0) as usize * BLOCK_BYTES
     }
 
-    /// Whether the shared part is used up.
+    /// Whether the shared pool is used up.
     fn is_short(&self) -> bool {
         self.held() > self.shared_bytes_max()
     }
@@ -130,7 +130,8 @@ pub struct CallMemory {
 }
 
 impl CallMemory {
-    /// Charges a new call to the budget, even if the budget is exhausted. The service then refuses the call.
+    /// Charges a new call to the budget, even if the budget is exhausted. It is up to the service to check
+    /// the budget and refuse the call.
     pub fn new(connection: Arc<Connection>) -> Arc<CallMemory> {
         let memory = CallMemory { connection, held: AtomicUsize::new(0) };
         memory.hold(CALL_BYTES);

@@ -44,7 +44,7 @@ impl StallTimer {
         }
     }
 
-    /// Completes whenever the call has waited for another interval.
+    /// Returns a progress check each time the call has waited for another [`INTERVAL`].
     pub fn poll_check(&mut self, cx: &mut Context<'_>) -> Poll<Check> {
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(INTERVAL)));
         ready!(timer.as_mut().poll(cx));

@@ -22,8 +22,8 @@ use super::{
     patience::StallTimer,
 };
 
-/// The longest time between the first and the last byte of a message. The deadline of a call is
-/// usually shorter; a stream has none.
+/// The time allowed between the first and the last byte of a message. This matters mainly for streams, which
+/// may have no deadline; a unary call usually reaches its deadline first.
 const MESSAGE_TIME_MAX: Duration = Duration::from_secs(60);
 
 pub struct RequestBody {
@@ -133,8 +133,8 @@ struct Messages {
     header_bytes: usize,
     /// Bytes of the message that have not arrived.
     missing: usize,
-    /// The bytes charged for the largest message so far. They are released with the call, because
-    /// tonic never shrinks its receive buffer.
+    /// The bytes charged for the largest message so far. They stay charged until the call ends, because tonic
+    /// never shrinks its receive buffer.
     held: usize,
     count: u64,
     bytes_max: usize,

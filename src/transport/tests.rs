@@ -48,7 +48,8 @@ where
 async fn connect(io: DuplexStream, window: u32) -> SendRequest<Bytes> {
     let mut client = h2::client::Builder::new();
     client.initial_window_size(window).initial_connection_window_size(window.max(65_535));
-    // The client remembers its cancelled calls, or it would reset their answers.
+    // Make the client remember all cancelled streams, so that it ignores late responses instead of resetting
+    // the streams again.
     client.max_concurrent_reset_streams(1 << 20);
     let (requests, connection) = client.handshake(io).await.expect("HTTP/2");
     tokio::spawn(connection.map(drop));
@@ -123,7 +124,7 @@ async fn a_client_that_ignores_pings_is_disconnected() {
     assert_eq!(began.elapsed(), SETTINGS.ping_interval + SETTINGS.ping_timeout);
 }
 
-/// HTTP/2 libraries close a connection whose client cancels many calls, as if it were an attack.
+/// By default, HTTP/2 libraries treat many cancelled calls as an attack and close the connection.
 #[tokio::test]
 async fn thousands_of_cancelled_calls_do_not_close_the_connection() {
     let (client, connections) = served(64 * MIB, |request: Request<Body>| -> BoxFuture<'static, Answer> {
@@ -178,7 +179,7 @@ async fn small_messages_wait_until_they_are_read() {
         for stream in &mut streams {
             stream.send_data(message(2), false).expect("sent");
         }
-        // The frames of all streams are written in turn.
+        // Let the connection write these frames before queueing more.
         tokio::task::yield_now().await;
     }
     assert_open(&requests).await;

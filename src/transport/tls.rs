@@ -60,8 +60,9 @@ impl Acceptor {
         })
     }
 
-    /// Creates an acceptor that admits only members. The same CA can also sign client certificates:
-    /// unlike a member's certificate, they are not valid for server authentication.
+    /// Creates an acceptor that admits only members. The same CA can safely sign client certificates too:
+    /// this acceptor requires a certificate that is valid for server authentication, and only members have
+    /// one.
     ///
     /// # Errors
     /// Fails if a file cannot be used. The error names the file.
@@ -72,14 +73,15 @@ impl Acceptor {
     /// Performs the TLS handshake. Returns the stream and whether the client negotiated HTTP/2.
     ///
     /// # Errors
-    /// Fails if the client is refused, but only after it has disconnected. The caller must apply a timeout.
+    /// Fails if the client is refused. The error is returned only after the client has disconnected, so the
+    /// caller must apply a timeout.
     pub async fn accept<IO>(&self, mut io: Counted<IO>) -> io::Result<(BoxIo, bool)>
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
         if !io.begins_with(TLS_PREFIX).await? {
             let answer = plain_answer(io.begins_with(HTTP2_PREFIX).await?);
-            // A client surfaces this error only on calls that it has already sent.
+            // Give the client time to send a call, because it reports this error only for calls in flight.
             sleep(CALL_TIME).await;
             io.write_all(&answer).await?;
             return Err(self.refuse(io, io::Error::other("the client does not speak TLS")).await);
@@ -126,7 +128,7 @@ fn configure(certificates: &Certificates) -> Result<Current, Box<dyn Error + Sen
     let (chain, key) = certificates.identity().ok_or("there is no certificate")?;
     let server = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     let mut server = server.with_client_cert_verifier(verifier).with_single_cert(chain, key)?;
-    // A resumed session would not check whether the client's certificate has expired.
+    // Disable session resumption, because it does not check whether the client's certificate has expired.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
     Ok(Current { server: Arc::new(server), trusted })

@@ -1,5 +1,5 @@
-//! Tracks the total size of the events buffered by a member's watches, so that unread watches
-//! cannot exhaust memory.
+//! Tracks the total size of the events buffered by a member's watches, so that watches whose clients have
+//! stopped reading cannot exhaust memory.
 
 use std::sync::{
     Arc, Weak,
@@ -25,9 +25,9 @@ impl Budget {
         self.bytes.load(Ordering::Relaxed) + bytes <= WATCHES_BYTES_MAX
     }
 
-    /// Returns how many bytes a watch may collect in one catch-up step. If the budget is exhausted,
-    /// the result is one byte, which allows a single revision, so that a watch with an active
-    /// reader still makes progress.
+    /// Returns how many bytes a watch may collect in one catch-up step. If the budget is exhausted, the
+    /// result is 1. A step always collects whole revisions, so a watch with an active reader still advances
+    /// by one revision at a time.
     pub fn catch_up_bytes(&self) -> usize {
         if self.has_room(HISTORY_BYTES) { HISTORY_BYTES } else { 1 }
     }
@@ -43,7 +43,8 @@ impl Budget {
         if self.has_room(bytes) {
             return Held::Charged { events, _charge: self.charge(bytes) };
         }
-        // A weak reference to the slice itself would keep its allocation.
+        // Wrap the slice in a second `Arc`. A weak reference to the slice itself would keep its memory
+        // allocated after the events are discarded.
         let events = Arc::new(events);
         let weak = Arc::downgrade(&events);
         let id = self.overdraft.lock().push(Box::new(events), bytes);
@@ -65,8 +66,8 @@ pub enum Held<T> {
 }
 
 impl<T> Held<T> {
-    /// Returns the events, or `None` if they were discarded. The caller must not keep them across an
-    /// `await`, because an unread watch can stay there forever.
+    /// Returns the events, or `None` if they were discarded. The caller must not keep them across an `await`,
+    /// because a watch whose client has stopped reading may never be polled again.
     pub fn get(&self) -> Option<Arc<[T]>> {
         match self {
             Held::Charged { events, .. } => Some(events.clone()),

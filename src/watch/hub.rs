@@ -140,7 +140,7 @@ impl Hub {
             Error::Overloaded { what: "limits.watches_max".to_owned(), limit, retry_after: RETRY_AFTER }
         })?;
         let permits = [permit, self.reserve_keys(&watch.keys)?];
-        // The keys are slices of a request, and would keep all of it in memory.
+        // Copy the keys. They are slices of the request's buffer, and would keep the whole buffer alive.
         let start = Bytes::copy_from_slice(&watch.keys.start);
         let end = watch.keys.end.as_deref().map(Bytes::copy_from_slice);
         Ok(Watcher::new(self.shared.clone(), permits, Watch { keys: KeyRange { start, end }, ..watch }))
@@ -303,8 +303,8 @@ impl Shared {
 
 /// Runs `read` on a blocking thread as soon as a permit is free.
 ///
-/// A separate task waits for the permit, because a watch is polled only while its reader consumes
-/// events: a permit held by an unread watch would never be released.
+/// A separate task waits for the permit, because a watch is polled only while its reader consumes events. If
+/// the watch held the permit itself, a stalled reader would keep it from being released.
 pub async fn read_with_permit<T: Send + 'static>(
     permits: Arc<Semaphore>,
     read: impl FnOnce() -> Result<T, ReadError> + Send + 'static,

@@ -13,9 +13,9 @@ use super::subscription::Subscription;
 /// Subscriptions by id, so that removing one of many that watch the same key needs no search.
 type Subscriptions = BTreeMap<u64, Arc<Subscription>>;
 
-/// The synced subscriptions by key range. A lookup costs one hash of the key, one hash per distinct
-/// *length* of a watched prefix, and one comparison per subscription to any other kind of range.
-/// Such ranges are rare.
+/// The synced subscriptions by key range. A lookup costs one hash of the key, one hash per distinct *length*
+/// of a watched prefix, and one comparison per subscription to any other kind of range. Ranges of that last
+/// kind are rare.
 #[derive(Default)]
 pub struct Index {
     keys: HashMap<Bytes, Subscriptions>,

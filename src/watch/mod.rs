@@ -21,9 +21,9 @@
 //! - All events that wait for a reader count against one budget. Those that do not fit may be
 //!   discarded, even if they are partly sent. The watcher reads them again when it is polled.
 //!
-//! *Invariant.* A watch always knows the first revision it has not received (`next`). It becomes
-//! synced only if the dispatcher has not passed `next`, and the check holds the lock under which
-//! the dispatcher advances. No event is lost or sent twice.
+//! *Invariant.* A watch always knows the first revision it has not received (`next`). It becomes synced only
+//! if the dispatcher has not passed `next`, which is checked under the same lock that the dispatcher holds
+//! when it advances. No event is lost or sent twice.
 //!
 //! A large revision is sent in parts, and [`Output::Events`] says whether more parts follow.
 //!
@@ -64,22 +64,23 @@ const INBOX_REVISIONS_MAX: usize = 256;
 /// Maximum size of an inbox. An empty inbox accepts one revision of any size.
 const INBOX_BYTES_MAX: usize = 256 << 10;
 
-/// Maximum bytes buffered by all of a member's watches, in inboxes and catch-up results. Above this
-/// limit a subscription with a non-empty inbox becomes unsynced when it is offered more, and an
-/// unsynced watch reads one revision at a time. This keeps many unread watches from exhausting
-/// memory.
+/// Maximum bytes buffered by all of a member's watches, in inboxes and catch-up results. Above this limit a
+/// subscription with a non-empty inbox becomes unsynced when it is offered more, and an unsynced watch reads
+/// one revision at a time. This keeps many watches with stalled readers from exhausting memory.
 const WATCHES_BYTES_MAX: usize = 64 << 20;
 
-/// Bytes of its range's start and end that every watch may hold. Only `limits.watches_max` bounds
-/// them, so that watches with long keys cannot lock out ordinary ones.
+/// The bytes that each watch may use for its start and end keys without counting against
+/// [`LONG_KEYS_BYTES_MAX`]. This allowance keeps watches with long keys from locking out ordinary ones. Its
+/// total is bounded by `limits.watches_max`.
 const SHORT_KEYS_BYTES: usize = 512;
 
-/// Maximum bytes of keys that all watches together hold beyond [`SHORT_KEYS_BYTES`] each. A watch
-/// that needs more is refused.
+/// Maximum total of the key bytes by which watches exceed [`SHORT_KEYS_BYTES`]. A watch that would exceed
+/// this total is refused.
 const LONG_KEYS_BYTES_MAX: usize = 16 << 20;
 
-/// Maximum steps for matching the events of one revision through the index. Beyond it the dispatcher
-/// matches by range, with about as many steps again. Subscriptions that need more become unsynced.
+/// Maximum number of steps (hashes, comparisons and matches) spent on looking up one revision's events in the
+/// index. Beyond this limit, the dispatcher sorts the events and searches them for each subscription's range,
+/// under a similar limit. Subscriptions that it cannot serve within that second limit become unsynced.
 const FAN_OUT_STEPS_MAX: usize = 1 << 17;
 
 /// Maximum bytes held beyond [`WATCHES_BYTES_MAX`], unless a single revision is larger. At the limit
@@ -94,8 +95,8 @@ const HISTORY_BYTES: usize = 256 << 10;
 /// occupies a thread, and the state runs them one at a time. The dispatcher needs no permit.
 const HISTORY_READS_MAX: usize = 2;
 
-/// Maximum number of concurrent reads of previous pairs on blocking threads; others wait for a permit.
-/// It bounds the parts that are still being read, which the budget does not count yet.
+/// Maximum number of concurrent reads of previous pairs on blocking threads; others wait for a permit. This
+/// bounds the memory of reads in progress, which count against the budget only once they have finished.
 const PREV_KV_READS_MAX: usize = 2;
 
 /// Approximate size of one part of a revision, previous pairs included. Previous pairs are read
@@ -109,8 +110,8 @@ const PAIR_BYTES: usize = 64;
 /// Number of commits copied from the ring at a time.
 const RING_COMMITS: usize = 32;
 
-/// Up to this many previous pairs are read on the runtime's thread; more are read on a blocking
-/// thread. If the state has slow reads, all are read on a blocking thread.
+/// Up to this many previous pairs are read on the runtime's thread; more are read on a blocking thread. If
+/// the storage engine reports that its reads are slow, all are read on a blocking thread.
 const INLINE_READS_MAX: usize = 8;
 
 /// Shortest progress interval that a client may ask for.

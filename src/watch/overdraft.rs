@@ -1,7 +1,9 @@
 //! Owns the events that do not fit in the budget.
 //!
-//! A watch may always hold one revision, or unread watches would stall all others. A watch with an
-//! active reader sends it at once. The events of an unread watch are discarded to make room.
+//! A watch may always hold one revision, even if the budget is full. Otherwise, watches whose clients have
+//! stopped reading could fill the budget and stall all others. A watch with an active reader sends that
+//! revision immediately. Events that stay unsent are eventually discarded to make room, and their watch reads
+//! them again when it is next polled.
 
 use std::collections::BTreeMap;
 

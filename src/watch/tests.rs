@@ -537,7 +537,8 @@ async fn unread_watches_do_not_each_hold_a_large_revision_from_history() {
     // The paused clock advances only after all reads have finished.
     tokio::time::sleep(Duration::from_secs(1)).await;
     assert!(store.hub.buffered_bytes() <= bytes_max, "{}", store.hub.buffered_bytes());
-    // In this order, the discarded reads are repeated while the budget is still full.
+    // Resume the watches in reverse order, so that those whose events were discarded read them again while
+    // the budget is still full.
     for next in unread.into_iter().rev() {
         assert!(matches!(next.await, Ok(Output::Events { revision: 2, .. })));
     }

@@ -52,7 +52,7 @@ pub struct Watcher {
     last_sent: Instant,
     /// Whether the watch has taken a catch-up step since the last output.
     tried_to_catch_up: bool,
-    /// Count the watch and its keys against the member's limits.
+    /// These permits count the watch and its keys against the member's limits.
     _permits: [OwnedSemaphorePermit; 2],
 }
 
@@ -88,8 +88,8 @@ impl Watcher {
         }
     }
 
-    /// Sends revisions of up to `bytes` in one part. A reader must use this instead of joining parts,
-    /// because the budget would not count the parts that it has collected.
+    /// Sends revisions of up to `bytes` in one part. A reader that needs whole revisions must call this
+    /// rather than reassemble them, because the parts that it collected would not count against the budget.
     pub fn split_only_above(&mut self, bytes: usize) {
         self.part_bytes = bytes.saturating_add(1);
     }
@@ -135,8 +135,8 @@ impl Watcher {
         }
     }
 
-    /// Refuses a compacted start revision even if the ring still holds it: whether a watch can
-    /// start there must not depend on the ring.
+    /// Returns the initial [`Output::Created`]. A compacted start revision is refused even if the ring still
+    /// holds it, so that the outcome does not depend on what happens to be cached.
     fn create(&mut self) -> Result<Output, Error> {
         self.hub.check_open()?;
         let (requested, compacted) =
@@ -148,7 +148,7 @@ impl Watcher {
         Ok(self.output(Output::Created(self.sent_revision)))
     }
 
-    /// Restarts the progress interval.
+    /// Records that `output` is being sent, which restarts the progress interval.
     fn output(&mut self, output: Output) -> Output {
         self.last_sent = Instant::now();
         self.tried_to_catch_up = false;
@@ -159,7 +159,8 @@ impl Watcher {
         if let Some(group) = self.found.pop_front() {
             return Step::Send(group);
         }
-        // Read this before the inbox: the inbox then holds everything up to this revision.
+        // Read `dispatched` first. If the inbox of a synced subscription is empty afterwards, every event up
+        // to that revision has been sent.
         let dispatched = self.hub.dispatched();
         let mut inbox = self.subscription.inbox.lock();
         if let Some(group) = inbox.pop() {
@@ -210,7 +211,7 @@ impl Watcher {
             Recent::Nothing => return Ok(()),
             Recent::Commits(commits) => {
                 let found = self.subscription.find(commits.iter().map(|commit| &**commit), next);
-                // An unread watch can stay at the yield forever, and must not keep the commits.
+                // Drop the commits before yielding, because a stalled reader may never poll this watch again.
                 drop(commits);
                 if found.groups.is_empty() {
                     yield_now().await;
@@ -278,8 +279,8 @@ impl Sending {
 /// Upper bound for a timer: tokio cannot represent arbitrarily distant instants.
 const SLEEP_MAX: Duration = Duration::from_secs(24 * 3600);
 
-/// Converts up to about `part_bytes` of the leading events, and always at least one. If `state`
-/// is given, each event includes its previous key-value pair.
+/// Builds a part of about `part_bytes` from the front of `events`, taking at least one event. If `state` is
+/// given, each event includes its previous key-value pair.
 fn part(
     events: &[Event],
     state: Option<&StateReader>,

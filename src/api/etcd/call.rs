@@ -72,7 +72,8 @@ impl Call {
         Ok(CallOptions { session: self.session, guards: self.guards.clone(), ..options })
     }
 
-    /// Returns this call without its session, for a second write. Each sequence number covers one write.
+    /// Returns a copy of this call without its session. A sequence number covers only one write, so a handler
+    /// that writes twice uses the copy for its second write.
     pub fn without_session(&self) -> Call {
         Call { session: None, ..self.clone() }
     }
@@ -106,7 +107,7 @@ impl Call {
 fn status(context: &RpcContext, error: EtcdError) -> Status {
     let has_passed = |end: Instant| end <= Instant::now();
     let EtcdError { code, text, cause } = match &error.cause {
-        // The client's own timer is about to report the same error.
+        // The client's deadline has passed, so return the error that its own timer is about to report.
         Some(cause)
             if matches!(**cause, Error::Deadline { .. })
                 && context.own_deadline().is_some_and(has_passed) =>

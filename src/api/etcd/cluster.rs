@@ -44,7 +44,7 @@ impl Etcd {
     /// Makes a membership change, and returns all members.
     async fn change(&self, change: MemberChange, call: &Call) -> Result<Changed, EtcdError> {
         let changed = self.node(call).change_members(change, false, call.options()?).await?;
-        // The revision is 0, as in etcd: the members are not part of the store.
+        // The revision is 0, as in etcd: membership is not part of the key-value store.
         let header = Some(pb::ResponseHeader { revision: 0, ..self.header() });
         Ok(Changed { header, id: self.member_id(changed.id), members: self.to_etcd(changed.members) })
     }

@@ -1,5 +1,5 @@
-//! Describes the requests whose parts are counted before they are decoded. See
-//! [`quorate_client::pb::codec`].
+//! Describes the layout of etcd's transaction request, so that the codec can count its compares and
+//! operations before decoding it. See [`quorate_client::pb::codec`].
 
 use std::any::TypeId;
 

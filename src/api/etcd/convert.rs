@@ -10,7 +10,8 @@ use super::{
     pb::{self, range_request::SortOrder, range_request::SortTarget},
 };
 
-/// Converts a key and a range end. The result may be empty. An end of one zero byte means no upper bound.
+/// Converts etcd's `key` and `range_end` into a range, which may be empty. An empty `end` selects only `key`,
+/// and a single zero byte means that there is no upper bound.
 pub fn key_range(key: Bytes, end: Bytes) -> KeyRange {
     match &end[..] {
         [] => KeyRange::key(key),
@@ -43,8 +44,8 @@ pub fn delete(delete: pb::DeleteRangeRequest) -> Result<Delete, EtcdError> {
     Ok(Delete { keys: key_range(delete.key, delete.range_end), prev_kv: delete.prev_kv })
 }
 
-/// Converts a read. Negative revisions and limits count as 0. Transactions refuse negative
-/// revisions before calling this function.
+/// Converts a range request. Negative revisions and limits count as 0. Transactions refuse negative revisions
+/// before calling this function.
 pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
     check_key(&request.key)?;
     let order = SortOrder::try_from(request.sort_order).map_err(|_| SORT_OPTION)?;
@@ -70,7 +71,7 @@ pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
         max_create_revision: non_negative(request.max_create_revision),
     };
     if request.max_mod_revision < 0 || request.max_create_revision < 0 {
-        // No pair has such a revision.
+        // No revision is negative, so set a filter that matches nothing.
         range.min_mod_revision = u64::MAX;
     }
     let has_no_order = order == SortOrder::None && target != SortTarget::Key;

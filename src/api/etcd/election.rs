@@ -90,12 +90,13 @@ struct Observer {
     /// be read first.
     changes: Option<WatchStream>,
     has_leader: bool,
-    /// Leader values not yet reported. The queue stays short: a revision changes an entry only a few times.
+    /// Leader values not yet reported. The queue is refilled only when it is empty, and with the events of a
+    /// single revision, so it stays short.
     values: VecDeque<(Header, KeyValue)>,
 }
 
 impl Observer {
-    /// Returns the next leader, or its next value.
+    /// Waits until a leader is elected or proclaims a new value, and returns the leader's entry.
     async fn next(&mut self) -> Result<(Header, KeyValue), Error> {
         loop {
             if let Some(value) = self.values.pop_front() {

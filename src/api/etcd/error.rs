@@ -75,7 +75,7 @@ pub const LEADER_MISSING: EtcdError = refusal(Unknown, "\"leader\" field must be
 pub const WATCH_RANGE_EMPTY: &str = "mvcc: watcher range is empty";
 pub const WATCH_ID_TAKEN: &str = "mvcc: duplicate watch ID provided on the WatchStream";
 
-/// Maps a Quorate error to its etcd equivalent. An error without one keeps its own message.
+/// Maps a Quorate error to its etcd equivalent. If etcd has no equivalent, the error keeps its own message.
 fn counterpart(error: &Error) -> EtcdError {
     match error {
         Error::KeyNotFound(_) => KEY_NOT_FOUND,

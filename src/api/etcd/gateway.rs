@@ -32,10 +32,11 @@ const REQUEST_BYTES_MAX: usize = 3 << 20;
 /// The timeout for receiving a request body.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// Translations above this size run on a blocking thread so that they do not delay heartbeats.
+/// A conversion to or from JSON that needs more memory than this runs on a blocking thread, so that it does
+/// not delay heartbeats.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// An answer and its JSON together take about this many times the encoded size.
+/// The approximate memory needed to format a response as JSON, as a multiple of its protobuf size.
 const FORMAT_FACTOR: usize = 4;
 
 /// Headers that become metadata under a different name. Clients send their authentication token as
@@ -89,7 +90,7 @@ where
     let mut extensions = Extensions::default();
     extensions.insert(memory.clone());
     let request = tonic::Request::from_parts(metadata(&head.headers), extensions, requests);
-    // The services limit the size of their answers.
+    // No size limit is needed here, because the services already limit their responses.
     let mut grpc = Grpc::new(services).max_decoding_message_size(usize::MAX);
     let called = grpc.streaming(request, codec::path(&method), Codec).await?;
     let headers = own_headers(called.metadata());
@@ -132,7 +133,7 @@ async fn parse(
     let bytes = body.len() + json::parsed_bytes(&body)?;
     memory.check(bytes).map_err(refused)?;
     let messages = translate(memory.clone(), bytes, move || json::parse(&body, &method)).await??;
-    // The contents of the messages replace the body, which is already charged.
+    // The charge for the request body now covers the encoded messages, so charge only for the vector.
     memory.hold(messages.capacity() * size_of::<Bytes>());
     Ok(messages)
 }

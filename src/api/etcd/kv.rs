@@ -27,7 +27,8 @@ const REQUEST_BYTES_MAX: usize = 1536 << 10;
 /// The maximum total size of the pairs in a response. etcd has no limit, so its clients might ignore `more`.
 const RANGE_BYTES_MAX: usize = 16 << 20;
 
-/// The maximum number of pairs in a response. Each takes memory, however small it is.
+/// The maximum number of pairs in a response. The size limit alone is not enough, because every pair has a
+/// fixed memory overhead.
 const RANGE_PAIRS_MAX: usize = 250_000;
 
 impl Etcd {
@@ -41,7 +42,8 @@ impl Etcd {
         let mut range = query.to_read();
         let is_empty = range.keys.is_empty();
         if is_empty {
-            // Any key will do: only the header matters, and whether the revision can be read.
+            // An empty range still needs a header and a check that its revision is readable. Reading an
+            // arbitrary key provides both.
             range = Range { keys: KeyRange::key("\0"), count_only: true, ..range };
         }
         let mut answer = self.node(call).range_with(range.clone(), consistency, call.options()?).await?;
@@ -143,7 +145,7 @@ impl Etcd {
                 ((page, left == 0), (pages, call, left))
             }))
         });
-        // The header must come with the last pairs. Kubernetes stops reading once it has all pairs.
+        // Send the header with the last pairs, because Kubernetes stops reading once it has all pairs.
         let parts = parts.map_ok(move |(page, is_last)| {
             let rest = if is_last { last.clone() } else { pb::RangeResponse::default() };
             message(pb::RangeResponse { kvs: convert::pairs(page), ..rest })
@@ -241,8 +243,8 @@ impl Etcd {
         Ok(with_deduplication(response, &answer.write))
     }
 
-    /// Compacts the history. etcd refuses to compact a revision twice, so this member first applies all
-    /// acknowledged compactions.
+    /// Compacts the history. As in etcd, compacting the same revision twice is an error. To detect that, this
+    /// member first catches up with all acknowledged compactions.
     async fn compact_to(&self, revision: i64, call: &Call) -> Result<pb::CompactionResponse, EtcdError> {
         self.catch_up(call, call.options()?).await?;
         let revision = u64::try_from(revision).map_err(|_| COMPACTED)?;

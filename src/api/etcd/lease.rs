@@ -88,7 +88,8 @@ impl Etcd {
         })
     }
 
-    /// Reads the keys that did not fit into the first page. All pages are charged until the call ends.
+    /// Reads the keys that did not fit into the first page. Every page counts against the memory budget until
+    /// the call ends.
     async fn with_all_keys(&self, mut info: LeaseInfo, call: &Call) -> Result<LeaseInfo, Error> {
         call.context.memory().try_hold(keys_bytes(&info.keys))?;
         while info.more {
@@ -101,7 +102,8 @@ impl Etcd {
         Ok(info)
     }
 
-    /// Lists all leases except those that are being revoked. All pages are charged until the call ends.
+    /// Lists all leases except those that are being revoked. Every page counts against the memory budget
+    /// until the call ends.
     async fn list(&self, call: &Call) -> Result<pb::LeaseLeasesResponse, EtcdError> {
         let mut page = self.node(call).leases(0, 0, call.options()?).await?;
         let mut leases = Vec::new();

@@ -16,7 +16,7 @@ use super::{
 };
 
 impl Etcd {
-    /// Waits until the client has the lock, its own deadline passes, or it cancels the call.
+    /// Waits until the lock is acquired, the client's deadline passes, or the client cancels the call.
     async fn acquire(&self, request: LockRequest, call: &Call) -> Result<Response<LockResponse>, EtcdError> {
         let LockRequest { name, lease } = request;
         let (node, options) = (self.node(call), call.write_options()?);

@@ -108,7 +108,7 @@ impl Etcd {
         KvServer::new(self.clone()).max_decoding_message_size(self.node.limits().request_bytes_max)
     }
 
-    /// Adds all other services.
+    /// Adds every etcd service except `KV` to `routes`.
     pub fn add_to(&self, routes: Routes) -> Routes {
         let bytes_max = self.node.limits().request_bytes_max;
         routes
@@ -126,7 +126,7 @@ impl Etcd {
         self.node.on_behalf_of(Origin::EtcdClient(call.context.origin().client()))
     }
 
-    /// Returns a header with this member's current position.
+    /// Returns a header with this member's current revision and term.
     fn header(&self) -> pb::ResponseHeader {
         header(&self.node.header(""))
     }

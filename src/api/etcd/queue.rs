@@ -21,7 +21,8 @@ use crate::node::Node;
 /// The time to live of the lease that the member grants if the client does not supply one.
 const LEASE_TTL: Duration = Duration::from_secs(60);
 
-/// How often waiters poll. A partitioned member cannot notify them of deletions.
+/// How often a waiter polls the entry ahead of it. A watch alone is not enough, because a partitioned member
+/// does not learn of deletions.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The delay after a failed attempt. The usual cause is a leader change.
@@ -64,7 +65,7 @@ pub struct Entry {
     pub created: Revision,
     /// The header of the write that enqueued the client.
     pub header: Header,
-    /// The value, if the lease already had an entry.
+    /// The value of the existing entry, if the lease was already in the queue.
     pub old_value: Option<Bytes>,
     is_waiting: bool,
     /// Whether a retry would use the same lease, and so find this entry.
@@ -84,7 +85,8 @@ impl Entry {
         let is_shared = lease != 0 || options.session.is_some();
         if lease == 0 {
             lease = new_lease(&node, options.clone()).await?;
-            // The grant has used the sequence number. A retry gets the same lease, and so the same entry.
+            // The grant has used up the session's sequence number. The write below needs no session: a retry
+            // gets the same lease, and therefore finds the same entry.
             options.session = None;
         }
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
@@ -189,8 +191,9 @@ impl Entry {
         }
     }
 
-    /// Deletes this entry, unless it is shared and the oldest. The client may have retried on another member
-    /// and acquired the lock through the same entry; deleting it would then give the lock to a second client.
+    /// Deletes this entry, unless it is at the head of the queue and a retry could be using it. The client
+    /// may have retried on another member and acquired the lock through the same entry; deleting it would
+    /// then give the lock to a second client.
     fn deletion(&self) -> impl Future<Output = ()> + Send + 'static {
         let (node, key, lease) = (self.node.clone(), self.key.clone(), self.lease);
         let compares = vec![is_entry(key.clone(), self.created)];

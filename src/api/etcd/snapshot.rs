@@ -1,7 +1,7 @@
 //! `Maintenance.Snapshot`: a Quorate backup in the format that `etcdctl snapshot save` expects.
 //!
 //! The file is padded to a multiple of 512 bytes and followed by its SHA-256, because the client checks both.
-//! `quorate restore` ignores them.
+//! `quorate restore` ignores the padding and the checksum.
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};

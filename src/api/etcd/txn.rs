@@ -118,8 +118,9 @@ impl Writes {
 
 /// Collects the writes of a branch. Fails if a key is put twice, or both put and deleted.
 ///
-/// As in etcd, deletes without an upper bound do not count, and the deletes of a nested transaction count
-/// only for the puts after it. The two branches of a nested transaction cannot conflict.
+/// As in etcd, the check ignores deletes without an upper bound, and does not compare the deletes of a nested
+/// transaction with the puts of earlier nested transactions. The two branches of a nested transaction cannot
+/// conflict with each other, because only one of them runs.
 fn writes(ops: &[EtcdOp]) -> Result<Writes, EtcdError> {
     let mut all = Writes::default();
     for op in ops {

@@ -45,7 +45,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
 /// The delay before a watch that is still catching up is asked for its progress again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// How often to check whether this member has reached the start of a watch whose progress was requested.
+/// How often to recheck a watch that cannot answer a progress request yet, because this member has not
+/// reached its start revision.
 const BEHIND_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The size limit per revision for a watch without `fragment`, where a revision must fit in one response.
@@ -87,7 +88,8 @@ struct Multiplexer {
     ready: VecDeque<pb::WatchResponse>,
     progress: Progress,
     ask_again_at: Option<Instant>,
-    /// Completes when the member closes its watches, or has lost its leader and the client needs one.
+    /// Completes when the member closes its watches, or when it loses its leader on a stream that was opened
+    /// with [`REQUIRE_LEADER`].
     ended: future::Fuse<BoxFuture<'static, Error>>,
 }
 
@@ -162,7 +164,7 @@ impl Multiplexer {
         }
     }
 
-    /// Turns an item into an event, and queues its watch again.
+    /// Wraps a watch's item in a [`Next`], and puts the watch back so that it is polled again.
     fn output(&mut self, output: Option<(i64, Result<Item, Error>)>, outputs: Outputs) -> Next {
         let Some((id, item)) = output else { return Next::Nothing };
         match item {
@@ -209,8 +211,8 @@ impl Multiplexer {
     /// Creates a watch or rejects it, and returns the response.
     ///
     /// # Errors
-    /// Ends the stream if this member is starting or stopping. The client then retries, which it
-    /// never does after a rejection.
+    /// Ends the stream if this member is starting or stopping. Clients retry after a stream error, whereas
+    /// they treat a rejected watch as final.
     fn create(&mut self, create: WatchCreateRequest) -> Result<pb::WatchResponse, Status> {
         if create.start_revision < 0 {
             return Ok(self.rejection(&COMPACTED.text));
@@ -305,7 +307,7 @@ impl Multiplexer {
     /// Queues the response for one output of a watch, unless the watch was cancelled.
     ///
     /// # Errors
-    /// Ends the stream if this member cannot continue, so that the client uses another one.
+    /// Ends the stream if this member cannot continue, so that the client fails over to another member.
     fn respond(&mut self, id: i64, output: Result<Item, Error>) -> Result<(), Status> {
         if !self.watches.contains_key(&id) {
             return Ok(());

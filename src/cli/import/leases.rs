@@ -49,7 +49,7 @@ impl<'a> Leases<'a> {
             return Ok(());
         }
         let ttl = self.source.lease_ttl(lease).await?.unwrap_or(ENDED_TTL);
-        // The lease may be left over from an earlier run and about to expire.
+        // The lease may be left over from an earlier run and about to expire, so try to renew it first.
         let copied = match self.target.keep_alive(lease, CallOptions::default()).await {
             Err(Error::LeaseNotFound(_)) => self
                 .target
@@ -77,7 +77,7 @@ impl<'a> Leases<'a> {
                     if listed.contains(lease) {
                         let _ = self.copy(*lease).await;
                     } else if self.source.lease_ttl(*lease).await == Ok(None) {
-                        // The list may be stale, but this answer comes from the leader.
+                        // The list may be stale, but etcd's leader has now confirmed that the lease is gone.
                         self.renewals.borrow_mut().remove(lease);
                     }
                 };

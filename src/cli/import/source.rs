@@ -97,7 +97,7 @@ impl Source {
         Ok(answer.header.unwrap_or_default())
     }
 
-    /// Reads the next keys after the key `after`.
+    /// Reads the page of pairs that follows the key `after`, at `revision`.
     pub async fn page(&self, revision: u64, after: &[u8]) -> Result<Page, Error> {
         let request = pb::RangeRequest {
             key: [after, b"\0"].concat().into(),
@@ -122,8 +122,8 @@ impl Source {
         Ok((answer.ttl >= 0).then(|| Duration::from_secs(answer.granted_ttl.max(1) as u64)))
     }
 
-    /// Reads the keys now attached to a lease, as of `revision`. Omits keys that were not attached
-    /// to it then.
+    /// Lists the keys currently attached to a lease, and reads their values at `revision`. Omits keys that
+    /// were not attached to the lease at that revision.
     pub async fn leased_pairs(&self, lease: LeaseId, revision: u64) -> Result<Vec<Put>, Error> {
         let mut puts = Vec::new();
         for key in self.lease(lease, true).await?.keys {
@@ -141,7 +141,8 @@ impl Source {
 
     /// Watches all keys, starting at `revision`.
     pub async fn changes(&self, revision: u64) -> Result<Revisions, Error> {
-        // This finds a member that has a quorum.
+        // A linearizable read fails over until it reaches a member that has a quorum. The watch then uses the
+        // same member.
         self.revision().await?;
         let create = pb::WatchCreateRequest {
             key: "\0".into(),

@@ -66,7 +66,7 @@ fn parse_nodes(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Parses a list of names. `all` adds every element of `all`, `none` adds nothing.
+/// Parses a list of names. The name "all" selects every element of `all`, and "none" selects nothing.
 fn parse_names<T: Copy + Ord + FromStr<Err = String>>(
     names: &[String],
     all: &[T],
@@ -121,7 +121,7 @@ impl TortureArgs {
         })
     }
 
-    /// Returns the faults to inject. A cluster that was not started here gets none.
+    /// Returns the faults to inject. Faults require a cluster that this command has started itself.
     fn nemeses(&self, endpoints: &[String]) -> Result<Vec<Nemesis>, Failure> {
         let all = ["all".to_owned()];
         let own = endpoints.is_empty();

@@ -1,6 +1,6 @@
-//! JSON objects for the key-value and cluster commands. Scripts rely on the names, types and
-//! meanings of their fields. Integers above 2^53 are strings of digits; a key or value that is not
-//! UTF-8 is `key_base64` or `value_base64`; an unknown value is `null`.
+//! JSON objects for the key-value and cluster commands. Scripts rely on the names, types and meanings of
+//! their fields. Integers above 2^53 are strings of digits; a key or value that is not UTF-8 appears under
+//! `key_base64` or `value_base64`; an unknown value is `null`.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -100,8 +100,8 @@ pub(in crate::cli) fn list_object<T: From<I> + Serialize, I>(
     AnswerObject::new(header, BTreeMap::from([(name, items)]))
 }
 
-/// Bytes as a field with this name. Bytes that are not UTF-8 are encoded as base64, and `_base64`
-/// is appended to the name.
+/// A JSON field, given as its name and the bytes of its value. Bytes that are not UTF-8 are encoded as
+/// base64, and `_base64` is appended to the name.
 pub(in crate::cli) struct BytesField(pub &'static str, pub Bytes);
 
 impl Serialize for BytesField {

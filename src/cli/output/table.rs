@@ -31,7 +31,7 @@ pub(super) fn render(head: &[&str], rows: impl Iterator<Item = Vec<String>>, ter
     lines.join("\n")
 }
 
-/// Formats bytes as one line of text. Bytes with control characters or invalid UTF-8 are escaped.
+/// Formats bytes as one line of text. Input that contains control characters or invalid UTF-8 is escaped.
 pub(in crate::cli) fn bytes(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),

@@ -52,7 +52,7 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token>, ParseError> {
     Ok(tokens)
 }
 
-/// Skips white space other than line breaks, and a comment.
+/// Skips leading white space and any comment, but stops at a line break.
 fn skip_blanks(text: &str) -> &str {
     let text = text.trim_start_matches(|c: char| c != '\n' && c.is_whitespace());
     if text.starts_with('#') { &text[text.find('\n').unwrap_or(text.len())..] } else { text }

@@ -1,4 +1,5 @@
-//! Passes encoded messages through unchanged. A codec runs on a runtime thread, so it must not decode them.
+//! A codec that passes encoded messages through unchanged. Codecs run on the async runtime's threads, where
+//! decoding a large message would delay other tasks.
 
 use bytes::{Buf, BufMut, Bytes};
 use http::uri::PathAndQuery;
@@ -14,7 +15,7 @@ pub fn path(method: &MethodDescriptor) -> PathAndQuery {
     PathAndQuery::try_from(path).expect("protobuf names are valid in a path")
 }
 
-/// The client's codec for all methods.
+/// The codec that the gateway uses for all of its gRPC calls.
 pub struct Codec;
 
 impl tonic::codec::Codec for Codec {

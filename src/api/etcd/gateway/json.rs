@@ -19,13 +19,15 @@ use tonic::Status;
 const READ_OPTIONS: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
 const WRITE_OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
 
-/// The approximate size of a parsed object, which takes only a few bytes as JSON. Other values are smaller.
+/// The estimated memory per parsed JSON value. It assumes the worst case, an object, which needs this much
+/// even if its text is only a few bytes long.
 const VALUE_BYTES: usize = 768;
 
 /// Messages up to this size are decoded whole. Larger ones are decoded one nested message at a time.
 const WHOLE_BYTES_MAX: usize = 4 << 10;
 
-/// Estimates the memory that [`parse`] needs for the values of a request. Fails if there are too many.
+/// Estimates the memory that [`parse`] needs for the values of a request. Fails if the request has more than
+/// [`MESSAGE_PARTS_MAX`] values.
 pub fn parsed_bytes(body: &[u8]) -> Result<usize, Status> {
     // Every field and every list element follows one of these characters. Base64 contains none of them.
     let values = body.iter().filter(|byte| matches!(**byte, b'{' | b'[' | b',')).count();
@@ -36,8 +38,8 @@ pub fn parsed_bytes(body: &[u8]) -> Result<usize, Status> {
     Ok(values * VALUE_BYTES)
 }
 
-/// Converts a request into encoded messages. Only a stream may have several. An empty body is an empty
-/// message.
+/// Converts a request into encoded messages. Only a client-streaming method accepts more than one message. An
+/// empty body counts as one empty message.
 pub fn parse(body: &[u8], method: &MethodDescriptor) -> Result<Vec<Bytes>, Status> {
     let invalid = |error: serde_json::Error| Status::invalid_argument(error.to_string());
     let mut json = Deserializer::from_slice(body);
@@ -60,8 +62,8 @@ pub fn format(descriptor: MessageDescriptor, bytes: &[u8]) -> Result<String, Sta
     serde_json::to_string(&Encoded { descriptor, bytes }).map_err(|error| Status::internal(error.to_string()))
 }
 
-/// A message that is decoded while it is serialized. Decoded whole, a range of small pairs would take about
-/// thirty times its encoded size.
+/// A protobuf message that is decoded incrementally as it is serialized to JSON. Decoding a range of small
+/// pairs all at once would take about thirty times its encoded size.
 struct Encoded<'a> {
     descriptor: MessageDescriptor,
     bytes: &'a [u8],

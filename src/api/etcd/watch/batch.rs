@@ -9,8 +9,8 @@ use crate::{
     watch::{Output, wire_bytes},
 };
 
-/// The target size of a response; further events go into the next one. A single read of events can
-/// exceed it. etcd splits the responses of a `fragment` watch at the same size.
+/// The target size of a response; further events go into the next one. A single output of the watch is never
+/// split here, so a response can be larger. etcd splits the responses of a `fragment` watch at the same size.
 const BATCH_BYTES_MAX: usize = 2 << 20;
 
 /// After this many bytes, a watch yields to the others on its stream at the next revision boundary.
@@ -27,9 +27,9 @@ pub enum Item {
         complete_until: Revision,
         /// Whether the next events belong to the same response, which was split.
         fragment: bool,
-        /// Whether the stream must take the next item from the same watch. Clients cannot
-        /// reassemble fragments that are interleaved with other responses, and only one watch at a
-        /// time may hold events that did not fit.
+        /// Whether the stream must take the next item from the same watch. Clients cannot reassemble
+        /// fragments that are interleaved with other responses. Keeping the turn also bounds memory, because
+        /// only one watch at a time holds events left over from its previous item.
         keeps_turn: bool,
     },
     /// All events up to this revision have been sent.

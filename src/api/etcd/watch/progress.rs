@@ -1,13 +1,13 @@
 //! Answers progress requests, where possible with a single response for all watches on a stream.
 //!
-//! The revision of that response must not be lower than that of an earlier one, or clients such as
-//! the Kubernetes API server would go back in time. Under load, the watches of a stream can reach
-//! different revisions, and each watch then reports its own.
+//! The revision of that response must not be lower than that of any earlier response, or clients such as the
+//! Kubernetes API server would go back in time. Under load, the watches of a stream can reach different
+//! revisions, and each watch then reports its own.
 //!
-//! A client resumes a watch after the last reported revision. A report above what the watch has sent would
-//! make it miss events, and a report below its start would make it repeat some. A watch therefore reports
-//! nothing until it has reached its *floor*: the revision at its creation, or the one before its start if
-//! that is higher.
+//! A client resumes a watch after the last reported revision. If that revision is ahead of the events sent so
+//! far, the client misses events. If it is too far back, the client receives events from before the start of
+//! its watch. A watch therefore reports nothing until it has reached its *floor*: the store's revision when
+//! the watch was created, or its start revision minus one, whichever is higher.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ use super::NO_ID;
 pub struct Progress {
     /// For each watch, the revision up to which all events have been sent, but at least its floor.
     reached: BTreeMap<i64, Revision>,
-    /// The watches that have not reported their floor yet.
+    /// The floor of each watch that has not yet reported reaching it.
     floors: BTreeMap<i64, Revision>,
     /// The highest revision in a response so far, or the highest floor that was reached.
     sent_revision: Revision,
@@ -59,8 +59,8 @@ impl Progress {
         self.waiting.extend(ids);
     }
 
-    /// Records the progress of a watch, and returns the reports to send. Without a pending request, that is
-    /// the watch's own report.
+    /// Records the progress of a watch, and returns the reports to send. If no request is waiting for this
+    /// watch, the result is a report for this watch alone.
     pub fn reached(&mut self, id: i64, revision: Revision) -> Vec<(i64, Revision)> {
         if self.floors.get(&id).is_some_and(|floor| revision < *floor) {
             return Vec::new();

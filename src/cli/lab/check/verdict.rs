@@ -43,8 +43,8 @@ impl<'a> VerdictObject<'a> {
     }
 }
 
-/// Returns the violation to show first: the one with the fewest operations. One without operations,
-/// such as a gap in a watch, comes last.
+/// Returns the violation to show first: the one with the fewest operations. A violation that has no
+/// operations, such as a gap in a watch, comes last.
 fn witness(findings: &Findings) -> Option<&Violation> {
     let with_rows = findings.violations.iter().filter(|violation| !violation.operations.is_empty());
     with_rows.min_by_key(|violation| violation.operations.len()).or(findings.witness())
@@ -109,8 +109,8 @@ fn print_violation(history: &History, violation: &Violation, out: &mut dyn Write
     Ok(())
 }
 
-/// Prints a table of levels and guarantees: the violations of each, out of the number of checks.
-/// Guarantees that the level does not provide are in parentheses.
+/// Prints, for each level and guarantee, the number of violations and the number of checks. Guarantees that
+/// the level does not provide are in parentheses.
 fn print_guarantees(findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
     // Watches, leases and locks have different guarantees from reads. Each set of guarantees gets
     // its own table.
