@@ -4,8 +4,8 @@
 //! `cargo run --release --example cron`
 //!
 //! Every machine runs the same scheduler. An election decides which machine runs the job. Before each run,
-//! the leader claims the period in a transaction that compares the last claimed period and carries the
-//! leadership as a guard. As a result, no period runs twice, even during a leadership change.
+//! the leader claims the period in a transaction that succeeds only if the period is still unclaimed and the
+//! machine is still the leader. As a result, no period runs twice, even during a leadership change.
 
 use std::{error::Error, time::Duration};
 

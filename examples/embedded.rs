@@ -52,7 +52,7 @@ async fn tour(nodes: &[Node]) -> Result<(), Box<dyn Error>> {
         }
     }
 
-    // The comparison and the put are one atomic step, so only the first of the two gets the seat.
+    // The comparison and the put are one atomic step, so only the first transaction gets the seat.
     for name in ["ann", "bob"] {
         let answer = nodes[1].txn().when(Compare::missing("seat")).then(Op::put("seat", name)).await?;
         println!("{name} takes the seat: {}", answer.result.succeeded);

@@ -3,8 +3,8 @@
 //! `cargo run --release --example leader`
 //!
 //! This program spawns three copies of itself as `leader serve NAME ENDPOINTS`. The leader publishes its
-//! address, and this program observes the election. It first terminates one leader, which resigns, and then
-//! kills the next one, whose lease has to expire before another process can take over.
+//! address, and this program observes the election. It sends SIGTERM to the first leader, which resigns. It
+//! then sends SIGKILL to the second leader, whose lease has to expire before another process can take over.
 
 use std::{
     error::Error,

@@ -1,4 +1,4 @@
-//! Why a lock alone does not protect data, and what does.
+//! Shows why a lock alone does not protect data, and how a fencing guard does.
 //!
 //! `cargo run --release --example paused_holder`
 //!
@@ -25,9 +25,9 @@ mod common;
 
 const TTL: Duration = Duration::from_secs(2);
 
-/// The balance that is written with a guard.
+/// The key of the balance that is written with a guard.
 const GUARDED: &str = "guarded";
-/// The balance that is written without a guard.
+/// The key of the balance that is written without a guard.
 const UNGUARDED: &str = "unguarded";
 
 #[tokio::main]

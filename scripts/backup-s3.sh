@@ -52,7 +52,7 @@ serve() {
 }
 
 serve "$dir/old" --backup-to s3://backups/periodic --backup-every 4s --backup-keep 2
-# Exceeds the 16 MiB part size of a multipart upload.
+# Write enough data to exceed the 16 MiB part size of a multipart upload.
 for key in $(seq 40); do
     head -c 500000 /dev/urandom | base64 -w 0 | "$bin" put "large/$key" -
 done >/dev/null

@@ -42,5 +42,5 @@ run bulk "$@"
 run scan --clients 4 --connections 4 "$@"
 run watch "$@"
 run lock --clients 8 "$@"
-# This workload runs last because the leases live for two minutes.
+# This workload runs last because its leases live for two minutes and would affect later workloads.
 run lease "$@"

@@ -63,9 +63,9 @@ pid_of() {
 
 running() { [ -n "$(pid_of "$1")" ]; }
 
-# Waits until a killed process has released its ports. This takes a while for a large process. Until
-# then its command line is empty: its first thread is a zombie (Z) while other threads (l) are still
-# exiting.
+# Waits until a killed process has released its ports. This takes a while for a large process.
+# `running` cannot detect this phase, because the command line is already empty. `ps` shows the main
+# thread as a zombie (Z), with the flag `l` for as long as other threads are still exiting.
 wait_gone() {
     while case "$(ps -p "$1" -o stat= 2>/dev/null)" in *l*) true ;; "" | Z*) false ;; esac; do sleep 0.02; done
 }
@@ -108,8 +108,8 @@ variables() {
     fi
 }
 
-# Sets these variables for the client commands of this script. Values left over from another cluster
-# must be cleared.
+# Exports the output of `variables` for this script's client commands, after clearing any values left
+# over from another cluster.
 set_variables() {
     local variable
     unset QUORATE_CLIENT_TLS_CA QUORATE_CLIENT_TLS_CERT QUORATE_CLIENT_TLS_KEY

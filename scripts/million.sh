@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Loads a million keys into a local cluster of three members, kills one with SIGKILL and restarts
+# Loads a million keys into a local cluster of three members, kills one member with SIGKILL and restarts
 # it. Prints the time until it is ready, and its memory and disk usage.
 # Usage: `make million`, or scripts/million.sh [KEYS] [VALUE_BYTES]
 set -euo pipefail

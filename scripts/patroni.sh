@@ -117,7 +117,7 @@ start_server() {
     disown
 }
 
-# Kills Patroni, so that it cannot hand over, and aborts PostgreSQL without a checkpoint.
+# Kills Patroni, so that it cannot hand over leadership, and aborts PostgreSQL without a checkpoint.
 kill_server() {
     kill -KILL -- "-${PATRONI_PIDS[$1]}" 2>/dev/null || true
     unset "PATRONI_PIDS[$1]"

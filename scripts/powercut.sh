@@ -7,9 +7,10 @@
 # everything that was not synced is lost. Afterwards every acknowledged write must be on every node,
 # and the state hashes must be equal.
 #
-# With --commit 600 (a journal commit every ten minutes), files that are never synced are truncated
-# or empty. With --commit 1 (every second), they have their full size, but may have holes where
-# content was not written back yet. The default, random, chooses for every disk and round.
+# With --commit 600 (a journal commit every ten minutes), files that are never synced are truncated or
+# empty. With --commit 1 (every second), they have their full size, but may have holes where content
+# was not written back yet. The default, random, picks one of the two intervals for each disk and
+# round.
 #
 # With --lying ID, a preloaded library makes every sync of that node's Raft log report success
 # without doing anything. After the cut that node must refuse to start, and the other two must have
@@ -288,8 +289,8 @@ done
 for program in "$BIN" "$LOAD"; do [ -x "$program" ] || fail "$program does not exist: run \`make powercut\`"; done
 
 export QUORATE_BIN=$BIN
-# Small thresholds make snapshots and purges happen within a round. The reserve must fit the small
-# disks.
+# Small thresholds make snapshots and purges happen within a round. The free-space reserve is lowered
+# to fit the small disks.
 export QUORATE_SNAPSHOT_LOG_BYTES=262144 QUORATE_LOG_ENTRIES_KEPT=100 QUORATE_FREE_BYTES_MIN=16777216
 WORK=$(mktemp -d)
 trap cleanup EXIT

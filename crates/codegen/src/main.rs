@@ -1,7 +1,7 @@
 //! Generates Rust code from the protobuf files. Run it with `make proto`.
 //!
-//! The generated code is committed, so a build needs neither `protoc` nor this program and its dependencies. A test
-//! compares the protobuf files against the checksum that is written here.
+//! The generated code is committed, so a build needs neither `protoc` nor this program and its dependencies.
+//! This program also writes a checksum of the protobuf files, which a test uses to detect outdated code.
 
 use std::{error::Error, fs, path::Path};
 

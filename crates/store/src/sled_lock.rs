@@ -1,7 +1,8 @@
 //! Waits for sled to release a database that was just closed.
 //!
 //! sled locks its file, and jobs in its thread pool can hold the lock for a moment after the `Db` is dropped.
-//! Reopening a database immediately has to work, but sled reports a held lock like any other I/O error.
+//! Reopening the database immediately could therefore fail. Retrying the open is not an option, because sled
+//! reports a held lock like any other I/O error.
 
 use std::{fs::File, io, path::Path, thread, time::Duration};
 

@@ -26,7 +26,7 @@ pub struct CallOptions {
     pub request_id: Option<String>,
     /// Makes it safe to retry a write. A client that has a session sets this itself.
     pub session: Option<SessionSeq>,
-    /// Conditions for a write: it fails with [`Error::LockLost`](crate::Error::LockLost) unless all
-    /// of them hold when it is applied.
+    /// Conditions for a write: it fails with [`Error::LockLost`](crate::Error::LockLost) unless every guard
+    /// holds when the write is applied.
     pub guards: Vec<Guard>,
 }

@@ -73,7 +73,7 @@ pub enum Error {
     /// API send such writes.
     #[error("key {} does not exist", printable(.0))]
     KeyNotFound(Bytes),
-    /// An alarm blocks the write. Remove its cause, then clear it: `etcdctl alarm disarm`.
+    /// An alarm blocks the write. Fix the cause, then clear the alarm with `etcdctl alarm disarm`.
     #[error("alarm {0} is raised")]
     Alarm(Alarm),
     /// The session has expired or was closed, so this attempt had no effect. Open a new session.

@@ -8,7 +8,7 @@ use std::{fmt, io};
 use serde::{Deserialize, Deserializer, Serialize, de};
 use serde_json::ser::{Formatter, Serializer};
 
-/// The largest integer up to which a double represents every integer exactly.
+/// The largest integer that is written as a number: JavaScript's `Number.MAX_SAFE_INTEGER`.
 const NUMBER_MAX: u64 = (1 << 53) - 1;
 
 /// Writes a value as JSON on one line, without a trailing newline. Integers above 2^53 - 1 become strings.

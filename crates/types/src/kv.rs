@@ -140,7 +140,7 @@ pub struct KeyValue {
     pub key: Bytes,
     /// The value. Empty if the request asked for keys only.
     pub value: Bytes,
-    /// The revision that created the key. A key that is deleted and put again gets a new one.
+    /// The revision that created the key. A key that is deleted and put again gets a new create revision.
     pub create_revision: Revision,
     /// The revision at which the key was last modified.
     pub mod_revision: Revision,
@@ -367,8 +367,8 @@ pub enum CompareTarget {
 
 /// A condition of a transaction.
 ///
-/// For a range, the condition must hold for every existing key in it. If there is none, the
-/// condition is evaluated once for a missing key.
+/// For a range, the condition must hold for every existing key in it. If the range contains no keys, the
+/// condition is evaluated once, as if for a missing key.
 ///
 /// ```
 /// # use quorate_types as quorate;

@@ -19,7 +19,7 @@ use super::{Header, KeyValue, LeaseId, Revision};
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Grant {
-    /// The id of the lease. 0 lets the cluster generate one, which is required for a session.
+    /// The id of the lease. 0 lets the cluster generate one. A session must use 0.
     pub id: LeaseId,
     /// How long the lease lives without a keep-alive, between `Limits::lease_ttl_min` and
     /// `Limits::lease_ttl_max`.

@@ -1,6 +1,6 @@
 //! Types shared by all Quorate crates: keys, revisions, consistency levels, limits and errors.
 //!
-//! They validate individual values and perform no I/O.
+//! These types validate individual values and perform no I/O.
 
 mod alarm;
 mod call;
@@ -41,8 +41,9 @@ pub use self::watch::{Watch, WatchEvent, WatchUpdate};
 
 /// A point in the store's history.
 ///
-/// The empty store is at revision 1. Every request that changes something increments it by 1, however many
-/// keys it writes. A revision is not a Raft log index: the log also contains entries that change nothing.
+/// The empty store is at revision 1. Every request that changes something increments the revision by 1,
+/// however many keys it writes. A revision is not a Raft log index: the log also contains entries that change
+/// nothing.
 ///
 /// ```
 /// # use quorate_types as quorate;

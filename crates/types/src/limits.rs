@@ -2,8 +2,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// The maximum number of parts in one message: calls, operations, compares, guards and log entries. An empty
-/// part takes two bytes on the wire but 150 in memory.
+/// The maximum number of parts in one message: calls, operations, compares, guards and log entries. Limiting
+/// the message's size is not enough, because an empty part takes two bytes on the wire but 150 in memory.
 pub const MESSAGE_PARTS_MAX: usize = 32 << 10;
 
 /// The names that [`Error::TooLarge`](crate::Error::TooLarge) reports for the per-write work limits. These
@@ -114,8 +114,8 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// Checks that no limit is 0, which would refuse every request, and that `lease_ttl_min` does not exceed
-    /// `lease_ttl_max`. The error names the field and its value.
+    /// Checks that the limits are usable and consistent. For example, `key_bytes_max` must not be 0, and
+    /// `lease_ttl_min` must not exceed `lease_ttl_max`. The error names the field and its value.
     pub fn validate(&self) -> Result<(), String> {
         for (field, value) in [
             ("key_bytes_max", self.key_bytes_max),
@@ -161,7 +161,7 @@ impl Limits {
     }
 
     /// Returns the smallest valid [`client_bytes_max`](Limits::client_bytes_max). A connection can use half
-    /// of that budget, and this half must fit the largest request and the largest range.
+    /// of that budget, and that half must be able to hold the largest request and the largest range.
     ///
     /// ```
     /// # use quorate_types as quorate;

@@ -1,8 +1,8 @@
 //! The keys that make up the queue of a lock.
 //!
-//! A key is `<name>/<session><mode>`: the session as 16 hexadecimal digits, and the mode as `x`
-//! (exclusive), `s` (shared) or `p` and the number of permits. The queue is ordered by the create
-//! revisions of its keys, not by the keys themselves.
+//! A key is `<name>/<session><mode>`: the session as 16 hexadecimal digits, and the mode as `x` (exclusive),
+//! `s` (shared) or `p` followed by the number of permits. The queue is ordered by the create revisions of its
+//! keys, not by the keys themselves.
 
 use bytes::Bytes;
 

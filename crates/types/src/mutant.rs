@@ -44,8 +44,8 @@ pub enum Mutant {
     FirstCommitUnawaited,
     /// A leader trusts its lease after its machine was suspended.
     SuspensionIgnored,
-    /// A leader that has lost its quorum does not check whether it was replaced, and keeps a
-    /// follower from electing a new one.
+    /// A leader that has lost its quorum does not check whether it was replaced, and keeps the followers it
+    /// can still reach from electing a new leader.
     QuorumUnprobed,
     /// Watches are not notified when a snapshot replaces the state.
     SnapshotWithoutWatchEvent,
@@ -83,9 +83,10 @@ pub enum Mutant {
     RequestCountsAsQuorum,
     /// Quorums are counted among the founding members, although the membership has since changed.
     FoundersCounted,
-    /// During joint consensus, the read shortcut counts a quorum only among the new voters.
+    /// During joint consensus, a leader skips the heartbeats for a follower's read if the two of them are a
+    /// quorum of the new voters, regardless of the old voters.
     OldVotersIgnored,
-    /// A leader assumes that all voters promise as long a lease as it does.
+    /// A leader assumes that all voters promise the same lease duration as it does itself.
     PromisesIgnored,
     /// A member whose log has lost entries rebuilds its state from the remaining ones, and
     /// continues.

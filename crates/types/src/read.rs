@@ -60,7 +60,7 @@ pub enum Level {
     Log,
     /// Linearizable as long as clock rates differ by less than the configured bound.
     ///
-    /// The leader answers from its lease, without a round trip to a quorum. Without a valid lease,
+    /// While it holds a lease, the leader answers without a round trip to a quorum. Without a valid lease,
     /// the read fails with [`LeaseExpired`](crate::Error::LeaseExpired).
     Lease,
     /// Reads at [`Lease`](Level::Lease), and falls back to [`Linearizable`](Level::Linearizable) if the lease
@@ -375,8 +375,8 @@ pub struct Evidence {
     pub role: MemberRole,
     /// The leader, if that member knew of one.
     pub leader_id: Option<NodeId>,
-    /// The log index that the member had to apply before it could answer. `None` for levels without
-    /// one.
+    /// The log index that the member had to apply before it could answer. `None` for levels that do not use a
+    /// read index.
     pub read_index: Option<u64>,
     /// The maximum staleness: the answer includes every write acknowledged at least this long before the
     /// answer was produced. `None` if the member could not prove a bound, or if the read specified a

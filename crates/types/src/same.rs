@@ -1,6 +1,6 @@
-/// Implements `From` in both directions between two structs with the same fields. `id: session_id`
-/// is a field that the second struct calls `session_id`. The elements of a list in `[brackets]` are
-/// converted, too.
+/// Implements `From` in both directions between two structs with the same fields. Write `id: session_id` for
+/// a field that is named `id` in the first struct and `session_id` in the second. The elements of a list in
+/// `[brackets]` are converted, too.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! same_fields {

@@ -28,7 +28,7 @@ pub(super) fn split_into_packs(records: &[Record], bytes_max: usize) -> Vec<&[Re
     packs
 }
 
-/// Encodes several entries as one value, for stores whose cost is per record.
+/// Encodes several entries as one value, called a pack. Packs suit stores that have a fixed cost per value.
 ///
 /// The format is `crc32:u32 { term:u64 index:u64 length:u32 payload }*`. The CRC covers everything
 /// after it.

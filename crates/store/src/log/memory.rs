@@ -52,8 +52,8 @@ impl Failure {
 impl Disk {
     /// Opens the log on this disk. Only one log can be open at a time.
     ///
-    /// Changes become durable only when the caller pumps the queue. It must do so before
-    /// [`super::QUEUE_BYTES_MAX`] are queued, or the next append blocks.
+    /// Changes become durable only when the caller pumps the queue. The caller must pump before the queue
+    /// reaches [`super::QUEUE_BYTES_MAX`], or the next append blocks.
     pub fn open(&self) -> (Arc<dyn RaftLog>, Arc<Queue>) {
         let queue = self.queue();
         (Arc::new(QueuedLog::pumped(Arc::clone(&queue))), queue)

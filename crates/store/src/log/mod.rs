@@ -1,9 +1,9 @@
 //! Raft log stores: one trait, [`RaftLog`], with three implementations that pass the same test
 //! suite.
 //!
-//! The log stores votes, and entries with opaque payloads. It does not depend on openraft. Readers
-//! see a change as soon as the call returns. Changes reach the disk in the order of the calls, and
-//! a [`Completion`] reports when everything before it is durable.
+//! The log stores votes, and entries with opaque payloads. It does not depend on openraft. Readers see a
+//! change as soon as the call returns. Changes reach the disk in the order of the calls, and a [`Completion`]
+//! reports when all earlier changes are durable.
 //!
 //! ```text
 //! append, save_vote, …  ──> queue.rs: checks the call and queues the change
@@ -110,8 +110,8 @@ pub trait RaftLog: Send + Sync + 'static {
     /// in the same term.
     fn save_vote(&self, vote: Vote, done: Completion) -> io::Result<()>;
 
-    /// Records a committed position. It is written with the next group, without a separate sync. A
-    /// position that is not after the recorded one, or is beyond the last entry, is ignored.
+    /// Records a committed position. It reaches the disk with the next change, without a separate sync. The
+    /// call is ignored if `at` does not advance the recorded position or lies beyond the last entry.
     fn save_committed(&self, at: LogId) -> io::Result<()>;
 
     /// Removes the entries after `last`, or all entries for `None`.
@@ -119,8 +119,8 @@ pub trait RaftLog: Send + Sync + 'static {
 
     /// Removes the entries up to and including `upto`.
     ///
-    /// After a snapshot is installed, `upto` may be beyond the last entry. That entry may even have a later
-    /// term, in which case it was never committed.
+    /// After a snapshot is installed, `upto` may be beyond the last entry. The last entry may even have a
+    /// later term than `upto`, which means that the entry was never committed.
     fn purge(&self, upto: LogId) -> io::Result<()>;
 
     /// Reports when everything submitted so far is durable.

@@ -83,7 +83,7 @@ impl OpenError {
 
 /// Opens the log of `owner` in `dir`, or creates it.
 ///
-/// Everything in the opened log is durable, even if the process that wrote it was killed before its
+/// Everything in the opened log is durable, even if the process that wrote it was killed before it could
 /// sync.
 pub fn open(kind: Kind, dir: &Path, owner: Owner) -> Result<Arc<dyn RaftLog>, OpenError> {
     let log_error = |source| OpenError::Log { kind, dir: dir.to_owned(), source };
@@ -129,7 +129,7 @@ fn kind_of(dir: &Path, asked: Kind) -> io::Result<Option<Kind>> {
 /// Creates a directory that survives a power failure.
 fn create_dir(dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
-    // Needed for an existing directory too: the process that created it may have been killed before
-    // its sync.
+    // Sync even if the directory already existed: the process that created it may have been killed before it
+    // could sync.
     atomic_file::sync_parent(dir)
 }

@@ -6,8 +6,8 @@
 //! sync completes.
 //!
 //! The first failure is fatal: everything queued and every later call gets the same error. A panic in the
-//! backend counts as a failure, since sled panics on some kinds of corruption. Otherwise completions would
-//! never be called, and a member that cannot write would seem alive.
+//! backend counts as a failure, since sled panics on some kinds of corruption. If the panic were not caught,
+//! completions would never be called, and a member that cannot write would seem alive.
 
 use std::{
     collections::VecDeque,
@@ -54,7 +54,7 @@ enum Item {
     Done(Completion),
 }
 
-/// Operations that are committed together, with the completions that follow them.
+/// Operations that are committed together, and the completions to call once they are durable.
 struct Group {
     ops: Vec<Op>,
     completions: Vec<Completion>,
@@ -340,8 +340,8 @@ impl QueuedLog {
         Ok(QueuedLog { queue, writer: Mutex::new(Some(writer)) })
     }
 
-    /// Creates a log without a writer thread. The caller must pump before [`QUEUE_BYTES_MAX`] are
-    /// queued.
+    /// Creates a log without a writer thread. The caller must pump before the queue reaches
+    /// [`QUEUE_BYTES_MAX`].
     pub fn pumped(queue: Arc<Queue>) -> Self {
         QueuedLog { queue, writer: Mutex::new(None) }
     }
@@ -351,7 +351,8 @@ impl QueuedLog {
     fn drain(&self) {
         let writer = self.writer.lock().take();
         match writer {
-            // A completion dropped the last handle on the writer thread itself, which exits after this call.
+            // A completion dropped the last handle, so this is the writer thread. It cannot join itself, and
+            // will exit on its own.
             Some(writer) if writer.thread().id() == thread::current().id() => {}
             // The result can be ignored: if a completion panicked, the log has already failed.
             Some(writer) => drop(writer.join()),

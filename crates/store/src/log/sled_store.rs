@@ -3,10 +3,11 @@
 //!
 //! Durability: sled's `flush` only starts the write-back (`sync_file_range` on Linux), so it is followed by a
 //! `sync_data` on our own handle to sled's file. sled moves a page that is larger than a quarter of a segment
-//! to a separate file in `blobs/`, which it never syncs. Segments are therefore large, and values are split
-//! into chunks so that a page of up to about 27 chunks stays below that size.
+//! to a separate file in `blobs/`, which it never syncs. To prevent such moves, this store uses large
+//! segments and splits values into chunks. A page holds at most about 27 chunks, which is well below a
+//! quarter of a segment.
 //!
-//! sled's cost is per record, so the entries of a group are packed into one value.
+//! sled has a fixed cost per value, so entries that are committed together are combined into *packs*.
 //!
 //! ```text
 //! "c" | "p" | "v"                  committed position, purged position, vote: big endian
@@ -38,8 +39,8 @@ use super::{
 };
 use crate::sled_lock;
 
-/// The size of sled's segments. A page must fit in a quarter of a segment; 27 chunks take less than half of
-/// that.
+/// The size of sled's segments. A page must fit in a quarter of a segment (2 MiB). A full page of 27 chunks
+/// takes less than 1 MiB.
 const SEGMENT_BYTES: usize = 8 << 20;
 /// The maximum size of a chunk.
 const CHUNK_BYTES: usize = 32 << 10;
@@ -89,7 +90,7 @@ struct SledStore {
     written: Mutex<Written>,
 }
 
-/// Everything written so far.
+/// A summary of what has been written so far.
 #[derive(Default)]
 struct Written {
     state: LogState,

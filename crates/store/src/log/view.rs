@@ -67,7 +67,7 @@ impl View {
                 self.check_truncate(*last).map(|()| !self.is_empty())
             }
             Op::Purge(upto) if Some(upto.index) <= state.purged.map(|at| at.index) => Ok(false),
-            // The log begins after this position.
+            // There is nothing to purge, because the log begins after `upto`.
             Op::Purge(upto) if !self.is_empty() && upto.index.saturating_add(1) < self.first => Ok(false),
             Op::Purge(upto) => self.check_purge(*upto).map(|()| true),
         }

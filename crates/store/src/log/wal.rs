@@ -1,7 +1,8 @@
 //! The default log: a write-ahead log in preallocated segment files.
 //!
-//! A group costs one `fdatasync`, and one more if it continues in the next segment. Segments are
-//! filled with zeros in advance, so that a sync does not have to update the file system's metadata.
+//! Committing a group of operations costs one `fdatasync`, and one more if it continues in the next segment.
+//! Segments are filled with zeros in advance, so that a sync does not have to update the file system's
+//! metadata.
 //!
 //! ```text
 //! 00000000000000000001.log   frames (see `frame`), then zeros; sizes double from 1 to 16 MiB
@@ -13,7 +14,7 @@
 //! A segment begins with the state of the log at that point. It is removed, oldest first, once a durable
 //! purge covers all of its entries. The `recover` module distinguishes a torn write from damage.
 //!
-//! Segments are never reused, because a stale frame could not be distinguished from a torn one.
+//! Segment files are never reused, because a leftover frame could not be distinguished from a torn one.
 //! `docs/adr/0011-write-ahead-log.md` explains why Quorate does not use an existing crate.
 
 mod frame;
@@ -46,12 +47,12 @@ use super::{
     watermark::{Synced, Watermark},
 };
 
-/// The sizes of segments. A small log takes little space; a large one rarely needs a new segment,
-/// and still frees space soon after a purge.
+/// The sizes of segments. They start small, so that a short log takes little space. The maximum is large
+/// enough that new segments are rarely needed, and small enough that a purge frees space promptly.
 pub(super) const SIZES: Sizes = Sizes { first: 1 << 20, max: 16 << 20 };
 
-/// The size at which a frame is closed, unless it has a single entry. Reading one entry reads its
-/// whole frame.
+/// The size limit for a frame's entries, because reading one entry requires reading its whole frame. A larger
+/// entry gets its own frame.
 const FRAME_BYTES_MAX: usize = 256 << 10;
 
 /// Closed frames are written out once they total this many bytes, even if their group is incomplete.
@@ -88,8 +89,9 @@ fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState
         writer.begin_segment()?;
     }
     if state.purged.is_some() {
-        // A crash can interrupt the removal of purged segments. Without a purge, even a first
-        // segment without entries must stay: it shows that no segment is missing.
+        // Finish removing purged segments, in case a crash interrupted the removal. A log that was never
+        // purged must keep its first segment even if that holds no entries: recovery uses it as proof that no
+        // segment is missing.
         writer.segments.remove_purged(&index);
     }
     let bytes = AtomicU64::new(writer.segments.used());
@@ -143,7 +145,7 @@ struct Writer {
     owner: Owner,
     segments: Segments,
     watermark: Watermark,
-    /// Closed frames that belong to the current segment.
+    /// Closed frames that are waiting to be written to the current segment.
     unwritten: Vec<u8>,
     frame: OpenFrame,
     /// The number of the next frame.
@@ -292,8 +294,8 @@ impl Segments {
         self.older.iter().chain([&self.current]).map(|segment| segment.used as u64).sum()
     }
 
-    /// Makes the next segment the current one. It has space for a segment header and a frame of
-    /// `size` bytes.
+    /// Makes the next segment the current one. The new segment has space for a header and a frame of `size`
+    /// bytes.
     fn advance(&mut self, size: usize) -> io::Result<()> {
         let needed = size + SECTOR;
         let prepared = match self.take_next()? {

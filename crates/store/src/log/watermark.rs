@@ -2,8 +2,8 @@
 //!
 //! After a crash a log normally ends in zeros, so a log that has lost its newest records looks like one that
 //! never had them. The watermark tells the two apart. It is written after each sync and before any completion
-//! fires, so it is never ahead of an intact log. It is not synced itself. It survives a process crash, but
-//! can be stale after a power failure, in which case it detects fewer losses.
+//! fires, so it is never ahead of an intact log. The watermark itself is never synced: it survives a process
+//! crash, but can be stale after a power failure, in which case it detects fewer losses.
 
 use std::{
     fs::File,

@@ -1,9 +1,9 @@
 //! Executes one command on a batch: session deduplication first, then guards, then the operation.
 //!
 //! The size of an answer is bounded by constants, not by the configuration, because all members must give the
-//! same answer even if they are configured differently. A range inside a transaction is truncated and has
-//! `more` set. Previous pairs (`prev_kv`) cannot be truncated without returning a wrong answer, so a command
-//! that asks for too many of them is refused.
+//! same answer even if they are configured differently. If a range inside a transaction is too large, its
+//! result is truncated and has `more` set. Previous pairs (`prev_kv`) cannot be truncated without returning a
+//! wrong answer, so a command that asks for too many of them is refused.
 
 use std::time::Duration;
 
@@ -107,7 +107,8 @@ fn apply_and_store(
         batch.roll_back(savepoint);
         return Ok(applied(batch, at, Outcome::Refused(refusal)));
     }
-    // While the savepoint shares the lease table, changing the table copies its nodes.
+    // The lease table is copy-on-write. Drop the savepoint's reference first, so that storing the response
+    // copies less.
     drop(savepoint);
     store_response(batch, request, response);
     Ok(answer)
@@ -136,10 +137,9 @@ fn check_guards(batch: &ApplyBatch, guards: &[Guard]) -> Result<(), Abort> {
     Ok(())
 }
 
-/// Returns the fencing token of a lock's current holder: the oldest key in the queue that `key`
-/// belongs to. It is 0 if the queue is empty, or if its range has more than [`QUEUE_KEYS_MAX`]
-/// keys, because a refusal must not cost more than the command. Returns `None` if `key` is not a
-/// lock key.
+/// Returns the fencing token of a lock's current holder, which is the create revision of the oldest key in
+/// the queue that `key` belongs to. The token is 0 if the queue is empty. To keep refusals cheap, it is also
+/// 0 if the queue's range has more than [`QUEUE_KEYS_MAX`] keys. Returns `None` if `key` is not a lock key.
 fn current_token(batch: &ApplyBatch, key: &Bytes) -> Option<Revision> {
     let LockKey { name, .. } = LockKey::decode(key)?;
     let found = batch.find_up_to(&LockKey::queue(&name), QUEUE_KEYS_MAX).unwrap_or_default();
@@ -284,8 +284,8 @@ impl Execution<'_> {
     /// new lease.
     fn expired_lease(&self, expired: &ExpiredLease) -> Option<LeaseRecord> {
         let record = self.batch.leases.record(expired.lease)?;
-        // 0 means unknown: older versions did not store the index. The affected leases can differ between
-        // members, so an unknown index on either side must count as a match.
+        // A `granted_at` of 0 means unknown, because older versions did not store it. One member may know the
+        // value while another does not, so 0 on either side must count as a match.
         let (expected, granted_at) = (expired.granted_at, record.granted_at);
         (expected == 0 || granted_at == 0 || expected == granted_at).then_some(record)
     }
@@ -311,8 +311,8 @@ impl Execution<'_> {
     /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0
     /// means the newest, including this command's earlier changes.
     ///
-    /// A range at an old revision also has to skip keys that did not exist then. It is charged in advance for
-    /// all keys that are not compacted.
+    /// A range at an old revision also has to skip keys that did not exist then. To account for that work, it
+    /// is charged in advance for every key in the range, including deleted keys that are not yet compacted.
     pub(super) fn visit<'a>(
         &'a self,
         keys: &'a KeyRange,

@@ -1,7 +1,7 @@
 //! The apply batch: uncommitted changes from consecutive log entries, on top of the committed state.
 //!
-//! Apply reads only through the batch, so an entry sees the effects of all earlier ones, committed or not.
-//! Batch boundaries therefore never affect an answer.
+//! Commands read the state only through the batch, so an entry sees the effects of all earlier ones,
+//! committed or not. Batch boundaries therefore never affect an answer.
 
 use std::{collections::BTreeMap, iter, ops::Bound, sync::Arc};
 
@@ -127,8 +127,8 @@ impl ApplyBatch {
         self.lease_ops.push(op);
     }
 
-    /// Returns the first keys attached to a lease, in order: those that a command can delete with
-    /// `deletes_left`, and the next one.
+    /// Returns a lease's keys in order: as many as `deletes_left` allows a command to delete, plus one more
+    /// so that the caller can tell whether any remain.
     pub(super) fn keys_of_lease(&self, lease: LeaseId, deletes_left: u64) -> Vec<Bytes> {
         let published = self.core.published.read();
         let committed = published.index.leased.keys(lease).filter(|key| !self.by_key.contains_key(key));
@@ -138,7 +138,7 @@ impl ApplyBatch {
         deletable_and_next(keys.into_iter(), deletes_left).collect()
     }
 
-    /// Returns a key, or `None` if it does not exist.
+    /// Looks up the newest version of a key. Returns `None` if it does not exist.
     pub(super) fn find(&self, key: &Bytes) -> Option<FoundKey> {
         match self.by_key.get(key) {
             Some(changes) => self.found(key, changes),

@@ -26,9 +26,10 @@ use crate::storage::{Batch, Engine, Key, Pair};
 
 /// Target size of a block. A larger record gets its own block.
 ///
-/// 4 KiB holds about 15 records of 256 bytes. Up to 17 blocks share a sled page, which is read as a whole,
-/// and sled keeps several hundred pages in memory however small its cache is. Larger blocks make writes only
-/// slightly cheaper. A block must also stay below a quarter of sled's segment size.
+/// 4 KiB holds about 15 records of 256 bytes. Larger blocks would make writes only slightly cheaper, but
+/// would slow down reads and use more memory: sled reads a whole page of up to 17 blocks at a time, and keeps
+/// several hundred pages in memory however small its cache is. A block must also stay below a quarter of
+/// sled's segment size.
 pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
 const BLOCK_VERSION: u8 = 1;
@@ -53,7 +54,8 @@ impl RecordId {
     }
 }
 
-/// A record without its key and value, as kept in the in-memory index. The layout is flat to fit in 40 bytes.
+/// A record without its key and value, as kept in the in-memory index. The fields of [`RecordId`] are inlined
+/// so that the struct fits in 40 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordMeta {
     pub main: Revision,

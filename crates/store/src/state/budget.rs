@@ -1,8 +1,8 @@
 //! Bounds the work of one command.
 //!
-//! All other writes wait while a command is applied, on every member, and again whenever a member replays its
-//! log. A command that exceeds these limits is refused. The limits are constants and count only what is the
-//! same on all members, so that all of them refuse the same commands.
+//! Applying a command blocks all other writes. Every member pays this cost, and pays it again when it replays
+//! its log. A command that exceeds these limits is refused. The limits are constants and count only what is
+//! the same on all members, so that all of them refuse the same commands.
 
 use std::cell::Cell;
 
@@ -53,7 +53,7 @@ impl Budget {
         spend(&self.deleted, delete_cost(key), work::KEYS_DELETED, KEYS_DELETED_MAX)
     }
 
-    /// Returns how many more short keys the command may delete.
+    /// Returns how many more keys the command may delete, if none is longer than `DELETED_KEY_BYTES`.
     pub fn deletes_left(&self) -> u64 {
         KEYS_DELETED_MAX.saturating_sub(self.deleted.get())
     }
@@ -65,8 +65,8 @@ impl Budget {
     }
 }
 
-/// Returns the cost of deleting a key, in units of short keys. Any single key can be deleted, however long it
-/// is.
+/// Returns the cost of deleting a key, in units of `DELETED_KEY_BYTES`. The cost is capped so that any single
+/// key can be deleted, however long it is.
 fn delete_cost(key: &[u8]) -> u64 {
     (key.len() as u64).div_ceil(DELETED_KEY_BYTES).clamp(1, KEYS_DELETED_MAX)
 }
@@ -122,7 +122,8 @@ fn check_etcd_ops(core: &Core, ops: &[EtcdOp], budget: &Budget) -> Result<(), Re
                 visit(core, &read.range.keys, |_| budget.visit(1))?
             }
             EtcdOp::Delete(delete) => return visit(core, &delete.keys, |key| budget.delete(key)),
-            // A specific revision may be compacted, and the client must then get that refusal.
+            // Leave these to apply. A requested revision may be compacted, in which case the client must get
+            // `Compacted` rather than `TooMuchWork`.
             EtcdOp::Range(_) | EtcdOp::Txn(_) => return Ok(()),
         }
     }

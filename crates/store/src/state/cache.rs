@@ -1,10 +1,10 @@
 //! A cache of the newest records of recently used keys. Most reads ask for such a record. The cache
 //! finds it by hash and saves one walk through the index and another through the engine.
 //!
-//! A cached record is always the newest change to its key in the index, because both are updated under the
-//! same lock. The cache is set-associative and bounded both in records and in bytes. A key belongs to one
-//! set; a full set evicts its records round-robin. The cache is never iterated, so no answer depends on the
-//! hash function.
+//! A cached record is always the newest change to its key in the index, because the cache and the index are
+//! updated under the same lock. The cache is set-associative and bounded both in records and in bytes. A key
+//! belongs to one set; a full set evicts its records round-robin. The cache is never iterated, so no answer
+//! depends on the hash function.
 
 use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
@@ -18,7 +18,7 @@ use super::{
 const BYTES_MAX: usize = 32 << 20;
 /// Memory that a record takes in addition to its key and value.
 const RECORD_OVERHEAD_BYTES: usize = 176;
-/// Larger records are not cached, because they would evict many others.
+/// The size of the largest record that is cached. A larger one would evict many others.
 const RECORD_BYTES_MAX: usize = BYTES_MAX / 64;
 
 /// Records per set, chosen so that a set fits in one CPU cache line.

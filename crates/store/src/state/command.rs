@@ -70,8 +70,8 @@ impl Operation {
         }
     }
 
-    /// The maximum number of stored values that the operation writes again. The command does not contain
-    /// these values, so its size does not reflect their cost.
+    /// The maximum number of stored values that the operation copies into new records. The command does not
+    /// contain these values, so its size does not reflect their cost.
     pub fn copied_values(&self) -> usize {
         if let Operation::EtcdTxn(txn) = self { txn.copied_values() } else { 0 }
     }
@@ -141,8 +141,8 @@ pub struct Expire {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ExpiredLease {
     pub lease: LeaseId,
-    /// The index of the log entry that granted the lease; 0 matches any. It protects a new lease
-    /// that a client has granted under the same id in the meantime.
+    /// The index of the log entry that granted the lease; 0 matches any. This keeps the command from expiring
+    /// a newer lease that has reused the id.
     pub granted_at: u64,
 }
 
@@ -212,8 +212,8 @@ pub enum Refusal {
         actual: u64,
     },
     SessionExpired(LeaseId),
-    /// The client has acknowledged the response to this request, so a retry can no longer be
-    /// detected.
+    /// The client has acknowledged the response to this request, so the response is no longer stored and a
+    /// retry cannot be answered.
     SessionSeq {
         seq: u64,
         /// The lowest sequence number that is not acknowledged.

@@ -7,12 +7,12 @@
 //! A step runs concurrently with apply and with reads. That is correct because:
 //! - Its target is a revision that has been applied. Later commands only add records above it, so
 //!   whether a record at or below it is superseded never changes.
-//! - It rewrites only blocks that begin at or below the target, and apply only adds blocks above
-//!   it. Their engine batches have no keys in common.
+//! - It rewrites only blocks that begin at or below the target, and apply only adds blocks above it. The
+//!   engine batches of compaction and apply therefore have no keys in common.
 //! - It replaces a block in one engine batch. A lookup finds the remaining records both before and after the
 //!   replacement.
 //! - It holds the index lock for one block at a time, and the progress lock for the whole step. A snapshot is
-//!   therefore pinned only between two steps, and steps do nothing while one is pinned.
+//!   therefore pinned only between two steps, and steps do nothing while a snapshot is pinned.
 //!
 //! A step also merges small neighbouring blocks. It stores its progress, so compaction resumes
 //! after a restart.
@@ -112,7 +112,7 @@ pub enum Step {
     Idle,
     /// A snapshot is being written. Try again later.
     Paused,
-    /// A scan has a hold on the remaining records. See [`Compactor::break_holds`].
+    /// A running scan still needs the remaining records. See [`Compactor::break_holds`].
     Held,
 }
 
@@ -160,7 +160,7 @@ impl Compactor {
         })
     }
 
-    /// Breaks the holds on compacted revisions. Their scans fail at the next page.
+    /// Breaks the holds on compacted revisions. The scans that own those holds fail at the next page.
     pub fn break_holds(&self) {
         let core = self.shared.core();
         let mut published = core.published.write();

@@ -27,7 +27,7 @@ use super::{
 };
 use crate::storage::{Engine, Key};
 
-/// The number of index keys visited each time the lock is taken. This holds the lock for about 100 µs at
+/// The number of index keys visited each time the lock is taken. Visiting this many takes about 100 µs at
 /// most.
 const CHUNK_KEYS: usize = 1024;
 

@@ -3,12 +3,12 @@
 //! The engine does not sync its file. A power failure can remove data from the middle while the newest part,
 //! including the head, survives. Block checksums cannot reveal a block that is gone. So the head stores a
 //! digest of all records ever *added*, and the compaction progress stores a digest of all records *removed*.
-//! When the state is opened, the scan must find exactly the difference. Each digest is written in the same
-//! engine batch as the change it describes and has a single writer, so apply and compaction need no ordering
-//! between them.
+//! When the state is opened, the records in the engine must match the difference between the two digests.
+//! Each digest is written in the same engine batch as the change it describes and has a single writer, so
+//! apply and compaction need no ordering between them.
 //!
-//! The digest does not cover the head, the membership or the compaction progress. Their keys are adjacent,
-//! and they are on the page that is written last.
+//! The digests do not cover the head, the membership or the compaction progress. Their keys are adjacent, and
+//! they are on the page that is written last.
 
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -163,8 +163,8 @@ impl Execution<'_> {
         self.run(txn, &mut decisions)
     }
 
-    /// Evaluates the compares of a transaction and of those nested in the branch that will run. Appends
-    /// the decisions in the order in which [`Execution::run`] needs them.
+    /// Evaluates the compares of a transaction and of the transactions nested in the branch that will run.
+    /// Appends the decisions in the order in which [`Execution::run`] needs them.
     fn decide(&self, txn: &EtcdTxn, decisions: &mut VecDeque<bool>) -> Result<(), Abort> {
         let succeeded = self.all_hold(&txn.compares)?;
         decisions.push_back(succeeded);

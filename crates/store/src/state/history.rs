@@ -14,7 +14,8 @@ use crate::storage::Key;
 pub struct HistoryPage {
     /// All events from the revisions that were read, up to but excluding `next`, in order.
     pub events: Vec<Event>,
-    /// The first revision that was not read. Above the view's revision if everything was read.
+    /// The first revision that was not read. It is greater than `view.revision` if the read reached the end
+    /// of the history.
     pub next: Revision,
     /// The state's position when the read began.
     pub view: View,

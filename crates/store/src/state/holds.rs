@@ -1,4 +1,4 @@
-//! Holds that protect the revisions being read by running scans.
+//! A *hold* protects a revision from compaction while a scan is reading it.
 //!
 //! A hold only delays the removal of records on this member. The compact revision still advances with the
 //! log, and commands and new reads never look at holds.
@@ -11,7 +11,7 @@ use std::{
 use quorate_types::Revision;
 
 /// Keeps a revision readable for [`StateReader::scan_page`](super::StateReader::scan_page) until the hold is
-/// dropped. The hold is released early if a snapshot replaces the state or the compactor breaks it.
+/// dropped. The hold is released early if a snapshot replaces the state or the compactor breaks the hold.
 #[derive(Debug)]
 pub struct Hold {
     _holders: Arc<()>,

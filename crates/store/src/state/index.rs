@@ -6,8 +6,8 @@
 //! plus the key.
 //!
 //! Histories are stored in a slab next to the tree of keys. Walking the tree is the most expensive part of a
-//! put, because of cache misses; a [`Hint`] skips it. The slot of a removed key is reused, so the size of the
-//! slab tracks the peak number of keys, at 40 bytes each.
+//! put, because of cache misses; a [`Hint`] lets the put skip the walk. The slot of a removed key is reused,
+//! so the size of the slab tracks the peak number of keys, at 40 bytes each.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -27,8 +27,8 @@ use super::{
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slot(u32);
 
-/// A slot that is believed to hold the history of a key. The hint is valid while `newest` is still
-/// the last change in that slot, because record ids are unique.
+/// A slot that is believed to hold the history of a key. The hint is valid while `newest` is still the last
+/// change in that slot. Record ids are unique, so a slot that was reused for another key never matches.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hint {
     pub slot: Slot,

@@ -35,7 +35,7 @@ const REWRITE_BYTES_MIN: u64 = 1 << 20;
 pub(super) struct Journal {
     first: u64,
     last: u64,
-    /// The last segment, without a valid envelope.
+    /// The contents of the last segment. Its version and checksum are filled in each time it is written.
     tail: Vec<u8>,
     /// The checksum of the last segment written; 0 if there is none.
     pub last_checksum: u32,

@@ -35,7 +35,7 @@ impl Run {
         [self.first].into_iter().chain(later.enumerate().map(|(at, offset)| self.change(at, *offset)))
     }
 
-    /// Returns the change that `offset` stands for at position `at` of `later`.
+    /// Reconstructs the change at position `at` of `later` from its revision offset.
     fn change(&self, at: usize, offset: u32) -> RecordMeta {
         let RecordMeta { main, version, .. } = self.first;
         RecordMeta { main: main + u64::from(offset), version: version + at as u64 + 1, ..self.first }
@@ -92,9 +92,9 @@ impl KeyHistory {
         }
     }
 
-    /// Returns the history without changes superseded at or below `revision` and without a
-    /// tombstone below it, or `None` if nothing remains. A change at `revision` itself stays,
-    /// because it can still be watched.
+    /// Compacts the history to `revision`: drops the changes that were superseded by then, and any tombstone
+    /// below `revision`. Returns `None` if nothing remains. A change at `revision` itself stays, because it
+    /// can still be watched.
     pub fn compacted(self, revision: Revision) -> Option<KeyHistory> {
         let visible = self.at(revision).filter(|last| !last.tombstone || last.main == revision);
         let stays = |change: &RecordMeta| change.main > revision || Some(*change) == visible;
@@ -119,7 +119,7 @@ mod tests {
     const FIRST: RecordMeta =
         RecordMeta { main: 2, create: 2, version: 1, lease: 0, sub: 0, tombstone: false };
 
-    /// Returns a change that can follow `last`. Most kinds only replace the value.
+    /// Returns a change that can follow `last`. Most values of `kind` only replace the value.
     fn next(last: RecordMeta, kind: u8) -> RecordMeta {
         let main = last.main + if kind == 0 { 1 << 32 } else { 2 };
         let update = RecordMeta { main, version: last.version + 1, ..last };

@@ -26,12 +26,13 @@ use super::{
 /// exceed the limit.
 const SESSION_BYTES_MAX: u64 = 8 << 20;
 
-/// The limit on stored response bytes across all sessions, which every member keeps in memory. Beyond it, a
-/// session can store only one small response: see [`Leases::check_response`]. With 20,000 sessions, the total
-/// stays below 100 MiB.
+/// The limit on stored response bytes across all sessions, which every member keeps in memory. Once the limit
+/// is reached, a session can store only one small response: see [`Leases::check_response`]. With 20,000
+/// sessions, the total stays below 100 MiB.
 const ALL_SESSIONS_BYTES_MAX: u64 = 60 << 20;
 
-/// The total at which large responses are refused, so that they cannot crowd out small ones.
+/// The total size of stored responses at which large responses are refused, so that they cannot crowd out
+/// small ones.
 const LARGE_RESPONSES_BYTES_MAX: u64 = 48 << 20;
 
 /// The maximum cost of a response that counts as small.
@@ -204,7 +205,7 @@ impl Leases {
         self.alarms.keys().copied()
     }
 
-    /// Whether any member has this alarm.
+    /// Whether this alarm is raised for any member.
     pub fn is_raised(&self, alarm: Alarm) -> bool {
         self.alarms().any(|(raised, _)| raised == alarm)
     }
@@ -240,7 +241,7 @@ impl Leases {
             let stored = Applied::decode(response).map_err(|why| Corruption::damaged("stored response", why));
             return Ok(Some(stored?));
         }
-        // The request's own acknowledgement frees memory first.
+        // The request may acknowledge earlier responses, so leave those out when checking the limits.
         let mut acknowledged = session.clone();
         acknowledged.acknowledge(ack_below);
         acknowledged.check_capacity().map_err(Abort::Refused)?;
@@ -250,7 +251,8 @@ impl Leases {
     /// Checks that the response to a new request fits into the memory that all sessions share.
     ///
     /// A small response to a session's oldest unacknowledged request always fits, so every session can make
-    /// progress. A session has at most one such response, because it must acknowledge it to get the next.
+    /// progress. This exception covers at most one response per session, because the next request becomes the
+    /// oldest only after the client has acknowledged that response.
     pub fn check_response(&self, request: &SessionSeq, response: &Bytes) -> Result<(), Refusal> {
         let cost = response_cost(response);
         let is_small = cost <= SMALL_RESPONSE_BYTES_MAX;

@@ -191,8 +191,8 @@ impl StateMachine {
         })
     }
 
-    /// Pins the committed state for a snapshot. Cheap. Apply continues; compaction pauses until the
-    /// pin is dropped.
+    /// Pins the committed state for a snapshot. Pinning is cheap and does not block apply, but compaction
+    /// pauses until the pin is dropped.
     pub fn pin(&self) -> PinnedSnapshot {
         PinnedSnapshot::new(self.shared.core())
     }

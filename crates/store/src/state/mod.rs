@@ -51,7 +51,8 @@
 //! - Time: the leader tracks lease deadlines and proposes a command to expire the leases. The command has no
 //!   effect if the leader has changed since. While clients are writing, the leader also proposes its
 //!   wall-clock time, so that a backup can be restored to a point in time.
-//! - Configured limits: members may be configured differently and must still agree.
+//! - Configured limits: apply never reads the configuration, because members may be configured differently
+//!   and must still compute the same state.
 //! - Watches: [`StateMachine::commit`] returns events and does not keep them. They can be read
 //!   again from the history.
 //! - Locks: they are keys attached to leases. The state only checks their guards.

@@ -27,7 +27,7 @@ const RETRIES_MAX: usize = 3;
 /// memory.
 const HASH_KEYS: usize = 1 << 18;
 
-/// Maximum number of keys in a [`LeaseKeys`]. They are copied under the lock that apply needs.
+/// Maximum number of keys in a [`LeaseKeys`]. Copying the keys holds a lock that blocks apply.
 const LEASE_KEYS_MAX: usize = 10_000;
 
 /// Maximum size of a [`LeaseKeys`]. gRPC libraries accept answers of up to 4 MiB by default.
@@ -119,8 +119,8 @@ impl StateReader {
         PinnedSnapshot::new(self.shared.core()).write(&mut io::sink())
     }
 
-    /// Checks whether a command is certain to be refused with [`Refusal::TooMuchWork`] in this
-    /// state. Can take as long as the command.
+    /// Checks whether a command is certain to be refused with [`Refusal::TooMuchWork`] in this state. The
+    /// check can take as long as applying the command.
     pub fn check_work(&self, op: &Operation) -> Result<(), Refusal> {
         budget::precheck_work(&self.shared.core(), op)
     }
@@ -232,7 +232,7 @@ impl StateReader {
         self.shared.core().published.read().index.leased.count(lease)
     }
 
-    /// Returns a lease's keys that sort after `after`, in order, up to as many as fit in one answer.
+    /// Returns a lease's keys that sort after `after`, in order, as many as fit in one answer.
     pub fn keys_of_lease(&self, lease: LeaseId, after: &[u8]) -> LeaseKeys {
         let core = self.shared.core();
         let published = core.published.read();
@@ -321,8 +321,8 @@ fn select_one(core: &Core, range: &Range, key: &Bytes, revision: Revision) -> Re
     Ok(RangeResult { kvs, count: 1, more: false })
 }
 
-/// Hashes the records' digests in key order. That way the records themselves can be read in storage
-/// order.
+/// Hashes all pairs at a revision, and counts them. Each record is hashed separately and the digests are
+/// combined in key order, so the records themselves can be read in storage order, which is faster.
 fn hash(core: &Core, revision: Revision) -> Result<(u128, u64), ReadError> {
     let all = KeyRange::all();
     let mut walk = Walk::new(core, &all, revision, None);

@@ -5,7 +5,7 @@
 //! response  index:varint term:varint revision:varint outcome
 //! outcome   kind:u8 and the fields of that kind; lists and strings are preceded by their length
 //! ```
-//! The kinds are frozen, because engines and snapshots contain stored responses.
+//! The `kind` numbers must never change, because engines and snapshots contain stored responses.
 
 use bytes::Bytes;
 use quorate_types::{Alarm, DeleteResult, Granted, KeyValue, OpResult, RangeResult, Revoked, TxnResult};
@@ -31,7 +31,8 @@ impl Applied {
             put_varint(&mut out, number);
         }
         put_outcome(&mut out, &self.outcome);
-        // Sessions are charged for the length of a response, but keep its whole allocation.
+        // Release spare capacity: session limits count only a response's length, but its whole allocation
+        // stays in memory.
         out.shrink_to(TYPICAL_BYTES);
         out.into()
     }

@@ -23,7 +23,7 @@ const TIMES_MAX: usize = 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RevisionTime {
     pub revision: Revision,
-    /// Milliseconds since the Unix epoch, by the clock of the leader at the time.
+    /// Milliseconds since the Unix epoch, according to the leader that proposed this time.
     pub unix_ms: u64,
 }
 
@@ -40,21 +40,21 @@ impl RevisionTimes {
         self.0.last().copied()
     }
 
-    /// Returns the newest record whose time is not later than `unix_ms`.
+    /// Returns the newest recorded time that is not later than `unix_ms`.
     pub fn at(&self, unix_ms: u64) -> Option<RevisionTime> {
         let later = self.0.partition_point(|recorded| recorded.unix_ms <= unix_ms);
         later.checked_sub(1).map(|newest| self.0[newest])
     }
 
-    /// Returns the records whose revision is at least `first`.
+    /// Returns the recorded times whose revision is at least `first`.
     pub fn since(&self, first: Revision) -> RevisionTimes {
         RevisionTimes(Arc::new(self.0.iter().filter(|time| time.revision >= first).copied().collect()))
     }
 
-    /// Adds a record, and removes those of compacted revisions.
+    /// Records a time, and removes the times of compacted revisions.
     ///
-    /// The clock can go backwards when it is corrected, or when another member becomes the leader. The new
-    /// record then replaces all records with later times, so a clock that was ahead does no lasting harm.
+    /// The clock can go backwards when it is corrected, or when another member becomes the leader. In that
+    /// case the new time replaces all later times, so a clock that was ahead does no lasting harm.
     pub(super) fn record(&mut self, time: RevisionTime, compact_revision: Revision) {
         let times = Arc::make_mut(&mut self.0);
         times.retain(|old| old.revision >= compact_revision && old.unix_ms < time.unix_ms);

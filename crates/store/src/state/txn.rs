@@ -40,8 +40,8 @@ impl Execution<'_> {
         }
     }
 
-    /// Evaluates a compare. It must hold for every existing key in its range. If there is none, it must hold
-    /// for a key that does not exist.
+    /// Evaluates a compare. It must hold for every existing key in its range. If the range contains no keys,
+    /// the compare is evaluated once, as if for a key that does not exist.
     fn holds(&self, compare: &Compare) -> Result<bool, Abort> {
         let mut reader = self.batch.record_reader();
         let mut keys = self.visit(&compare.keys, 0)?.peekable();

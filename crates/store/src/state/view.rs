@@ -25,7 +25,7 @@ pub struct View {
 pub struct Event {
     /// Whether the key was deleted. If so, only `key` and `mod_revision` of the pair are set.
     pub deleted: bool,
-    /// The pair after the change. The previous one can be read at `mod_revision - 1` until that is
+    /// The pair after the change. The previous one can be read at `mod_revision - 1` until that revision is
     /// compacted.
     pub kv: KeyValue,
 }

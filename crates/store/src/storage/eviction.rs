@@ -1,12 +1,13 @@
 //! Bounds sled's page cache, which sled 0.34.7 does not do itself (docs/adr/0020-sled-eviction.md).
 //!
 //! sled splits its cache into 256 shards by page id. A shard evicts only once per 64 accesses, and never
-//! evicts its most recent page. A scan reads each page once, so it leaves thousands of them in memory. A
-//! page of large values counts as a few bytes, so it is hardly ever evicted.
+//! evicts its most recent page. A scan accesses each page only once, so it triggers few evictions and leaves
+//! thousands of pages in memory. In addition, sled counts a page of large values as just a few bytes, so it
+//! hardly ever evicts such a page.
 //!
-//! The engine therefore gives sled no capacity at all, and keeps one tiny *decoy* page in each shard.
-//! Reading a decoy 65 times makes it the most recent page and triggers an eviction, which empties the shard.
-//! The shards are emptied in turn as data passes through the engine.
+//! The engine therefore sets sled's cache capacity to the minimum, and keeps one tiny *decoy* page in each
+//! shard. Reading a decoy 65 times makes it the most recent page and triggers an eviction, which empties the
+//! shard. The shards are emptied in turn as data passes through the engine.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -17,10 +18,12 @@ const SHARDS: u64 = 256;
 /// The smallest cache capacity that sled accepts, in bytes.
 pub const NO_CAPACITY: u64 = SHARDS;
 
-/// A shard processes its queue of 64 accesses when one more arrives.
+/// The number of reads that force an eviction. A shard queues 64 accesses and processes them when the next
+/// one arrives.
 const READS_TO_EVICT: usize = 65;
 
-/// When keys are inserted in order, each split leaves this many in the left page.
+/// The number of decoy keys per page. When keys are inserted in order, each page split leaves this many keys
+/// in the left page.
 const KEYS_PER_PAGE: u64 = 9;
 
 /// Empties the shards of sled's cache in turn.
@@ -49,7 +52,8 @@ impl Evictor {
         })
     }
 
-    /// Records that `bytes` were read or written, and empties the shards that are due. Each takes about 30 µs.
+    /// Records that `bytes` were read or written, and empties the shards that are due. Emptying a shard takes
+    /// about 30 µs.
     pub fn record(&self, bytes: usize) -> sled::Result<()> {
         let before = self.total_bytes.fetch_add(bytes as u64, Relaxed);
         let due = before / self.step_bytes..(before + bytes as u64) / self.step_bytes;

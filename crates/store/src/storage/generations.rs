@@ -1,4 +1,5 @@
-//! Manages the generations of the storage engine. One of them is current.
+//! Manages the generations of the storage engine. A generation is a complete database in its own directory,
+//! and only one is current at a time.
 //!
 //! ```text
 //! state/CURRENT            names the current generation

@@ -36,10 +36,11 @@ const SEGMENT_BYTES: usize = 2 << 20;
 /// sled reads whole pages. Reading a page with values above this size can take a millisecond or more.
 const LARGE_VALUE_BYTES: usize = 32 << 10;
 
-/// Large values cause one byte of padding for this many bytes: see [`SledEngine::pad_log`].
+/// The ratio between the size of large values and the padding written for them: see [`SledEngine::pad_log`].
 const BYTES_PER_PADDING_BYTE: usize = 4;
 
-/// The most padding in one write. More would get a separate file as well.
+/// The maximum size of one padding write. sled could move a larger value to a separate file, where it would
+/// not help to fill the segment.
 const PADDING_BYTES_MAX: usize = SEGMENT_BYTES / 8;
 
 /// A sled database in its own directory.
@@ -47,14 +48,15 @@ pub struct SledEngine {
     db: Db,
     evictor: Evictor,
     padding: Tree,
-    /// Opening the state reads every block, so this covers values written before a restart.
+    /// Whether a large value has been read or written. Opening the state reads every block, so the flag also
+    /// covers values written before a restart.
     has_large_values: AtomicBool,
     // Must come last, so that the database is closed before its files are removed.
     directory: Directory,
 }
 
 impl SledEngine {
-    /// Opens or creates the database in the directory `path`. A page stays in sled's cache until at most
+    /// Opens or creates the database in the directory `path`. A page is evicted from sled's cache by the time
     /// `cache_bytes` of other data have been read or written.
     pub fn open(path: &Path, cache_bytes: u64) -> Result<SledEngine, EngineError> {
         sled_lock::wait(path).map_err(super::failed("open the state"))?;
@@ -94,8 +96,10 @@ impl SledEngine {
 
     /// Appends garbage to sled's log, so that sled deletes the files of replaced pages.
     ///
-    /// It deletes them only when the current segment is full, but such a page takes just a few bytes of the
-    /// segment. Without padding, large values take three times their size, and deleting them takes even more.
+    /// sled stores each large page in a separate file, and deletes obsolete files only when the current log
+    /// segment is full. A large page adds just a few bytes to the segment, so the segment fills very slowly.
+    /// Without padding, large values occupy three times their size on disk, and deleting them increases disk
+    /// usage further.
     fn pad_log(&self, bytes: usize) -> sled::Result<()> {
         for padding in vec![0; bytes].chunks(PADDING_BYTES_MAX) {
             self.padding.insert("padding", padding)?;

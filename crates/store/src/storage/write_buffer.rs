@@ -1,10 +1,10 @@
 //! A write buffer in front of an engine: a write returns once it is visible to readers, and reaches
 //! the engine later.
 //!
-//! Applying an entry therefore does not normally wait for the engine. Many batches are written as one, and
-//! the head, which every batch rewrites, is written once for all of them. (A batch with one put took sled
-//! 0.5 ms and a dozen thread wake-ups: `docs/performance.md`.) A crash loses a suffix of the batches, as it
-//! does without the buffer.
+//! Applying an entry therefore does not normally wait for the engine. Many batches are written as one, so the
+//! state's head record, which every batch updates, is written only once. This matters because sled needs 0.5
+//! ms and a dozen thread wake-ups even for a batch with one put (`docs/performance.md`). A crash loses a
+//! suffix of the batches, as it does without the buffer.
 //!
 //! Batches go to the *active* memtable. A full memtable becomes *immutable* and waits in a queue until the
 //! writer thread writes it to the engine as one batch. A read looks at the memtables, newest first, and then
@@ -13,7 +13,7 @@
 //!
 //! Memtables hold no deletions. A batch that deletes waits until all earlier ones are written, and is then
 //! written directly. Such batches come from compaction, which runs concurrently with apply, and from
-//! rewriting the lease journal, which apply does once per megabyte.
+//! rewriting the lease journal, which apply does only after the journal has grown to a megabyte or more.
 
 use std::{
     cmp::Ordering,
@@ -34,8 +34,8 @@ use super::{
     memory::{floor, range},
 };
 
-/// The size at which a memtable becomes immutable. The engine blocks readers while it writes one,
-/// for about 500 µs.
+/// The size at which a memtable becomes immutable. Writing a memtable of this size to the engine blocks
+/// readers for about 500 µs.
 const MEMTABLE_BYTES: usize = 256 << 10;
 /// The maximum size of all memtables. A write that would exceed it blocks.
 const BUFFER_BYTES_MAX: usize = 8 << 20;

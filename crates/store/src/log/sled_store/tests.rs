@@ -86,8 +86,8 @@ fn lost_pack_is_an_error() {
     assert_eq!(error.to_string(), "entries 1 to 1 are missing");
 }
 
-/// Erasing a part can be harmless: sled rewrites its pages, so parts of the file may contain only obsolete
-/// versions.
+/// Erasing part of the file can be harmless: sled rewrites its pages, so parts of the file may contain only
+/// obsolete versions.
 #[test]
 fn partly_erased_file_is_refused_unless_no_entry_is_lost() {
     let dir = tempfile::tempdir().unwrap();

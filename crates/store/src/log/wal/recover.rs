@@ -8,10 +8,10 @@
 //! Anything else is reported as damage, because the frame may contain an acknowledged entry (Alagappan et
 //! al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3).
 //!
-//! Damage to the newest group is mistaken for a torn write if the damaged frame contains a sector of zeros,
-//! either as part of a value or because that sector was lost. The watermark reveals synced records that are
-//! missing at the end. If a power failure also lost the watermark update, the state machine is ahead of the
-//! log, which `node::recover` detects.
+//! These rules have a blind spot: damage to the newest group is mistaken for a torn write if the damaged
+//! frame contains a sector of zeros, either as part of a value or because that sector was lost. The
+//! watermark, a separate file that records how far the log was synced, catches this case. If a power failure
+//! also lost the watermark update, the state machine is ahead of the log, which `node::recover` detects.
 
 use std::{collections::VecDeque, io, os::unix::fs::FileExt, path::Path};
 
@@ -69,7 +69,8 @@ pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Re
             _ => recovered.segments.push_back(segment),
         }
     }
-    // A purge removes segments only after the header of a later one is durable.
+    // A purge removes segments only after the header of a later segment is durable. So if the first segment
+    // is gone, at least one segment must contain data.
     if recovered.segments.is_empty() && numbers.first().is_some_and(|oldest| *oldest != FIRST_SEGMENT) {
         return Err(damaged("the oldest segment is empty".into()));
     }
@@ -135,9 +136,9 @@ impl Recovered {
 
     /// Makes everything that was read durable, since a killed process may not have synced it.
     ///
-    /// The newest group and the zeros after it are written again before the sync. After an earlier
-    /// sync that failed, the kernel may consider the pages clean although they never reached the
-    /// disk, so that another sync alone would do nothing (Rebello et al., 2020).
+    /// The newest group and the zeros after it are written again before the sync. If an earlier sync failed,
+    /// the kernel may consider the pages clean although they never reached the disk. Syncing again without
+    /// rewriting them would do nothing (Rebello et al., 2020).
     fn rewrite_tail(&self) -> io::Result<()> {
         let Some(newest) = self.segments.back() else { return Ok(()) };
         newest.file.write_all_at(&self.tail.bytes, self.tail.offset as u64)?;

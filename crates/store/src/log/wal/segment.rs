@@ -25,7 +25,8 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// The size of the segment after one of `size` bytes. It has space for at least `needed` bytes.
+    /// Returns the size of the next segment, given the `size` of the current one. The result is at least
+    /// `needed`.
     pub fn next(self, size: usize, needed: usize) -> usize {
         (size * 2).clamp(self.first, self.max).max(needed.next_multiple_of(SECTOR))
     }

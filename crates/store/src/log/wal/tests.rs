@@ -105,7 +105,7 @@ fn read_all_of(dir: &TempDir, sizes: Sizes) -> Vec<Record> {
     all
 }
 
-/// A truncation after the last entry. It changes nothing but begins a new frame.
+/// A truncation after entry `index`. If that is the last entry, the only effect is to begin a new frame.
 fn empty_truncation(index: u64) -> Op {
     Op::Truncate(Some(record(index).at))
 }
@@ -337,7 +337,8 @@ fn missing_segment_after_a_purge_is_an_error() {
     assert!(error.to_string().contains("a segment is missing"), "{error}");
 }
 
-/// The segment's frame numbers start far from 0, but the frames after the gap must still be recognized.
+/// After a purge, the frame numbers of the oldest segment no longer start at 0. Losing the start of that
+/// segment must still count as damage, not as a torn write.
 #[test]
 fn lost_beginning_of_the_oldest_segment_is_an_error() {
     let dir = written(60, SMALL);

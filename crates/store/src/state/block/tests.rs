@@ -1,4 +1,4 @@
-//! Blocks round-trip, records are found by id, and damaged bytes never panic.
+//! Blocks round-trip, records are found by id, and decoding damaged bytes never panics.
 
 use proptest::prelude::*;
 
@@ -70,7 +70,7 @@ proptest! {
         prop_assert_eq!(lookup.find(RecordId { main: u64::MAX, sub: 0 }).unwrap(), None);
     }
 
-    /// The checksum is recomputed after the damage, so the decoder itself must cope with it.
+    /// The checksum is recomputed after the damage, so the decoder itself must handle the damaged bytes.
     #[test]
     fn decoding_a_damaged_body_never_panics(
         records in records(), at in any::<prop::sample::Index>(), byte in any::<u8>(), cut in any::<bool>(),

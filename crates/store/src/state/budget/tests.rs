@@ -1,4 +1,4 @@
-//! Tests that a command that would stall all others is either refused without effect or executed in steps.
+//! Tests the work limits: an expensive command is either refused without effect or executed in steps.
 
 use std::sync::Arc;
 

@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(newest.reader().view().revision, 1001);
     }
 
-    /// Otherwise a lock that was held at the restored revision would never be released.
+    /// Without its lease, a lock that was held at the restored revision would never be released.
     #[test]
     fn a_lease_revoked_after_the_restored_revision_is_granted_again() {
         let mut old = filled();
@@ -247,7 +247,8 @@ mod tests {
         assert!(reader.lease(8).is_some(), "a later lease remains, and expires");
     }
 
-    /// Otherwise a client that retries the write would be told that it was applied.
+    /// If the response were kept, a retry would report success for a write that the restored state does not
+    /// contain.
     #[test]
     fn the_response_to_a_later_write_is_dropped() {
         let mut old = filled();

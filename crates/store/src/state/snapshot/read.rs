@@ -35,8 +35,8 @@ const SHA256_BYTES: usize = 32;
 /// The maximum size of the trailer that follows the snapshot in a file from `etcdctl snapshot save`.
 const ETCD_TRAILER_BYTES_MAX: u64 = 511 + SHA256_BYTES as u64;
 
-/// Whether the bytes after a snapshot are the trailer that the etcd API adds: zero padding and a checksum. That
-/// checksum is not verified, because the snapshot has its own.
+/// Whether the bytes that follow a snapshot are the trailer that the etcd API adds: zero padding and a
+/// checksum. That checksum is not verified, because the snapshot has its own.
 fn is_etcd_trailer(rest: &[u8]) -> bool {
     let padding = rest.len().checked_sub(SHA256_BYTES).map(|length| &rest[..length]);
     let is_padding = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);

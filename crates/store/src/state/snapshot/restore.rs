@@ -3,8 +3,9 @@
 //! Keys have a history, so they are restored exactly. Leases and sessions do not, so they are taken from the
 //! snapshot's final state and adjusted:
 //!
-//! - A lease that had keys at that revision but has since been removed is granted again; otherwise its keys
-//!   would never be deleted. Its original time to live is unknown, so it gets [`ENDED_LEASE_TTL_MS`].
+//! - A lease that had keys at the restored revision but has since been removed is granted again; otherwise
+//!   its keys would never be deleted. Its original time to live is unknown, so it gets
+//!   [`ENDED_LEASE_TTL_MS`].
 //! - The stored response to a later write is dropped, because that write is not part of the state.
 //! - A lease that was granted later remains. It has no keys and eventually expires.
 
@@ -36,9 +37,9 @@ pub struct Restored {
 }
 
 impl StateMachine {
-    /// Loads the state at `revision` into an empty engine, with the header that `change` returns. The
-    /// new header's revision must not be lower than that of the snapshot, and its history is compacted.
-    /// The recorded times are dropped, because they belong to the old revisions.
+    /// Loads the state at `revision` into an empty engine. `change` turns the snapshot's header into that of
+    /// the new state. It must not lower the revision, and must mark the old history as compacted. The
+    /// recorded times are dropped, because they belong to the old revisions.
     pub fn restore(
         engine: Arc<dyn Engine>,
         reader: impl Read,

@@ -55,8 +55,8 @@ impl PinnedSnapshot {
         self.core.engine.flush()
     }
 
-    /// Writes the snapshot and returns its length in bytes. The caller must sync it. Slow: do not
-    /// call it from the task that applies entries.
+    /// Writes the snapshot and returns its length in bytes. The caller must sync the output. This method is
+    /// slow, so do not call it from the task that applies entries.
     pub fn write(&self, out: &mut impl Write) -> Result<u64, SnapshotError> {
         let mut frames = Frames::begin(BufWriter::with_capacity(SNAPSHOT_BLOCK_BYTES, out))?;
         frames.put(KIND_HEADER, &[&encode_header(&self.header)])?;
@@ -71,7 +71,7 @@ impl PinnedSnapshot {
         Ok(frames.end()?)
     }
 
-    /// Writes a full block unchanged, and repacks the records of smaller ones.
+    /// Writes a block unchanged if it can be reused, and repacks its records otherwise.
     fn write_block(
         &self,
         block: Block,
