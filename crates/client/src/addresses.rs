@@ -58,7 +58,7 @@ impl Addresses {
         known.failed.extend(addrs);
     }
 
-    /// Whether a name has several addresses.
+    /// Whether `name` is known to resolve to several addresses. False until the first successful connection.
     pub fn has_several(&self, name: &str) -> bool {
         self.0.lock().contains_key(name)
     }
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::env::Listener;
 
-    /// A name with three addresses. `a` never accepts, and `b` refuses.
+    /// A network in which every name resolves to three addresses: `a` hangs, `b` refuses, and `c` accepts.
     struct Three;
 
     impl Net for Three {

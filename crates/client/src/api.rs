@@ -31,8 +31,8 @@ impl<T, F: Future<Output = Result<T, Error>> + Send> AsyncResult<T> for F {}
 /// }
 /// ```
 pub trait KvApi: Send + Sync {
-    /// Reads a range of keys. Fails if the requested consistency cannot be met, and never weakens
-    /// it.
+    /// Reads a range of keys. If the requested consistency level cannot be met, the read fails rather than
+    /// falling back to a weaker one.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -139,7 +139,8 @@ pub trait LeaseApi: Send + Sync {
     /// `LeaseExists` if the requested id is in use; `Overloaded` if there are too many leases.
     fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>>;
 
-    /// Revokes a lease and deletes its keys, all in one revision unless there are more than 10,000.
+    /// Revokes a lease and deletes its keys. The keys are deleted in a single revision, unless the lease has
+    /// more than 10,000 of them.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client, lease: u64) -> Result<(), quorate_client::Error> {
@@ -154,7 +155,8 @@ pub trait LeaseApi: Send + Sync {
     /// `LeaseNotFound`.
     fn revoke(&self, lease: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>>;
 
-    /// Renews a lease for its full time to live, counted from a point after the call began.
+    /// Renews a lease. On success, the lease will not expire until at least its full time to live has passed
+    /// since the call began.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client, lease: u64) -> Result<(), quorate_client::Error> {
@@ -256,7 +258,7 @@ pub trait WatchApi: Send + Sync {
     fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream>;
 }
 
-/// Everything that locks and elections need.
+/// The combined key-value, lease and watch API on which locks and elections are built.
 pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     /// Returns the environment. Lock holders rely on its clock to keep counting while the machine is
     /// suspended.

@@ -50,8 +50,8 @@ pub struct BackupAnswer {
 pub type BackupStream = Pin<Box<dyn Stream<Item = Result<Bytes, Error>> + Send>>;
 
 impl Client {
-    /// Streams a backup file of one member's state. `quorate restore` creates a new cluster from it. The
-    /// timeout limits the wait for each part, not the whole backup.
+    /// Streams a backup file of one member's state. `quorate restore` creates a new cluster from such a file.
+    /// The timeout limits the wait for each part, not the whole backup.
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client, mut file: std::fs::File)

@@ -49,7 +49,7 @@ struct Attempts {
     tried: BTreeSet<String>,
     /// The number of backoff pauses so far.
     pauses: u32,
-    /// Set after [`Retry::EachMemberOnce`]: there is no second round.
+    /// Whether the call gives up at the end of this round. Set by [`Retry::EachMemberOnce`].
     last_round: bool,
     /// The most informative error so far.
     error: Option<Error>,
@@ -120,8 +120,9 @@ impl Client {
         };
         let connection = timeout_at(deadline, self.inner.pool.get(endpoint)).await;
         let Connection { channel, pipeline } = connection.map_err(|_| late("a connection to", false))??;
-        // Other calls skip this check, because they can be retried on another member if this one turns out to
-        // be frozen.
+        // Probe the member before a write that cannot be retried, because a frozen member would leave its
+        // outcome unknown. Also probe a name with several addresses, so that an unresponsive address is
+        // dropped in favour of the next.
         if plan.kind == Kind::Write || self.inner.pool.addresses.has_several(endpoint) {
             self.check_responsive(endpoint, &channel, time).await?;
         }
@@ -259,7 +260,8 @@ fn parse_request_id(id: &str) -> Result<AsciiMetadataValue, Error> {
     }
     let value = id.parse::<AsciiMetadataValue>();
     let mut value = value.map_err(|_| Error::Invalid(format!("request id {id:?} cannot be sent")))?;
-    // Request ids do not repeat, so keep them out of the HPACK table.
+    // Request ids do not repeat, so caching them for header compression is pointless. Marking the value as
+    // sensitive keeps it out of the HPACK table.
     value.set_sensitive(true);
     Ok(value)
 }

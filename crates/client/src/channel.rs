@@ -105,8 +105,8 @@ impl Pool {
 
 /// Connects to `host:port`.
 ///
-/// The timeout is inside the connector, because tonic also uses it to reconnect. If it expires
-/// there, tonic reports a `ConnectError`, which proves that the request was not sent.
+/// The timeout is applied inside the connector so that it also covers tonic's automatic reconnects. tonic
+/// reports a connector failure as a `ConnectError`, which proves that the request was not sent.
 async fn connect(
     net: Arc<dyn Net>,
     addresses: Arc<Addresses>,

@@ -1,5 +1,5 @@
-//! Cluster status and membership calls. They return the protobuf messages of the public API unchanged, because
-//! command-line tools print them.
+//! Cluster status and membership calls. They return the protobuf messages of the public API unchanged,
+//! because command-line tools print them.
 
 use std::time::Duration;
 
@@ -21,8 +21,8 @@ use crate::pb::{
 
 /// The minimum interval between member list refreshes triggered by a failure or an unknown leader.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
-/// The age at which the member list is refreshed even if all members respond. Otherwise the members could be replaced
-/// one by one, unnoticed, until the client knew none of them.
+/// The age at which the member list is refreshed even if all members respond. Otherwise the members could be
+/// replaced one by one, unnoticed, until the client knew none of them.
 const MEMBERS_AGE_MAX: Duration = Duration::from_secs(30);
 /// The maximum time that a request for the member list may delay a call.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
@@ -56,9 +56,9 @@ impl Client {
         })
     }
 
-    /// Changes the cluster's membership or transfers leadership. The change is refused unless a majority of the
-    /// resulting voters is responsive and caught up. `force` skips this check, which can leave the cluster unable to
-    /// commit anything.
+    /// Changes the cluster's membership or transfers leadership. The change is refused unless a majority of
+    /// the resulting voters is responsive and caught up. `force` skips this check, which can leave the
+    /// cluster unable to commit anything.
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -117,8 +117,8 @@ impl Client {
         })
     }
 
-    /// Hashes all data visible at `revision` on the member at `endpoint`. 0 means its newest revision. Makes one
-    /// attempt and never fails over.
+    /// Hashes all data visible at `revision` on the member at `endpoint`. A `revision` of 0 selects the
+    /// member's newest revision. Makes one attempt and never fails over.
     ///
     /// ```no_run
     /// # async fn example(client: quorate_client::Client, revision: u64)
@@ -153,8 +153,8 @@ impl Client {
         })
     }
 
-    /// Refreshes the member list if a member has failed, or if the call needs a leader or member address that is not
-    /// yet known. Errors are ignored: if the members cannot be reached, the call itself fails.
+    /// Refreshes the member list if a member has failed, or if the call needs a leader or member address that
+    /// is not yet known. Errors are ignored: if the members cannot be reached, the call itself fails.
     pub(super) async fn refresh_if_needed(&self, plan: &Plan) {
         let needed = match plan.route {
             Route::Nearest => return self.measure_if_due(plan).await,
@@ -183,9 +183,9 @@ impl Client {
         }
     }
 
-    /// Whether at least `interval` has passed since the member list was last refreshed. If so, resets the timer, and
-    /// the caller performs the refresh. A new client also waits out the interval: members forward writes, so its first
-    /// write reaches the leader anyway.
+    /// Whether at least `interval` has passed since the member list was last refreshed. If so, resets the
+    /// timer, and the caller performs the refresh. The timer starts when the client is created. A new client
+    /// needs no immediate refresh, because any member forwards writes to the leader.
     fn refresh_due(&self, interval: Duration) -> bool {
         let mut refreshed = self.inner.refreshed.lock();
         let due = refreshed.elapsed() >= interval;
@@ -197,13 +197,14 @@ impl Client {
 
     /// Checks that the member at `endpoint` is responsive before a write is sent to it.
     ///
-    /// The kernel accepts connections and requests on behalf of a frozen process. A write sent to such a member would
-    /// have an unknown outcome. Unless the member answered within the last second, it must therefore answer a request
-    /// for the member list first. Reads need no such check, because they can be retried on another member.
+    /// The kernel accepts connections and requests on behalf of a frozen process. A write sent to such a
+    /// member would have an unknown outcome. Unless the member answered within the last second, it must
+    /// therefore answer a request for the member list first. Reads need no such check, because they can be
+    /// retried on another member.
     ///
     /// # Errors
-    /// `Connection` if the member does not answer within half of `time`; `WrongCluster`. The write
-    /// was not sent.
+    /// `Connection` if the member does not answer within half of `time`; `WrongCluster`. In both cases, the
+    /// write has not been sent.
     pub(super) async fn check_responsive(
         &self,
         endpoint: &str,
@@ -220,7 +221,8 @@ impl Client {
                 self.learn_members(endpoint, answer.get_ref())?;
                 None
             }
-            // Any other error still shows that the member is responsive. The write will fail with the same error.
+            // Any error other than a connection error shows that the member is responsive. If the error also
+            // affects the write, the write itself will report it.
             Ok(Err(status)) => match convert::from_status(&status, endpoint, RequestKind::Read) {
                 Error::Connection { why, .. } => Some(why),
                 _ => None,
@@ -247,8 +249,8 @@ impl Client {
             view.learn_advertised(member.id, &member.client_addr);
         }
         let is_member = |id| answer.members.iter().any(|member| member.id == id);
-        // A member that has just joined may not know the others yet, and one that was removed may be unaware of its
-        // removal.
+        // Forget members only if the list is from the newest known term and includes its sender. A member
+        // that has just joined, or has been removed, may have an outdated list.
         if is_member(header.member_id) && view.is_current(header.term) {
             view.keep_members(is_member);
         }

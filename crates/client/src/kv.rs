@@ -104,8 +104,8 @@ impl Client {
     }
 
     /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
-    /// one or sessions are disabled. A `WrongCluster` error means that the write was applied to the other
-    /// cluster.
+    /// one or sessions are disabled. A `WrongCluster` error means that the endpoint belongs to a different
+    /// cluster, and that the write was applied there.
     pub(super) async fn write<M, A, S, F, T>(
         &self,
         options: CallOptions,
@@ -131,8 +131,8 @@ impl Client {
                 message(convert::write_options(&CallOptions { session, ..options.clone() }))
             };
             match (self.call(&plan, message, &send).await, number) {
-                // `SessionExpired` implies that no attempt had an unknown outcome: `call` would have reported
-                // that instead.
+                // Retrying in a new session is safe: if any attempt might have been applied, `call` would
+                // have returned that attempt's error instead of `SessionExpired`.
                 (Err(Error::SessionExpired(_)), Some(number)) => number.mark_session_expired(),
                 (answered, _) => break answered?,
             }

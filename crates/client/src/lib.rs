@@ -143,8 +143,8 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Starts with the default settings. Each endpoint is the `host:port` of a member. The client
-    /// learns the addresses of the other members from them.
+    /// Starts with the default settings. Each endpoint is the `host:port` of a member. The client discovers
+    /// the remaining members through these endpoints.
     pub fn new<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
         ClientBuilder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),

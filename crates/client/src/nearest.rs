@@ -16,7 +16,8 @@ use crate::pb::v1::MembersRequest;
 const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
 /// The timeout for fetching the member list, and for all the probes sent to one member.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
-/// Probes per member. The fastest one counts, because the first may have to connect.
+/// The number of probes per member. Only the fastest is used, because the first may include the time to
+/// connect.
 const PROBES: usize = 3;
 /// How long the first read waits for the measurement.
 const FIRST_WAIT_MAX: Duration = Duration::from_millis(500);

@@ -133,7 +133,8 @@ impl Transport {
         let call = v1::PipelineCall { id: 0, request_id, timeout_ms, request };
         let queued = queue.send(QueuedCall { call, answer_sender }).await;
         queued.map_err(|_| self.pipeline.not_sent("the stream has ended"))?;
-        // The sender is dropped only while the call is still queued.
+        // Every call that was sent receives an answer or an error, so a dropped sender means that the call
+        // was never sent.
         let answer = answer.await.map_err(|_| self.pipeline.not_sent("the stream has ended"))?;
         match answer? {
             Answer::Failure(failure) => Err(status_of_failure(failure)),
@@ -171,7 +172,8 @@ impl Pipeline {
     }
 
     /// Returns the queue of the open stream, opening a stream if necessary. Returns `None` if the member does
-    /// not support pipelining. The stream is opened first so that this is known before any call is queued.
+    /// not support pipelining. Waits for the member to accept the stream, so that no call is queued for a
+    /// member that cannot serve it.
     async fn queue(&self, channel: &Channel) -> Result<Option<mpsc::Sender<QueuedCall>>, Status> {
         if self.is_unsupported.load(Ordering::Relaxed) {
             return Ok(None);

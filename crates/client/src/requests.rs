@@ -250,9 +250,9 @@ impl<'a, A, W> WriteRequest<'a, A, W> {
         WriteRequest { api, write, options: CallOptions::default() }
     }
 
-    /// Protects the write with a lock or leadership. If it is no longer held when the write is
-    /// applied, the write fails with [`Error::LockLost`] and changes nothing. Call this several
-    /// times to require several locks.
+    /// Protects the write with a lock or leadership. If the lock is no longer held when the write is applied,
+    /// the write fails with [`Error::LockLost`] and changes nothing. Call this several times to require
+    /// several locks.
     pub fn guarded(mut self, guard: impl Into<Guard>) -> Self {
         self.options.guards.push(guard.into());
         self
@@ -427,8 +427,8 @@ impl<'a, A, G> AcquireRequest<'a, A, G> {
         AcquireRequest { api, lock: LockOptions::new(name), guard: PhantomData }
     }
 
-    /// Sets the time to live of the lease. If this process dies, other processes wait this long.
-    /// Members accept 500 ms to 285 years by default. Default: 10 s.
+    /// Sets the time to live of the lease. If this process dies, the lock is released after about this long.
+    /// Unless configured otherwise, members accept values from 500 ms to 285 years. Default: 10 s.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.lock.ttl = ttl;
         self

@@ -1,8 +1,9 @@
 //! Decides whether to retry a failed call, when, and on which member.
 //!
-//! A write is retried only if the error proves that nothing was applied, because the store could
-//! otherwise apply it twice. Reads, and writes that are idempotent thanks to a session, are retried
-//! after every error that is not a definite answer. This module has no clock.
+//! A write without a session is retried only if the error proves that nothing was applied, because the store
+//! could otherwise apply it twice. Reads, and writes that are idempotent thanks to a session, are retried
+//! after every error that is not a definite answer. This module never reads the clock: callers pass in the
+//! remaining time.
 //!
 //! Sources: backoff with jitter follows Brooker, "Exponential Backoff And Jitter" (2015); the retry budget
 //! follows gRPC's retry throttling (proposal A6).
@@ -74,8 +75,8 @@ pub(super) fn decide(kind: Kind, error: &Error) -> Retry {
 
 fn is_repeatable(kind: Kind, error: &Error) -> bool {
     match kind {
-        // For a write, this is the decision of the replicated state machine, so it is the same on
-        // all members.
+        // For a write, `FutureRevision` comes from the replicated state machine, so every member would return
+        // the same error.
         Kind::Write | Kind::IdempotentWrite if matches!(error, Error::FutureRevision { .. }) => false,
         Kind::Write if Mutant::RetriedWithoutSession.is_on() => error.retryable() || is_unanswered(error),
         Kind::Write => error.retryable() && !error.maybe_committed(),
@@ -110,8 +111,9 @@ pub(super) fn attempt_time(kind: Kind, remaining: Duration, others: usize) -> Du
     }
 }
 
-/// Whether enough time remains for another attempt after `pause`. A write that the deadline cuts
-/// off has an unknown outcome, which is worse than the definite error at hand.
+/// Whether enough time remains for another attempt after `pause`. A write needs a minimum amount of time: if
+/// the retry timed out, the caller would get an unknown outcome instead of the previous attempt's definite
+/// error.
 pub(super) fn has_time_for_another(kind: Kind, pause: Duration, remaining: Duration) -> bool {
     let minimum = match kind {
         Kind::Read => Duration::ZERO,

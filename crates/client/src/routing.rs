@@ -149,8 +149,8 @@ impl ClusterView {
     }
 
     /// Ranks an endpoint. The lowest rank is tried first, and `None` means never. When routing to the leader,
-    /// endpoints whose last call failed come after the others in their tier, even after [`DOWN_FOR`]: any of
-    /// the others can forward the request.
+    /// an endpoint whose last call failed ranks after otherwise equal endpoints, even once [`DOWN_FOR`] has
+    /// passed. Any member can forward the request, so there is no need to risk the failed endpoint.
     fn rank(&self, route: Route, index: usize, now: Instant) -> Option<Rank> {
         let endpoint = &self.endpoints[index];
         let is_leader = endpoint.member.is_some() && endpoint.member == self.leader;
@@ -231,7 +231,8 @@ impl ClusterView {
         }
     }
 
-    /// Records the term of an answer. A newer term invalidates the known leader.
+    /// Records the term of an answer. A newer term invalidates the known leader, unless that leader was named
+    /// by an error and may therefore belong to the new term.
     pub fn learn_term(&mut self, term: u64) {
         if term > self.term {
             self.term = term;
@@ -286,7 +287,8 @@ impl ClusterView {
             }
             _ => {}
         }
-        // A partitioned or overloaded member still answers probes quickly, so discard its round-trip time.
+        // Discard the round-trip time after a retryable error. A partitioned or overloaded member answers
+        // probes quickly, and would otherwise remain the nearest even though it cannot serve reads.
         if retry::decide(Kind::Read, error) != Retry::Never {
             self.learn_round_trip(address, None);
         }

@@ -1,7 +1,7 @@
 //! Scans: streaming reads of ranges of any size, at one revision.
 //!
-//! Only the start of a scan is retried. A stream that breaks later ends with an error. To resume, scan the
-//! rest of the range, after the last key received, at the revision in the header.
+//! Only the start of a scan is retried. A stream that breaks later ends with an error. To resume, start a new
+//! scan just after the last key received, using the revision from the first scan's header.
 
 use std::{pin::Pin, time::Duration};
 

@@ -3,7 +3,7 @@
 //!
 //! The first write opens the session. It is kept alive while in use and closed once idle. If it expires
 //! during a write, the cluster no longer knows whether earlier attempts were applied, and the outcome of that
-//! write is unknown. A write without earlier attempts is sent in a new session.
+//! write is unknown. If no attempt can have been applied, the write is retried in a new session.
 
 use std::{
     collections::BTreeSet,
@@ -36,14 +36,14 @@ const TTL: Duration = Duration::from_secs(60);
 /// cluster, which stores each session's latest responses.
 const IDLE_KEEP_ALIVES_MAX: u32 = 3;
 
-/// The maximum distance between the oldest and the newest open sequence number. It keeps the session within
-/// the cluster's limit on stored responses.
+/// The maximum distance between the oldest and the newest sequence number in flight. It keeps the session
+/// within the cluster's limit on stored responses.
 const WINDOW: u64 = SESSION_RESPONSES_MAX as u64 - 1;
 
 pub(super) struct Session {
     id: LeaseId,
     state: Mutex<State>,
-    /// Notified when a sequence number is closed.
+    /// Notified when a write finishes and drops its [`SequenceNumber`].
     closed: Notify,
 }
 
@@ -57,8 +57,9 @@ struct State {
     ended: bool,
 }
 
-/// The sequence number of a write in flight. Dropping it closes the number. The next write acknowledges the
-/// closed number, and from then on the cluster can no longer apply this write.
+/// The sequence number of a write in flight. Dropping it marks the write as finished. Once all earlier writes
+/// have finished too, the next request acknowledges the number, and from then on the cluster refuses to apply
+/// this write.
 pub(super) struct SequenceNumber {
     session: Arc<Session>,
     seq: u64,
@@ -102,8 +103,9 @@ impl Session {
 }
 
 impl SequenceNumber {
-    /// The message field for an attempt. Each attempt acknowledges all responses received so far,
-    /// so the cluster can free them even if an earlier attempt failed because too many were stored.
+    /// Returns the session field to send with an attempt. The acknowledgement is recomputed each time: if an
+    /// attempt was refused because the session had too many stored responses, the retry lets the cluster free
+    /// some of them.
     pub fn for_attempt(&self) -> SessionSeq {
         let oldest = self.session.state.lock().open.first().copied();
         SessionSeq { id: self.session.id, seq: self.seq, ack_below: oldest.unwrap_or(self.seq) }
@@ -131,7 +133,8 @@ impl Client {
     pub(super) async fn sequence_number(&self, deadline: Instant) -> Result<SequenceNumber, Error> {
         loop {
             let session = self.session(deadline).await?;
-            // Enabled before the attempt, so that no notification is missed in between.
+            // Register for notifications before checking the window, so that a write that finishes right
+            // after the check still wakes this task.
             let closed = session.closed.notified();
             tokio::pin!(closed);
             closed.as_mut().enable();
@@ -207,7 +210,7 @@ impl Client {
         })
     }
 
-    /// Closes a session. A retry is harmless: the session no longer exists.
+    /// Closes a session. The request is safe to retry, because closing a session twice has no further effect.
     async fn request_close(&self, session_id: LeaseId, options: CallOptions) -> Result<(), Error> {
         let plan = self.plan(Kind::IdempotentWrite, Route::Leader, options)?;
         let request = || v1::SessionCloseRequest { session_id };

@@ -30,14 +30,14 @@ use crate::env::{BoxIo, Listener, Net};
 /// The minimum interval between reads of the files.
 const READ_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Maximum time to wait for a server's first bytes after the handshake. Behind a proxy, a member may wait for
-/// the client to send first.
+/// Maximum time to wait for a server's first bytes after the handshake. The wait must be bounded, because a
+/// member behind a proxy may stay silent until the client has sent something.
 const FIRST_BYTES_TIME_MAX: Duration = Duration::from_millis(200);
 
 /// Minimum time between two log lines about failed handshakes.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The PEM files of one side of a TLS connection. An empty path means that there is no such file.
+/// The PEM files of one side of a TLS connection. An empty path means that the file is not used.
 ///
 /// New connections pick up changes to the files within a second.
 ///
@@ -52,7 +52,7 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The CA that must have signed the peer's certificate. The file may contain several.
+    /// The trusted CA certificates. One of them must have signed the peer's certificate.
     pub ca: PathBuf,
     /// This side's certificate, followed by any intermediate CA certificates.
     pub cert: PathBuf,
@@ -278,7 +278,8 @@ impl Net for TlsNet {
 }
 
 /// Performs the TLS handshake. In TLS 1.3, the client finishes before the server has verified the client
-/// certificate. HTTP/2 servers send first, so this waits for the server's first bytes or its rejection.
+/// certificate. HTTP/2 servers send first, so this function waits for the server's first bytes in order to
+/// detect a rejected certificate.
 async fn open(tls: &TlsConnector, name: ServerName<'static>, io: BoxIo) -> io::Result<TlsStream<BoxIo>> {
     let mut stream = tls.connect(name, io).await?;
     match timeout(FIRST_BYTES_TIME_MAX, stream.fill_buf()).await {

@@ -11,7 +11,7 @@ use super::skew::process_time;
 pub struct Moment(Duration);
 
 impl Moment {
-    /// Creates the moment that is `since` after the clock's origin.
+    /// Creates a moment from the time elapsed since the clock's origin.
     pub fn from_origin(since: Duration) -> Moment {
         Moment(since)
     }
@@ -35,8 +35,8 @@ pub trait Clock: Send + Sync + 'static {
     /// The current time. It includes the time during which the machine was suspended.
     fn now(&self) -> Moment;
 
-    /// The total time during which the machine was suspended. Timers and openraft's clock do not
-    /// include it, so a leader that sees it grow must not trust its lease.
+    /// The total time during which the machine was suspended. Timers and openraft's clock stop during a
+    /// suspension, so a leader must not trust its lease after this value has increased.
     fn suspended(&self) -> Duration;
 
     /// The wall-clock time since the Unix epoch. It can jump in either direction. The default implementation

@@ -1,4 +1,4 @@
-//! The network: a trait for what tonic needs, and its implementation over TCP.
+//! The [`Net`] trait, through which connections are opened and accepted, and its TCP implementation.
 
 use std::{
     io::{self, IoSlice},
@@ -29,9 +29,9 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 /// A connection.
 ///
-/// It deliberately reports that it lacks vectored writes, so that the HTTP/2 library collects the small
-/// frames of many calls in one buffer. With vectored writes the library makes 1.7 system calls per answer
-/// instead of 0.2 (measured with 256 clients on 16 connections).
+/// `is_write_vectored` deliberately returns false, so that the HTTP/2 library collects the small frames of
+/// many calls in one buffer. With vectored writes the library makes 1.7 system calls per answer instead of
+/// 0.2 (measured with 256 clients on 16 connections).
 pub struct BoxIo(Box<dyn Io>);
 
 impl BoxIo {
@@ -112,9 +112,9 @@ pub trait Net: Send + Sync + 'static {
 }
 
 impl dyn Net {
-    /// Connects to the first of these addresses that accepts, and returns its position. The next attempt
-    /// starts when the previous one fails or takes longer than a quarter of a second (RFC 8305, "Happy
-    /// Eyeballs").
+    /// Connects to the first of these addresses that accepts, and returns its index along with the
+    /// connection. The next attempt starts when the previous one fails or takes longer than a quarter of a
+    /// second (RFC 8305, "Happy Eyeballs").
     ///
     /// # Errors
     /// Returns the last error if no address accepts.
@@ -147,8 +147,8 @@ impl dyn Net {
             .keep_alive_timeout(self.keepalive())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        // The HTTP/2 library measures this duration by the real clock, which would make simulations
-        // nondeterministic.
+        // The HTTP/2 library uses the real clock to decide when to forget a reset stream. To stay
+        // deterministic, a simulation keeps reset streams for its entire run.
         match is_simulated() {
             true => endpoint.http2_reset_stream_duration(RESET_STREAM_DURATION),
             false => endpoint,
@@ -188,9 +188,10 @@ const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The HTTP/2 flow-control windows: how many unread bytes the peer can send per stream and per connection.
 ///
-/// The HTTP/2 library closes a connection if too many small frames are waiting to be read. It allows as many
-/// as fit into half of the connection's window, at 256 bytes each. With these windows, a watch with a slow
-/// reader stays below that: its smallest events take 60 bytes.
+/// The HTTP/2 library closes a connection if too many small frames are waiting to be read. Each unread frame
+/// shorter than 256 bytes is charged the difference, against a budget of half the connection window. A watch
+/// with a slow reader stays within that budget even if it fills its stream window with the smallest possible
+/// events, which take 60 bytes each.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 
@@ -228,8 +229,8 @@ impl Net for Tcp {
     }
 }
 
-/// Accepts the next connection. After an error, such as too many open files, it pauses and retries,
-/// because an error would stop the listener.
+/// Accepts the next connection. After an error, such as too many open files, it pauses and retries, because
+/// returning the error would make the server stop listening.
 async fn accept(listener: &TcpListener) -> io::Result<BoxIo> {
     loop {
         match listener.accept().await {

@@ -1,5 +1,6 @@
-//! Control over randomness and threads where no [`Env`](super::Env) can be passed, such as inside libraries.
-//! A simulation runs on a single thread, identified by a thread-local seed. Other threads are not affected.
+//! Makes random numbers and blocking work deterministic in code that cannot be given an [`Env`](super::Env),
+//! such as third-party libraries. A simulation runs on a single thread, identified by a thread-local seed.
+//! Other threads are not affected.
 
 use std::cell::Cell;
 

@@ -16,8 +16,7 @@ use std::{
 
 use parking_lot::{Mutex, MutexGuard};
 
-/// The skew. It is unset until a test sets one, so that reading the clock takes no lock in
-/// production.
+/// This process's clock skew. Only tests initialize it, so reading the clock takes no lock in production.
 static SKEW: OnceLock<Mutex<Skew>> = OnceLock::new();
 
 fn skew() -> Option<MutexGuard<'static, Skew>> {
@@ -29,7 +28,8 @@ struct Skew {
     rate: f64,
     /// The sum of all jumps.
     jumped: Duration,
-    /// Nanoseconds by which the process was ahead at `since`.
+    /// How far the process's clock was ahead of the machine's at `since`, in nanoseconds. Negative if it was
+    /// behind.
     lead: i64,
     since: Instant,
     /// The latest time returned by [`process_time`], which must not go backwards.
@@ -110,7 +110,7 @@ pub fn follow_clock_file(path: PathBuf) {
     });
 }
 
-/// Valid rates. On a stopped clock, timers would never fire.
+/// The valid clock rates. Zero is excluded, because timers would never fire on a stopped clock.
 const RATES: RangeInclusive<f64> = 0.05..=100.0;
 
 fn parse(text: &str) -> Option<(f64, Duration)> {

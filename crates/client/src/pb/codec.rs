@@ -1,5 +1,6 @@
-//! The codec for the generated clients and servers. It refuses a message with too many parts before decoding
-//! it.
+//! The codec for the generated clients and servers. It counts the *parts* of a message before decoding it,
+//! and refuses the message if there are too many. A part is an element of a repeated field, such as an
+//! operation, a comparison, a guard or a pipelined call.
 //!
 //! An empty operation takes two bytes on the wire and 150 in memory. Without this check, a request of 1.5 MiB
 //! would take 100 MiB and occupy its thread for 50 ms, only to be refused.
@@ -20,11 +21,12 @@ use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 
 use super::{convert::to_status, v1};
 
-/// Smaller messages are not checked. Their parts take less than 1 MiB.
+/// Messages smaller than this are not checked, because their parts take less than 1 MiB once decoded.
 const CHECKED_BYTES_MIN: usize = 8 << 10;
 
-/// Decoded keys and values keep their whole receive buffer alive, so one slow call could pin megabytes. Once
-/// a pipeline has carried a message above this size, they are copied. The Rust client sends no such message.
+/// Once a pipeline stream has carried a message larger than this, keys and values are copied out of its
+/// receive buffer. Normally they are slices that keep the whole buffer alive, so one slow call could pin
+/// megabytes. The Rust client's messages stay within this size.
 const SHARED_BYTES_MAX: usize = 32 << 10;
 
 /// Messages nested deeper than this are not counted, because prost refuses them.
@@ -41,12 +43,12 @@ pub struct Field {
 }
 
 impl Field {
-    /// A field that holds any number of parts.
+    /// A repeated field. Each element counts as a part.
     pub const fn many(number: u32, shape: &'static Shape) -> Field {
         Field { number, is_repeated: true, shape }
     }
 
-    /// A field whose message may have parts.
+    /// A singular field. It does not count as a part, but the message in it may contain parts.
     pub const fn one(number: u32, shape: &'static Shape) -> Field {
         Field { number, is_repeated: false, shape }
     }

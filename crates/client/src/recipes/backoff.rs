@@ -1,4 +1,5 @@
-//! Backoff that lets the reads and watches behind locks and elections ride out periods without a leader.
+//! Retries the reads and watches that locks and elections use, so that they survive temporary outages such as
+//! a leader change.
 
 use std::{future::Future, time::Duration};
 

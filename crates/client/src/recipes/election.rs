@@ -86,8 +86,8 @@ pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Resu
 /// gaps. Changes within one revision are combined. If `after` is not 0, the stream starts with the
 /// first change after that revision instead.
 ///
-/// Keeps no values in memory: when a leader leaves, the stream reads its successor at that revision.
-/// Resumes a watch that breaks.
+/// The stream does not cache the candidates' values. When a leader leaves, the stream reads the successor
+/// from the store, at the revision of the change. If the underlying watch breaks, it is resumed.
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -100,8 +100,9 @@ pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Resu
 /// ```
 ///
 /// # Errors
-/// `Invalid` for an empty name. `Compacted` and `FutureRevision` refer to `after` and may also end the
-/// stream, as does the compaction of a change that is not reported yet: call again with `after` = 0.
+/// `Invalid` for an empty name; `Compacted` or `FutureRevision` if the revision `after` cannot be read. The
+/// stream can also end with these errors, for example if a change is compacted before it is reported. To
+/// recover, call again with `after` set to 0.
 pub async fn observe<A: Api>(
     api: &A,
     name: &Bytes,
@@ -122,12 +123,14 @@ pub async fn observe<A: Api>(
     Ok(first.chain(changes).boxed())
 }
 
-/// Identifies a leader and its value without keeping the value, because a member runs many observers.
+/// Identifies a leader and its value. It stores only a hash of the value, to save memory on members that run
+/// many observers.
 #[derive(PartialEq, Eq)]
 struct Fingerprint {
     key: Bytes,
     token: Revision,
-    /// The hash need not be cryptographic: a crafted collision hides only the writer's own change.
+    /// The hash need not be cryptographic: a leader that crafts a collision only hides its own update from
+    /// observers.
     value_hash: u64,
 }
 
@@ -135,7 +138,7 @@ impl Fingerprint {
     fn of(leader: &KeyValue) -> Fingerprint {
         let mut hasher = DefaultHasher::new();
         hasher.write(&leader.value);
-        // A slice would keep the whole answer in memory.
+        // Copy the key, because a slice would keep the whole answer in memory.
         let key = Bytes::copy_from_slice(&leader.key);
         Fingerprint { key, token: leader.create_revision, value_hash: hasher.finish() }
     }
@@ -204,7 +207,8 @@ impl<A: Api> Observer<A> {
         Ok((self.leader != previous).then_some(ElectionLeader { header, leader }))
     }
 
-    /// Returns whether the key is the leader's or, if the queue is empty, any candidate's.
+    /// Returns whether a change to `key` can affect the leadership. While there is a leader, only its own key
+    /// can. Otherwise, any candidate's key can.
     fn can_lead(&self, key: &Bytes) -> bool {
         match &self.leader {
             Some(leader) => leader.key == *key,

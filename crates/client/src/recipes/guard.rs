@@ -35,7 +35,8 @@ pub struct LockOptions {
     pub name: Bytes,
     /// How many sessions can hold the lock at the same time. Ignored by elections, which are exclusive.
     pub mode: LockMode,
-    /// The time to live of the lease. If the holder dies, others wait this long. Default: 10 s.
+    /// The time to live of the lease. If the holder dies, the lock is released after about this long.
+    /// Default: 10 s.
     pub ttl: Duration,
     /// How long to wait for the lock. `None` waits forever.
     pub wait: Option<Duration>,
@@ -87,9 +88,9 @@ pub trait Recipes: Api {
         self.lock_until(options, pending(), |_| {})
     }
 
-    /// Acquires a lock like [`Recipes::lock_with`], reports each [`Waiter::next`] to `on_progress`,
-    /// and gives up when `stop` resolves. In that case it leaves the queue before returning, unless the
-    /// cluster does not answer.
+    /// Acquires a lock like [`Recipes::lock_with`], passes each update from [`Waiter::next`] to
+    /// `on_progress`, and gives up when `stop` resolves. In that case it leaves the queue before returning,
+    /// unless the cluster does not answer.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -282,7 +283,7 @@ impl<A: Api> LockGuard<A> {
         self.held.fencing_token
     }
 
-    /// The key of this grant in the lock's queue.
+    /// The holder's key in the lock's queue.
     pub fn owner_key(&self) -> &Bytes {
         &self.held.owner_key
     }

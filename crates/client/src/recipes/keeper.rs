@@ -6,8 +6,9 @@
 //! uses `CLOCK_BOOTTIME`: a process that was stopped, or a machine that was suspended, notices immediately
 //! that the deadline has passed.
 //!
-//! The deadline tells a holder when to stop, but cannot stop it: the process may be paused between
-//! checking the clock and acting. Guards close that gap.
+//! The deadline tells a holder when to stop, but cannot stop it: the process may be paused between checking
+//! the clock and acting. Guarded writes are safe even then, because the store checks the lock when it applies
+//! them.
 
 use std::{sync::Arc, time::Duration};
 
@@ -23,8 +24,8 @@ const MARGIN_DIVISOR: u32 = 20;
 /// The smallest safety margin. It covers the time between checking the clock and acting.
 const MARGIN_MIN: Duration = Duration::from_millis(50);
 
-/// Clock checks per time to live. Timers do not count suspended time, so one timer for the deadline
-/// is not enough.
+/// The number of clock checks per time to live. Timers stop while the machine is suspended, so a single timer
+/// set for the deadline could fire too late.
 const CHECKS_PER_TTL: u32 = 40;
 /// The longest time between two clock checks.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_millis(500);
@@ -35,8 +36,8 @@ const REVOKE_ATTEMPTS: u32 = 3;
 /// A lease that is kept alive until it is dropped. Dropping it revokes the lease in the background.
 ///
 /// After [`KeptLease::hold`], the lease is permanently lost when its deadline passes locally, and
-/// [`KeptLease::lost`] fires. Before that, for example while waiting in a queue, a late keep-alive
-/// does no harm: the lease lasts as long as the cluster accepts keep-alives.
+/// [`KeptLease::lost`] fires. Until `hold` is called, for example while the caller waits for a lock, a missed
+/// deadline does no harm: the lease remains usable as long as the cluster accepts its keep-alives.
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -302,7 +303,7 @@ async fn send_keep_alives<A: Api>(shared: &Shared<A>, mut sent: Moment) {
     }
 }
 
-/// Checks the deadline against the clock.
+/// Polls [`Shared::remaining`], which marks a held lease as lost once its deadline has passed.
 async fn check_clock<A: Api>(shared: &Shared<A>) {
     let interval = check_interval(shared.ttl);
     loop {

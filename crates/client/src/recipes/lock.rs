@@ -2,8 +2,8 @@
 //! session.
 //!
 //! The create revision of that key is the fencing token: later entries in the queue have larger ones. A
-//! session has at most one entry per lock. Tasks that share a session therefore share the entry, and one that
-//! gives up or releases does so for all of them.
+//! session has at most one entry per lock. Tasks that share a session therefore share the entry: if one task
+//! gives up or releases the lock, all of them lose it.
 //!
 //! A waiter watches its own key and the one that blocks it, starting right after the revision at which it
 //! read the queue, so it misses no deletion. Among exclusive waiters one deletion wakes one waiter (no
@@ -50,16 +50,17 @@ use crate::api::{Api, WatchStream};
 /// ```
 pub const THE_LOCK: &str = "the lock";
 
-/// A partitioned member cannot notify its watchers, so waiters also poll. A waiter multiplies this
-/// interval by its position in the queue + 1, so the next in line notices soon and the others cost
-/// little.
+/// The base interval at which a waiter rereads the queue. Waiters poll because a partitioned member cannot
+/// notify its watchers. A waiter with n entries ahead polls every n + 1 intervals, so those near the front
+/// react quickly and those further back add little load.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time between two polls. A waiter does not notice when it moves up in the queue, so without a
 /// cap its interval would stay long.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
-/// The number of entries that a waiter reads. It reads the whole queue only if none of them blocks it, which
-/// is rare: they would all have to be shared holders, or the lock would need more permits than this number.
+/// The number of entries that a waiter reads first, counting back from its own. It reads the rest only if
+/// none of these blocks it. In a long queue that is rare: the entries must all be shared, or the lock must
+/// have at least this many permits.
 const NEWEST_ENTRIES: u64 = 64;
 
 /// The number of attempts to delete an abandoned entry. If all fail, the entry is deleted along with its
@@ -118,7 +119,8 @@ pub async fn try_acquire<A: Api>(
 ) -> Result<(Header, Option<Held>), Error> {
     check(&acquire, api.lock_permits_max())?;
     let queue = match read_ahead(api, &acquire, &options).await {
-        // Report the length of the entry's key, which is the longest key that the lock uses.
+        // The lock's name is too long. Prefer the error from reading the session's entry: that read uses a
+        // longer key, so its error shows better how far the name exceeds the limit.
         Err(error @ Error::TooLarge { .. }) => {
             return Err(own_entry(api, &acquire, options).await.err().unwrap_or(error));
         }
@@ -163,7 +165,7 @@ fn is_blocked(queue: &Queue, acquire: &Acquire) -> bool {
     queue::blocker(acquire.mode, &queue.entries[..ahead]).is_some()
 }
 
-/// Releases a lock, or leaves its queue, if the session still has this exact entry.
+/// Releases a lock, or leaves its queue, provided that the entry identified by `guard` still exists.
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client, held: quorate_client::Held)
@@ -282,7 +284,7 @@ pub struct Waiter<A: Api> {
 
 /// Determines what is deleted if the waiter is dropped.
 enum State {
-    /// The entry was requested when the store was at this revision. It may exist.
+    /// The write that creates the entry was sent after revision `after`. It may or may not have been applied.
     Requested { after: Revision },
     /// The session already had an entry. Another task that shares the session may hold the lock with it, so
     /// the entry is kept.
@@ -304,7 +306,8 @@ struct Standing {
     is_complete: bool,
 }
 
-// Methods that await borrow the waiter mutably, because a [`WatchStream`] is not `Sync`.
+// The async methods take `&mut self` so that their futures are `Send`. With `&self` they would not be,
+// because a [`WatchStream`] is not `Sync`.
 impl<A: Api> Waiter<A> {
     /// Reuses the session's entry, or creates one.
     async fn enqueue(api: &A, acquire: Acquire, options: CallOptions) -> Result<Waiter<A>, Error> {
@@ -534,8 +537,9 @@ impl<A: Api> Waiter<A> {
         }
     }
 
-    /// Deletes the entry, if it is this waiter's to delete. The condition protects an entry that another task
-    /// in the same session created with the same key.
+    /// Returns a future that deletes the entry, or `None` if this waiter has nothing to delete. The deletion
+    /// checks the create revision, to protect an entry that another task in the same session created under
+    /// the same key.
     fn deletion(&self) -> Option<impl Future<Output = ()> + Send + 'static> {
         let keys = KeyRange::key(self.key.clone());
         let is_own = match self.state {
@@ -580,8 +584,8 @@ struct Wait {
     own_deletion: WatchStream,
     name: Bytes,
     /// The number of deletions to wait for. Deletions of entries queued later count too, so the waiter may
-    /// wake too early and read the queue needlessly. To tell them apart, it would have to remember every
-    /// entry ahead.
+    /// wake too early and read the queue needlessly. To ignore those deletions, it would have to remember
+    /// every entry ahead.
     deletions_left: usize,
     deletions: WatchStream,
     poll_at: Instant,

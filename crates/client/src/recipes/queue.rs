@@ -149,7 +149,8 @@ pub(super) async fn first<A: KvApi>(
     if entry.is_some() || !answer.result.more {
         return Ok((answer.header, entry.map(|entry| entry.kv)));
     }
-    // The oldest key is not an entry. Search the keys, then read one value.
+    // The oldest key under the prefix is not a queue entry. Find the first entry with a keys-only read, then
+    // fetch its value.
     let query = Query { revision, entries_max: Some(1), ..Query::new(name) };
     loop {
         let Queue { header, entries, .. } = read(api, &query, options.clone()).await?;
@@ -163,8 +164,8 @@ pub(super) async fn first<A: KvApi>(
 }
 
 impl Queue {
-    /// Appends a page. Pages overlap in one create revision, because one transaction can create
-    /// several keys.
+    /// Appends a page, skipping duplicates. Several keys can share a create revision, so each page starts at
+    /// the last create revision of the previous page and may repeat some of its keys.
     fn add_page(&mut self, name: &[u8], kvs: Vec<KeyValue>) {
         for entry in kvs.into_iter().filter_map(|kv| Entry::decode(name, kv)) {
             let created = entry.kv.create_revision;
@@ -176,11 +177,11 @@ impl Queue {
     }
 }
 
-/// What must be deleted before a waiter can hold the lock. It copies its key: a slice would keep
-/// the whole answer in memory, and there is one blocker per waiter.
+/// What must be deleted before a waiter can hold the lock. The key is copied, because with a slice every
+/// waiter would keep a whole answer in memory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Blocker {
-    /// The entry with this key. Other entries may block the waiter after that.
+    /// The entry with this key. Once it is gone, other entries may still block the waiter.
     Key(Bytes),
     /// This many of the entries ahead, in any order.
     Count(usize),
@@ -286,8 +287,8 @@ mod tests {
         proptest::collection::vec(mode, 0..8)
     }
 
-    /// Deletes only what blocks the last entry, until it holds the lock. Returns false if it never
-    /// does.
+    /// Repeatedly deletes the blockers of the last entry. Returns whether that entry eventually holds the
+    /// lock.
     fn last_is_granted(modes: &[LockMode]) -> bool {
         let mut ahead = entries(modes);
         let Some(last) = ahead.pop() else { return true };

@@ -58,8 +58,8 @@ impl Cursor {
         let header = answer::header(response.header).map_err(malformed)?;
         let revision = header.revision;
         if response.created {
-            // A new watch starts after the current revision of its first member. A resumed watch keeps its
-            // position.
+            // A new watch starts after the revision reported by the member that first serves it. A resumed
+            // watch keeps its position.
             self.next = self.next.max(revision + u64::from(self.next == 0));
             let is_first = !std::mem::replace(&mut self.created, true);
             return Ok(is_first.then_some(WatchUpdate::Created(header)));

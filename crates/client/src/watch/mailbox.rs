@@ -49,8 +49,8 @@ impl Mailbox {
         let bytes = response.encoded_len();
         let mut queue = self.queue.lock();
         let is_full = queue.responses.len() >= RESPONSES_MAX || queue.bytes + bytes > BYTES_MAX;
-        // A revision must be completed even if it exceeds the limits, or the watch could never get
-        // past it.
+        // Accept the remaining fragments of a revision, and any response if the queue is empty. Otherwise the
+        // watch could never get past a revision that exceeds the limits.
         let accepted = !is_full || queue.is_partial || queue.responses.is_empty();
         if accepted {
             queue.is_partial = response.fragment;

@@ -1,6 +1,6 @@
 //! [`WatchApi`] over gRPC. Watches survive member failures.
 //!
-//! All watches of a client share one stream to one member, so a thousand watches are one call on one
+//! All watches of a client share one stream to one member, so a thousand watches need only one call on one
 //! connection. If the stream is lost, each watch resumes on a new stream to another member:
 //!
 //! - Its `cursor` tracks the next revision to deliver, so there are no gaps and no duplicates. A partially

@@ -212,7 +212,8 @@ impl MemberStream {
             return Err(self.connection_error("the member is not responding"));
         }
         let progress = watch_request::Request::Progress(v1::WatchProgress { watch_id: id });
-        // If the queue is full, the requests in it will be answered instead.
+        // If the queue is full, skip this request: an answer to any queued request also shows that the member
+        // is alive.
         let _ = self.requests.try_send(v1::WatchRequest { request: Some(progress) });
         Ok(true)
     }
@@ -248,7 +249,7 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
-    /// Moves all watches to another member, because this one refuses watches with `error`.
+    /// Moves all watches to another member, after the current member has cancelled this watch with `error`.
     pub fn leave_member(self, client: &Client, error: &Error) {
         client.view().learn_error(&self.stream.endpoint, error, Instant::now());
         self.stream.end(error);

@@ -113,7 +113,7 @@ impl Keys {
         self.pool.slice(start..start + self.value_bytes)
     }
 
-    /// Returns the key range of this run. It excludes keys left behind by a larger run.
+    /// Returns the key range of this run. It excludes keys left behind by an earlier run with more keys.
     pub fn all(&self) -> KeyRange {
         let last = KeyRange::key(key(self.count - 1));
         KeyRange::interval(key(0), last.end)

@@ -1,6 +1,6 @@
-//! A server without a store: it implements the same service over the same transport, and its
-//! answers have the same size. Measuring it shows the overhead of gRPC, which bounds the
-//! performance of any server for this API.
+//! A server without a store: it implements the same service over the same transport as a real member, and
+//! returns answers of the same size. Measuring it shows the overhead of gRPC, which bounds the performance of
+//! any server for this API.
 
 use std::{
     env,

@@ -191,7 +191,7 @@ impl Data {
 }
 
 impl Options {
-    /// Whether only the leader can answer reads at this level, unless the route names a member.
+    /// Whether reads at the configured level go to the leader by default.
     pub(super) fn is_served_by_leader(&self) -> bool {
         matches!(self.consistency.level, Level::Lease | Level::LeaseOrIndex | Level::LeaderLocal)
     }

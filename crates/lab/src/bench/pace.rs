@@ -64,8 +64,8 @@ impl Pace {
                 released: AtomicU64::new(0),
             });
             let scheduler = open_loop.clone();
-            // The scheduler has its own thread, because Tokio's timers have millisecond resolution
-            // and the error would be counted as latency.
+            // The scheduler has its own thread, because Tokio's timers have millisecond resolution, and a
+            // late wake-up would be counted as latency.
             thread::spawn(move || scheduler.release_until_end(window));
             open_loop
         });

@@ -128,7 +128,7 @@ async fn read_everything(addr: &str) -> Result<(), Interrupted> {
     let client = RawClient::connect(addr, 1 << 20).await?;
     for _ in 0..100 {
         let mut answer = client.ask("Kv/Scan", &scan_of_blobs()).await?.await?.into_body();
-        // A member that is paused sends nothing.
+        // The timeout is needed because a paused member sends nothing.
         while let Some(data) = timeout(STUCK_TIME, answer.data()).await? {
             answer.flow_control().release_capacity(data?.len())?;
         }

@@ -19,10 +19,9 @@
 //! - `run`: the phases.
 //! - `summary`: the verdict and the counts.
 //!
-//! The seed determines the plan of a run, but not its timing. To reproduce a failure exactly, use
-//! the simulator (docs/testing.md). The history keeps unknown outcomes as unknown: only the
-//! client's exactly-once sessions retry writes, and a write that may have been applied never counts
-//! as failed.
+//! The seed determines the plan of a run, but not its timing. To reproduce a failure exactly, use the
+//! simulator (docs/testing.md). A write that may have been applied is recorded as having an unknown outcome,
+//! never as failed. Such a write is retried only within an exactly-once session.
 
 pub mod cluster;
 pub mod hostile;
@@ -45,8 +44,7 @@ pub use self::{
 use quorate_client::TlsFiles;
 use quorate_types::Error;
 
-/// The largest difference between two clock rates that the members' leases allow for. This matches
-/// the `serve` default.
+/// The largest difference in clock rates that the members' leases tolerate. This matches the `serve` default.
 const CLOCK_BOUND: f64 = 0.05;
 
 /// The options for a run.

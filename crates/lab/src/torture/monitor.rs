@@ -80,7 +80,7 @@ impl Monitor {
     /// during this time.
     ///
     /// # Errors
-    /// Fails after `limit`, with a description of what is missing.
+    /// Fails if the members have not converged within `limit`. The error explains why.
     pub async fn wait_converged(&self, limit: Duration) -> Result<Revision, String> {
         let (deadline, mut target) = (Instant::now() + limit, None);
         loop {

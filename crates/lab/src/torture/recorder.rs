@@ -98,7 +98,8 @@ impl Recorder {
         self.next_index.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// Returns a unique number for a process or a session.
+    /// Returns a unique number for a session or a process. As in Jepsen, a process is a logical client that
+    /// runs one operation at a time.
     pub fn next_process(&self) -> u64 {
         self.next_process.fetch_add(1, Ordering::Relaxed)
     }

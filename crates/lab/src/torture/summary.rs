@@ -68,7 +68,7 @@ pub struct Summary {
     pub faults: u64,
     /// Faults that had a visible effect.
     pub faults_landed: u64,
-    /// Injected faults and faults that had an effect, by kind.
+    /// For each kind of fault, how many were injected and how many had an effect.
     pub faults_by_kind: BTreeMap<&'static str, (u64, u64)>,
     /// Violated guarantees.
     pub violations: u64,
@@ -234,8 +234,8 @@ fn is_increment(operation: &Operation, counter: &str) -> bool {
     is_applied && operation.is_ok()
 }
 
-/// Returns the counter's value if the operation is a range read that includes it, as the final
-/// reads do.
+/// Returns the counter's value if the operation is a range read that found the counter, such as one of the
+/// reads at the end of the run.
 fn counter_value(operation: &Operation, counter: &str) -> Option<u64> {
     let Action::Range { found: Some(found), .. } = &operation.action else { return None };
     let (_, found) = found.iter().find(|(key, _)| key.ends_with(counter))?;

@@ -1,8 +1,8 @@
 //! Conversions of whole answers.
 //!
-//! An answer from another version, or from a faulty member, may be malformed. For a read that is
-//! [`Error::Protocol`]. For a write it is [`Error::UnknownOutcome`], because the write may have
-//! been applied.
+//! An answer from another version, or from a faulty member, may be malformed. A malformed answer to a read
+//! results in [`Error::Protocol`]. A malformed answer to a write results in [`Error::UnknownOutcome`],
+//! because the write may have been applied.
 
 use quorate_types::{
     DeleteResult, Error, Header, KeyValue, Level, RangeAnswer, RangeResult, TxnResult, WriteAnswer,

@@ -1,5 +1,5 @@
-//! Conversions between [`Error`], [`v1::ErrorDetail`] and [`tonic::Status`]. docs/api.md shows the
-//! table.
+//! Conversions between [`Error`], [`v1::ErrorDetail`] and [`tonic::Status`]. docs/api.md lists the status
+//! code of each error.
 //!
 //! A status carries a `google.rpc.Status` in `grpc-status-details-bin`, as gRPC tools expect, with one
 //! `ErrorDetail` in an `Any`. The detail contains every field of the error, so the client can reconstruct the
@@ -162,7 +162,7 @@ fn from_code(status: &Status, endpoint: &str, kind: RequestKind) -> Error {
     }
 }
 
-/// Maps an error to the reason with the same name in upper case.
+/// Maps an error to its protobuf `Reason`, whose name is [`Error::reason`] in upper case.
 fn reason(error: &Error) -> Reason {
     Reason::from_str_name(&error.reason().to_ascii_uppercase()).unwrap_or_default()
 }

@@ -141,7 +141,7 @@ impl From<TxnResult> for v1::TxnResult {
     }
 }
 
-/// Recursive, but protobuf's decoder limits the depth to 100 levels.
+/// This conversion is recursive. Its depth is bounded, because prost decodes at most 100 levels of nesting.
 impl TryFrom<v1::TxnResult> for TxnResult {
     type Error = Error;
 

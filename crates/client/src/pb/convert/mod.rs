@@ -6,8 +6,9 @@
 //! are validated later, by the store. Only the depth of nested transactions is limited here, because the
 //! conversion is recursive.
 //!
-//! Durations are sent in whole milliseconds or microseconds. Requested limits are rounded down and
-//! guaranteed ones up, so rounding never promises too much.
+//! Durations are sent in whole milliseconds or microseconds. A limit that the client requests, such as a
+//! maximum age, is rounded down. A bound that a member reports, such as the staleness of a read, is rounded
+//! up. Rounding therefore never overstates a guarantee.
 
 pub mod answer;
 pub mod error;
@@ -44,17 +45,17 @@ fn enumerated<E: TryFrom<i32>>(field: &str, number: i32) -> Result<E, Error> {
     E::try_from(number).map_err(|_| Error::Invalid(format!("{field} has unknown value {number}")))
 }
 
-/// Whole milliseconds, rounded down. For requested limits.
+/// Whole milliseconds, rounded down. Used for limits that a client requests.
 fn millis_floor(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Whole milliseconds, rounded up. For guaranteed limits.
+/// Whole milliseconds, rounded up. Used for bounds that a member reports.
 fn millis_ceil(time: Duration) -> u64 {
     u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// Whole microseconds, rounded down. For measurements.
+/// Whole microseconds, rounded down. Used for measurements.
 fn micros(time: Duration) -> u64 {
     u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
 }

@@ -52,7 +52,7 @@ impl From<Txn> for v1::Txn {
     }
 }
 
-/// Converts a transaction. One without nested transactions has depth 1.
+/// Converts a transaction. The outermost transaction counts as depth 1.
 ///
 /// # Errors
 /// `Invalid` naming the field that is missing or unknown; `TooLarge` if it nests deeper than

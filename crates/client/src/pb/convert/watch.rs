@@ -16,7 +16,7 @@ impl From<Watch> for v1::WatchCreate {
             no_put: watch.no_put,
             no_delete: watch.no_delete,
             prev_kv: watch.prev_kv,
-            // Rounded up, because 0 means no interval.
+            // Round up, so that a sub-millisecond interval does not become 0, which means no interval.
             progress_interval_ms: watch.progress_interval.map_or(0, millis_ceil),
             fragment: false,
         }

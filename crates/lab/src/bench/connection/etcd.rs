@@ -59,8 +59,8 @@ impl EtcdClient {
         answer.map(|answer| !answer.kvs.is_empty()).map_err(|status| error_kind(&status))
     }
 
-    /// Puts all pairs in one transaction. If `must_exist` is set, it checks that the first key
-    /// exists, and returns whether it does.
+    /// Puts all pairs in one transaction. If `must_exist` is set, the puts are applied only if the first key
+    /// exists. Returns whether they were applied.
     pub async fn put_all(&mut self, pairs: Vec<(Bytes, Bytes)>, must_exist: bool) -> Result<bool, ErrorKind> {
         let first = pairs.first().filter(|_| must_exist).map(|(key, _)| key.clone());
         let exists = |key| Compare { result: GREATER, target: VERSION, key, version: Some(0) };
@@ -148,7 +148,7 @@ struct Compare {
     target: i32,
     #[prost(bytes = "bytes", tag = "3")]
     key: Bytes,
-    /// Part of a oneof in etcd, so 0 must be encoded too.
+    /// In etcd this field is part of a oneof, so it must be encoded even when it is 0.
     #[prost(int64, optional, tag = "4")]
     version: Option<i64>,
 }

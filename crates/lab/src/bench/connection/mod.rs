@@ -235,8 +235,8 @@ fn setup_client(options: &Options) -> Result<Client, BenchError> {
     Ok(builder.timeout(LOAD_TIMEOUT).build()?)
 }
 
-/// Has each Rust client discover the leader before the run, as well as the followers if the route
-/// needs them. Errors are ignored, because they will surface again during the run.
+/// Makes each Rust client discover the leader before the run starts, and the followers too if reads are
+/// routed to them. Errors are ignored, because they will surface again during the run.
 pub(super) async fn find_members(options: &Options, connections: &[Connection], threads: &Threads) {
     let needs_roles = options.consistency.route == Route::Follower;
     let find = |(number, client): (usize, Client)| {

@@ -1,5 +1,5 @@
-//! Unary gRPC calls directly over HTTP/2. The clients often share a machine with the servers, so
-//! they save CPU time by avoiding queues, per-call tasks and middleware.
+//! Unary gRPC calls directly over HTTP/2. The benchmark often competes with the servers for CPU time, so this
+//! client avoids queues, per-call tasks and middleware.
 //!
 //! Compression, metadata, keep-alives and deadlines are not supported. Dropping a call resets its
 //! stream.

@@ -45,7 +45,8 @@ pub(super) struct Shared {
     keys: Keys,
     /// The number of the next key to bulk-load.
     next_key: AtomicU64,
-    /// Unique to this run. The waiters of an earlier run stay in their queue until their leases expire.
+    /// The name of the lock. It is unique to this run, because waiters left over from an earlier run would
+    /// block the lock until their leases expired.
     lock_name: String,
     /// When the lock was last released. The next holder measures the handover from this time.
     lock_released: Mutex<Option<Instant>>,

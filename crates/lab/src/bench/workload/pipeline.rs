@@ -1,6 +1,6 @@
-//! Runs single-key operations over one `Kv.Pipeline` stream per connection. To save CPU time, a
-//! single task drives all operations on a stream. Its slots take the place of the clients in other
-//! workloads.
+//! Runs single-key operations over one `Kv.Pipeline` stream per connection. To save CPU time, a single task
+//! drives all operations on a stream. The task has a fixed number of *slots*. Each slot runs one operation at
+//! a time, like a client in the other workloads.
 
 use std::{sync::Arc, time::Instant};
 

@@ -30,7 +30,7 @@ use crate::bench::{
 const KEY: &str = "bench/watched";
 /// The number of watches that are opened concurrently.
 const OPEN_CONCURRENCY: usize = 64;
-/// How often the putter polls for outstanding events at the end of an open-loop run.
+/// How often the [`Putter`] polls for outstanding events at the end of an open-loop run.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// An open watch for each client.

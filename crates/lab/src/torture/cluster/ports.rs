@@ -1,5 +1,5 @@
-//! Finds free loopback ports below the kernel's ephemeral range, so that an outgoing connection
-//! cannot take a member's port while it restarts.
+//! Finds free loopback ports below the kernel's ephemeral range, so that an outgoing connection cannot take a
+//! member's port while the member is restarting.
 
 use std::{
     net::TcpListener,
@@ -10,7 +10,8 @@ use std::{
 const FIRST_PORT: u32 = 10_000;
 /// Number of ports. The last one is below 32768, where the kernel's ephemeral range starts.
 const PORTS: u32 = 20_000;
-/// Distance between the first ports of processes with adjacent ids, to avoid races between them.
+/// Each process starts its search at an offset of its process id times this stride, so that concurrent
+/// processes are unlikely to pick the same port.
 const PROCESS_STRIDE: u32 = 50;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);

@@ -67,7 +67,7 @@ impl Process {
     /// Pauses the process (SIGSTOP). Returns whether it has stopped.
     pub async fn pause(&self) -> bool {
         self.signal(Signal::STOP);
-        // The kernel stops the threads one by one.
+        // The signal takes effect asynchronously, so poll until the process has stopped.
         for _ in 0..100 {
             if self.state() == Some('T') {
                 return true;

@@ -46,7 +46,7 @@ pub enum LinkFault {
     Delay(Duration),
     /// The bandwidth is limited to this many bytes per second.
     Throttle(u64),
-    /// Each chunk of bytes closes its connection with this probability.
+    /// The connection is closed with this probability each time the proxy reads a chunk of bytes.
     Lossy(f64),
 }
 
@@ -70,7 +70,7 @@ struct Effect {
     delay: Duration,
     /// The transmission time of a byte. Zero without a throttle.
     seconds_per_byte: f64,
-    /// The probability that a chunk closes its connection.
+    /// The probability, per chunk, that the connection is closed.
     loss: f64,
 }
 
@@ -303,8 +303,8 @@ async fn forward(near: TcpStream, link: &Link, faults: &mut watch::Receiver<Faul
     }
 }
 
-/// The number of chunks that a delayed direction buffers. If the buffer is full, the proxy stops
-/// reading.
+/// The maximum number of chunks buffered in each direction of a connection. If the buffer is full, the proxy
+/// stops reading.
 const CHUNKS_MAX: usize = 1024;
 
 const CHUNK_BYTES: usize = 16 << 10;

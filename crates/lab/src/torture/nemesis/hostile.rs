@@ -10,8 +10,8 @@ const BLOB_COUNT: usize = 4;
 const BLOB_BYTES: usize = 900_000;
 
 impl FaultInjector {
-    /// Attacks a member with hostile clients for the duration of the fault. The fault lands if the
-    /// member has accepted many of their connections.
+    /// Attacks a member with hostile clients for the duration of the fault. The fault counts as effective if
+    /// the member has at least half of [`SILENT_CONNECTIONS`] open at the end.
     pub(super) async fn attack(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let id = nodes[0];
         let cluster = self.cluster.lock().await;

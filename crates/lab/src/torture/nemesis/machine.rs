@@ -15,15 +15,15 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use super::{FaultInjector, Injected, Nemesis, PlannedFault, plan::Target};
 use crate::torture::{TortureError, cluster::Cluster, workload::options};
 
-/// The largest deviation of a clock rate within the bound. Two members then differ by at most twice
-/// as much, which is less than [`CLOCK_BOUND`](crate::torture::CLOCK_BOUND).
+/// The most that [`Nemesis::Clock`] changes a clock's rate. The rates of two members differ by at most twice
+/// this amount, which is less than [`CLOCK_BOUND`](crate::torture::CLOCK_BOUND).
 const SKEW_WITHIN_BOUND: f64 = 0.02;
 
 /// The number of revisions that a compaction keeps.
 const REVISIONS_KEPT: u64 = 500;
 
-/// A disk with less free space than this counts as full. [`FaultInjector::fill_disk`] always leaves
-/// less.
+/// A disk with less free space than this counts as full. [`FaultInjector::fill_disk`] always fills the disk
+/// past this point.
 const FULL_BELOW_BYTES: u64 = 8 << 20;
 
 impl FaultInjector {
@@ -88,9 +88,9 @@ impl FaultInjector {
         Injected::new(format!("n{id}'s disk has only {} MiB free", left_bytes >> 20), nodes, landed)
     }
 
-    /// Kills a member, damages one of its files, and restarts it. If the member refuses to start,
-    /// restores its state and snapshots from before the damage. The log is not restored, because it
-    /// contains promises that the member has made in the meantime.
+    /// Kills a member, damages one of its files, and restarts it. If the member refuses to start, restores
+    /// its state and snapshots from before the damage. The log is not restored, because the member may have
+    /// voted or acknowledged entries in the meantime, and must not forget that.
     pub(super) async fn corrupt(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let id = nodes[0];
         let (mut what, landed) = match self.damage_file(planned, id).await {
@@ -123,7 +123,7 @@ impl FaultInjector {
         Ok(format!("n{id}: {damage} in {}", file.strip_prefix(&data).unwrap_or(file).display()))
     }
 
-    /// Compacts old revisions. The fault lands if the leader had not compacted them yet.
+    /// Compacts old revisions. The fault counts as effective if the leader had not compacted them yet.
     pub(super) async fn compact(&self) -> Injected {
         let monitor = self.cluster.lock().await.monitor().clone();
         let revision = self.recorder.acknowledged().saturating_sub(REVISIONS_KEPT).max(1);

@@ -72,8 +72,7 @@ pub enum Nemesis {
 }
 
 impl Nemesis {
-    /// The faults that `--nemesis all` selects: those that leave the assumptions behind the
-    /// guarantees intact.
+    /// The faults that `--nemesis all` selects: those under which every guarantee must still hold.
     pub const ALL: [Nemesis; 17] = [
         Nemesis::Kill,
         Nemesis::KillAll,

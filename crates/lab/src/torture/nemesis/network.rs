@@ -11,7 +11,7 @@ use crate::torture::cluster::proxy::{CLIENTS, Direction, LinkFault, Network, Tra
 struct Disturbance {
     what: String,
     directions: Vec<Direction>,
-    /// `None` resets all connections once.
+    /// The fault to inject. If it is `None`, the connections in `directions` are reset once instead.
     fault: Option<LinkFault>,
 }
 

@@ -12,7 +12,7 @@ use super::Nemesis;
 pub enum Target {
     /// The leader at that moment.
     Leader,
-    /// A follower. The number selects one of them.
+    /// The follower with this index, modulo the number of followers.
     Follower(u64),
 }
 

@@ -6,7 +6,8 @@ use quorate_check::{
 };
 use serde::Serialize;
 
-/// The most memory that a member may use, in MiB. Its memory budget for clients is 64 MiB.
+/// The most memory that a member may use, in MiB. Exceeding it is a violation. For comparison, the run starts
+/// members with `--client-bytes-max 64MiB`.
 const PEAK_MIB_MAX: u64 = 512;
 
 /// The effect of hostile clients on other clients and on the members.

@@ -1,4 +1,4 @@
-//! An actor: a client that runs one operation at a time and records each.
+//! An actor: a client that runs one operation at a time and records each one in the history.
 
 use std::{fmt::Display, future::Future, sync::Arc, time::Duration};
 
@@ -36,7 +36,7 @@ pub struct Actor {
     pub recorder: Arc<Recorder>,
     pub rng: SmallRng,
     part: Text,
-    /// The key prefix for this part and run.
+    /// The prefix of the actor's keys: the name of its workload [`Part`], followed by the run's tag.
     root: String,
     process: u64,
     session: u64,
@@ -58,7 +58,7 @@ pub struct Context {
     pub interval: Duration,
     /// Cancelled at the end of the run.
     pub stop: CancellationToken,
-    /// The part of every key that identifies the run.
+    /// A tag that identifies the run. Every key contains it.
     pub tag: String,
 }
 
@@ -82,7 +82,7 @@ impl Actor {
         }
     }
 
-    /// Returns a key under the prefix for this part and run.
+    /// Returns a key under the actor's prefix.
     pub fn key(&self, rest: impl Display) -> String {
         format!("{}/{rest}", self.root)
     }
@@ -110,8 +110,8 @@ impl Actor {
         self.session
     }
 
-    /// Sets the parameter of a level. A session read must see everything that this actor has read
-    /// and written.
+    /// Fills in `max_age` for a bounded read, or `min_revision` for a session read. A session read must see
+    /// everything that this actor has read and written.
     pub fn with_parameter(&self, level: Level) -> Level {
         match level {
             Level::Bounded { .. } => Level::Bounded { max_age: MAX_AGE },

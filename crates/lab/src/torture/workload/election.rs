@@ -1,4 +1,4 @@
-//! An election whose leaders write a key with their guard.
+//! Actors that compete in an election. The winner makes a few writes guarded by its leadership, then resigns.
 
 use std::time::Duration;
 

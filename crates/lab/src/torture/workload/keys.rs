@@ -69,7 +69,7 @@ async fn write_two_keys(mut actor: Actor) {
     }
 }
 
-/// Reads all current keys of the part at once.
+/// Repeatedly reads all keys of the current rotation period with a single range read.
 async fn read_all(mut actor: Actor) {
     while actor.next_turn().await {
         let (prefix, level) = (actor.rotating_key(KEY_PERIOD_S, ""), any_level(&mut actor));
@@ -96,7 +96,7 @@ pub fn add_counter_actors(actors: &mut ActorList) {
     actors.add(count);
 }
 
-/// Writes one key repeatedly. The checker compares its version with the number of writes.
+/// Writes one key repeatedly. The checker compares the key's version with the number of writes.
 async fn count(mut actor: Actor) {
     while actor.next_turn().await {
         let (key, value) = (actor.rotating_key(KEY_PERIOD_S, "count"), actor.unique_value());

@@ -1,8 +1,8 @@
 //! Counters protected by locks. Holders sometimes sleep until after their lease expires, like a
 //! paused process, and then write as if they still held the lock.
 //!
-//! One counter is written with a guard, the other without. The second one loses increments. That is
-//! not a violation, but the summary shows how many were lost.
+//! One counter is written with a guard, the other without. The unguarded counter is expected to lose
+//! increments. That is not a violation, but the summary shows how many were lost.
 
 use std::time::Duration;
 

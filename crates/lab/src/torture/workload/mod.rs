@@ -133,7 +133,7 @@ pub struct Workload {
     pub tls: Option<TlsFiles>,
     /// The ids of the members.
     pub nodes: Vec<NodeId>,
-    /// The part of every key that identifies the run.
+    /// A tag that identifies the run. Every key contains it.
     pub tag: String,
 }
 
@@ -164,8 +164,8 @@ impl ActorList {
         self.push(true, role);
     }
 
-    /// Adds an actor whose client does not retry writes. More of its operations have an unknown
-    /// outcome.
+    /// Adds an actor whose client has no session. It cannot retry unanswered writes, so more of its
+    /// operations end with an unknown outcome.
     fn add_without_session<F>(&mut self, role: impl FnOnce(Actor) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,

@@ -1,5 +1,5 @@
-//! Watches on the keys of other parts. Each watch is deliberately closed from time to time, and
-//! resumes after the last revision that it received.
+//! Actors that watch the keys written by other parts of the workload. Each watch is deliberately closed from
+//! time to time, and resumes after the last revision that it received.
 
 use std::time::Duration;
 
