@@ -1,6 +1,7 @@
-//! The known bugs (`crates/types/src/mutant.rs`), and the runs that must catch them. A bug counts
-//! as caught if a run within the given number of seeds reports the expected violation. The same
-//! seeds must pass without the bug. docs/mutants.md describes each bug.
+//! The known bugs that can be switched on deliberately (mutants, see `crates/types/src/mutant.rs`), and
+//! the runs that must catch them. A bug counts as caught if a run within the given number of seeds
+//! reports the expected violation. The same seeds must pass without the bug. docs/mutants.md describes
+//! each bug.
 
 use std::{
     collections::BTreeSet,
@@ -108,8 +109,8 @@ impl MutantCase {
         MutantCase { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS, play: Box::new(play) }
     }
 
-    /// Runs seeds with the bug until one reports the expected violation, and returns how many it
-    /// took. If none does, the error lists the other violations found.
+    /// Runs seeds with the bug until one reports the expected violation, and returns the number of
+    /// seeds tried. If none does, the error lists the other violations found.
     fn catch(&self) -> Result<u64, BTreeSet<String>> {
         let mut others = BTreeSet::new();
         for seed in 1..=self.seeds {
@@ -168,8 +169,8 @@ fn all() -> Vec<MutantCase> {
     scripted.chain(RANDOM.map(MutantCase::random)).collect()
 }
 
-/// Tests for `cargo test`: every scenario with its protection and without it, the bugs that random
-/// faults must find, and a check that no bug lacks a test.
+/// Tests for `cargo test`: every scenario with and without its bug, the bugs that random faults must
+/// find, and a check that no bug lacks a test.
 pub fn tests() -> Vec<Trial> {
     let mut tests = Vec::new();
     for scenario in scenarios::all() {

@@ -30,7 +30,7 @@ mod tool;
 mod workload;
 mod world;
 
-/// A simulation allocates heavily and frees the memory on the same thread.
+/// mimalloc speeds up simulations, which allocate heavily and free the memory on the same thread.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 

@@ -46,8 +46,8 @@ pub struct Setup {
 }
 
 impl Setup {
-    /// The default parameters for a seed. Every fourth seed has five members instead of three. In every third
-    /// one, the membership changes.
+    /// The default parameters for a seed. Every fourth seed has five members instead of three. Every
+    /// third seed includes membership changes.
     pub fn of(seed: u64) -> Setup {
         let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };
         Setup {

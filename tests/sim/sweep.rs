@@ -252,7 +252,7 @@ fn show_calls(coverage: &BTreeMap<String, u64>) {
     }
 }
 
-/// The last word of a call's name, which fits into a column.
+/// Shortens a call's name to its last word, so that it fits in a column.
 fn short(call: &str) -> &str {
     call.rsplit_once(' ').map_or(call, |(_, last)| last)
 }

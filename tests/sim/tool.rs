@@ -30,14 +30,14 @@ struct Cli {
 enum Command {
     /// Runs one seed. The exit code is 1 after a violation. The last line is `trace HASH`.
     Run(One),
-    /// Runs a scenario once, with its protection on or off.
+    /// Runs a scenario once, with or without the bug that it must catch.
     Scenario {
         /// Name of the scenario. Without a name, all scenarios are listed.
         name: Option<String>,
         /// Seed for all random choices.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// Switches the scenario's protection off.
+        /// Enables the bug that the scenario must catch.
         #[arg(long)]
         unprotected: bool,
     },
@@ -115,8 +115,8 @@ pub fn main() -> ExitCode {
         };
     }
     remember_panics();
-    // Lower the priority, because process tests may be running too. They are sensitive to scheduling delays,
-    // whereas simulations are not.
+    // Lower the priority, because tests that start real servers may be running too. They are sensitive
+    // to scheduling delays, whereas simulations are not.
     let _ = nice(10);
     let mut arguments = Arguments::from_args();
     // Simulations cannot run concurrently in one process. Runners that start a process per test can

@@ -11,8 +11,8 @@ pub type Known<'a> = (Revision, &'a Operation);
 pub struct Acked<'a> {
     /// Return times in ascending order, each with the highest revision returned by then.
     highest: Vec<(Nanos, Known<'a>)>,
-    /// Revisions in ascending order, each with the time at which it or a later one was first
-    /// returned.
+    /// Revisions in ascending order, each with the first time that an answer contained that revision or
+    /// a higher one.
     first: Vec<(Revision, Nanos)>,
 }
 
@@ -33,7 +33,7 @@ impl<'a> Acked<'a> {
         Acked { highest, first }
     }
 
-    /// `A(t)`: returns the highest revision that an operation returned before `t`.
+    /// Returns the highest revision that was acknowledged before `t`.
     pub fn before(&self, t: Nanos) -> Option<Known<'a>> {
         let count = self.highest.partition_point(|(ret, _)| *ret < t);
         Some(self.highest[..count].last()?.1)

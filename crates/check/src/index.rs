@@ -21,11 +21,12 @@ pub struct Index<'a> {
     pub history: &'a History,
     names: Vec<&'a str>,
     keys: HashMap<&'a str, Key>,
-    /// For each key: whether the history writes it. Such a key has no writers outside the history.
+    /// For each key: whether the history writes it. Such a key is assumed to have no writers outside
+    /// the history.
     pub owned: Vec<bool>,
     /// For each key: whether the history appends elements to it.
     pub lists: Vec<bool>,
-    /// Whether the history acquires locks. Each lock changes keys whose names are not recorded.
+    /// Whether the history acquires locks. Lock operations change keys that the history does not name.
     pub locks: bool,
     /// Lowest revision in any answer, or 0 if answers contain none. Anything with this revision or
     /// an older one may predate the history.
@@ -140,8 +141,8 @@ impl<'a> Index<'a> {
     /// Returns whether the operation must take effect between its call and its answer.
     pub fn is_real_time(&self, operation: &Operation) -> bool {
         if !effect::is_read(operation) {
-            // Answers about leases and locks contain the current revision of the member that
-            // answered.
+            // Lease and lock operations are exempt, because their answers contain only the current
+            // revision of the answering member, which may lag behind.
             let is_txn = matches!(operation.action, Action::Txn { .. });
             return is_txn || effect::mutates(&operation.action);
         }

@@ -51,8 +51,9 @@ pub use self::{
     verdict::{Findings, Verdict},
 };
 
-/// Checks a history against its guarantees. This takes about a second per million operations if
-/// answers contain revisions. Otherwise it has to search, for at most [`Options::deadline`].
+/// Checks a history against the store's guarantees. This takes about a second per million operations if
+/// answers contain revisions. Otherwise the checker has to search for a valid order of the operations,
+/// for at most [`Options::deadline`].
 pub fn check(history: &History, options: &Options) -> Findings {
     let mut findings = Findings::default();
     let index = Index::new(history);

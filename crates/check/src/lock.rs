@@ -6,9 +6,9 @@
 //! current holder's, so the tokens of applied writes never decrease (Kleppmann, *How to do
 //! distributed locking*, 2016).
 //!
-//! For a grant with a token but without `sure_until`, only the token is checked. Locks without any
-//! tokens are checked separately ([`mutex`]). Queue order is not checked, because histories do not
-//! contain it.
+//! If a grant does not say how long it is valid (`sure_until`), only its token is checked. Locks
+//! without any tokens are checked separately ([`mutex`]). Queue order is not checked, because histories
+//! do not contain it.
 
 mod mutex;
 
@@ -69,7 +69,7 @@ struct Lock<'a> {
 struct Hold<'a> {
     acquired: &'a Operation,
     token: Option<u64>,
-    /// The first attempt to release it.
+    /// The client's first attempt to release the lock.
     released: Option<&'a Operation>,
     /// End of the period; `None` if unknown.
     end: Option<Nanos>,
@@ -118,8 +118,8 @@ impl<'a> Lock<'a> {
     }
 }
 
-/// Returns whether both holds come from the same grant. A session that acquires a lock again gets
-/// the same token.
+/// Returns whether both holds come from the same grant. A session that acquires a lock that it already
+/// holds gets the same token.
 fn is_same(one: &Hold, other: &Hold) -> bool {
     one.token.is_some() && one.token == other.token
 }
@@ -160,8 +160,8 @@ fn check_exclusion(name: &str, holds: &mut [Hold], promises: &mut Promises) {
     }
 }
 
-/// Checks that tokens are unique, and that each is greater than all tokens granted before it was
-/// requested.
+/// Checks that tokens are unique, and that each acquisition got a higher token than all those that
+/// completed before it began.
 fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
     let mut tokens: Vec<(&Operation, u64)> =
         holds.iter().filter_map(|hold| Some((hold.acquired, hold.token?))).collect();

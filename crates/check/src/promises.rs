@@ -19,9 +19,10 @@ pub(super) struct Promises<'a> {
 pub(super) struct Broken {
     pub anomaly: &'static str,
     pub why: String,
-    /// Indices of the operations that prove it.
+    /// Indices of the operations that prove the violation.
     pub operations: Vec<u64>,
-    /// For a guarantee that relies on clock rates: the time span in which they mattered.
+    /// The time span in which the guarantee relied on bounded clock drift; `None` if it does not rely
+    /// on clocks.
     pub clock: Option<(Nanos, Nanos)>,
 }
 
@@ -36,8 +37,8 @@ impl Promises<'_> {
         }
     }
 
-    /// Records a violation. A guarantee that relies on clock rates is excused if a fault broke an
-    /// assumption during the given span.
+    /// Records a violation. If a fault broke the assumption about clock rates during the span in
+    /// [`Broken::clock`], the violation is excused: it is counted, but does not affect the verdict.
     pub fn broken(&mut self, guarantee: &'static str, broken: Broken) {
         let excuse = broken.clock.and_then(|span| excuse(self.faults, span));
         let Broken { anomaly, why, operations, .. } = broken;

@@ -75,8 +75,8 @@ pub struct Violation {
 /// How often a guarantee was tested at a level, and how often it was violated.
 #[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct GuaranteeCounts {
-    /// Whether the level promises this guarantee. Others are counted for comparison; their
-    /// violations do not affect the verdict.
+    /// Whether the level promises this guarantee. If it does not, violations are counted only for
+    /// comparison and do not affect the verdict.
     pub promised: bool,
     /// Operations tested.
     pub checked: u64,

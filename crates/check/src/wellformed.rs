@@ -1,5 +1,5 @@
-//! T0: the history is well-formed and not void, every value read was written, and members agree at
-//! the end.
+//! T0: checks that the history is well-formed and has answers worth checking, that every value read was
+//! also written, and that the members' final states agree.
 
 mod phantom;
 mod shape;
@@ -28,8 +28,7 @@ pub fn check(index: &Index<'_>, findings: &mut Findings) {
     }
 }
 
-/// The state is a function of the revision, so members at the same revision must have the same
-/// state.
+/// Checks that members that ended at the same revision have the same state.
 fn check_final_states(finals: &[FinalState], findings: &mut Findings) {
     let mut known: BTreeMap<u64, &FinalState> = BTreeMap::new();
     for state in finals {

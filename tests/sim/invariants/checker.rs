@@ -16,8 +16,8 @@ use crate::workload;
 /// Deadline for the search. It normally takes milliseconds, since each key has a few hundred operations.
 const DEADLINE: Duration = Duration::from_secs(20);
 
-/// Returns a description of each violation. Without `clocks`, the staleness bounds in the answers
-/// are ignored.
+/// Returns a description of each violation. If `clocks` is false, clocks may have exceeded the allowed
+/// drift, so the staleness bounds in the answers are ignored.
 pub fn check(history: &workload::History, clocks: bool) -> Vec<String> {
     let mut operations = history.registers.clone();
     for seen in operations.iter_mut().filter_map(|operation| operation.seen.as_mut()).filter(|_| !clocks) {

@@ -9,7 +9,8 @@ use quorate_types::{Op as TxnOp, Txn};
 use super::replay::{Replay, Replayed};
 use crate::workload::{Call, History, Outcome};
 
-/// The log indexes at which each mark was applied. Stored responses do not count.
+/// Returns the log indexes at which each write was applied, keyed by its mark (the unique value that it
+/// writes). A retry that was answered from a stored response does not count.
 pub fn applications(replayed: &Replayed) -> BTreeMap<String, Vec<u64>> {
     let mut marks: BTreeMap<String, Vec<u64>> = BTreeMap::new();
     for (index, replay) in &replayed.commands {

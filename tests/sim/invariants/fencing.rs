@@ -1,14 +1,15 @@
-//! Locks: tokens increase with every grant, two clients never both know that they hold the lock,
-//! and a counter that is only incremented under guards loses no increment (Burrows, "The Chubby
-//! lock service", section 2.4, on sequencers).
+//! Locks: tokens increase with every grant, two clients never believe that they hold the lock at the
+//! same time, and a counter that is only incremented under guards loses no increment (Burrows, "The
+//! Chubby lock service", section 2.4, on sequencers).
 
 use quorate_store::state::Operation;
 
 use super::replay::Replayed;
 use crate::workload::{COUNTER, History, parse_count};
 
-/// Without `clocks`, mutual exclusion is not checked. A holder's knowledge that it still holds the
-/// lock depends on its clock.
+/// Returns the violations of the lock invariants. If `clocks` is false, clocks may have exceeded the
+/// allowed drift. Mutual exclusion is not checked in that case, because a holder relies on its clock to
+/// tell whether it still holds the lock.
 pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String> {
     let mut violations = counter(replayed);
     let mut tokens: Vec<_> = history.tokens.iter().collect();
@@ -40,7 +41,7 @@ pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String
     violations
 }
 
-/// Each written value must be the previous one plus one.
+/// Checks that each write to the counter increases it by exactly one.
 fn counter(replayed: &Replayed) -> Vec<String> {
     let mut violations = Vec::new();
     let mut last = 0;

@@ -1,5 +1,5 @@
-//! A lease never expires early, measured from when its last successful keep-alive was sent.
-//! Abandoned leases eventually expire.
+//! A lease lasts for at least its TTL after the last successful keep-alive was sent. Abandoned leases
+//! eventually expire.
 
 use std::time::Duration;
 

@@ -1,9 +1,9 @@
 //! The guarantee of each consistency level (docs/consistency.md). An answer at any level shows the
 //! state at its revision, and that revision is recent enough for the level.
 //!
-//! All members and clients share the simulated time. A floor is the highest revision that was
-//! acknowledged before some time. A linearizable read that starts later must not return an older
-//! revision (Herlihy and Wing, 1990).
+//! All members and clients share the simulated time. The floor at time `t` is the highest revision that
+//! was acknowledged before `t`. A linearizable read that starts at `t` must not return a revision below
+//! that floor (Herlihy and Wing, 1990).
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -37,7 +37,8 @@ impl Floor {
     }
 }
 
-/// Without `clocks`, levels that depend on clocks only need to return a state that was committed.
+/// Returns the violations of the read guarantees. If `clocks` is false, clocks may have exceeded the
+/// allowed drift, so reads at clock-dependent levels are not checked for staleness.
 pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String> {
     let written = |op: &Op| match op.outcome {
         Outcome::Written { revision, .. } => Some((op.ended, revision)),

@@ -96,7 +96,7 @@ impl Kind {
     }
 }
 
-/// Draws a random fault. With `clocks`, clocks stay within the allowed drift.
+/// Draws a random fault. If `clocks` is true, clock faults stay within the allowed drift.
 pub fn draw(rng: &mut SmallRng, names: &[String], clocks: bool) -> Kind {
     let id = rng.random_range(1..=names.len() as u64);
     match rng.random_range(0..27) {

@@ -1,8 +1,8 @@
 //! Injects random, temporary faults, several at a time.
 //!
-//! Each link is computed from all active network faults whenever one starts or ends, so that the
-//! end of one fault does not undo another. The most productive fault is to crash a member with a
-//! slow disk, which loses many writes, and to restart it immediately.
+//! The state of each link is recomputed from all active network faults whenever one starts or ends, so
+//! that the end of one fault does not undo another. The fault that finds the most bugs crashes a member
+//! while its disk is slow, so that many writes are lost, and restarts it immediately.
 
 mod kind;
 mod links;
@@ -208,8 +208,7 @@ impl Nemesis {
             Kind::Down { id } | Kind::Flipped { id, .. } | Kind::Lying { id } | Kind::Failing { id, .. } => {
                 self.crash(sim, id, true);
             }
-            // A member that is still running has refused writes for lack of space, and can
-            // continue.
+            // The member only refused writes while the disk was full, so it needs no restart.
             Kind::Full { id, hard: false } if self.world.member(id).node().is_some() => {
                 self.world.member(id).disk.repair();
             }

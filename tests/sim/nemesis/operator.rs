@@ -21,8 +21,8 @@ pub struct Operator {
     /// Whether a member has already been chosen to change addresses. If several moved at once, they
     /// might not find each other.
     has_mover: bool,
-    /// Members that may have been removed or demoted, or may be soon. A stale member list would not show
-    /// this.
+    /// Members that may have been removed or demoted, or may be soon. They are tracked here because a
+    /// node's member list may be out of date.
     dismissed: BTreeSet<u64>,
 }
 
@@ -71,8 +71,8 @@ impl Operator {
         member.change(change, false);
     }
 
-    /// Registers the address of a member whose known peers are all gone. It has no way to announce a new one.
-    /// Called between two steps after the faults are healed.
+    /// Registers the address of a member whose known peers are all gone. Such a member has no peer to
+    /// which it could announce its new address. Called between two steps after the faults are healed.
     pub fn rescue_stranded(&mut self, now: Duration) {
         if now < self.next || !self.has_mover {
             return;

@@ -47,13 +47,14 @@ async fn read_shortcut(stage: Arc<Stage>) {
     contend(&stage, (NEW, Level::Linearizable), (&old, &new)).await;
 }
 
-/// The leader is configured with a much longer promise than the voters that replace it.
+/// The leader is configured with a much longer promise (the time for which a follower refuses to vote
+/// for another candidate) than the other voters. Its lease must not outlast their shorter promises.
 async fn lease_promises(stage: Arc<Stage>) {
     let first = add_replica(&stage).await;
     let leader = stage.others(first)[0];
     stage.member(leader).set_promise(Some(Duration::from_secs(4)));
     stage.crash(leader, Loss::Some, true).await;
-    // The member cannot become leader until its vote guard expires.
+    // A restarted member stays out of elections until its earlier promises have expired.
     sleep(Duration::from_secs(5)).await;
     stage.member(first).change(MemberChange::Lead(leader), false);
     let leader = stage.leader(Some(first)).await;
@@ -112,15 +113,15 @@ async fn add_replica(stage: &Stage) -> u64 {
     stage.leader(None).await
 }
 
-/// Promotes the new member. All members receive the first step of the change, but the leader gets no answer, so
-/// it cannot take the second.
+/// Promotes the new member. All members receive the joint configuration, but the leader is isolated
+/// before they acknowledge it, so it cannot move on to the final configuration.
 async fn isolate_in_joint_consensus(stage: &Stage, leader: u64) {
     stage.put_until_acked(&stage.client_of(&[leader]), "k").await;
-    // A follower that has not answered the last append would not be sent any more entries.
+    // Let the followers acknowledge the last append. The leader sends them no more entries until they do.
     sleep(ms(200)).await;
     let others = stage.others(leader);
     stage.member(leader).change(MemberChange::Promote(NEW), true);
-    // A follower does not respond until the entry is on its disk.
+    // Slow disks delay the followers' acknowledgements, which leaves time to isolate the leader.
     others.iter().for_each(|id| stage.member(*id).disk.stall(ms(60)));
     expect_joint(stage, &others).await;
     stage.isolate(leader).await;
@@ -138,7 +139,8 @@ fn is_joint(stage: &Stage, id: u64) -> bool {
     stage.member(id).node().is_some_and(|node| node.is_in_joint_consensus())
 }
 
-/// Waits until these members are in joint consensus. A scenario that does not get there proves nothing.
+/// Waits until these members are in joint consensus. Reports a violation on timeout, because the
+/// scenario would otherwise pass without testing anything.
 async fn expect_joint(stage: &Stage, ids: &[u64]) {
     let are_joint = || ids.iter().all(|id| is_joint(stage, *id));
     stage.until(are_joint).await;

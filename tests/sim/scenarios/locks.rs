@@ -59,7 +59,7 @@ fn request(session: LeaseId) -> Acquire {
     Acquire { name: NAME.into(), session, mode: LockMode::Exclusive, value: "".into() }
 }
 
-/// Acquires the lock, which is free.
+/// Acquires the lock, which the caller expects to be free.
 async fn take(client: &Client, session: LeaseId) -> Result<Held, Error> {
     let mut acquiring = lock::acquire(client, request(session), CallOptions::default()).await?;
     loop {

@@ -1,8 +1,9 @@
-//! Scenarios: scripts that drive the cluster into a known hazard. With the scenario's bug (`twin`),
-//! some seed must report the expected violation. Without it, no seed may report any.
+//! Scenarios: scripts that drive the cluster into a known hazard. Most are paired with a deliberate
+//! bug, called the scenario's twin. With the bug enabled, at least one seed must report the expected
+//! violation. With it disabled, every seed must pass.
 //!
-//! A script runs on the clients' host. It queues crashes and partitions, which the driver executes
-//! between two steps of the simulation.
+//! A script runs on the clients' host. It queues crashes and partitions, which the simulation loop (the
+//! driver) executes between steps.
 
 mod joint;
 mod leases;
@@ -43,7 +44,7 @@ pub struct Scenario {
     spares: u64,
     /// The bug that the scenario must catch. `None` if the scenario only has to pass.
     pub twin: Option<Twin>,
-    /// The members' lease promise, if it is not the default.
+    /// How long members promise not to vote against their leader; `None` selects the default.
     promise: Option<Duration>,
     script: Script,
 }
@@ -260,7 +261,7 @@ impl Stage {
         self.world().members.iter().map(|member| member.id).filter(|other| *other != id).collect()
     }
 
-    /// Waits for a leader that has a quorum, other than `not`, and returns its id.
+    /// Waits until a member other than `not` is the leader and has a quorum. Returns its id.
     pub async fn leader(&self, not: Option<u64>) -> u64 {
         loop {
             for member in &self.world().members {

@@ -12,7 +12,8 @@ const LINEARIZABLE: Level = Level::Linearizable;
 /// Allowed difference between the rates of two clocks, as in the default configuration.
 const DRIFT: f64 = 0.05;
 
-/// A promise so long that the accumulated clock drift can exceed the duration of an election.
+/// How long voters promise not to vote against their leader. The clock drift that accumulates in this
+/// time can exceed the duration of an election.
 const LONG_PROMISE: Duration = Duration::from_secs(10);
 
 pub fn scenarios() -> Vec<Scenario> {
@@ -73,9 +74,9 @@ async fn before_the_first_commit(stage: Arc<Stage>) {
     }
 }
 
-/// A leader's machine is suspended while the others elect a new leader. Their earlier
-/// acknowledgements arrive when it wakes up, and look recent, because its timers have not seen the
-/// time pass. turmoil cannot suspend a host, so the timers of the others leap ahead instead.
+/// A leader's machine is suspended while the others elect a new leader. When the old leader wakes up,
+/// it receives their old acknowledgements. These look recent, because its timers did not advance during
+/// the suspension. turmoil cannot suspend a host, so the timers of the others leap ahead instead.
 async fn paused(stage: Arc<Stage>) {
     const SLEEP: Duration = Duration::from_millis(1500);
     let leader = stage.leader(None).await;
@@ -115,7 +116,7 @@ async fn apart(stage: Arc<Stage>) {
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&[successor]));
     stage.put_until_acked(&old, "k").await;
     tokio::time::sleep(ms(200)).await;
-    // This member has all entries and loses contact with the leader long before the voter does.
+    // The successor has all entries and loses contact with the leader long before the voter does.
     stage.cut(leader, successor).await;
     stage.member(successor).leap(LONG_PROMISE * 3);
     tokio::time::sleep(Duration::from_secs(4)).await;

@@ -25,12 +25,14 @@ pub fn scenarios() -> Vec<Scenario> {
 /// A sync latency that exceeds the leader's append timeout.
 const SLOW: Duration = Duration::from_millis(900);
 
-/// Number of snapshots that the leader gets to send. It checks once a second whether to take one.
+/// Number of opportunities that a script gives the leader to take and send a snapshot. The leader
+/// checks once a second whether a snapshot is due.
 const ROUNDS: u32 = 7;
 
 /// A follower with a slow disk receives entries, learns that they are committed, and then gets a
-/// snapshot that covers them. It need not install the snapshot, but must not acknowledge it before
-/// its log is durable. Otherwise the leader counts entries that a crash would lose.
+/// snapshot that covers them. It need not install the snapshot, but must not acknowledge it before its
+/// log is durable. Otherwise the leader would count the entries as replicated although a crash could
+/// still lose them.
 async fn over_a_lost_log(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];

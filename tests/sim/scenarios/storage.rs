@@ -68,8 +68,8 @@ async fn acknowledged_before_durable(stage: Arc<Stage>) {
     stage.put_until_acked(&all_members, "k").await;
 }
 
-/// A follower with a stalled disk serves entries that the others have committed. It crashes, and
-/// serves reads again after its restart.
+/// A follower with a stalled disk learns that entries are committed before it has synced them. It
+/// serves a read, loses the entries in a crash, and serves reads again after its restart.
 async fn applied_before_durable(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
@@ -100,8 +100,8 @@ async fn read_isolated(stage: &Stage, id: u64) {
     }
 }
 
-/// A follower that has served all writes loses its unsynced state in a crash. It restarts isolated,
-/// and does not learn which entries are committed.
+/// A follower serves a read that reflects all writes, then loses its unsynced state in a crash. It
+/// restarts isolated, and does not learn which entries are committed.
 async fn shown_unrecovered(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
@@ -116,9 +116,9 @@ async fn shown_unrecovered(stage: Arc<Stage>) {
     read_isolated(&stage, follower).await;
 }
 
-/// One of three members is isolated. The second is elected with the vote of the third, whose disk
-/// is stalled. The third then crashes and is reconnected to the first, in a term in which it may
-/// already have voted.
+/// The leader is isolated, and a successor asks for the vote of the third member, whose disk is
+/// stalled. That voter then crashes and is reconnected to the old leader. If it has forgotten its vote,
+/// it can vote twice in the same term.
 async fn vote_is_forgotten(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
     let [successor, voter] = stage.others(old)[..] else { return };
@@ -163,7 +163,8 @@ async fn synced_entries_are_lost(stage: Arc<Stage>) {
     stage.order(move |sim| sim.repair(names[0].as_str(), names[1].as_str())).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     if stage.world().ledger.elections() > 1 {
-        // The others may have forgotten entries that this leader committed, which would make openraft panic.
+        // The new leader may lack entries that the old leader committed. Keep the old leader down,
+        // because openraft would panic when they reconnect.
         stage.crash(leader, Loss::Some, false).await;
     }
 }

@@ -29,7 +29,8 @@ pub struct Op {
 
 /// A request.
 pub enum Call {
-    /// A write with a unique mark in its values. `session` indicates whether it can be retried in a session.
+    /// A write. `mark` is the unique value that it writes, which identifies it in the log. `session`
+    /// indicates whether it can be retried in a session.
     Write {
         mark: String,
         session: bool,

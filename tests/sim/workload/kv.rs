@@ -81,8 +81,8 @@ impl Worker {
         self.wrote("put", mark, began, answer);
     }
 
-    /// Deletes keys. A delete has no value to carry the mark, so it runs in a transaction that also
-    /// writes the mark.
+    /// Deletes keys. The invariants identify each write by a unique value, its mark. A delete has no
+    /// value, so it runs in a transaction that also writes a mark.
     async fn delete(&mut self) {
         let mark = self.mark();
         let keys = match self.rng.random_bool(0.5) {
@@ -107,7 +107,7 @@ impl Worker {
         let range = TxnOp::Range(Range::new(KeyRange::prefix("k/")));
         let delete = TxnOp::Delete(Delete { keys: KeyRange::key(compared), prev_kv: false });
         let marked = self.marked(&mark);
-        // Two puts of the same key are refused, which is also a valid answer.
+        // Both puts may pick the same key. The transaction is then refused, which is also a valid outcome.
         let txn = Txn {
             compares: vec![compare],
             then_ops: vec![marked.clone(), one, other, range],

@@ -18,8 +18,8 @@ const NAME: &str = "lock";
 /// Key of the counter.
 pub const COUNTER: &str = "counter";
 
-/// Runs one client: it takes the lock, increments the counter, releases the lock, and sometimes
-/// writes too late.
+/// Runs one client: it takes the lock, increments the counter, releases the lock, and sometimes tries
+/// to write under the released lock.
 pub async fn work(clients: Arc<Clients>, number: u64) {
     let number = 10 + number;
     let (client, mut rng) = (clients.client(number.is_multiple_of(2)), clients.rng(number));

@@ -152,7 +152,8 @@ impl Worker {
         world.cover_call(&format!("register {}", kind(&action)), name);
         let process = self.process;
         if matches!(outcome, Outcome::Unknown(_)) {
-            // The old call may still take effect, concurrently with later ones.
+            // Continue as a new process, because this call may still take effect concurrently with
+            // later ones.
             (self.process, self.seen) = (process + 1, 0);
         } else {
             self.seen = self.seen.max(seen.map_or(0, |seen| seen.revision));

@@ -58,8 +58,8 @@ pub async fn work(clients: Arc<Clients>, prefix: &'static str, slow: bool) {
     }
 }
 
-/// Follows a watch up to the last revision of the simulation, which is read once the other clients
-/// have stopped.
+/// Records a watch's events until it reaches the final revision. That revision is read from the cluster
+/// once the other clients have stopped sending requests.
 async fn follow(
     clients: &Clients,
     client: &Client,

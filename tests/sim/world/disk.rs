@@ -238,8 +238,8 @@ impl SimDisk {
     /// Simulates a power failure. Returns what the log has lost.
     pub fn crash(&self, loss: Loss) -> Lost {
         let honest = self.state().honest.take();
-        // Keep the engine's writes on a lying disk. The applied position then shows that the log
-        // has lost entries.
+        // If the disk lied about its syncs, keep the engine's writes. The applied position can then be
+        // ahead of the log, which is how the member detects the lost entries.
         let lost = self.cut_power(if honest.is_some() && loss != Loss::Synced { Loss::Log } else { loss });
         if let Some(earlier) = honest
             && (loss == Loss::Synced
@@ -296,7 +296,8 @@ impl SimDisk {
     }
 }
 
-/// Whether the cut after `kept` pieces falls within an operation.
+/// Whether keeping only the first `kept` pieces tears an operation. `pieces` holds the size of each
+/// queued operation; an append has one piece per entry.
 fn is_inside(pieces: &[usize], kept: usize) -> bool {
     let mut whole = 0;
     for pieces in pieces {

@@ -116,8 +116,8 @@ impl Ledger {
             }
             return;
         }
-        // A member that has lost entries to a lying disk still counts as a holder, because it must
-        // not start without them.
+        // A member whose disk lied about its syncs and lost entries still counts as a holder. It must
+        // refuse to run, so it cannot help elect a leader that lacks the entry.
         let holds = |disk: &SimDisk| disk.holds(record.at) || disk.has_lost_entries();
         let holders = world.members.iter().filter(|member| holds(&member.disk)).map(|member| member.id);
         let holders: BTreeSet<_> = holders.collect();

@@ -24,7 +24,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(40);
 /// How long a member may keep running after its disk has failed.
 const FAIL_STOP: Duration = Duration::from_millis(500);
 
-/// Number of observations between two comparisons of the state hash.
+/// Number of status polls between two comparisons of the state hash.
 const HASH_EVERY: u32 = 12;
 
 /// Timers leap ahead in steps of this size, so that the events they trigger can happen in between.
@@ -50,8 +50,8 @@ struct State {
     incarnation: u32,
     node: Option<Node>,
     log: Option<Arc<dyn RaftLog>>,
-    /// The highest index that this run of the member has reported as committed. Each run starts
-    /// again from its log.
+    /// The highest index that this run of the member has reported as committed. It is reset on restart,
+    /// so that the recovered log is checked again.
     reported: Option<u64>,
     term: u64,
     leave: Arc<Notify>,
@@ -155,8 +155,9 @@ impl Member {
         self.id <= self.founders || self.state().admitted.is_some()
     }
 
-    /// Whether the member keeps its id for good. One that is removed before Raft has run on it joins again
-    /// with a new id, but the invariants assume that an id equals the host number.
+    /// Whether the member's id can no longer change. A member that is removed before Raft has run on it
+    /// rejoins with a new id. The simulation must avoid that, because the invariants assume that a
+    /// member's id equals its host number.
     pub fn has_final_id(&self) -> bool {
         self.state().has_applied
     }

@@ -78,7 +78,7 @@ impl World {
         world
     }
 
-    /// Counts an event. A sweep checks that all expected events occur.
+    /// Counts an event. A sweep lists the expected events that never occurred.
     pub fn cover(&self, cell: impl Into<String>) {
         let mut coverage = self.coverage.lock().unwrap_or_else(PoisonError::into_inner);
         *coverage.entry(cell.into()).or_default() += 1;

@@ -1,5 +1,6 @@
-//! The timeline of a simulation, with a hash of its events, and a hash of every network segment.
-//! The second hash catches real-world nondeterminism that the first one misses.
+//! The timeline of a simulation, and two hashes that show whether it is deterministic. One covers the
+//! recorded events. The other covers every network segment, and catches differences that do not show up
+//! in the events.
 
 use std::{
     collections::BTreeMap,
@@ -126,7 +127,8 @@ struct Hashing {
 
 impl Hashing {
     fn segment(&mut self, fields: &str) {
-        // These events are logged outside any host, where the simulated time includes real time.
+        // Skip these events. They are logged outside any host, where the timestamp depends on the real
+        // clock and so differs between runs.
         if ["message=Crash;", "message=Bounce;"].iter().any(|event| fields.starts_with(event)) {
             return;
         }

@@ -39,8 +39,8 @@ enum Class {
     G2,
 }
 
-/// The names of each class: with data dependencies alone, with session order, and with real-time
-/// order.
+/// The anomaly names, with one row per [`Class`]. The columns are for cycles that consist of data
+/// dependencies alone, that also need session order, and that also need real-time order.
 const NAMES: [[&str; 3]; 7] = [
     ["G0", "G0-process", "G0-realtime"],
     ["G1c", "G1c-process", "G1c-realtime"],
@@ -89,7 +89,7 @@ fn class_by_rw(kinds: &[Kinds]) -> Class {
 fn violation(lists: &Lists, anomaly: &'static str, cycle: &[Edge]) -> Violation {
     let is_txn = |node: u32| (node as usize) < lists.txns.len();
     let index = |node: u32| lists.txns[node as usize].operation.index;
-    // Two edges that pass through the end of a list count as one dependency.
+    // The end of a list is an auxiliary node, so the edges into and out of it form one dependency.
     let mut dependencies: Vec<(u64, u64, Edge)> = vec![];
     for (edge, next) in cycle.iter().zip(cycle.iter().cycle().skip(1)) {
         if is_txn(edge.from) {

@@ -35,7 +35,8 @@ pub(super) fn components(graph: &Graph, kinds: Kinds, within: Option<&HashSet<us
 struct Search<'a> {
     graph: &'a Graph,
     kinds: Kinds,
-    /// Position of each node in the fields below. If `None`, a node is its own position.
+    /// Maps each node to its index in `discovered`, `low` and `on_stack`. If `None`, those vectors are
+    /// indexed by node number.
     positions: Option<HashMap<usize, usize>>,
     /// The order in which nodes were discovered, starting at 1; 0 for nodes not yet discovered.
     discovered: Vec<usize>,
@@ -157,8 +158,8 @@ pub(super) fn shortest_cycle(
     let edges = edges.filter(|edge| first(edge) && within.contains(&(edge.to as usize)));
     let mut best: Option<Vec<Edge>> = None;
     for (tried, edge) in edges.enumerate() {
-        // Settle for a longer cycle to keep the search short. Finding no cycle at all would
-        // misclassify the anomaly, so the limit is higher until the first one is found.
+        // Once a cycle is known, stop after `TRIES` edges, even if a shorter cycle may exist. Until
+        // then the limit is higher, because giving up without a cycle would misclassify the anomaly.
         if tried >= TRIES && best.is_some() || tried >= tries_max {
             break;
         }
@@ -174,7 +175,7 @@ pub(super) fn shortest_cycle(
     best
 }
 
-/// Number of start edges that are tried once a cycle has been found.
+/// Number of start edges after which the search stops, provided that it has found a cycle.
 const TRIES: usize = 200;
 /// Maximum number of nodes to visit while searching for the first cycle.
 const STEPS_MAX: usize = 20_000_000;

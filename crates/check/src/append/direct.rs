@@ -42,14 +42,15 @@ impl Direct<'_, '_> {
         self.findings.violated(Violation { tier: TIER, anomaly, level: None, why, operations });
     }
 
-    /// Reports elements that occur twice, were never appended, or belong to an aborted transaction.
-    /// Reads that agree with the longest read need no separate check.
+    /// Reports elements that occur twice, were never appended, or belong to an aborted transaction. A
+    /// read that is a prefix of the longest read is skipped, because it has no additional elements.
     fn check_elements(&mut self, key: &Key) {
         let others = key.reads.iter().filter(|read| !key.agrees(read));
         for read in key.longest.iter().map(|at| &key.reads[*at]).chain(others) {
             let reader = self.name(read.txn);
             let mut seen: HashSet<&str> = HashSet::new();
-            // Elements before the first one that the history appended may predate the history.
+            // If the store had older data, the list may begin with elements that have no recorded
+            // writer. Origins are therefore checked only from the first element that has one.
             let mut may_predate = self.lists.has_past;
             for element in read.elements {
                 if !seen.insert(element) {

@@ -17,9 +17,9 @@ pub(super) const RW: Kinds = 4;
 pub(super) const SESSION: Kinds = 8;
 /// The source had ended before the target began.
 pub(super) const REALTIME: Kinds = 16;
-/// Leads from the end of a list's observed elements to a transaction whose appends were never
-/// observed. This is not a dependency by itself: a transaction that points to the end of the list
-/// depends on everything that the end points to.
+/// An auxiliary edge from the node for the end of a list to a transaction whose appends to that list
+/// were never observed. It is not a dependency by itself. It lets a single edge into the end node stand
+/// for an edge to each of those transactions.
 pub(super) const LIST_END: Kinds = 32;
 
 #[derive(Clone, Copy, Debug)]
@@ -69,9 +69,10 @@ impl Graph {
     }
 }
 
-/// Maximum number of direct edges from a transaction that read a whole list, and whose own append
-/// to it was never observed, to other unobserved writers. Two such transactions suffice to show a
-/// lost update.
+/// Maximum number of [`RW`] edges that one read adds directly to the unobserved writers of a list. A
+/// reader that is itself an unobserved writer cannot use the list's end node, which would lead back to
+/// the reader and form a false cycle. A few edges suffice, because a lost update involves only two
+/// transactions.
 const DIRECT_MAX: usize = 16;
 
 struct Build<'a, 'b> {
@@ -151,7 +152,7 @@ impl Build<'_, '_> {
         txns
     }
 
-    /// Adds a node for the end of the list, if appends to it were never observed.
+    /// Adds a node for the end of the list, if any append to the list went unobserved.
     fn end(&mut self, key: usize, unobserved: &[usize]) -> Option<usize> {
         if unobserved.is_empty() {
             return None;

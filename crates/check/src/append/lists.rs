@@ -180,7 +180,7 @@ struct Progress<'a> {
 }
 
 impl Progress<'_> {
-    /// Returns whether a read can find these elements after the steps so far.
+    /// Returns whether `found` is consistent with the transaction's earlier reads and appends.
     fn expects(&self, found: &[Text]) -> bool {
         let Some(rest) = found.len().checked_sub(self.since.len()) else { return false };
         let (head, tail) = found.split_at(rest);

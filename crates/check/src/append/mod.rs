@@ -15,10 +15,9 @@
 //! - [`cycle`]: strongly connected components, and a short cycle in each;
 //! - [`anomaly`]: names and explanations of cycles.
 //!
-//! A transaction with an unknown outcome counts as committed if a read contains one of its
-//! elements. Otherwise it is ignored. Lists that are also changed by operations other than appends
-//! are left out. So are lists to which an element was appended twice; they make the verdict
-//! *unknown*.
+//! A transaction with an unknown outcome counts as committed if a read contains one of its elements.
+//! Otherwise it is ignored. Lists that are also changed by operations other than appends are skipped. A
+//! list to which the same element was appended twice is skipped too, and makes the verdict *unknown*.
 
 mod anomaly;
 mod cycle;

@@ -1,5 +1,5 @@
-//! Tests each anomaly by name, and compares the checker with a brute-force search on random
-//! histories.
+//! Tests that each anomaly is reported under the right name, and compares the checker with a
+//! brute-force search on random histories.
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
@@ -218,8 +218,8 @@ fn serial_histories_are_valid_and_mutated_ones_agree_with_brute_force() {
             assert_eq!(found, [""; 0], "{:#?}", history.operations);
         } else {
             bad += 1;
-            // The analysis is incomplete: the order of two appends is known only if a read contains
-            // them.
+            // The checker can miss violations, because it knows the order of two appends only if a read
+            // contains both.
             missed += usize::from(found.is_empty());
         }
     }

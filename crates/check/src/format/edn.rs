@@ -1,10 +1,10 @@
 //! A reader for EDN (extensible data notation).
 //!
-//! Existing EDN readers report positions only for syntax errors, and read from a string. This one also
-//! keeps the position of each value, so that semantic errors can point to it, and reads a stream form
-//! by form. Numbers that are not 64-bit integers are kept as text. Some Clojure syntax outside EDN is
-//! read as tagged values: namespaced maps (`#:a{…}`), regexes (`#"…"`) and vars (`#'…`). Metadata is
-//! rejected.
+//! Existing EDN readers report positions only for syntax errors, and read from a string. This reader
+//! keeps the position of each value, so that semantic errors can point to it. It also streams its
+//! input, one top-level value (form) at a time. Numbers that are not 64-bit integers are kept as text.
+//! Some Clojure syntax outside EDN is read as tagged values: namespaced maps (`#:a{…}`), regexes
+//! (`#"…"`) and vars (`#'…`). Metadata is rejected.
 
 use std::{
     collections::HashSet,
@@ -51,7 +51,7 @@ impl Node {
         Malformed::new(self.line, self.column, what)
     }
 
-    /// Returns the value of a keyword in a map. Returns `None` for values that are not maps.
+    /// Looks up a keyword in a map. Returns `None` if it is missing, or if this node is not a map.
     pub fn get(&self, key: &str) -> Option<&Node> {
         let Edn::Map(pairs) = &self.edn else { return None };
         let is = |(name, _): &&(Node, Node)| matches!(&name.edn, Edn::Keyword(name) if name == key);

@@ -132,7 +132,7 @@ fn rows_are_sorted() {
     assert_eq!(read.operations, full().operations);
 }
 
-/// Returns the error for a file with these lines after the first.
+/// Returns the error from reading a file that consists of a valid header followed by `line`.
 fn refused(line: &str) -> String {
     let file = format!("{{\"quorate_history\":1}}\n{line}\n");
     read(file.as_bytes(), Format::Jsonl).expect_err(line).to_string()

@@ -1,4 +1,4 @@
-//! String interning.
+//! String helpers for the history readers.
 
 use std::collections::HashSet;
 

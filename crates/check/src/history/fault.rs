@@ -27,8 +27,8 @@ pub struct Fault {
     /// blocked, or the disk refused a write.
     #[serde(default)]
     pub landed: bool,
-    /// An assumption that the fault breaks. Violations of guarantees that rely on it are excused
-    /// during the fault.
+    /// An assumption that the fault breaks, such as the bound on clock drift. During the fault,
+    /// violations of guarantees that rely on the assumption are counted but do not affect the verdict.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub breaks: Option<String>,
 }

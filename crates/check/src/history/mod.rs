@@ -22,7 +22,7 @@ pub use self::{
 /// Nanoseconds since the start of the history.
 pub type Nanos = u64;
 
-/// A key or a value. The readers intern it, so equal strings share memory.
+/// A key or a value. In a history that was read from a file, equal strings share memory.
 pub type Text = std::sync::Arc<str>;
 
 /// A recorded run.

@@ -27,8 +27,8 @@ pub struct Operation {
     pub action: Action,
     /// Outcome of the operation.
     pub outcome: Outcome,
-    /// Requested level of a read. `None` for writes, and for reads in histories without levels;
-    /// those must be linearizable.
+    /// Requested level of a read. `None` for writes, and for reads in histories without levels. An
+    /// operation without a level must be linearizable.
     pub level: Option<Level>,
     /// Header of the answer.
     pub seen: Option<Seen>,
@@ -53,7 +53,8 @@ pub struct Seen {
     pub node: NodeId,
     /// Term of the member.
     pub term: u64,
-    /// For a read, the revision of the state that it read. For a write, the revision after it.
+    /// For a read, the revision of the state that it read. For a write, the store's revision after the
+    /// write was applied.
     pub revision: Revision,
     /// Applied log index of the member at that revision.
     pub applied: u64,
@@ -213,9 +214,9 @@ pub struct Condition {
 /// Expected state of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Expected {
-    /// This value; `None` if the key must not exist.
+    /// The key must have this value; `None` if the key must not exist.
     Value(Option<Text>),
-    /// This modification revision; 0 if the key must not exist.
+    /// The key must have this modification revision; 0 if the key must not exist.
     ModRevision(Revision),
 }
 

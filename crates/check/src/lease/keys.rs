@@ -41,7 +41,7 @@ impl Missing<'_> {
 #[derive(Clone, Default)]
 pub(super) struct Observations<'a> {
     pub missing: Vec<Missing<'a>>,
-    /// Linearizable reads that found a key.
+    /// Linearizable reads that found one of the lease's keys.
     pub found: Vec<&'a Operation>,
 }
 

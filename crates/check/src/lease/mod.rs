@@ -1,15 +1,15 @@
 //! T4, leases: a lease expires neither early nor late, and its keys are deleted in one revision.
 //!
-//! **Not early.** An acknowledged keep-alive extends the lease from the time it arrives, which cannot be
-//! before the client invoked it. The lease must therefore not expire before call + TTL, though it can be
-//! revoked. Expiry is observed when a keep-alive reports it, when a read no longer finds one of the lease's
-//! keys, or when a watch reports that key's deletion. A key counts only if nothing but the lease could have
-//! deleted it.
+//! **Not early.** An acknowledged keep-alive extends the lease from the time it reaches the leader,
+//! which cannot be before the client's call. Unless it is revoked, the lease must therefore last for a
+//! full TTL after that call. Expiry is observed when a keep-alive reports it, when a read no longer
+//! finds one of the lease's keys, or when a watch reports that key's deletion. A key counts only if
+//! nothing but the lease could have deleted it.
 //!
-//! **Not late.** A leader that has seen all keep-alives expires the lease on time. A new leader
-//! waits for a full TTL after its election. This guarantee is therefore tested only if the answers
-//! show a single term, there are no faults, and no keep-alive has an unknown outcome. In that case,
-//! a linearizable read must not find any of the lease's keys once TTL + [`LATE_MAX`] has passed since the
+//! **Not late.** A leader that has seen all keep-alives expires the lease on time. A new leader,
+//! however, restarts the TTL when it is elected. This guarantee is therefore tested only if the answers
+//! show a single term, there are no faults, and no keep-alive has an unknown outcome. In that case, a
+//! linearizable read must not find any of the lease's keys once TTL + [`LATE_MAX`] has passed since the
 //! last grant or keep-alive response.
 
 mod keys;
@@ -23,8 +23,8 @@ use super::{
     promises::{Broken, Promises},
 };
 
-/// How late a lease may expire, in nanoseconds. The leader looks for expired leases twice a second,
-/// and expiring one requires a log entry. The rest is slack for busy machines.
+/// How late a lease may expire, in nanoseconds. The leader looks for expired leases twice a second, and
+/// expiring one requires a log entry. Most of the allowance is slack for busy machines.
 pub const LATE_MAX: Nanos = 5_000_000_000;
 
 pub fn check(history: &History, findings: &mut Findings) {
@@ -110,7 +110,7 @@ impl Check<'_, '_, '_> {
     /// is fast but within its bound.
     fn shortest(&self, ttl: Nanos) -> Nanos {
         let bound = self.history.about.clock_bound.unwrap_or(0.0).clamp(0.0, 1.0);
-        // The bound is between 0 and 1, and a TTL fits in the mantissa of an f64.
+        // The subtraction cannot underflow: the bound is at most 1, and a TTL converts to `f64` exactly.
         ttl - ((ttl as f64) * bound) as Nanos
     }
 

@@ -70,7 +70,7 @@ fn a_revocation_or_a_deletion_explains_a_missing_key() {
     assert_eq!(names(&[gone(), vec![revoke]].concat()), [""; 0]);
     let delete = row(4, (30, 40), "\"f\":\"delete\",\"key\":\"a\"").replace("\"ok\"", "\"info\"");
     assert_eq!(names(&[gone(), vec![delete]].concat()), [""; 0]);
-    // The read is older than the attachment.
+    // The read saw a revision from before the key was attached, so it proves nothing about the lease.
     let before = read(3, (80, 90), false).replace("\"revision\":9", "\"revision\":4");
     assert_eq!(names(&[grant(100), attach(2, "a"), before]), [""; 0]);
 }

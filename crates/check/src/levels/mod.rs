@@ -1,9 +1,9 @@
 //! Measures what each consistency level delivered, and compares it with its guarantees.
 //!
-//! The store has a single revision counter, so each guarantee is a comparison. `A(t)` is the
-//! highest revision in any answer returned before `t`. A read that was called at `t` and returned
-//! revision `s` is linearizable if `s >= A(t)`, stale by at most Δ if `s >= A(t - Δ)`, and so on.
-//! The session guarantees are those of Terry et al. (1994). Every guarantee is counted at every
+//! The store has a single revision counter, so each guarantee can be checked by comparing revisions.
+//! `A(t)` is the highest revision in any answer returned before `t`. A read that was called at `t` and
+//! returned revision `s` is linearizable if `s >= A(t)`, stale by at most Δ if `s >= A(t - Δ)`, and so
+//! on. The session guarantees are those of Terry et al. (1994). Every guarantee is counted at every
 //! level, to show what a level delivers. A violation affects the verdict only if the level promises
 //! that guarantee.
 

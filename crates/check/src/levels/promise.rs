@@ -31,21 +31,21 @@ pub fn delta(read: &Operation, history: &History) -> Option<Nanos> {
     }
 }
 
-/// Returns the maximum staleness that any read requested. Reads at other levels are measured
-/// against it.
+/// Returns the maximum staleness that any read requested. Reads that requested no bound are measured
+/// against this value for comparison.
 pub fn delta_max(history: &History) -> Option<Nanos> {
     history.operations.iter().filter_map(|operation| delta(operation, history)).max()
 }
 
-/// Converts a time span on a member's clock to an upper bound on the history's clock, because their
-/// rates may differ.
+/// Returns the longest time that `span`, measured on a member's clock, can last on the history's clock.
+/// The two clocks may run at different rates.
 pub fn stretched(span: Nanos, history: &History) -> Nanos {
     let bound = history.about.clock_bound.unwrap_or(0.0).max(0.0);
     span.saturating_add((span as f64 * bound) as Nanos)
 }
 
-/// Returns the staleness bound in the read's answer, in nanoseconds. Answers round it up to
-/// milliseconds; histories recorded by other tools may round it down, so one millisecond is added.
+/// Returns the staleness bound in the read's answer, in nanoseconds. One millisecond is added as a
+/// margin: Quorate rounds the bound up to whole milliseconds, but other recorders may round it down.
 pub fn stated(read: &Operation, history: &History) -> Option<Nanos> {
     let bound = read.seen.and_then(|seen| seen.staleness_bound)?;
     Some(stretched(bound.saturating_add(1_000_000), history))

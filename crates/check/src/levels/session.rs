@@ -1,6 +1,6 @@
 //! Checks the session guarantees: read your writes, monotonic reads, monotonic writes, and writes
-//! follow reads (Terry et al., 1994). Also checks that no member returns an older state than
-//! before.
+//! follow reads (Terry et al., 1994). Also checks that no member serves a session an older state than
+//! it has already served.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -65,8 +65,8 @@ fn check_read<'a>(
     let Some((revision, by)) = known else { return };
     let promised = promise::session(read, revision);
     if !promised && matches!(read.level, Some(Level::Session { .. })) {
-        // The read requested a lower revision than its session had seen, so it does not test the
-        // level.
+        // The read requested a lower revision than its session had seen, so an old answer would not be
+        // the store's fault. Do not count it.
         return;
     }
     let level = level(read);
@@ -109,8 +109,8 @@ fn check_write<'a>(
     }
 }
 
-/// Checks that a member never returns a lower revision to a session than before. This must hold at
-/// every level, and across restarts of the member.
+/// Checks that a member never returns decreasing revisions to the same session. This must hold at every
+/// level, and across restarts of the member.
 pub fn check_members(judge: &mut Judge<'_, '_>) {
     let index = judge.index;
     let mut order: Vec<&Operation> = index.history.operations.iter().filter(|one| is_measured(one)).collect();

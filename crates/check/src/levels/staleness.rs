@@ -49,7 +49,8 @@ pub fn missed(judge: &Judge<'_, '_>, read: &Operation, until: Nanos) -> Option<M
     Some(Missed { stale, acked, revisions, writer: writer.map(|writer| writer.index), change })
 }
 
-/// Returns the number of changes to a key after `from` and up to `to`, and the first of them.
+/// Returns the number of changes to a key in the revisions `(from, to]`, and the revision of the first
+/// such change.
 fn changes_between(judge: &Judge<'_, '_>, key: Key, from: Revision, to: Revision) -> (u64, Option<Revision>) {
     let changes = &judge.replay.changes[key as usize];
     let start = changes.partition_point(|revision| *revision <= from);

@@ -19,7 +19,7 @@ pub fn explain(
         .unwrap_or_else(|| explainer.without_order())
 }
 
-/// Returns the values that the operation requires.
+/// Returns the values that the keys must hold for the operation to take effect.
 fn required(op: &Op<'_>) -> Vec<ValueId> {
     let mut required = vec![];
     op.precondition.values(&mut |value| required.push(value));

@@ -11,7 +11,7 @@ use crate::{
 
 /// Returns the groups of keys that are used together and that no other part of the checker covers.
 ///
-/// There are none if answers contain revisions: tier T1 then checks all keys together. Groups of
+/// The result is empty if answers contain revisions: tier T1 then checks all keys together. Groups of
 /// lists are left to tier T3, and groups of write-once keys to [`Elements`].
 pub fn groups(index: &Index<'_>, elements: &Elements<'_, '_>) -> Vec<Vec<Key>> {
     if index.first > 0 {

@@ -109,7 +109,7 @@ enum KeyVerdict {
     Unknown(&'static str),
 }
 
-/// A pool of threads, each of which checks one projection at a time.
+/// A pool of threads, each of which checks one projection (the operations on one group of keys) at a time.
 struct Pool<'a, 'b> {
     index: &'b Index<'a>,
     limits: Limits,
@@ -186,8 +186,9 @@ impl<'a, 'b> Pool<'a, 'b> {
         KeyVerdict::Violated(Violation { tier: TIER, anomaly, level: None, why, operations })
     }
 
-    /// Returns the possible states at the beginning of the history. There can be more than one only
-    /// if a single key is checked.
+    /// Returns the possible states at the beginning of the history. There are several only if the store
+    /// may have held older data. That is inferred from revisions, and a history with revisions is
+    /// checked one key at a time.
     fn initial(&self, ops: &[Op<'a>], values: &mut Values<'a>) -> Vec<StateId> {
         let mut initial = vec![values.nothing()];
         if !self.index.has_past() {

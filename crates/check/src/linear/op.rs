@@ -1,4 +1,5 @@
-//! Operations on the keys of a projection, and the values of these keys.
+//! Operations and values as the search sees them. They belong to a projection: the part of a history
+//! that concerns one key or one group of keys.
 
 use std::collections::{HashMap, HashSet};
 
@@ -15,7 +16,7 @@ pub type ValueId = u32;
 /// The value of a missing key in a single-key projection.
 pub const ABSENT: ValueId = 0;
 
-/// The return time of an open operation.
+/// The return time of an operation whose outcome is unknown.
 pub const NEVER: Nanos = Nanos::MAX;
 
 /// An element of a key's value. A plain value consists of a single element.
@@ -222,7 +223,7 @@ impl<'a> Values<'a> {
         id
     }
 
-    /// Returns the id of a value that was written as this string.
+    /// Returns the id of `text` as a value of the key at `slot`.
     pub fn of_text(&mut self, slot: Slot, text: &'a str) -> ValueId {
         match self.lists[slot as usize] {
             true => self.of_list(slot, effect::elements(text)),
@@ -240,12 +241,12 @@ impl<'a> Values<'a> {
         values.map(|value| (value.slot, value.last))
     }
 
-    /// Returns whether a key's value contains an element in a state.
+    /// Returns whether, in `state`, the element is part of its key's value.
     pub fn has(&self, state: StateId, element: Element<'a>) -> bool {
         self.elements(self.current(state, element.0)).any(|own| own == element)
     }
 
-    /// Returns the value without its last element, if that is `element`.
+    /// Removes `element` from the end of the value. Returns `None` if the value does not end with it.
     pub fn pop(&self, value: ValueId, element: &str) -> Option<ValueId> {
         self.get(value).filter(|value| value.last == element).map(|value| value.before)
     }

@@ -169,7 +169,7 @@ impl<'a> Projector<'a, '_> {
         let slots = when.iter().map(|condition| self.slots[self.index.key(&condition.key) as usize]);
         let Some(slots) = slots.collect::<Option<Vec<(usize, Slot)>>>() else { return };
         let Some((projection, _)) = slots.first().copied() else { return };
-        // A revision cannot be compared with values.
+        // The search tracks only values, so it cannot evaluate a condition on a revision.
         if slots.iter().any(|(other, _)| *other != projection) || when.iter().any(is_by_revision) {
             return;
         }
@@ -205,7 +205,7 @@ fn condition_precondition<'a>(values: &mut Values<'a>, slot: Slot, expected: &'a
     }
 }
 
-/// Adds a step, which sees the updates of the steps before it.
+/// Folds the next step of a transaction into the precondition and update of its earlier steps.
 fn then<'a>(
     values: &mut Values<'a>,
     slot: Slot,
@@ -237,7 +237,7 @@ fn then<'a>(
     }
 }
 
-/// Returns what the value must have been before `update` for it to be `value` afterwards.
+/// Returns the precondition under which applying `update` leaves the key holding `value`.
 fn precondition_of(values: &Values<'_>, value: u32, update: &Update<'_>) -> Precondition {
     match update {
         Update::Set(own) if *own == value => Precondition::Any,

@@ -1,8 +1,9 @@
 //! Searches for an order of a projection's operations that respects real time and explains every
 //! answer.
 //!
-//! This is the search of Wing and Gong (1993) over a doubly linked list of calls and returns. Like
-//! Lowe (2017), it remembers the configurations that it has visited. Three rules prune the search:
+//! This is the search of Wing and Gong (1993) over a doubly linked list of calls and returns. Like Lowe
+//! (2017), it remembers the configurations that it has visited: each is a set of linearized operations
+//! and the resulting state. Three rules prune the search:
 //!
 //! - An operation that changes nothing takes effect as soon as it can: moving it earlier never
 //!   invalidates an order.
@@ -29,8 +30,7 @@ pub struct Limits {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
     Linearizable,
-    /// No valid order exists, not even for the operations that had been called when this one
-    /// returned.
+    /// No valid order exists. Contains the index of the operation whose return the search could not get past.
     Violation(usize),
     Unknown(&'static str),
 }
@@ -59,7 +59,7 @@ struct Frame {
     op: u32,
     /// The state before the operation.
     state: StateId,
-    /// Whether the search need not try alternatives to this operation.
+    /// Whether the operation was taken by a pruning rule, so that backtracking tries no alternatives.
     forced: bool,
 }
 
@@ -257,7 +257,7 @@ impl<'a, 'b> Search<'a, 'b> {
         }
     }
 
-    /// Reverts the last [`Search::unlink`] that has not been reverted.
+    /// Undoes [`Search::unlink`]. Entries must be relinked in the reverse order of their removal.
     fn relink(&mut self, at: u32) {
         let Link { before, after, .. } = self.links[at as usize];
         match self.links.get_mut(before as usize) {
@@ -274,8 +274,8 @@ impl<'a, 'b> Search<'a, 'b> {
 struct Remaining {
     readers: Vec<i64>,
     writers: Vec<i64>,
-    /// Whether the written values are known in advance. They are not if an operation appends to a
-    /// list.
+    /// Whether the written values are known in advance. This is false if any operation appends to a
+    /// list, because the result of an append depends on the order.
     is_known: bool,
 }
 

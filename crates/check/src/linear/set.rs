@@ -1,10 +1,10 @@
 //! Checks keys that are written once and then only read, such as the elements of a set.
 //!
-//! Such keys need no search: a key appears once and never disappears. A read that finds some of them
-//! and not others takes effect after the writes of the former and before those of the latter. An order
-//! exists if and only if each read can take effect during its call and, of any two reads, one found
-//! every key that the other found. The check takes `O(n log n)` time, even if each read returns many
-//! keys.
+//! Such keys need no search: a key appears once and never disappears. A read takes effect after the
+//! writes of the keys that it found, and before the writes of the keys that it missed. A valid order
+//! exists if and only if each read has such a point between its call and its return, and the results
+//! are nested: of any two reads, one found every key that the other found. The check takes `O(n log n)`
+//! time, even if each read returns many keys.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -25,7 +25,7 @@ struct Element<'a> {
     /// Earliest time at which the key is known to exist, or `Nanos::MAX` if nothing proves that it
     /// was written.
     since: Nanos,
-    /// The operation that proves this: the write itself, or a read.
+    /// The operation that proves that the key existed at `since`: the write itself, or a read.
     proof: &'a Operation,
     /// Latest call time among the reads that found the key.
     last_seen: Nanos,
@@ -219,7 +219,7 @@ impl<'a, 'b> Elements<'a, 'b> {
         }
     }
 
-    /// Describes what was not tested.
+    /// Returns a note for the report if some keys were written too late for any read to check them.
     pub fn note(&self) -> Option<String> {
         let never_read = self.never_read();
         (never_read > 0).then(|| {

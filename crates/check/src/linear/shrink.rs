@@ -1,9 +1,9 @@
 //! Reduces the operations of a projection to a small set that still has no valid order.
 //!
-//! Removing an operation must not create a violation, so only two kinds can be removed: read-only
-//! operations, and writes whose value no remaining operation requires, provided that all remaining
-//! preconditions are positive ([`Precondition::is_positive`]). A valid order of the whole history
-//! would remain valid without them.
+//! Removing an operation must not create a violation, so an operation is removed only if every valid
+//! order would stay valid without it. That is always true of a read-only operation. It is true of a
+//! write if no remaining operation requires its value and all remaining preconditions are equality
+//! tests ([`Precondition::is_positive`]).
 
 use std::{
     collections::HashSet,
@@ -64,8 +64,9 @@ impl<'a> Counterexample<'a, '_> {
         }
     }
 
-    /// Drops non-positive preconditions from writes, provided that the violation remains. Weaker
-    /// preconditions cannot create a violation, and they allow more operations to be removed.
+    /// Drops each write's precondition unless it consists only of equality tests, provided that the
+    /// violation remains. Weaker preconditions cannot create a violation, and they allow more
+    /// operations to be removed.
     fn weaken(&mut self) {
         let mut ops = self.ops.clone();
         let negative = |op: &&mut Op<'_>| !op.is_pure() && !op.precondition.is_positive();

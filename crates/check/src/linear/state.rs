@@ -28,7 +28,7 @@ impl States {
         States { depth, trees: vec![], ids: HashMap::new() }
     }
 
-    /// Returns the state in which the value of each key is the key's own position.
+    /// Returns the state in which all keys are missing. The value id of a missing key is its position.
     pub fn first(&mut self) -> StateId {
         self.count_up(self.depth, 0)
     }

@@ -11,10 +11,10 @@ use crate::history::Nanos;
 /// Simplifies open operations, which may take effect at any later time or never. Sets a return time
 /// for those whose values were observed, and removes those that cannot affect the result.
 ///
-/// If an answer contains a value that only one operation could have written, that operation took
-/// effect before the answer. If no answer contains the value of an open operation, and all
-/// preconditions are positive (`Precondition::is_positive`), no other operation depends on it.
-/// Every valid order then stays valid without it, so it can be removed.
+/// If an answer contains a value that only one operation could have written, that operation took effect
+/// before the answer. If no answer contains the value of an open operation, and all preconditions are
+/// equality tests (`Precondition::is_positive`), nothing depends on that operation. Every valid order
+/// then stays valid without it, so it can be removed.
 pub fn tighten<'a>(ops: &mut Vec<Op<'a>>, values: &Values<'a>, initial: &[StateId]) {
     if !ops.iter().any(Op::is_open) {
         return;

@@ -75,8 +75,7 @@ impl Hasher for IdentityHasher {
     }
 }
 
-/// The visited configurations. Each consists of the operations that have taken effect and the
-/// state.
+/// The visited configurations. Each consists of a state and the set of operations that have taken effect.
 #[derive(Default)]
 pub struct Visited {
     first: HashMap<u64, u32, BuildHasherDefault<IdentityHasher>>,

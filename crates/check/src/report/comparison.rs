@@ -10,8 +10,8 @@ use crate::{
     history::{Fault, FaultKind, Nanos, Operation, Outcome},
 };
 
-/// Minimum duration of a fault, in nanoseconds. Killing a leader is instantaneous, but its effects
-/// last longer.
+/// Every fault is treated as lasting at least this long, in nanoseconds. Killing a leader is
+/// instantaneous, but its effects last longer.
 pub const PHASE_MIN: Nanos = 1_000_000_000;
 
 /// A comparison of all classes of operations.
@@ -31,7 +31,8 @@ pub struct Phase {
     pub meaning: &'static str,
     /// Number of faults; 0 for `no fault`.
     pub faults: u64,
-    /// The time spans of the faults, merged and in order. For `no fault`, those of all faults.
+    /// The time spans of the faults, merged and in order. The `no fault` phase stores the spans of all
+    /// faults, and covers the time outside them.
     #[serde(skip)]
     spans: Vec<(Nanos, Nanos)>,
 }

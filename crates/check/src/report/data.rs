@@ -53,7 +53,7 @@ pub struct Counts {
     pub faults: usize,
     /// Faults that were observed to take effect.
     pub landed: usize,
-    /// Number of times that a different leader, or the same one in another term, was observed.
+    /// Number of observed leader changes, including re-elections of the same member.
     pub elections: usize,
 }
 
@@ -69,9 +69,9 @@ struct Named<'a> {
 struct LevelRow<'a> {
     name: &'a str,
     meaning: &'static str,
-    /// Index in `classes`, if the row is a class.
+    /// Index into `Page::classes`, if the row describes a class of operations.
     class: Option<usize>,
-    /// Counts for each of `guarantees`.
+    /// One cell for each entry in `Page::guarantees`.
     cells: Vec<Option<&'a GuaranteeCounts>>,
 }
 
@@ -207,10 +207,10 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
     for (level, guarantee, counts) in all_counts(findings) {
         if counts.excused > 0 {
             let times = times(counts.excused);
-            let assumption = counts.assumption.as_deref().unwrap_or("an assumption of the guarantee");
+            let assumption = counts.assumption.as_deref().unwrap_or("not recorded");
             remarks.push(format!(
-                "{level} violated {guarantee} {times}. This is excused, because a fault broke an assumption: \
-                 {assumption}."
+                "{level} violated {guarantee} {times}. This does not affect the verdict (it is excused): the \
+                 guarantee relies on a condition that an injected fault deliberately broke ({assumption})."
             ));
         }
     }

@@ -1,4 +1,5 @@
-//! Arranges operations in the rows and lanes of the timeline.
+//! Arranges operations in the rows and lanes of the timeline. A row is split into lanes so that its
+//! concurrent operations are not drawn on top of each other.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -77,7 +78,7 @@ fn sessions(operations: &[&Operation]) -> BTreeMap<u64, Session> {
 }
 
 /// Assigns sessions to rows. Short sessions share rows, because a client starts a new session after
-/// each lost call.
+/// each call with an unknown outcome.
 fn pack(sessions: &BTreeMap<u64, Session>) -> (Vec<Row>, HashMap<u64, usize>) {
     let mut in_order: Vec<(&u64, &Session)> = sessions.iter().collect();
     in_order.sort_by_key(|(number, session)| (session.from, **number));

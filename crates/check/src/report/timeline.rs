@@ -24,7 +24,7 @@ const DELIVERIES_MAX: usize = 50_000;
 const HOLDS_MAX: usize = 20_000;
 /// Maximum length of an operation's description, in characters.
 const DETAIL_MAX: usize = 300;
-/// Maximum length in a long history, for operations that no finding refers to.
+/// The shorter limit on descriptions in a long history. Operations that a finding refers to are exempt.
 const DETAIL_MAX_LONG: usize = 60;
 /// A history with at least this many operations counts as long.
 const LONG: usize = 20_000;

@@ -86,8 +86,8 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
     }
 
     fn opened(&mut self, from: Revision) {
-        // A cancelled watch may be reopened at any later revision or, if events were compacted, at
-        // any available one.
+        // A cancelled watch may skip revisions when it is reopened, and must do so after a compaction.
+        // Check what it has delivered so far, then treat it as a new watch.
         if self.is_cancelled && (self.compacted || from > self.next()) {
             self.end_of_segment();
             (self.start, self.last, self.progress) = (None, 0, 0);

@@ -37,7 +37,7 @@ pub fn check(history: &History, findings: &mut Findings) {
     }
 }
 
-/// Creates a violation that does not rely on clocks.
+/// Creates a violation of a guarantee that does not rely on clocks.
 fn broken(anomaly: &'static str, why: String, operations: Vec<u64>) -> Broken {
     Broken { anomaly, why, operations, clock: None }
 }

@@ -43,7 +43,7 @@ pub fn check(index: &Index<'_>, findings: &mut Findings) {
         let is_list = index.lists[observation.key as usize];
         let texts =
             if is_list { effect::elements(observation.value).collect() } else { vec![observation.value] };
-        // The modification revision of a list is that of its last element only.
+        // A list's modification revision does not say when its earlier elements were written, so ignore it.
         let mod_revision = if is_list { 0 } else { observation.mod_revision };
         for value in texts {
             let observation = Observation { value, mod_revision, ..observation };

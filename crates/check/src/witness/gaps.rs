@@ -1,4 +1,4 @@
-//! Checks revisions without a known writer.
+//! Checks the gaps: revisions without a known writer.
 //!
 //! If the history contains every change, such a revision was created by a write that has an unknown
 //! outcome and was called before any answer contained a later revision. A greedy assignment decides
@@ -23,7 +23,7 @@ use crate::{
 const TRIES_MAX: usize = 5_000;
 /// Maximum number of operations to replay across all attempts.
 const REPLAYED_MAX: usize = 2_000_000;
-/// Maximum number of revisions without a writer for which assignments are tried.
+/// The search is skipped if more than this many revisions lack a known writer.
 const GAPS_MAX: usize = 32;
 /// Maximum number of steps in the search for assignments.
 const STEPS_MAX: usize = 20_000;

@@ -1,12 +1,11 @@
 //! T1: checks the history against the revisions in its answers.
 //!
 //! Every answer contains its revision, so there is no need to search for an order that explains the
-//! history. Operations are sorted by revision, and the write that created a revision precedes the
-//! reads that observed it. The tier replays all writes in this order, compares every answer with
-//! the replayed state, and checks that no operation comes before one that completed before it was
-//! called. If both hold, the order is a linearization as defined by Herlihy and Wing (1990), or a
-//! strict serialization if transactions involve several keys. Otherwise the store or its revisions
-//! are wrong.
+//! history. Operations are sorted by revision, and the write that created a revision precedes the reads
+//! that observed it. The tier replays all writes in this order, compares every answer with the replayed
+//! state, and checks that the order respects real time. If both checks pass, the order is a
+//! linearization as defined by Herlihy and Wing (1990), or a strict serialization if transactions
+//! involve several keys. Otherwise the store or its revisions are wrong.
 //!
 //! A write with an unknown outcome belongs to the revision at which its value was observed. Writes
 //! that were never observed may have created revisions without a known writer (gaps). Around a gap,

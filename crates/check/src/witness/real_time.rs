@@ -28,8 +28,8 @@ impl Latest {
     }
 }
 
-/// Reports operations that are ordered after an operation that began only after they returned.
-/// Reads at levels without a real-time guarantee are compared only with writes: they must not
+/// Reports pairs of operations in which A returned before B was called, yet B comes first in revision
+/// order. Reads at levels without a real-time guarantee are compared only with writes: they must not
 /// observe a write that had not yet been called.
 pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findings) {
     let (mut all, mut writes) = (Latest::default(), Latest::default());

@@ -236,8 +236,9 @@ impl<'a> Replayer<'a, '_> {
         self.check_key_claim(current, self.index.key(key), claim);
     }
 
-    /// Compares a claim with the state of the key. A claim that only an unobserved write or a lease
-    /// expiry or revocation can explain replaces the state.
+    /// Compares what an answer claims about a key with the replayed state. If they differ, but an
+    /// unobserved write or the end of a lease explains the difference, the state is updated to match
+    /// the claim.
     fn check_key_claim(&mut self, current: Current<'a>, key: Key, claim: Claim<'a>) {
         if !self.index.is_known(key) {
             return;
@@ -257,8 +258,8 @@ impl<'a> Replayer<'a, '_> {
 
     fn confirm(&mut self, current: Current<'a>, key: Key, claim: Claim<'a>) {
         let state = &mut self.states[key as usize];
-        // An equal value does not confirm the state, since it may have been written again. An equal
-        // modification revision does.
+        // A matching value does not prove that the key is unchanged, since the same value may have been
+        // written again. A matching modification revision does prove it.
         if matches!(claim, Claim::Absent) || claim.modified() > 0 {
             state.confirmed = state.confirmed.max(current.sees);
         }

@@ -13,7 +13,8 @@ use crate::{
     verdict::{Findings, Violation},
 };
 
-/// All operations with a known revision, in order, and what is known about the others.
+/// All operations with a known revision, in order, along with the writes and revisions that could not
+/// be matched to each other.
 #[derive(Default)]
 pub struct RevisionOrder<'a> {
     /// Operations by revision, writes first.
@@ -30,7 +31,8 @@ pub struct RevisionOrder<'a> {
     pub has_leases: bool,
 }
 
-/// A range of revisions without a known writer. Only the last of them can appear in a response.
+/// A range of revisions without a known writer. Gaps are split at every revision that an answer
+/// reports, so only `to` can be such a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub from: Revision,
@@ -147,7 +149,7 @@ impl<'a> RevisionOrder<'a> {
         }
     }
 
-    /// Returns the last gap that contains a revision after `from` and starts at `to` or earlier.
+    /// Returns the last gap that overlaps the revisions `(from, to]`.
     pub fn gap_within(&self, from: Revision, to: Revision) -> Option<&Gap> {
         let end = self.gaps.partition_point(|gap| gap.from <= to);
         let last = &self.gaps[end.checked_sub(1)?];
@@ -209,8 +211,9 @@ fn acknowledged_writers(index: &Index<'_>) -> Writers {
         }
     }
     for operation in operations.iter().filter(|operation| operation.is_ok() && operation.revision() > 0) {
-        // Revoking a lease without keys creates no revision; the answer may then contain another
-        // operation's revision.
+        // Acquiring or releasing a lock creates a revision too. Revocations are left out: revoking a
+        // lease without keys creates no revision, so the answer may contain another operation's
+        // revision.
         match &operation.action {
             Action::Acquire { token: Some(token), .. } => {
                 writers.positions.entry(*token).or_insert(None);

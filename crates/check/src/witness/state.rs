@@ -32,7 +32,7 @@ pub struct State<'a> {
 pub enum Value<'a> {
     /// A value that was written as a whole.
     Text(&'a str),
-    /// A list, by element.
+    /// A list, split into its elements.
     List(Vec<&'a str>),
 }
 
@@ -91,7 +91,7 @@ impl<'a> State<'a> {
         self.attached = false;
     }
 
-    /// Returns whether the last change was at this revision, or at an unknown one.
+    /// Returns whether the last change may have been at this revision. An unknown revision always matches.
     fn is_modified_at(&self, revision: Revision) -> bool {
         self.modified == 0 || self.modified == revision
     }

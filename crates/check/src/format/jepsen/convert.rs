@@ -65,7 +65,7 @@ impl Converter {
         Ok(Operation { index, process, session, part, call, ret, action, outcome, level, seen })
     }
 
-    /// Converts the request, and its answer if it succeeded.
+    /// Converts a call to an action. `answer` is set only if the call succeeded.
     fn action(&mut self, call: &Call, answer: Option<&Node>) -> Result<Action, Malformed> {
         let (f, asked) = (call.f.name()?, &call.value);
         match f {
@@ -262,8 +262,8 @@ impl Converter {
 
 const KEYED_SET: &str = "expected a tuple [key value], as in other operations on sets";
 
-/// Returns whether the value describes a transaction. Some tests label transactions as `:read` or
-/// `:write`.
+/// Returns whether the value describes a transaction. Some Jepsen tests label transactions as `:read`
+/// or `:write`.
 fn is_txn(value: &Node) -> bool {
     let is_step = |step: &Node| matches!(step_name(step), Some("append" | "r" | "w"));
     value.seq().is_some_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
@@ -288,7 +288,7 @@ fn is_single(node: &Node) -> bool {
     }
 }
 
-/// Splits a tuple `[key value]`. Any other value has no key.
+/// Splits a tuple `[key value]`. Any other value is returned whole, without a key.
 fn split(node: &Node) -> (Option<&Node>, &Node) {
     match node.seq() {
         Some([key, value]) => (Some(key), value),

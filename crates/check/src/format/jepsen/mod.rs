@@ -14,8 +14,8 @@
 //! that never completes has an unknown outcome, and its process must not make further calls. Line
 //! order is taken to be chronological: timestamps are adjusted so that they strictly increase.
 //!
-//! Values become strings, and different values become different strings. An integer becomes its
-//! digits, and a keyword keeps its colon. A string is unchanged, but keeps its quotes if it could
+//! EDN values are converted to strings in a way that keeps distinct values distinct. An integer becomes
+//! its digits, and a keyword keeps its colon. A string is unchanged, but keeps its quotes if it could
 //! be mistaken for another value.
 
 mod convert;

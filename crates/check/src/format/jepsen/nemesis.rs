@@ -20,7 +20,8 @@ impl Nemesis {
         let restarts = f == "start" && self.faults.last().is_some_and(|fault| fault.kind == FaultKind::Kill);
         let kind = if restarts { FaultKind::Kill } else { kind(f) };
         if restarts || ENDS.iter().any(|word| f.starts_with(word)) {
-            // The second appearance of the operation overwrites the time of the first.
+            // This runs for both the start and the completion of the operation, so the fault ends at
+            // the time of completion.
             if let Some(fault) = self.faults.iter_mut().rfind(|fault| fault.kind == kind) {
                 fault.to = Some(at);
             }

@@ -114,7 +114,7 @@ pub fn write_lists(history: &History, out: impl Write) -> Result<(), ExportError
 
 type Form = (&'static str, String, String, Outcome);
 
-/// Converts an operation on the key to one on a register. Returns `None` for other operations.
+/// Converts an operation on `key` to a register operation. Returns `None` if the export omits it.
 fn register(operation: &Operation, key: &str) -> Result<Option<Form>, ExportError> {
     let value = |value: Option<&str>| value.map_or(ABSENT.to_owned(), value_of);
     let outcome = || operation.outcome.clone();
@@ -237,10 +237,10 @@ impl<W: Write> EdnWriter<W> {
     }
 }
 
-/// Assigns process ids so that each process runs one operation at a time. A client gets a new id
-/// after an unknown outcome. It also gets one if a call starts exactly when its previous call
-/// ended, because the new call is written before that completion. Process 0 writes the initial
-/// value.
+/// Assigns process ids so that each process runs one operation at a time. A client gets a new id after
+/// an unknown outcome. It also gets a new id if a call starts exactly when its previous call ended: the
+/// new call is written before the old completion, so the two would appear to overlap. Process 0 writes
+/// the initial value.
 fn assign_processes(calls: &mut [Call]) {
     let mut processes: HashMap<u64, (u64, Nanos)> = HashMap::new();
     let mut next = 1;

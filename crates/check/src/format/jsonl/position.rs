@@ -6,7 +6,7 @@ struct Token {
     end: usize,
 }
 
-/// Splits a line into tokens. Each byte that is not valid JSON is a token.
+/// Splits a line into tokens. An unexpected byte becomes a token of its own.
 fn tokens(line: &[u8]) -> impl Iterator<Item = Token> + '_ {
     let mut at = 0;
     std::iter::from_fn(move || {
@@ -34,9 +34,9 @@ fn string_end(line: &[u8], start: usize) -> usize {
     line.len()
 }
 
-/// Returns the column, starting at 1, of the last token that starts before `column`. Closing
-/// brackets are skipped: for an error in the last value of an object, the parser reports the
-/// position after them.
+/// Returns the column, starting at 1, of the last token that starts before `column`. Closing brackets
+/// are skipped, because the parser reports an error in an object's last value at the position after the
+/// bracket.
 pub(super) fn token_start(line: &[u8], column: usize) -> usize {
     let before = tokens(line).take_while(|token| token.start < column.max(1));
     before.filter(|token| !b"}]".contains(&line[token.start])).last().map_or(1, |token| token.start + 1)

@@ -43,7 +43,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Str<'a> {
     }
 }
 
-/// A field in which `null` differs from absence.
+/// A field that distinguishes an explicit `null` (`Some(None)`) from being omitted (`None`).
 pub(super) type Nullable<T> = Option<Option<T>>;
 
 fn nullable<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
@@ -115,7 +115,7 @@ impl Named for MemberRole {
     }
 }
 
-/// Declares an enum of names.
+/// Declares an enum and implements [`Named`] for it.
 macro_rules! names {
     ($name:ident { $($value:ident = $text:literal),+ $(,)? }) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]

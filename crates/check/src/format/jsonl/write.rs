@@ -18,13 +18,13 @@ use crate::history::{
 };
 
 /// Writes a history row by row during a run. Rows can be written in any order. The writer does not
-/// buffer, so `out` should.
+/// buffer, so pass a buffered `out`.
 pub struct Writer<W: Write> {
     out: W,
 }
 
 impl<W: Write> Writer<W> {
-    /// Writes the first line. Ignores the version in `about`.
+    /// Creates a writer and writes `about` as the first line, with its version set to [`VERSION`].
     ///
     /// # Errors
     /// Fails if `out` returns an error.

@@ -132,7 +132,7 @@ impl Run {
     }
 
     fn step(&mut self, client: u64, call: Nanos, pause: Nanos) -> Nanos {
-        // With more operations, each one is faster.
+        // The base latency depends on the pause between operations.
         let quick = (pause / (60 * MS)).clamp(1, 8).max(1);
         let latency = 400_000 / quick + self.random(3 * MS);
         let key = self.random(KEYS);
