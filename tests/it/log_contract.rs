@@ -225,8 +225,8 @@ fn purge_may_reach_beyond_the_last_entry() {
     }
 }
 
-/// The log has unreplicated entries from the leader of term 3. A snapshot then covers them with
-/// entries that a quorum committed.
+/// The log ends with uncommitted entries from term 3. A snapshot that ends in term 2, at a higher index, then
+/// replaces them. The purge must succeed even though the log's last term decreases.
 #[test]
 fn purge_covers_an_uncommitted_tail_of_a_later_term() {
     for store in Store::all() {

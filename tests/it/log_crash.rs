@@ -13,7 +13,8 @@ use quorate_store::log::{self, Disk, Kind, Record, Vote};
 
 use crate::log_contract::{OWNER, append, at, entries, record, wait};
 
-/// Set in the process that [`run_victim`] starts and kills.
+/// The environment variable through which [`run_victim`] passes the log's kind and directory to the child
+/// process.
 const VICTIM: &str = "QUORATE_TEST_LOG_VICTIM";
 
 #[test]

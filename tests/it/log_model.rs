@@ -1,5 +1,5 @@
-//! Runs random sequences of calls and reopens against every log store and a simple model. Each
-//! store must agree with the model.
+//! Applies random sequences of operations, including reopening the log, to every log store and to a simple
+//! model. Each store must agree with the model.
 
 use proptest::prelude::*;
 use quorate_store::log::{LogState, RaftLog, Vote};

@@ -111,8 +111,8 @@ async fn barrier_waits_for_all_earlier_operations() {
     assert!(ready(barrier));
 }
 
-/// openraft purges entries that its last snapshot covers, but the snapshot's file may since have
-/// been found damaged.
+/// openraft purges the entries that its last snapshot covers. If that snapshot's file has since turned out to
+/// be damaged, the log store must keep the entries until there is a new snapshot.
 #[tokio::test]
 async fn entries_stay_while_the_snapshot_that_covers_them_is_damaged() {
     let dir = tempfile::tempdir().unwrap();

@@ -8,7 +8,7 @@ use crate::support::{
     cluster::Cluster,
 };
 
-/// The fields that scripts rely on.
+/// The fields of the JSON report that scripts rely on.
 const CONTRACT: [&str; 12] = [
     "workload",
     "clients",

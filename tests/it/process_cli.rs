@@ -65,7 +65,7 @@ async fn json_answers_have_the_documented_fields() {
     assert!(del["header"]["index"].as_u64() > put["header"]["index"].as_u64(), "{put} {del}");
 }
 
-/// Many JSON parsers represent numbers as doubles.
+/// Many JSON parsers represent numbers as doubles, and so round integers above 2^53.
 #[tokio::test(flavor = "multi_thread")]
 async fn lease_ids_survive_json_parsers_that_round_numbers() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
@@ -157,8 +157,8 @@ async fn exit_codes_distinguish_not_found_usage_and_failure() {
     cluster.cli(&["txn", "if value(k) = \"other\"\nthen put k x"]).expect(1);
     cluster.cli(&["frobnicate"]).expect(2);
     cluster.cli(&["get", "k", "--consistency", "perfect"]).expect(2);
-    // The command line refuses requests that can never be valid (2). The server refuses those that
-    // depend on its state (3).
+    // The CLI itself refuses a request that can never be valid (exit code 2). The server refuses a request
+    // that is invalid only in its current state (exit code 3).
     cluster.cli(&["put", "", "v"]).expect(2);
     cluster.cli(&["get", "k", "--revision", "1000"]).expect(3);
 }

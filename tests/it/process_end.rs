@@ -13,7 +13,8 @@ use crate::support::{
     cluster::{Cluster, Spec, signal},
 };
 
-/// A FIFO takes the place of the temporary identity file, so opening it blocks the member's only thread.
+/// To make the member hang, the test creates a FIFO at the path of its temporary identity file. Opening the
+/// FIFO blocks the member's only runtime thread.
 #[tokio::test]
 async fn a_hung_member_exits_on_a_signal() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;

@@ -1,6 +1,6 @@
-//! Connections are cut after the client has sent a write. Sessions must apply each write once,
-//! across leader changes and snapshot installations. Each writer puts a single key, whose version
-//! therefore counts the applied writes. The default is 600 writes. Set
+//! Cuts connections after the client has sent a write. Sessions must ensure that each retried write is
+//! applied exactly once, even across leader changes and snapshot installations. Each writer repeatedly puts
+//! its own key, so the key's version counts the applied writes. The default is 600 writes. Set
 //! `QUORATE_RETRIED_WRITES=10000` for a long run.
 
 use std::{
@@ -85,7 +85,7 @@ impl AsyncWrite for CuttingStream {
 }
 
 impl AsyncRead for CuttingStream {
-    /// Fails instead of delivering the next answer once the connection is cut.
+    /// Once the connection is cut, returns an error in place of the next response.
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -101,7 +101,7 @@ impl AsyncRead for CuttingStream {
     }
 }
 
-/// A client whose connections are cut at random, and the number of cuts.
+/// Returns a client whose connections are cut at random, and a counter of those cuts.
 fn client_with_cuts(cluster: &Cluster, pipeline_above: usize) -> (Client, Arc<AtomicU64>) {
     let cuts = Arc::new(AtomicU64::new(0));
     let net = Arc::new(CuttingNet { cuts: cuts.clone() });
@@ -151,7 +151,8 @@ async fn count_writes_across_cuts(pipeline_above: usize) {
                 stored += ended.map_or(0, |ended| ended.expect("a writer does not panic"));
             }
             () = tokio::time::sleep(Duration::from_secs(3)) => {
-                // Wait for a new leader, so that the others can purge entries that the old one lacks.
+                // Keep the old leader down until a new one is elected. The others may purge entries in the
+                // meantime, which forces the old leader to catch up from a snapshot.
                 let leader = cluster.leader().await;
                 cluster.kill(leader);
                 kills += 1;
@@ -194,7 +195,7 @@ async fn a_write_in_an_unknown_session_is_refused_and_the_client_replaces_its_ow
         .result
         .id;
     let put = || Put { key: "never".into(), value: "x".into(), ..Put::default() };
-    // An ordinary lease, and a session that never existed.
+    // Neither id names a session: the first is an ordinary lease, and the second never existed.
     for id in [lease, 4711] {
         let session = Some(SessionSeq { id, seq: 1, ack_below: 1 });
         let refused = client.put_with(put(), CallOptions { session, ..CallOptions::default() }).await;

@@ -27,8 +27,8 @@ use crate::support::{
 
 const TTL: Duration = Duration::from_secs(2);
 
-/// How late a lease may expire: the leader's check interval and a commit, plus an election. A new
-/// leader also resets each lease to its full TTL.
+/// How late a lease may expire under a stable leader. This covers the interval between the leader's expiry
+/// checks, plus the time to commit the expiry.
 const LATE_MAX: Duration = Duration::from_secs(1);
 const ELECTION_MAX: Duration = Duration::from_secs(3);
 
@@ -79,7 +79,8 @@ async fn keep_alive_then_expire(client: Client, number: u64) {
     if let Some(from) = acknowledged_from {
         assert!(gone >= from + TTL, "lease {number} expired {:?} after its keep-alive", gone - from);
     }
-    // A new leader resets the lease to its full TTL. This test kills at most one leader.
+    // The test kills one leader, and its successor resets the lease to its full TTL. Allow for one election
+    // and a second TTL.
     let due = tried_until + TTL + TTL + LATE_MAX + ELECTION_MAX;
     assert!(seen <= due, "lease {number} lived {:?} after its last keep-alive", seen - tried_until);
 }
@@ -187,7 +188,7 @@ async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     tokio::time::sleep(Duration::from_secs(7)).await;
     cluster.launch_all(&[]);
     cluster.wait_all_ready().await;
-    // Some of these lines may be from before the outage.
+    // Read several renewals, because the first few may have been printed before the outage.
     for _ in 0..4 {
         assert!(keep_alive.renews(), "the command stopped renewing the lease");
     }
@@ -207,7 +208,8 @@ async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     assert!(asked.elapsed() < Duration::from_secs(1), "after {:?}", asked.elapsed());
 }
 
-/// Runs sequential puts, at least 200, until `busy` returns false. Returns their latencies, sorted.
+/// Runs sequential puts until at least 200 have completed and `busy` returns false. Returns their latencies,
+/// sorted.
 async fn put_latencies(client: &Client, mut busy: impl AsyncFnMut() -> bool) -> Vec<Duration> {
     let mut latencies = Vec::new();
     while latencies.len() < 200 || busy().await {

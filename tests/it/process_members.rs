@@ -46,7 +46,7 @@ async fn all_machines_are_replaced_under_load_with_one_command_each() {
         cluster.forget(old);
     }
     wait_for_members(&cluster, 6, &[(4, true), (5, true), (6, true)]).await;
-    // The client was configured with the addresses of members 1 to 3.
+    // The client was configured only with members 1 to 3, so it must have discovered their replacements.
     load.wait_for_progress().await;
     load.verify(&cluster).await;
 }
@@ -78,7 +78,7 @@ async fn a_change_that_would_leave_no_majority_is_refused() {
     cluster.leader().await;
     cluster.cli(&["transfer-leader", "1"]).expect(0);
     cluster.kill(3);
-    // The leader has no reason yet to believe that member 3 is gone.
+    // The change must be refused even though the leader has not yet noticed that member 3 is down.
     let refused = cluster.cli(&["member", "demote", "2"]).expect(3);
     assert!(refused.stderr.contains("lagging members: 3."), "{refused:?}");
     cluster.cli(&["member", "remove", "3"]).expect(0);
@@ -184,7 +184,7 @@ async fn no_write_fails_during_a_rolling_upgrade_and_rollback() {
             cluster.launch_program(id, program);
             cluster.wait_ready(id).await;
         }
-        // Each version is the leader for long enough to propose its periodic entries.
+        // Wait long enough for a leader running this version to propose its periodic entries.
         tokio::time::sleep(Duration::from_secs(6)).await;
     }
     let log_format = || cluster.cli(&["status", "-o", "json"]).expect(0).json()[0]["log_format"].as_u64();
@@ -205,7 +205,7 @@ async fn reads_go_to_the_nearest_member_and_then_to_the_next_nearest() {
         network.inject([(CLIENTS, id)], LinkFault::Delay(Duration::from_millis(ms)));
     }
     let client = Client::connect((1..=3).filter_map(|id| network.client_addr(id))).expect("endpoints");
-    // The client is not configured with the read replica.
+    // Member 4, the read replica, is not among the client's endpoints, so the client must discover it.
     for nearest in [4, 2] {
         eventually("all reads go to the nearest member", SOON, async || {
             let mut served_by = Vec::new();

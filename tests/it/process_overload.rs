@@ -3,8 +3,8 @@
 
 use crate::support::cluster::{Cluster, Spec};
 
-/// Runs `quorate bench` with a one-second timeout. The clients share streams so that they can
-/// overload the member. Returns successful operations per second.
+/// Runs `quorate bench` with a one-second timeout, and returns the successful operations per second. The
+/// clients pipeline their calls in order to generate enough load to overload the member.
 fn goodput(cluster: &Cluster, arguments: &str) -> f64 {
     let fixed = "--timeout 1s bench put --plain --pipeline --connections 16 --keys 1000 -o json";
     let arguments: Vec<_> = fixed.split(' ').chain(arguments.split(' ')).collect();

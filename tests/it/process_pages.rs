@@ -15,7 +15,8 @@ async fn request(cluster: &Cluster, id: u64, method: &str, path: &str) -> (u16, 
     http::request(cluster.client_addr(id), method, path).await.expect("an answer")
 }
 
-/// Requests a page until its status code is `expected`. A busy machine may delay heartbeats for a moment.
+/// Requests a page until its status code is `expected`, and returns the body. Retrying is necessary because
+/// delayed heartbeats on a busy machine can make a member briefly unready.
 async fn answer_with(cluster: &Cluster, id: u64, path: &str, expected: u16) -> String {
     eventually("the page has the expected status", SOON, async || {
         match request(cluster, id, "GET", path).await {
@@ -44,7 +45,7 @@ async fn probes_report_whether_a_member_is_alive_and_ready() {
     assert_eq!(request(&cluster, 3, "GET", "/livez").await.0, 200, "a restart would not help");
 }
 
-/// A single member has no followers to confirm its leadership.
+/// A single member must stay ready even though it has no followers to confirm its leadership.
 #[tokio::test]
 async fn a_single_member_stays_ready() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

@@ -26,7 +26,8 @@ use crate::support::{
 };
 
 const KEY: &str = "register";
-/// Long enough for the staleness bound that members get from a healthy leader.
+/// The staleness that bounded reads accept. It is large enough for them to succeed while the leader is
+/// healthy.
 const MAX_AGE: Duration = Duration::from_millis(400);
 /// Duration of each fault: long enough for several elections.
 const FAULT: Duration = Duration::from_secs(3);

@@ -1,5 +1,5 @@
-//! A follower is down until the leader has purged the log that it needs. It must catch up from a
-//! snapshot while clients write. The default is 3,000 entries. Set
+//! Keeps a follower down until the leader has purged the entries that the follower needs. The follower must
+//! then catch up from a snapshot while clients write. The default is 3,000 entries. Set
 //! `QUORATE_SNAPSHOT_ENTRIES=200000` for a long run.
 
 use std::{
@@ -127,7 +127,7 @@ fn damage_snapshot(dir: &Path, per_mille: usize) {
     fs::write(&path, bytes).expect("a writable file");
 }
 
-/// Waits until a new snapshot has replaced the damaged one, which is kept beside it.
+/// Waits until the damaged snapshot has been set aside and a new one has been written.
 async fn wait_for_new_snapshot(dir: &Path) {
     eventually("a new snapshot", SOON, async || {
         let (new, old) = (snapshots_in(dir, ".snapshot").len(), snapshots_in(dir, ".damaged").len());

@@ -108,7 +108,8 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
         (&[other_ca, other_cert, other_key], "was signed by another CA"),
     ] {
         let options: Vec<_> = options.iter().map(|option| option.as_str()).collect();
-        // If the connection closes before the request is sent, the client reports only that it was closed.
+        // Retry, because the connection may close before the request is sent. In that case the client reports
+        // a closed connection instead of the TLS error.
         eventually(why, SOON, async || {
             let refused = cluster.cli_at(1, &[&["put", "k", "v", "--timeout", "1s"], &options[..]].concat());
             let refused = refused.expect(3).stderr;

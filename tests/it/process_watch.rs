@@ -1,9 +1,9 @@
-//! Watches on real processes: many readers under load while their member is killed, readers that do
-//! not read, a follower that catches up by snapshot, and the command line.
+//! Tests watches on real processes: many readers whose member is killed under load, watches that are left
+//! unread, a follower that catches up by snapshot, and the command line.
 //!
-//! At the end, a watch from the first revision reads the whole history. It must contain every
-//! acknowledged write at its revision. Each reader must have received exactly its part of that
-//! history, in order, with the events of each transaction together.
+//! At the end of each load test, a new watch reads the whole history from the first revision. The history
+//! must contain every acknowledged write at its revision. Each reader must have received exactly the events
+//! under its prefix, in order, with the events of each transaction together.
 //!
 //! The default run is small. For a full-size run, set `QUORATE_WATCH_READERS=1000
 //! QUORATE_WATCH_PUTS=5000 QUORATE_WATCH_SECONDS=60 QUORATE_WATCH_KILL_EVERY=5`, with a release
@@ -100,7 +100,7 @@ async fn watchers_of_other_keys_do_not_slow_puts_down() {
     println!(
         "put p50: {before:?} initially, {with:?} with {many} watchers on other keys, {after:?} afterwards"
     );
-    // The limit allows for noise, but not for a put that scans all watches.
+    // The limit tolerates noise, but would be exceeded if each put scanned all watches.
     assert!(
         with < before.max(after) * 3 + Duration::from_millis(3),
         "{with:?} with watchers, {before:?} and {after:?} without"
@@ -251,8 +251,8 @@ async fn a_watch_fails_on_a_compacted_revision_and_waits_for_a_future_one() {
     }
     let options = quorate_types::CallOptions::default;
     client.compact(last - 5, options()).await.expect("compacted");
-    // The client may open the watch on any member. One that has not applied the compaction would
-    // accept the watch and cancel it later.
+    // Wait until every member has applied the compaction. The client may open the watch on any member, and a
+    // lagging member would accept the watch and only cancel it later.
     for id in cluster.ids() {
         cluster.node(id).get("c", Level::Linearizable).await.expect("the member has caught up");
     }

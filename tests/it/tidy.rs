@@ -1,5 +1,5 @@
-//! Rules that neither the compiler nor clippy can check: which module of `src/` may use which, which
-//! files may start tasks, and that links in documents are valid.
+//! Checks rules that neither the compiler nor clippy can enforce: the dependencies between the modules of
+//! `src/`, which files may start tasks, and the validity of links in documents.
 
 mod layers;
 mod markdown;
@@ -62,7 +62,8 @@ fn no_task_ends_unnoticed() {
     report(findings.collect());
 }
 
-/// The generator (crates/codegen) writes the checksum.
+/// The generator (`crates/codegen`) records a checksum of the protobuf files in `proto/CHECKSUM`. A mismatch
+/// means that they have changed since the code was generated.
 #[test]
 fn generated_code_is_up_to_date_with_the_protobuf_files() {
     let protos = root().join("proto");

@@ -119,7 +119,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     assert!(found >= acknowledged, "found only {found} of {acknowledged} keys");
 }
 
-/// A transaction that only compares a key against a 1 MB value.
+/// A transaction that compares a key against a 1 MB value. It writes no keys, but takes up space in the log.
 fn large_comparison() -> v1::Txn {
     let compare = v1::Compare {
         keys: Some(v1::Keys { of: Some(v1::keys::Of::Key("k".into())) }),

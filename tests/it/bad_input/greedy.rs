@@ -132,7 +132,8 @@ async fn unread_scans_hold_no_permits() {
     cluster.node(1).get("blob0", Level::Linearizable).await.expect("a read alongside 12 unread scans");
 }
 
-/// HTTP/2 libraries close a connection that carries many small frames or cancelled calls.
+/// HTTP/2 libraries treat many small frames or cancelled calls as an attack, and close the connection. A busy
+/// client can legitimately produce both, so the member must tolerate them.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_messages_and_cancelled_calls_do_not_close_a_connection() {
     let cluster = member(&[]).await;
@@ -175,7 +176,8 @@ async fn one_client_cannot_take_all_sessions() {
     connect().await.expect("a connection").open(request).await.expect("another client gets one");
 }
 
-/// Regression: the health service accepted messages that were too large for the transport to count.
+/// Regression: the health service accepted messages larger than `limits.request_bytes_max`, which escaped the
+/// transport's memory accounting.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_health_service_refuses_a_message_above_the_limit() {
     use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};

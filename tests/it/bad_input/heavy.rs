@@ -1,5 +1,5 @@
-//! Requests that touch enough keys to block all other requests. They are refused, truncated or
-//! executed in steps, and the response says so.
+//! Requests that touch so many keys that they could block all other requests. Such a request is refused,
+//! truncated or executed in steps, and the response says which.
 
 use quorate_types::{KeyRange, LeaseId, Level, Op, Put, Range, Txn};
 

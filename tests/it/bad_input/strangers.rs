@@ -51,7 +51,8 @@ async fn idle_connections_do_not_block_other_clients() {
     assert_serving(&cluster).await;
 }
 
-/// Requests a vote in a much later term, with these ids in the call's metadata.
+/// Requests a vote in a much later term. The call goes to member 1, but its metadata addresses it to member
+/// `to` of cluster `cluster_id`.
 async fn ask_for_vote(
     cluster: &Cluster,
     cluster_id: u64,

@@ -17,7 +17,7 @@ fn the_examples_are_histories_without_violations() {
     let (jsonl, edn) = (examples("json"), examples("clojure"));
     assert_eq!((jsonl.len(), edn.len()), (1, 2));
     let jsonl = jsonl.into_iter().map(|example| (example, Format::Jsonl));
-    // The second EDN example is an excerpt: it reads elements that it does not append.
+    // Skip the second EDN example. It is only an excerpt, so it reads elements whose appends are not shown.
     let edn = edn.into_iter().take(1).map(|example| (example, Format::Edn));
     for (example, format) in jsonl.chain(edn) {
         let history =

@@ -1,7 +1,7 @@
 //! Known histories, each named after its anomaly, and a valid variant of each.
 //!
-//! The histories are meant to be read by people, so they have as few calls as possible. They use
-//! Jepsen's format where it can express them.
+//! The histories are meant to be read by people, so they have as few calls as possible. Those that can be
+//! expressed in Jepsen's EDN format use it; the rest are in JSON Lines.
 
 use std::{fs, path::PathBuf};
 
@@ -10,8 +10,8 @@ use quorate_check::{
     format::{self, Format},
 };
 
-/// Files, and the anomaly that must be found in each. The name of the valid variant ends with
-/// `-good`.
+/// Each history file, with the anomaly that the checker must find in it. Every file has a valid variant with
+/// `-good` before the extension.
 const KNOWN: [(&str, &str); 26] = [
     ("stale-read.jsonl", "stale-read"),
     ("stale-register.edn", "stale-read"),

@@ -53,7 +53,7 @@ impl Script {
         });
     }
 
-    /// Sets the revision in the answer to the last operation, as returned by member 1.
+    /// Records that member 1 answered the last operation at `revision`.
     fn at(self, revision: u64) -> Self {
         self.seen(Seen { node: 1, term: 1, revision, ..Seen::default() })
     }
@@ -298,7 +298,8 @@ fn session(level: Level, revisions: [u64; 2]) -> Script {
 fn a_session_with_non_monotonic_reads() {
     let script = session(Level::Session { min_revision: 3 }, [3, 2]);
     script.has("levels", "non-monotonic-read", &[2, 3]);
-    // This level does not promise monotonic reads, so the violation is only counted.
+    // The eventual level does not promise monotonic reads, so the anomaly is counted but does not affect the
+    // verdict.
     let script = session(Level::Eventual, [3, 2]);
     script.holds();
     let counts = &script.check().guarantees["eventual"]["monotonic-reads"];
@@ -340,7 +341,7 @@ fn a_stale_lease_read_is_excused_while_a_clock_exceeds_its_bound() {
     let counts = &script.check().guarantees["lease"]["linearizable"];
     assert_eq!((counts.promised, counts.violations, counts.excused), (true, 1, 1));
     assert_eq!(counts.assumption.as_deref(), Some("clock rates differ by less than 5 %"));
-    // A read index does not rely on clocks.
+    // A read index does not rely on clocks, so the fault does not excuse a stale read that used one.
     for operation in &mut script.history.operations {
         if let Some(seen) = &mut operation.seen {
             seen.mechanism = Some(Mechanism::ReadIndex);
@@ -390,8 +391,8 @@ fn a_key_may_vanish_with_its_lease() {
     script.holds();
 }
 
-/// Writes `a`, `b` and `c` to a key. The write of `b` has an unknown outcome. The operation between
-/// `b` and `c` changes nothing, and returns revision 3.
+/// Writes `a`, `b` and `c` to a key. The write of `b` has an unknown outcome. `operation` runs while that
+/// write is in flight, and returns revision 3.
 fn during_an_unknown_write(operation: Action) -> Script {
     Script::new()
         .ok(1, (0, 1), write("k", "a"))
@@ -434,7 +435,8 @@ fn a_revocation_may_return_the_revision_of_an_unknown_write() {
     let script = Script::new().ok(1, (0, 1), write("k", "a")).at(2);
     let script = script.ok(3, (3, 4), revoke()).at(3).ok(1, (5, 6), write("k", "c")).at(4);
     read_version(script, 3).has("t1", "wrong-version", &[0, 2, 3]);
-    // A release deletes the lock's key, and so creates its revision.
+    // Unlike a revocation, a release always deletes a key. It must therefore have created revision 3 itself,
+    // which contradicts the watch event for `b` at that revision.
     let release = Action::Release { lock: "l".into(), token: 1 };
     let script = watched(during_an_unknown_write(release));
     assert_eq!(read_version(script, 3).check().verdict(), Verdict::Violated);
@@ -443,9 +445,10 @@ fn a_revocation_may_return_the_revision_of_an_unknown_write() {
 #[test]
 fn an_ambiguous_deletion_created_its_revision_only_if_it_was_unknown_before() {
     let ambiguous = || Action::Delete { key: "y".into(), existed: None };
-    // A watch delivered the unknown write at that revision.
+    // The deletion did not create revision 3, because a watch delivered the unknown write at that revision.
     read_version(watched(during_an_unknown_write(ambiguous())), 3).holds();
-    // The lease deleted the key at revision 4, which was known before the deletion was called.
+    // The deletion did not create revision 4, because the revocation had already returned that revision
+    // before the deletion was called.
     Script::new()
         .ok(1, (0, 1), write("k", "a"))
         .at(2)

@@ -10,10 +10,10 @@ use quorate_types::Revision;
 
 use super::store::{appended, elements};
 
-/// What an order must explain.
+/// The parts of the answers that an order of operations must explain.
 #[derive(Clone, Copy)]
 pub enum By<'a> {
-    /// The values of one key, or of all.
+    /// Only the values: those of the given key, or of all keys if `None`.
     Values(Option<&'a str>),
     /// All answers, with their revisions.
     Revisions,

@@ -62,7 +62,8 @@ fn describe(seed: u64, history: &History, findings: &Findings) -> String {
     text + &format!("{:#?}", findings.violations)
 }
 
-/// Tier T2 must agree exactly with a search over the values of each key.
+/// The checker's value-based tier (T2) must agree exactly with a brute-force search over the values of each
+/// key.
 #[test]
 fn values_agree_with_brute_force() {
     let (mut good, mut bad) = (0, 0);
@@ -113,8 +114,8 @@ fn remove_revisions(operation: &mut Operation) {
     }
 }
 
-/// Tiers T0 and T1 must agree exactly with a search that knows the revisions. The histories contain
-/// transactions over several keys.
+/// The checker's well-formedness and revision tiers (T0 and T1) must agree exactly with a brute-force search
+/// that also compares revisions. Some histories contain multi-key transactions.
 #[test]
 fn revisions_agree_with_brute_force() {
     let (mut good, mut bad) = (0, 0);

@@ -224,7 +224,6 @@ fn undecidable(n: u64) -> History {
     History { operations, ..History::default() }
 }
 
-/// A search that does not finish reports an unknown verdict at its time limit.
 #[test]
 fn an_unfinished_search_is_unknown_at_its_time_limit() {
     let options = Options { deadline: Duration::from_secs(1), ..Options::default() };
@@ -234,7 +233,6 @@ fn an_unfinished_search_is_unknown_at_its_time_limit() {
     assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
-/// A search that reaches its memory limit reports an unknown verdict.
 #[test]
 fn a_search_is_unknown_at_its_memory_limit() {
     let options = Options { memory_bytes_max: 1 << 20, ..Options::default() };

@@ -73,7 +73,7 @@ fn renaming_keys_keeps_the_verdict() {
     for_each_history(|history, _| history.operations.iter_mut().for_each(rename));
 }
 
-/// Swaps the first and the last key.
+/// Swaps the keys `x` and `z` throughout an operation.
 fn rename(operation: &mut Operation) {
     let other = |key: &mut Text| {
         *key = match &**key {

@@ -1,4 +1,5 @@
-//! Tests transactions over registers without revisions, as Elle generates them.
+//! Tests the checker on histories like those of Elle's register workload: multi-key transactions whose
+//! answers carry no revisions.
 
 use std::{collections::HashMap, sync::Arc};
 

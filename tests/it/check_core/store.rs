@@ -22,7 +22,7 @@ pub struct Shape {
     pub unknown: u32,
     /// Percentage of operations that the store performs incorrectly.
     pub wrong: u32,
-    /// Percentage of reads at weak levels that return an old state.
+    /// Percentage of reads that use a weak level, and so may return an old state.
     pub weak: u32,
     /// Whether written values are unique.
     pub unique: bool,
@@ -209,7 +209,7 @@ impl Store {
             let newest = self.now().0;
             revision = if bug == 1 { newest + 1 } else { revision + 1 };
             match bug {
-                // The write replaces the state of the store with its own view.
+                // The write was based on a stale state, and its result replaces the store's current state.
                 0 | 1 => self.states.push((newest.max(revision), state)),
                 // The write is applied twice.
                 4 => {
@@ -253,7 +253,8 @@ pub fn appended(found: Option<&Found>, element: &Text) -> Text {
     found.map_or(element.clone(), |found| Arc::from(format!("{} {element}", found.value)))
 }
 
-/// Applies the action to a state, and fills in its result.
+/// Applies the action to a state, and fills in its result. With `blind`, every condition is treated as true,
+/// which simulates a bug.
 fn perform(action: &mut Action, state: &mut State, revision: Revision, blind: bool) {
     match action {
         Action::Read { key, found } => *found = Some(state.get(key).cloned()),

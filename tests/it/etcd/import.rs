@@ -16,7 +16,7 @@ struct Import(Child);
 
 impl Import {
     fn start(from: &Member, to: &Member) -> Import {
-        // Nothing listens on the first endpoint.
+        // Nothing listens on the first endpoint, so the import must fall back to the second.
         let sources = format!("127.0.0.1:1,{}", from.address);
         let arguments = ["import", "--from-etcd", &sources, "--endpoints", &to.address];
         Import(cli::command().args(arguments).spawn().expect("the program starts"))

@@ -114,7 +114,8 @@ async fn responses_match_those_recorded_from_etcd() {
     assert!(pool().services().len() >= 8);
 }
 
-/// Kubernetes stops reading the stream once it has as many pairs as it requested.
+/// Kubernetes stops reading a range stream once it has as many pairs as it requested, so it would miss a
+/// header sent in a later message.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_pairs_of_a_stream_come_with_its_header() {
     let (member, names) = (api_server::start().await, Names::default());

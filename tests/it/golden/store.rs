@@ -361,7 +361,7 @@ fn describe_events(events: &[Event]) -> String {
     events.iter().map(event).collect()
 }
 
-/// Parses `ID TTL_MS [session]`. The limits are three leases and two sessions.
+/// Parses `ID TTL_MS [session]`. The resulting command limits the store to three leases and two sessions.
 fn grant(tokens: &[&str]) -> Result<GrantLease, String> {
     let [lease, ttl_ms, rest @ ..] = tokens else { return Err("grant ID TTL_MS [session]".into()) };
     Ok(GrantLease {

@@ -1,4 +1,5 @@
-//! H6: heartbeats can be delayed by a disk sync, so the configured timings must satisfy minimum ratios.
+//! Hazard H6 in `docs/adr/0002-openraft-alpha.md`: heartbeats can be delayed by a disk sync, so the
+//! configured timings must satisfy minimum ratios.
 
 use std::time::Duration;
 

@@ -1,5 +1,5 @@
-//! H1 and H4: a restarted leader must not resume its old term, and an isolated member must not
-//! raise its term.
+//! Hazards H1 and H4 in `docs/adr/0002-openraft-alpha.md`: a restarted leader must not resume its old term,
+//! and an isolated member must not raise its term.
 
 use std::{future::Future, sync::Arc, time::Duration};
 
@@ -49,8 +49,8 @@ async fn h1_a_leader_that_restarts_does_not_resume_its_term() {
     assert_eq!(control, ServerState::Leader, "control: openraft's default resumes the old term");
 }
 
-/// Our network, but with openraft's default implementation of pre-votes, which treats silence as a
-/// grant.
+/// Quorate's network, but with openraft's default pre-vote implementation, which counts a pre-vote as granted
+/// even if the peer is unreachable.
 struct DefaultPreVote<N>(N);
 
 impl RaftNetworkFactory<TypeConfig> for DefaultPreVote<Network> {
@@ -129,7 +129,8 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
     })
     .await;
     assert_eq!(term(&protected), 3, "raised after the same number of election timeouts");
-    // The member does campaign once pre-vote is skipped, so only the missing quorum held it back.
+    // An election that skips the pre-vote does raise the term. This shows that the member was able to
+    // campaign, and that only its failed pre-votes held it back.
     protected.trigger().elect(false).await.expect("Raft is running");
     protected
         .wait(Some(Duration::from_secs(10)))

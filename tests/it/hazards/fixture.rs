@@ -36,7 +36,8 @@ pub const QUIET_PERIOD: Duration = Duration::from_millis(300);
 /// Size of the cache for decoded entries.
 const CACHE_BYTES: usize = 1 << 20;
 
-/// Member 1 of three, with short election timeouts. The other members' addresses are unused.
+/// The configuration of member 1 in a cluster of three, with short election timeouts. Nothing listens on the
+/// other members' addresses.
 pub fn config() -> Config {
     let addr = |id| (id, MemberAddr { peer: ports::free_addr(), client: String::new() });
     Config {
@@ -67,7 +68,7 @@ pub fn followers(config: &Config) -> Arc<FollowerSpace> {
     Arc::new(FollowerSpace::new(config.id, config.election_timeout_max))
 }
 
-/// The openraft settings that the node uses.
+/// The openraft settings that the node uses, including its protections against the hazards.
 pub fn protected(config: &Config) -> openraft::Config {
     settings(config).expect("valid settings")
 }

@@ -88,7 +88,8 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forged_message_is_refused_and_changes_nothing() {
     let mut members = Members::start(|_| ()).await;
-    // A member knows that its log is complete only after this delay.
+    // Wait until each member knows that its log is complete. Before that, a member would believe the forged
+    // claim that it has lost acknowledged entries, and would stop.
     tokio::time::sleep(members.config(1).election_timeout_max * 2).await;
     for to in [1, 3] {
         let (term, last) = (members.node(to).header("").term, members.node(to).status().await.last_log_index);

@@ -1,5 +1,5 @@
-//! S3: openraft's core panics if it is about to apply entries that were purged for a snapshot it has accepted
-//! but not yet installed (openraft issue 2116).
+//! Hazard S3 in `docs/adr/0002-openraft-alpha.md`: openraft's core panics if it is about to apply entries
+//! that were purged for a snapshot it has accepted but not yet installed (openraft issue 2116).
 
 use std::pin::pin;
 
@@ -59,8 +59,9 @@ impl Follower {
         self.raft.with_raft_state(|_| ()).await.expect("Raft is running");
     }
 
-    /// While the first snapshot is being installed, its leader appends four entries. A new leader
-    /// then sends two appends to discover that the follower has them.
+    /// Simulates the appends that arrive while the first snapshot is being installed. The leader that sent
+    /// the snapshot appends four entries. A new leader then sends two appends to find out how much of its log
+    /// the follower already has.
     async fn append_during_the_first_installation(&self) {
         self.wait_for_snapshot(FIRST).await;
         self.append(TERM, FIRST, (FIRST + 1..=8).map(|index| blank(TERM, index)).collect()).await;

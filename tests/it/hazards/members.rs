@@ -1,5 +1,5 @@
-//! H2, H5 and H7: forgotten lease promises, lost data, and slow shutdowns, with members that run in
-//! this process.
+//! Hazards H2, H5 and H7 in `docs/adr/0002-openraft-alpha.md`: forgotten lease promises, lost data, and slow
+//! shutdowns. The members in these tests run in the test process.
 
 use std::{
     collections::BTreeMap,
@@ -135,7 +135,8 @@ impl Members {
     }
 }
 
-/// Makes the vote guard after a restart longer than any test.
+/// Makes the vote guard outlast any test. The vote guard is the period after a restart during which a member
+/// neither votes nor campaigns.
 fn long_vote_guard(config: &mut Config) {
     config.election_timeout_min = Duration::from_secs(50);
     config.election_timeout_max = Duration::from_secs(100);
@@ -402,8 +403,9 @@ async fn h5_a_directory_without_log_or_identity_is_refused() {
     members.ready(1).await;
 }
 
-/// The member crashed after bootstrapping Raft, but before recording that in its identity file. Its
-/// peers already have logs, because it replicated to them.
+/// Simulates a member that crashed after bootstrapping Raft, but before recording the bootstrap in its
+/// identity file. Its peers have already started Raft, which would normally mean that the member has lost its
+/// data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_before_the_bootstrap_is_recorded_is_not_mistaken_for_lost_data() {
     let mut members = Members::start(|_| ()).await;

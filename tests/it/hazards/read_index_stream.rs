@@ -32,8 +32,9 @@ impl ReadIndexes {
         asked.iter().filter(|before| *before == id).count()
     }
 
-    /// Answers a numeric request id with that number as the index. `silence` is never answered,
-    /// `refusal` is refused, and `cut` breaks the stream the first time it arrives.
+    /// Answers each request according to its request id. A numeric id is returned as the read index.
+    /// `silence` is never answered, `refusal` gets an error, and `cut` breaks the stream on the first attempt
+    /// only.
     pub fn answer(
         &self,
         requests: Streaming<pb::ReadIndexRequest>,

@@ -1,5 +1,6 @@
-//! H8: a snapshot that is corrupt, truncated or oversized, or has incorrect metadata, is rejected with a
-//! descriptive error. It must never reach Raft, which would stop the member.
+//! Hazard H8 in `docs/adr/0002-openraft-alpha.md`: a snapshot that is corrupt, truncated or oversized, or has
+//! incorrect metadata, is rejected with a descriptive error. It must never reach Raft, which would stop the
+//! member.
 
 use std::{sync::Arc, time::Duration};
 
@@ -144,7 +145,8 @@ fn data(parts: &mut [Part], nth: usize) -> Vec<u8> {
 
 type Change = fn(&mut Vec<Part>);
 
-/// Description, change to the stream, expected status code, and expected part of the message.
+/// Ways to corrupt a snapshot stream. Each row has a description, the change to the stream, the expected
+/// status code, and a substring of the expected error message.
 const BAD: [(&str, Change, Code, &str); 11] = [
     ("nothing", Vec::clear, Code::InvalidArgument, "head"),
     ("no head", |parts| drop(parts.remove(0)), Code::InvalidArgument, "head"),
@@ -230,8 +232,8 @@ async fn h8_a_bad_snapshot_is_refused_with_a_reason_and_the_member_keeps_running
     assert_eq!(leftovers.count(), 1, "refused snapshots are deleted");
 }
 
-/// A leader that steps down closes the connection. The received file must survive until Raft has
-/// installed it.
+/// A leader that steps down closes the connection, possibly while its snapshot is being installed. The
+/// receiver must keep the snapshot file until Raft has installed it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_sender_that_disconnects_during_installation_does_not_stop_the_member() {
     let Isolated { members, peer, last_log_index: last } = isolated_member().await;
@@ -246,8 +248,9 @@ async fn a_sender_that_disconnects_during_installation_does_not_stop_the_member(
     eventually("the snapshot's state is served", SOON, async || local_value(&members).await).await;
 }
 
-/// openraft would shorten its view of the log when a snapshot replaces a longer log, and then fail
-/// its own assertion. Quorate commits the entries that the snapshot covers, and keeps the log.
+/// If openraft installed a snapshot that ends before the log does, its view of the log would move backwards
+/// and trip one of its assertions. Instead, Quorate commits the entries that the snapshot covers and keeps
+/// the log.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_shorter_than_the_log_only_commits_the_entries_it_covers() {
     let Isolated { members, peer, last_log_index: last } = isolated_member().await;

@@ -1,5 +1,5 @@
-//! H3 and S1: entries that are committed in memory are neither served nor acknowledged before they
-//! are on this member's disk.
+//! Hazards H3 and S1 in `docs/adr/0002-openraft-alpha.md`: entries that are committed in memory are neither
+//! served nor acknowledged before they are on this member's disk.
 
 use std::{
     collections::BTreeMap,
@@ -134,7 +134,7 @@ async fn a_snapshot_is_published_only_after_the_conflicting_entries_are_off_the_
     assert!(snapshots.newest().expect("a directory").is_some());
 }
 
-/// A node that never receives a request.
+/// A stub for the node's handlers, which the peer service requires but these tests never call.
 struct UnusedNode;
 
 impl BootstrapHandler for UnusedNode {
@@ -239,7 +239,7 @@ impl Follower {
         Follower { raft, machine_dir, disk, addr: serve(context) }
     }
 
-    /// A follower that has also committed entry 4, but only in memory.
+    /// Starts a follower that has committed entries 1 to 4 in memory, but has not synced them to disk.
     async fn start_unsynced() -> Follower {
         let follower = Follower::start().await;
         // The answer arrives only when the entries are durable, so the test does not wait for it.

@@ -58,7 +58,8 @@ async fn a_broken_stream_leaves_sessionless_writes_unknown_and_retries_reads() {
     let mut cluster = Cluster::three().await;
     let client = client(&cluster, false);
     client.put("k", "v").await.expect("written");
-    // Pause the followers, so that the leader does not change before it is killed.
+    // Pause the followers, so that the calls below cannot reach a quorum and are still in flight when the
+    // leader is killed.
     let leader = cluster.leader().await;
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     others.iter().for_each(|id| cluster.pause(*id));

@@ -1,5 +1,5 @@
-//! `Kv.Pipeline`: pipelined calls behave like unary calls, do not block each other, and are used by
-//! the Rust client.
+//! Tests `Kv.Pipeline` and its use by the Rust client. Pipelined calls must behave like unary calls, and must
+//! not block each other.
 
 mod answers;
 mod clients;
@@ -83,8 +83,8 @@ impl Pipe {
         self.answers(1).await.remove(&0).expect("its answer")
     }
 
-    /// Reads to the end of the stream. Returns the ids of the last answers, and the error that
-    /// ended the stream.
+    /// Reads to the end of the stream. Returns the ids of the remaining answers, and the error that ended the
+    /// stream, if any.
     async fn end(&mut self) -> (Vec<u64>, Option<Status>) {
         let mut answered = Vec::new();
         loop {

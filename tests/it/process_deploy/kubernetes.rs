@@ -70,7 +70,7 @@ impl Pods {
             let value = match variable["value"].as_str() {
                 Some("/data") => self.dir.path().join(format!("data-{id}")).display().to_string(),
                 Some(value) => value.replace("0.0.0.0", &address(self.network, host)),
-                // This variable comes from the label that contains the pod's ordinal.
+                // Kubernetes fills in the variable that has no literal value from the pod's ordinal label.
                 None => id.to_string(),
             };
             command.env(variable["name"].as_str().expect("a name"), value);

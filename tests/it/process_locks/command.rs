@@ -154,8 +154,8 @@ async fn a_signal_terminates_the_command_and_all_its_descendants() {
     cluster.cli(&["lock", "inspect", "sig"]).expect(1);
 }
 
-/// Starts `quorate lock NAME` with a long-running command. Returns the holder and the PID of one of
-/// the command's children.
+/// Starts `quorate lock` with a long-running command. Returns the `quorate lock` process and the PID of a
+/// child of that command.
 async fn lock_with_descendant(cluster: &Cluster, arguments: &[&str], dir: &Path) -> (Started, u32) {
     let output = dir.join(arguments.concat());
     let script = format!("sleep 600 & echo $! > {}; wait", output.display());

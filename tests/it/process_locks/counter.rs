@@ -1,7 +1,7 @@
-//! Clients increment a counter under a lock: read, add one, write back. Some clients are suspended
-//! while they hold the lock, for longer than its lease, and leaders are killed. Guarded writes keep
-//! the counter exact. Without guards, increments are lost, because a suspended holder does not know
-//! that it has lost the lock.
+//! Clients increment a counter under a lock: read, add one, write back. Meanwhile, leaders are killed, and
+//! lock holders are occasionally suspended until their lease has expired. With guarded writes the counter
+//! stays exact. Without guards, increments are lost, because a suspended holder does not know that it has
+//! lost the lock.
 //!
 //! For a long run, set `QUORATE_COUNTER_CLIENTS=16 QUORATE_COUNTER_INCREMENTS=2000`.
 
@@ -18,8 +18,8 @@ use crate::support::{cluster::Cluster, setting, stalled_leases::StalledLeases};
 
 const TTL: Duration = Duration::from_secs(2);
 
-/// How long a holder is suspended: longer than its lease plus the leader's interval for expiring
-/// leases.
+/// How long a holder is suspended. This exceeds the TTL plus the interval between the leader's expiry checks,
+/// so the holder loses its lock.
 const SUSPENDED: Duration = Duration::from_millis(4500);
 
 /// Time between leader kills.
@@ -162,8 +162,9 @@ impl Counter {
         written
     }
 
-    /// A process can be suspended indefinitely between its read and its write, and no check before
-    /// the write can detect that.
+    /// Reads the counter and writes it back incremented. With `suspends`, simulates a process that is
+    /// suspended between the two steps. Checking the lock before the write would not help, because the
+    /// process could be suspended right after the check.
     async fn add_one(&self, guard: &LockGuard<StalledLeases<Client>>, suspends: bool) -> Result<(), Error> {
         let value = read(&self.client, self.key).await + 1;
         if suspends {

@@ -21,14 +21,14 @@ use crate::support::{SOON, cluster::Cluster, load::connect, random, setting};
 const CLIENTS: usize = 6;
 const TTL: Duration = Duration::from_secs(3);
 
-/// Upper bound on one wait. It allows for a few elections, a few expired leases, and all other
-/// clients in the queue. A longer wait means that a waiter was forgotten.
+/// The longest that a client may wait for the lock. This allows for a few elections, a few expired leases,
+/// and a turn for every other client in the queue. A longer wait means that the waiter missed its wake-up.
 const WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// Observations collected from all clients.
 #[derive(Default)]
-/// `grants` records the revision and fencing token of each guarded write.
 struct Seen {
+    /// The revision and fencing token of each guarded write.
     grants: Mutex<Vec<(Revision, Revision)>>,
     lost: AtomicUsize,
     longest: Mutex<Duration>,
@@ -124,6 +124,6 @@ async fn turn(client: &Client, guard: LockGuard<Client>, seen: &Seen) {
         Err(_) => drop(seen.lost.fetch_add(1, Ordering::Relaxed)),
     }
     seen.inside.fetch_sub(1, Ordering::SeqCst);
-    // A lost lock already belongs to another client. If the release fails, the lease expires.
+    // A failed release is harmless: either the lock is already lost, or its lease will expire and free it.
     let _ = guard.release().await;
 }

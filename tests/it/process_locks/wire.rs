@@ -118,7 +118,7 @@ async fn a_repeated_release_or_proclamation_is_deduplicated() {
 
 #[tokio::test]
 async fn a_lock_wait_is_limited_only_by_the_clients_deadline() {
-    // `timeout_max` limits every call to two seconds, but not a wait for a lock.
+    // `timeout_max` limits other calls to two seconds, but must not apply to waiting for a lock.
     let flags = ["--timeout-max", "2s", "--default-timeout", "1s"].map(str::to_owned).to_vec();
     let spec = crate::support::cluster::Spec { flags, ..Default::default() };
     let cluster = Cluster::start(spec).await;

@@ -114,7 +114,8 @@ async fn a_command_that_ignores_signals_is_killed() {
         signal(watching.child.id(), Signal::TERM);
     }
     let [signalled_twice, signalled_once] = &mut both;
-    // Signals less than half a second apart count as one. The process may have received the first one late.
+    // The command treats signals less than half a second apart as one. Wait well beyond that, in case it was
+    // slow to handle the first signal.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let asked = Instant::now();
     signal(signalled_twice.child.id(), Signal::TERM);

@@ -26,7 +26,8 @@ const WRITERS: u64 = 64;
 /// Every tenth write by each writer is a multi-key transaction.
 const TXN_EVERY: u64 = 10;
 
-/// The name of the last key in each reader's prefix, and in the common prefix.
+/// The suffix of the sentinel key that tells a reader to stop. One is written under each reader's prefix, and
+/// one under the common prefix.
 const END: &str = "~end";
 
 /// Size of a run. `puts` is the number of writes per second, and `kill_every` is in seconds.

@@ -31,8 +31,8 @@ async fn leader_at(node: &Node) -> ElectionLeader {
     election::leader(node, &"election".into(), CallOptions::default()).await.expect("an answer")
 }
 
-/// The next change that an observer receives: the leader's value and token, and the revision from
-/// which to resume.
+/// Waits for an observer's next change. Returns the leader's value and token, and the revision from which to
+/// resume.
 async fn next(leaders: &mut LeaderStream) -> (Option<(String, Revision)>, Revision) {
     let change = tokio::time::timeout(SOON, leaders.next()).await.expect("a change in time");
     let ElectionLeader { header, leader } = change.expect("the stream is open").expect("no error");

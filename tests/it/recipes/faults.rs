@@ -13,7 +13,8 @@ use super::{
 };
 use crate::support::{SOON, eventually};
 
-/// Queues for a lock that is held, through a faulty store.
+/// Requests a lock through a faulty store while another client holds it. Returns a task that waits for the
+/// grant.
 async fn wait_in_queue(nodes: &Nodes, store: &Faulty, name: &str) -> JoinHandle<Result<Held, Error>> {
     let session = nodes.lease(LONG).await;
     let request = acquire_of(name, session, LockMode::Exclusive);
@@ -69,7 +70,7 @@ async fn a_member_with_too_many_watches_is_retried_only_after_its_retry_delay() 
     let retries = 4;
     tokio::time::sleep(RETRY_AFTER * retries).await;
     let (waiter_attempts, observer_attempts) = (waiter_store.refused(), observer_store.refused());
-    // A waiter has two watches.
+    // A waiter opens two watches, so it may make twice as many attempts as the observer.
     assert!(waiter_attempts <= 2 * (retries as usize + 1), "{waiter_attempts} attempts");
     assert!((1..=retries as usize + 1).contains(&observer_attempts), "{observer_attempts} attempts");
 

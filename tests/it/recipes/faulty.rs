@@ -145,7 +145,7 @@ impl LeaseApi for Faulty {
 }
 
 impl WatchApi for Faulty {
-    /// Refuses a watch inside the stream, as a remote member does.
+    /// Reports a refusal as the stream's first item, as a remote member does, instead of failing the call.
     async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
         if self.refuses(&self.faults.watches_full) {
             let what = "limits.watches_max".to_owned();

@@ -46,7 +46,7 @@ impl Nodes {
         Nodes { nodes, _dir: dir }
     }
 
-    /// A member by number, modulo the size of the cluster.
+    /// Returns the member at index `which`, modulo the size of the cluster.
     pub fn node(&self, which: usize) -> &Node {
         &self.nodes[which % self.nodes.len()]
     }

@@ -51,7 +51,7 @@ async fn a_holder_without_keep_alives_reports_the_loss_before_its_lease_expires(
     assert!(began.elapsed() < Duration::from_millis(1500), "notified after {:?}", began.elapsed());
     assert_eq!(nodes.pairs("stalled/").await.len(), 1, "the lock must still be reserved");
 
-    // Later the lease does expire. The guard then refuses the late write of a suspended holder.
+    // Once the lease expires, another client gets the lock, and the former holder's guarded write is refused.
     let next = nodes.node(1).lock_with(options("stalled", 1500)).await.expect("the lock");
     let token = guard.token();
     let refused = nodes.node(2).put("data", "late").guarded(&guard).await;

@@ -170,7 +170,7 @@ async fn a_dropped_waiter_leaves_the_queue() {
     nodes.release(&holder.held()).await.expect("the lock is held");
     let held = next.granted().await;
 
-    // Dropping the finished waiter does not release the lock that it was granted.
+    // `granted` has dropped the waiter. Dropping it after the grant must not release the lock.
     assert_eq!(nodes.pairs("drop/").await.len(), 1);
     nodes.release(&held).await.expect("the lock is held");
 }
@@ -264,8 +264,7 @@ async fn a_lock_name_may_contain_any_bytes() {
 async fn a_queue_that_spans_several_pages_is_read_completely() {
     let nodes = Nodes::three().await;
     let session = nodes.lease(LONG).await;
-    // Unrelated keys with large values fill the first answer, so that reading the queue takes a
-    // second one.
+    // Unrelated keys with large values fill the first page, so reading the queue requires more than one page.
     for at in 0..5_u8 {
         let value = vec![at; 1 << 20];
         nodes.node(0).put(format!("long/{at}"), value).await.expect("written");

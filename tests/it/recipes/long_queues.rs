@@ -1,4 +1,4 @@
-//! Calls that must not read the whole queue.
+//! Tests that lock and election calls read only the part of a long queue that they need.
 
 use bytes::Bytes;
 use futures::StreamExt;

@@ -20,7 +20,7 @@ use super::{apply, machine, memory, snapshot_of};
 const KEYS: u64 = 40;
 const ROUNDS: u64 = 400;
 
-/// Stops the other threads when this one exits, even after a panic.
+/// Sets the `done` flag when dropped, so that the background threads stop even if the test panics.
 struct DoneWhenDropped<'a>(&'a AtomicBool);
 
 impl Drop for DoneWhenDropped<'_> {
@@ -217,7 +217,8 @@ fn reader_with_hook() -> StateReader {
     let engine = Arc::new(HookedEngine::default());
     let mut machine = StateMachine::open(engine.clone()).expect("opens");
     apply(&mut machine, &write_all(0));
-    // Reopen the state, because recent writes would be read from memory.
+    // Reopen the state. Otherwise recent writes would be served from memory, and the read would never reach
+    // the hook.
     let mut machine = StateMachine::open(engine.clone()).expect("opens again");
     let reader = machine.reader();
     let hook = move || {

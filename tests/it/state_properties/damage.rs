@@ -118,7 +118,8 @@ fn a_snapshot_is_not_loaded_into_an_engine_with_data() {
     assert_eq!(error.to_string(), "the target engine is not empty");
 }
 
-/// A crash while loading a snapshot leaves the engine in this state.
+/// A crash while loading a snapshot leaves an engine that has key records but no head, the record that stores
+/// the current revision.
 #[test]
 fn records_without_a_head_do_not_open() {
     let pairs: Vec<_> = sample().engine().scan(&[0x10], &[0x11]).map(Result::unwrap).collect();

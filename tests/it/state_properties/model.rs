@@ -140,7 +140,7 @@ fn matching(map: &Map, keys: &KeyRange) -> Vec<KeyValue> {
     map.values().filter(|kv| keys.contains(&kv.key)).cloned().collect()
 }
 
-/// Filters, sorts and truncates as documented.
+/// Evaluates a range query against `map`: filters, sorts and truncates the pairs as the API specifies.
 fn select(map: &Map, range: &Range) -> RangeResult {
     let within = |revision, min, max| revision >= min && (max == 0 || revision <= max);
     let mut kvs = matching(map, &range.keys);
@@ -250,7 +250,8 @@ fn compare() -> impl Strategy<Value = Compare> {
     (keys(), operator, target).prop_map(|(keys, operator, target)| Compare { keys, operator, target })
 }
 
-/// Includes transactions that validation would refuse. `apply` must handle them as well.
+/// Generates transactions, including ones that validation would refuse, because the state machine must handle
+/// those too.
 fn txn() -> impl Strategy<Value = Txn> {
     let leaf = prop_oneof![
         3 => put().prop_map(Op::Put),

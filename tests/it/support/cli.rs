@@ -53,7 +53,7 @@ pub fn command_with_open_files(files: u32) -> Command {
     command
 }
 
-/// Removes the `QUORATE_*` variables and the standard input from a command.
+/// Removes the `QUORATE_*` variables from a command's environment, and gives it an empty standard input.
 pub fn isolated(mut command: Command) -> Command {
     for (name, _) in std::env::vars().filter(|(name, _)| name.starts_with("QUORATE_")) {
         command.env_remove(name);

@@ -18,7 +18,7 @@ use tempfile::TempDir;
 
 use super::{SOON, cli, eventually, node::NodeClient, ports};
 
-/// Lines of each log that a failing test prints.
+/// How many lines from the end of each member's log a failing test prints.
 const LOG_TAIL: usize = 40;
 
 /// Options for a test cluster.
@@ -56,7 +56,7 @@ struct Member {
     peer_addr: String,
     client_addr: String,
     dir: PathBuf,
-    /// If the member joined a running cluster, the flags that it uses in place of the bootstrap flags.
+    /// The flags that replace the bootstrap flags for a member that joined a running cluster.
     join: Option<Vec<String>>,
     child: Option<Child>,
 }
@@ -215,7 +215,7 @@ impl Cluster {
     }
 
     /// Starts a new member that joins the cluster through the member `via`, and waits until it is ready.
-    /// `id` must be the one that the cluster will assign.
+    /// Panics if the cluster assigns it an id other than `id`.
     pub async fn join(&mut self, id: NodeId, via: NodeId, flags: &[&str]) {
         self.launch_joining(id, via, flags);
         self.wait_ready(id).await;
@@ -242,7 +242,7 @@ impl Cluster {
         code
     }
 
-    /// Forgets a member that was removed from the cluster.
+    /// Deletes the data of a member that was removed from the cluster, and stops tracking the member.
     pub fn forget(&mut self, id: NodeId) {
         fs::remove_dir_all(self.data_dir(id)).expect("its data");
         self.members.remove(&id).expect("a member of this cluster");

@@ -1,4 +1,4 @@
-//! Requests over HTTP/1.1, as probes and Prometheus send them.
+//! A minimal HTTP/1.1 client that stands in for health probes and Prometheus.
 
 use std::io;
 

@@ -1,7 +1,7 @@
 //! Writes unique keys, and checks afterwards that every member still holds all acknowledged ones.
 //!
-//! No key is written twice. After an unknown outcome the key may or may not exist, so the check
-//! ignores it.
+//! No key is written twice. If a write's outcome is unknown, its key may or may not exist, so the check
+//! ignores that key.
 
 use std::{
     collections::BTreeSet,
@@ -85,7 +85,7 @@ async fn settled_revision(cluster: &Cluster) -> u64 {
     revision
 }
 
-/// Running writers.
+/// A set of writers that run in the background until [`Load::finish`] is called.
 pub struct Load {
     stop: CancellationToken,
     writers: JoinSet<()>,
@@ -135,8 +135,8 @@ impl Load {
     }
 }
 
-/// A client with the default settings that writes at a fixed rate, `QUORATE_WRITES_PER_SECOND`. None of its
-/// writes may fail.
+/// A client with the default settings that writes at a fixed rate, `QUORATE_WRITES_PER_SECOND`. All of its
+/// writes must succeed.
 pub struct SteadyLoad {
     acknowledged: Acknowledged,
     rate: u32,
@@ -175,7 +175,7 @@ impl SteadyLoad {
         self.acknowledged.grows_by(2 * self.rate as usize, SOON).await;
     }
 
-    /// Stops writing. Checks that no write has failed, and that every member has all of them.
+    /// Stops writing. Checks that no write has failed, and that every member holds every written key.
     pub async fn verify(self, cluster: &Cluster) {
         self.stop.cancel();
         let errors = self.writers.join_all().await.concat();

@@ -1,5 +1,5 @@
-//! A gRPC client for one member, without routing or retries, so that a test knows which member
-//! answered. [`load`](super::load) covers the client library.
+//! A gRPC client for one member, without routing or retries, so that a test knows which member answered. To
+//! use the client library instead, see [`load`](super::load).
 
 use std::{collections::BTreeSet, time::Duration};
 

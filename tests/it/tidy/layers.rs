@@ -13,7 +13,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("node", &["raft", "watch", "backup", "config", "discovery", "stages"]),
     ("api", &["node", "watch", "transport", "config", "stages"]),
     ("server", &["api", "node", "transport", "config", "telemetry"]),
-    // `import` uses etcd's message types.
+    // `cli` depends on `api` because `quorate import` uses etcd's message types.
     ("cli", &["server", "api", "node", "backup", "config", "discovery", "telemetry"]),
 ];
 
@@ -56,7 +56,8 @@ fn used(code: &str) -> Vec<&str> {
     found
 }
 
-/// The first identifier of each item in `a::b, c::{d, e}, f}…`, up to the closing brace.
+/// Returns the first identifier of each item in a `use` group. `group` starts just after the opening brace:
+/// `a::b, c::{d, e}, f}` yields `a`, `c` and `f`.
 fn group_heads(group: &str) -> Vec<&str> {
     let (mut heads, mut depth, mut start) = (Vec::new(), 0, 0);
     for (at, c) in group.char_indices() {
