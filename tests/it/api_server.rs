@@ -22,6 +22,8 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
+use crate::support::ports;
+
 /// An in-process, single-member cluster.
 pub(crate) struct Member {
     pub channel: Channel,
@@ -31,13 +33,8 @@ pub(crate) struct Member {
     _dir: TempDir,
 }
 
-fn free_address() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("its address").to_string()
-}
-
 fn config(dir: &TempDir) -> Config {
-    let own = MemberAddr { peer: free_address(), client: free_address() };
+    let own = MemberAddr { peer: ports::free_addr(), client: ports::free_addr() };
     let data_dir = dir.path().join("data");
     Config { id: 1, data_dir, members: [(1, own)].into(), ..Config::default() }
 }

@@ -1,6 +1,6 @@
 //! Cuts connections after the client has sent a write. Sessions must ensure that each retried write is
 //! applied exactly once, even across leader changes and snapshot installations. Each writer repeatedly puts
-//! its own key, so the key's version counts the applied writes. The default is 600 writes. Set
+//! its own key, so the key's version counts the applied writes. The default is at least 600 writes. Set
 //! `QUORATE_RETRIED_WRITES=10000` for a long run.
 
 use std::{
@@ -24,6 +24,7 @@ use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     net::TcpStream,
     task::JoinSet,
+    time::Instant,
 };
 
 use crate::support::{
@@ -111,15 +112,31 @@ fn client_with_cuts(cluster: &Cluster, pipeline_above: usize) -> (Client, Arc<At
     (client.expect("a client"), cuts)
 }
 
-/// Puts the writer's key repeatedly. Returns how many writes were answered from the session's stored results.
-async fn write(client: Client, writer: u64, times: u64) -> u64 {
-    let mut stored = 0;
-    for _ in 0..times {
-        let put = client.put(format!("counter/{writer}"), "x").timeout(Duration::from_secs(60));
-        let answer = put.await.expect("a write in a session is retried until it is answered");
-        stored += u64::from(answer.write.deduplicated);
+/// Counts of the events that a run must include.
+#[derive(Default)]
+struct Coverage {
+    kills: AtomicU64,
+    /// The number of writes that were answered from the session's stored results.
+    stored: AtomicU64,
+}
+
+impl Coverage {
+    fn is_complete(&self) -> bool {
+        self.kills.load(Ordering::Relaxed) > 0 && self.stored.load(Ordering::Relaxed) > 0
     }
-    stored
+}
+
+/// Puts `key` at least `times` times, and continues for up to [`SOON`] until the coverage is complete.
+/// Returns the key and the number of writes.
+async fn write(client: Client, key: String, times: u64, coverage: Arc<Coverage>) -> (String, u64) {
+    let (began, mut writes) = (Instant::now(), 0);
+    while writes < times || (!coverage.is_complete() && began.elapsed() < SOON) {
+        let put = client.put(key.clone(), "x").timeout(Duration::from_secs(60));
+        let answer = put.await.expect("a write in a session is retried until it is answered");
+        coverage.stored.fetch_add(u64::from(answer.write.deduplicated), Ordering::Relaxed);
+        writes += 1;
+    }
+    (key, writes)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -140,41 +157,46 @@ async fn count_writes_across_cuts(pipeline_above: usize) {
     let flags = flags.map(str::to_owned).to_vec();
     let mut cluster = Cluster::start(Spec { flags, ..Spec::default() }).await;
     let (client, cuts) = client_with_cuts(&cluster, pipeline_above);
+    let coverage = Arc::new(Coverage::default());
     let mut writers = JoinSet::new();
     for writer in 0..WRITERS {
-        writers.spawn(write(client.clone(), writer, each));
+        writers.spawn(write(client.clone(), format!("counter/{writer}"), each, coverage.clone()));
     }
-    let (mut stored, mut kills) = (0, 0);
+    let mut written: Vec<(String, u64)> = Vec::new();
+    let mut next_kill = Instant::now() + Duration::from_secs(1);
     while !writers.is_empty() {
         tokio::select! {
             ended = writers.join_next() => {
-                stored += ended.map_or(0, |ended| ended.expect("a writer does not panic"));
+                written.push(ended.expect("a writer").expect("a writer does not panic"));
             }
-            () = tokio::time::sleep(Duration::from_secs(3)) => {
+            () = tokio::time::sleep_until(next_kill) => {
                 // Keep the old leader down until a new one is elected. The others may purge entries in the
                 // meantime, which forces the old leader to catch up from a snapshot.
                 let leader = cluster.leader().await;
                 cluster.kill(leader);
-                kills += 1;
+                coverage.kills.fetch_add(1, Ordering::Relaxed);
                 cluster.leader_other_than(leader).await;
                 cluster.launch(leader, &[]);
                 cluster.wait_ready(leader).await;
+                next_kill = Instant::now() + Duration::from_secs(3);
             }
         }
     }
     let cuts = cuts.load(Ordering::Relaxed);
-    println!("{} writes, {cuts} cuts, {kills} leaders killed, {stored} stored answers", each * WRITERS);
+    let (kills, stored) = (coverage.kills.load(Ordering::Relaxed), coverage.stored.load(Ordering::Relaxed));
+    let total: u64 = written.iter().map(|(_, writes)| writes).sum();
+    println!("{total} writes, {cuts} cuts, {kills} leaders killed, {stored} stored answers");
+    assert!(kills > 0, "no leader was killed during the writes");
     assert!(cuts > 0 && stored > 0, "nothing was cut after sending: {cuts} cuts, {stored} stored answers");
-    for id in cluster.ids() {
-        for writer in 0..WRITERS {
-            let key = format!("counter/{writer}");
+    for (key, writes) in written {
+        for id in cluster.ids() {
             eventually(&format!("member {id} has applied all writes to {key}"), SOON, async || {
                 let node = cluster.node(id);
                 let read = node.get(&key, quorate_types::Level::Linearizable).await;
                 let version =
                     read.map_err(|error| error.to_string())?.result.kvs.first().map_or(0, |kv| kv.version);
-                assert!(version <= each, "{key} was applied {version} times for {each} writes");
-                if version == each { Ok(()) } else { Err(format!("{version} of {each}")) }
+                assert!(version <= writes, "{key} was applied {version} times for {writes} writes");
+                if version == writes { Ok(()) } else { Err(format!("{version} of {writes}")) }
             })
             .await;
         }

@@ -97,7 +97,7 @@ async fn a_member_with_closed_outputs_still_starts_and_expires_leases() {
     let mut member = Piped::start("info").await;
     drop((member.process.stdout.take(), member.process.stderr.take()));
     member.cluster.wait_ready(1).await;
-    let granted = member.cluster.cli(&["lease", "grant", "--ttl", "1s"]).expect(0).stdout;
+    let granted = member.cluster.cli(&["lease", "grant", "--ttl", "3s"]).expect(0).stdout;
     member.cluster.cli(&["put", "leased", "x", "--lease", granted.trim()]).expect(0);
     eventually("the lease expires", SOON, async || {
         let found = member.cluster.cli(&["get", "leased"]);

@@ -60,7 +60,7 @@ async fn a_single_member_stays_ready() {
 
 #[tokio::test]
 async fn prometheus_can_read_the_metrics() {
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::start(Spec::stable_leader()).await;
     cluster.cli(&["put", "a", "b"]).expect(0);
     let leader = cluster.leader().await;
     cluster.cli_at(leader, &["put", "a", "b", "--lease", "7"]).expect(1);

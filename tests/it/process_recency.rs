@@ -19,7 +19,9 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{
+    SOON,
     cluster::{Cluster, Spec},
+    eventually,
     load::connect,
     node::NodeClient,
     setting,
@@ -174,6 +176,13 @@ async fn no_read_is_older_than_its_level_promises_while_leaders_fail() {
             println!("{fault:?}: revision {before}");
         }
     }
+    eventually("every level has answered enough reads", SOON, async || {
+        match levels(0).into_iter().find(|level| seen.answered(level.name()) <= 100) {
+            Some(level) => Err(format!("too few at level {level}")),
+            None => Ok(()),
+        }
+    })
+    .await;
     stop.cancel();
     while let Some(ended) = tasks.join_next().await {
         ended.expect("no read was older than promised");
@@ -185,6 +194,5 @@ async fn no_read_is_older_than_its_level_promises_while_leaders_fail() {
     for level in levels(0) {
         let answered = seen.answered(level.name());
         println!("{level}: {answered} reads");
-        assert!(answered > 100, "too few reads at level {level} to prove anything: {answered}");
     }
 }

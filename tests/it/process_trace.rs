@@ -30,8 +30,9 @@ async fn wait_for_messages(cluster: &Cluster, id: u64, request_id: &str, expecte
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_can_be_followed_through_the_logs_of_all_members() {
-    let flags = ["--log-level", "quorate=debug"].map(str::to_owned).to_vec();
-    let cluster = Cluster::start(Spec { flags, ..Spec::default() }).await;
+    let mut spec = Spec::stable_leader();
+    spec.flags.extend(["--log-level", "quorate=debug"].map(str::to_owned));
+    let cluster = Cluster::start(spec).await;
     let leader = cluster.leader().await;
     let followers: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     let (entry, other) = (followers[0], followers[1]);

@@ -164,8 +164,11 @@ async fn a_follower_sends_every_event_even_those_from_a_snapshot() {
             assert!(keys.insert(key.clone()), "{key} was delivered twice");
         }
     }
-    let snapshot = cluster.node(away).status().await.expect("a status").snapshot_index;
-    assert!(snapshot > had, "the follower caught up without a snapshot");
+    eventually("the follower reports the snapshot that it caught up from", SOON, async || {
+        let snapshot = cluster.node(away).status().await.map_err(|error| error.to_string())?.snapshot_index;
+        if snapshot > had { Ok(()) } else { Err(format!("snapshot {snapshot}, the follower had {had}")) }
+    })
+    .await;
     let stored = cluster.node(away).keys("s/").await.expect("an eventual read");
     assert_eq!(keys, stored, "the events do not match the follower's state");
     assert!(keys.len() > entries);

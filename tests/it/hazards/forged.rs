@@ -1,6 +1,8 @@
 //! Tests messages that carry valid ids but that no correct member would send. The receiver must refuse each
 //! one with a reason, leave its state unchanged and keep running.
 
+use std::time::Duration;
+
 use futures::stream;
 use quorate::raft::{
     envelope::Envelope,
@@ -87,7 +89,12 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_forged_message_is_refused_and_changes_nothing() {
-    let mut members = Members::start(|_| ()).await;
+    // The timeouts are longer because an election on a loaded machine would also raise the term.
+    let mut members = Members::start(|config| {
+        config.election_timeout_min = Duration::from_millis(600);
+        config.election_timeout_max = Duration::from_millis(800);
+    })
+    .await;
     // Wait until each member knows that its log is complete. Before that, a member would believe the forged
     // claim that it has lost acknowledged entries, and would stop.
     tokio::time::sleep(members.config(1).election_timeout_max * 2).await;

@@ -6,7 +6,11 @@ use quorate_client::{Client, ClientBuilder};
 use quorate_types::{Compare, CompareTarget, Error, KeyRange, Level, Op, Operator};
 use tokio::task::JoinSet;
 
-use crate::support::{cluster::Cluster, setting};
+use crate::support::{
+    SOON,
+    cluster::{Cluster, Spec},
+    eventually, setting,
+};
 
 /// Timeout for calls that must survive leader changes.
 const PATIENT: Duration = Duration::from_secs(20);
@@ -55,22 +59,27 @@ async fn hundreds_of_concurrent_calls_all_succeed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_stream_leaves_sessionless_writes_unknown_and_retries_reads() {
-    let mut cluster = Cluster::three().await;
+    let mut cluster = Cluster::start(Spec::stable_leader()).await;
     let client = client(&cluster, false);
-    client.put("k", "v").await.expect("written");
+    let before = client.put("k", "v").await.expect("written").write.log_index;
     // Pause the followers, so that the calls below cannot reach a quorum and are still in flight when the
     // leader is killed.
     let leader = cluster.leader().await;
+    let node = cluster.node(leader);
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     others.iter().for_each(|id| cluster.pause(*id));
+    let reading = client.clone();
+    let read = tokio::spawn(async move { reading.get("k").timeout(PATIENT).await });
     let mut writes = JoinSet::new();
     for number in 0..40 {
         let client = client.clone();
         writes.spawn(async move { client.put(format!("w{number}"), "v").timeout(PATIENT).await });
     }
-    let reading = client.clone();
-    let read = tokio::spawn(async move { reading.get("k").timeout(PATIENT).await });
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    eventually("the leader has appended every write", SOON, async || {
+        let last = node.status().await.map_err(|error| error.to_string())?.last_log_index;
+        if last >= before + 40 { Ok(()) } else { Err(format!("its log grew from {before} to {last}")) }
+    })
+    .await;
     cluster.kill(leader);
     others.iter().for_each(|id| cluster.resume(*id));
     while let Some(written) = writes.join_next().await {

@@ -188,9 +188,9 @@ async fn a_command_does_not_outlive_a_holder_that_is_killed_or_stopped() {
         let name = format!("signal-{}", sent.as_raw());
         let (holder, descendant) = lock_with_descendant(&cluster, &["--ttl", "2s", &name], dir.path()).await;
         signal(holder.0.id(), sent);
-        let status = format!("/proc/{descendant}/status");
-        let next = cluster.cli(&["lock", &name, "--", "grep", "-s", "State:.[^Z]", &status]);
-        assert_ne!(next.code, Some(0), "it is running alongside the next holder: {next:?}");
+        let probe = format!("grep -s 'State:.[^Z]' /proc/{descendant}/status || echo gone");
+        let next = cluster.cli(&["lock", &name, "--", "sh", "-c", &probe]).expect(0);
+        assert_eq!(next.stdout.trim(), "gone", "it is running alongside the next holder");
     }
 }
 

@@ -22,7 +22,7 @@ const TTL: Duration = Duration::from_secs(2);
 /// so the holder loses its lock.
 const SUSPENDED: Duration = Duration::from_millis(4500);
 
-/// Time between leader kills.
+/// Time between leader kills. The first comes after half of this, before any suspension can end.
 const KILL_EVERY: Duration = Duration::from_secs(8);
 
 /// Statistics for one run.
@@ -61,6 +61,7 @@ async fn a_guarded_counter_is_exact_and_an_unguarded_one_loses_increments() {
         bare.took
     );
     assert_eq!(guarded.counted, guarded.acknowledged);
+    assert!(guarded.kills > 0 && bare.kills > 0, "a run ended before a leader was killed");
     assert!(guarded.refused > 0, "no holder wrote after losing its lock, so the test proves nothing");
     assert!(
         bare.counted < bare.acknowledged,

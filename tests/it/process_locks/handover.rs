@@ -32,7 +32,8 @@ struct Seen {
     grants: Mutex<Vec<(Revision, Revision)>>,
     lost: AtomicUsize,
     longest: Mutex<Duration>,
-    inside: AtomicUsize,
+    /// The guards of the clients that are taking a turn. Some may have lost the lock.
+    inside: Mutex<Vec<Arc<LockGuard<Client>>>>,
     done: AtomicBool,
 }
 
@@ -40,6 +41,19 @@ impl Seen {
     fn waited(&self, time: Duration) {
         let mut longest = self.longest.lock().expect("no panic");
         *longest = time.max(*longest);
+    }
+
+    /// Records the start of a turn. Returns whether another client still holds the lock.
+    fn enter(&self, guard: Arc<LockGuard<Client>>) -> bool {
+        let mut inside = self.inside.lock().expect("no panic");
+        let overlaps = inside.iter().any(|other| other.is_held());
+        inside.push(guard);
+        overlaps
+    }
+
+    fn leave(&self, guard: Arc<LockGuard<Client>>) -> LockGuard<Client> {
+        self.inside.lock().expect("no panic").retain(|other| !Arc::ptr_eq(other, &guard));
+        Arc::into_inner(guard).expect("the last reference")
     }
 
     fn count(&self) -> usize {
@@ -112,18 +126,19 @@ fn is_forgotten(error: &Error) -> bool {
 /// lock at the same time.
 async fn turn(client: &Client, guard: LockGuard<Client>, seen: &Seen) {
     let token = guard.token();
-    let others = seen.inside.fetch_add(1, Ordering::SeqCst);
+    let guard = Arc::new(guard);
+    let overlaps = seen.enter(guard.clone());
     let held = guard.is_held();
     let work = Duration::from_millis(rand::random_range(0..150));
     tokio::time::sleep(work).await;
-    match client.put("turn", token.to_string()).timeout(SOON).guarded(&guard).await {
+    match client.put("turn", token.to_string()).timeout(SOON).guarded(Arc::as_ref(&guard)).await {
         Ok(answer) => {
-            assert!(others == 0 || !held || !guard.is_held(), "two clients hold the lock");
+            assert!(!overlaps || !held || !guard.is_held(), "two clients hold the lock");
             seen.grants.lock().expect("no panic").push((answer.header.revision, token));
         }
         Err(_) => drop(seen.lost.fetch_add(1, Ordering::Relaxed)),
     }
-    seen.inside.fetch_sub(1, Ordering::SeqCst);
+    let guard = seen.leave(guard);
     // A failed release is harmless: either the lock is already lost, or its lease will expire and free it.
     let _ = guard.release().await;
 }

@@ -24,11 +24,11 @@ async fn wait_for_empty_queue(nodes: &Nodes, prefix: &str) {
 #[tokio::test]
 async fn a_lock_is_held_until_its_guard_is_released_or_dropped() {
     let nodes = Nodes::three().await;
-    let guard = nodes.node(0).lock_with(options("kept", 800)).await.expect("the lock");
-    tokio::time::sleep(Duration::from_millis(2500)).await;
+    let guard = nodes.node(0).lock_with(options("kept", 2000)).await.expect("the lock");
+    tokio::time::sleep(Duration::from_millis(5000)).await;
     assert!(guard.is_held() && !guard.lost().is_cancelled());
     nodes.node(1).put("data", "mine").guarded(&guard).await.expect("the lock is held");
-    assert!(nodes.node(2).try_lock(options("kept", 800)).await.expect("an answer").is_none());
+    assert!(nodes.node(2).try_lock(options("kept", 2000)).await.expect("an answer").is_none());
     let lost = guard.lost();
     guard.release().await.expect("the lock is held");
     assert!(lost.is_cancelled());
@@ -43,16 +43,17 @@ async fn a_lock_is_held_until_its_guard_is_released_or_dropped() {
 async fn a_holder_without_keep_alives_reports_the_loss_before_its_lease_expires() {
     let nodes = Nodes::three().await;
     let store = StalledLeases::new(nodes.node(0));
-    let guard = store.lock_with(options("stalled", 1500)).await.expect("the lock");
+    // The holder is notified 5% of the TTL early, which leaves 200 ms for the checks below.
+    let guard = store.lock_with(options("stalled", 4000)).await.expect("the lock");
     store.set_stalled(true);
     let began = Instant::now();
     tokio::time::timeout(SOON, guard.lost().cancelled()).await.expect("the holder is notified");
     assert!(!guard.is_held() && guard.remaining().is_zero());
-    assert!(began.elapsed() < Duration::from_millis(1500), "notified after {:?}", began.elapsed());
+    assert!(began.elapsed() < Duration::from_secs(4), "notified after {:?}", began.elapsed());
     assert_eq!(nodes.pairs("stalled/").await.len(), 1, "the lock must still be reserved");
 
     // Once the lease expires, another client gets the lock, and the former holder's guarded write is refused.
-    let next = nodes.node(1).lock_with(options("stalled", 1500)).await.expect("the lock");
+    let next = nodes.node(1).lock_with(options("stalled", 10_000)).await.expect("the lock");
     let token = guard.token();
     let refused = nodes.node(2).put("data", "late").guarded(&guard).await;
     let owner_key = guard.owner_key().clone();

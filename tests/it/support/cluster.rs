@@ -51,6 +51,14 @@ impl Default for Spec {
     }
 }
 
+impl Spec {
+    /// Returns options with longer election timeouts, so that a loaded machine does not cause an election.
+    pub fn stable_leader() -> Spec {
+        let flags = ["--election-timeout-min", "700ms", "--election-timeout-max", "1s"];
+        Spec { flags: flags.map(str::to_owned).to_vec(), ..Spec::default() }
+    }
+}
+
 /// A member's process, addresses and directory.
 struct Member {
     peer_addr: String,
