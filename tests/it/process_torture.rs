@@ -76,6 +76,7 @@ fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     let named = answer["assumptions"].to_string();
     assert!(named.contains("clock rates") && named.contains("runs at 0.2"), "{answer:#}");
     let history = history(dir.path());
+    assert_eq!(history.finals.len(), 3, "a script runs without read replicas");
     let clocks = history.faults.iter().filter(|fault| fault.kind == FaultKind::Clock);
     assert!(clocks.clone().count() >= 3 && clocks.into_iter().all(|fault| fault.landed));
 }

@@ -79,6 +79,13 @@ pub struct Options {
     pub command: String,
 }
 
+impl Options {
+    /// Whether the run chooses faults at random, and `nemesis` is among the choices.
+    fn may_draw(&self, nemesis: Nemesis) -> bool {
+        self.script.is_none() && self.nemeses.contains(&nemesis)
+    }
+}
+
 /// Why a run could not start or finish.
 #[derive(Debug, thiserror::Error)]
 pub enum TortureError {

@@ -160,11 +160,11 @@ impl Testbed {
         let spec = Spec {
             program: options.program.clone(),
             nodes: options.nodes,
-            replicas: if options.nemeses.contains(&Nemesis::Members) { REPLICAS } else { 0 },
+            replicas: if options.may_draw(Nemesis::Members) { REPLICAS } else { 0 },
             dir: options.out.clone(),
             flags: SERVE_FLAGS.map(str::to_owned).to_vec(),
             certificates,
-            small_disks: options.script.is_none() && options.nemeses.contains(&Nemesis::DiskFull),
+            small_disks: options.may_draw(Nemesis::DiskFull),
         };
         let cluster = Cluster::start(spec).await?;
         let (monitor, endpoints) = (cluster.monitor().clone(), cluster.endpoints());

@@ -18,8 +18,10 @@ struct Disturbance {
 impl FaultInjector {
     /// Disrupts the network for the duration of the fault.
     pub(super) async fn disturb_network(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
-        let Disturbance { what, directions, fault } = Disturbance::draw(planned, nodes[0], self.nodes);
         let cluster = self.cluster.lock().await;
+        // Read replicas count too. Otherwise an isolated leader would learn of the new term through them.
+        let members = cluster.ids().len() as u64;
+        let Disturbance { what, directions, fault } = Disturbance::draw(planned, nodes[0], members);
         let before = cluster.network().traffic(&directions);
         let id = match fault {
             Some(fault) => Some(cluster.network().inject(directions.clone(), fault)),

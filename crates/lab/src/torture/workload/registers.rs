@@ -24,9 +24,11 @@ pub fn add_actors(actors: &mut ActorList) {
     actors.add(write);
     actors.add_without_session(write);
     for level in Level::ALL {
-        for _ in 0..2 {
+        // A write to an isolated leader blocks until it times out. One reader per level never writes, so that
+        // it keeps reading while stale answers are possible.
+        for also_writes in [true, false] {
             let nodes = actors.nodes.clone();
-            actors.add(move |actor| read(actor, level, nodes));
+            actors.add(move |actor| read(actor, level, nodes, also_writes));
         }
     }
 }
@@ -51,11 +53,11 @@ async fn write(mut actor: Actor) {
 /// Reads at one level, from one member at a time and without failover, so that the counts show the
 /// availability that a single member provides. Only a leader answers `leader-local`, so those
 /// readers stay with the member that last answered.
-async fn read(mut actor: Actor, level: Level, nodes: Vec<NodeId>) {
+async fn read(mut actor: Actor, level: Level, nodes: Vec<NodeId>, also_writes: bool) {
     let mut member = nodes.choose(&mut actor.rng).copied().unwrap_or(1);
     while actor.next_turn().await {
         let key = draw_key(&mut actor);
-        if actor.rng.random_ratio(1, OPERATIONS_PER_OWN_WRITE) {
+        if also_writes && actor.rng.random_ratio(1, OPERATIONS_PER_OWN_WRITE) {
             let value = actor.unique_value();
             actor.write(&key, value).await;
             continue;
