@@ -217,6 +217,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
             }
         }
         self.promises.checked("reliable", expected);
+        self.promises.checked("atomic", expected);
         for (revision, changes) in missing {
             self.missing(revision, &changes);
         }

@@ -123,10 +123,11 @@ fn step_change<'a>(operation: &'a Operation, step: &'a Step) -> Option<Change<'a
 
 fn last_value<'a>(operation: &'a Operation, key: &str) -> Option<Option<&'a str>> {
     let Action::Txn { steps, .. } = &operation.action else { return None };
-    steps.iter().rev().find_map(|step| match step {
-        Step::Write(written, value) if **written == *key => Some(Some(&**value)),
+    let changes_key = |step: &&Step| matches!(step, Step::Write(changed, _) | Step::Append(changed, _) if **changed == *key);
+    match steps.iter().rfind(changes_key)? {
+        Step::Write(_, value) => Some(Some(value)),
         _ => None,
-    })
+    }
 }
 
 fn change<'a>(operation: &Operation, key: &'a str, value: Option<Option<&'a str>>) -> Change<'a> {

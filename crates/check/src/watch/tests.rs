@@ -96,6 +96,16 @@ fn an_acknowledged_write_must_be_delivered() {
 }
 
 #[test]
+fn an_append_after_a_write_changes_the_value_that_is_delivered() {
+    let anomalies = |steps: &str| {
+        let head = r#""index":1,"process":1,"call":1,"ret":2,"outcome":"ok","f":"txn","done":true"#;
+        names(&format!("{}{{{head},\"steps\":[{steps}],\"revision\":3}}\n", watch("open 2 a3")))
+    };
+    assert_eq!(anomalies(r#"{"write":"w/a","value":"x"}"#), ["watch-mismatch"]);
+    assert_eq!(anomalies(r#"{"write":"w/a","value":"x"},{"append":"w/a","element":"y"}"#), [""; 0]);
+}
+
+#[test]
 fn versions_and_previous_values_follow_from_earlier_events() {
     let anomalies =
         |events: &str| names(&format!("{{\"watch\":1,\"prefix\":\"\",\"at\":1,\"events\":[{events}]}}\n"));
