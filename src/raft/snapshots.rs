@@ -193,7 +193,8 @@ impl SnapshotStore {
     /// a newer one has replaced it.
     pub fn open_newest(&self, index: u64) -> io::Result<Option<File>> {
         let covers = |file: &SnapshotFile| file.position().is_some_and(|at| at.index >= index);
-        match self.newest()?.filter(covers).map(|file| File::open(file.path())).transpose() {
+        let open = |file: SnapshotFile| File::open(file.path());
+        match self.newest().and_then(|newest| newest.filter(covers).map(open).transpose()) {
             // It was replaced in the meantime.
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
             opened => opened,

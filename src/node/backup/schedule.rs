@@ -133,7 +133,7 @@ impl Node {
                 scheduled.completed_at_ms = Some(self.inner.since_1970().as_millis() as u64);
             }
             Err(error) => {
-                warn!(%error, "a periodic backup failed: will retry at the next interval");
+                warn!(%error, "a periodic backup failed and will be retried");
                 scheduled.failed += 1;
                 scheduled.error = Some(error.to_string());
             }
