@@ -120,6 +120,7 @@ impl Limits {
         for (field, value) in [
             ("key_bytes_max", self.key_bytes_max),
             ("value_bytes_max", self.value_bytes_max),
+            ("request_bytes_max", self.request_bytes_max),
             ("txn_ops_max", self.txn_ops_max),
             ("txn_depth_max", self.txn_depth_max),
             ("range_pairs_max", self.range_pairs_max),
