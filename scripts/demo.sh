@@ -108,6 +108,7 @@ every_level() {
     # The lease starts with the first round of heartbeats.
     within 5 "a lease read" q get greeting --consistency lease
     read_at_level lease
+    read_at_level lease-or-index
     read_at_level leader-local
     within 5 "a bounded read" q get greeting --consistency bounded --max-age 500ms
     read_at_level bounded --max-age 500ms

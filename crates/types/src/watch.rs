@@ -73,12 +73,10 @@ pub struct WatchEvent {
 /// # use quorate_types as quorate;
 /// use quorate::{Revision, WatchUpdate};
 ///
-/// fn resume_at(update: &WatchUpdate) -> Option<Revision> {
-///     match update {
-///         // Events from earlier revisions may still follow.
-///         WatchUpdate::Created(_) => None,
-///         WatchUpdate::Events { header, .. } | WatchUpdate::Progress(header) => Some(header.revision + 1),
-///     }
+/// fn resume_at(update: &WatchUpdate) -> Revision {
+///     let (WatchUpdate::Created(header) | WatchUpdate::Events { header, .. } | WatchUpdate::Progress(header)) =
+///         update;
+///     header.revision + 1
 /// }
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
