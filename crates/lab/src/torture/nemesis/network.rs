@@ -21,7 +21,8 @@ impl FaultInjector {
         let cluster = self.cluster.lock().await;
         // Read replicas count too. Otherwise an isolated leader would learn of the new term through them.
         let members = cluster.ids().len() as u64;
-        let Disturbance { what, directions, fault } = Disturbance::draw(planned, nodes[0], members);
+        let Disturbance { what, directions, fault } =
+            Disturbance::draw(planned, nodes[0], self.nodes, members);
         let before = cluster.network().traffic(&directions);
         let id = match fault {
             Some(fault) => Some(cluster.network().inject(directions.clone(), fault)),
@@ -51,7 +52,7 @@ fn has_landed(fault: Option<LinkFault>, before: Traffic, after: Traffic) -> bool
 
 impl Disturbance {
     /// Randomly chooses the details of a planned fault for member `target`.
-    fn draw(planned: &PlannedFault, target: NodeId, nodes: u64) -> Disturbance {
+    fn draw(planned: &PlannedFault, target: NodeId, founders: u64, nodes: u64) -> Disturbance {
         let mut rng = SmallRng::seed_from_u64(planned.seed);
         let others: Vec<NodeId> = (1..=nodes).filter(|id| *id != target).collect();
         let peer_links = Network::between(&[target], &others);
@@ -99,16 +100,17 @@ impl Disturbance {
                 directions: client_links,
                 fault: Some(LinkFault::Cut),
             },
-            _ => Disturbance::partition(&mut rng, target, nodes),
+            _ => Disturbance::partition(&mut rng, target, founders, nodes),
         }
     }
 
     /// Chooses a random partition. Three members are split into the target and the others. Five
     /// members can also be split into two and three, or form a ring in which each reaches only its
-    /// neighbours.
-    fn partition(rng: &mut SmallRng, target: NodeId, nodes: u64) -> Disturbance {
-        let mut members: Vec<NodeId> = (1..=nodes).collect();
-        let shape = if nodes > 3 { rng.random_range(0..3) } else { 0 };
+    /// neighbours. Only founding members determine the shape. Those that joined later are on the larger side
+    /// of a split, and keep their links in a ring.
+    fn partition(rng: &mut SmallRng, target: NodeId, founders: u64, nodes: u64) -> Disturbance {
+        let mut members: Vec<NodeId> = (1..=founders).collect();
+        let shape = if founders > 3 { rng.random_range(0..3) } else { 0 };
         if shape == 2 {
             members.shuffle(rng);
             let are_apart = |a: usize, b: usize| {
@@ -129,6 +131,7 @@ impl Disturbance {
         if shape == 1 {
             group.extend(members.pop());
         }
+        members.extend((founders + 1..=nodes).filter(|id| *id != target));
         members.sort_unstable();
         let what = format!("{} | {}", names(&group), names(&members));
         Disturbance { what, directions: Network::between(&group, &members), fault: Some(LinkFault::Cut) }
