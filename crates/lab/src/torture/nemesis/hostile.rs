@@ -1,6 +1,9 @@
 //! Injects attacks by hostile clients.
 
+use std::time::Duration;
+
 use quorate_types::NodeId;
+use tokio::time::sleep;
 
 use super::{FaultInjector, Injected, PlannedFault};
 use crate::torture::hostile::{self, BLOBS, SILENT_CONNECTIONS};
@@ -9,9 +12,12 @@ use crate::torture::hostile::{self, BLOBS, SILENT_CONNECTIONS};
 const BLOB_COUNT: usize = 4;
 const BLOB_BYTES: usize = 900_000;
 
+/// How often to count the connections of the attacked member.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 impl FaultInjector {
     /// Attacks a member with hostile clients for the duration of the fault. The fault counts as effective if
-    /// the member has at least half of [`SILENT_CONNECTIONS`] open at the end.
+    /// the member has at least half of [`SILENT_CONNECTIONS`] open at some point.
     pub(super) async fn attack(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let id = nodes[0];
         let cluster = self.cluster.lock().await;
@@ -24,15 +30,20 @@ impl FaultInjector {
             // A failed put only makes the attack weaker.
             let _ = monitor.client().put(format!("{BLOBS}{number}"), vec![0; BLOB_BYTES]).await;
         }
-        let observed = async {
-            self.wait(planned.duration).await;
-            monitor.status(id).await
+        let mut connections_max = 0;
+        let observing = async {
+            loop {
+                let open = monitor.status(id).await.map_or(0, |status| status.client_connections);
+                connections_max = open.max(connections_max);
+                sleep(POLL_INTERVAL).await;
+            }
         };
-        let status = tokio::select! {
+        tokio::select! {
             never = hostile::attack(&client_addr, &peer_addr) => match never {},
-            status = observed => status,
-        };
-        let landed = status.is_ok_and(|status| status.client_connections >= SILENT_CONNECTIONS as u64 / 2);
+            () = observing => {}
+            () = self.wait(planned.duration) => {}
+        }
+        let landed = connections_max >= SILENT_CONNECTIONS as u64 / 2;
         let cluster = self.cluster.lock().await;
         for id in cluster.ids() {
             self.recorder.memory(cluster.peak_mib(id));
