@@ -152,10 +152,16 @@ async fn a_small_disk_never_stops_the_member_and_is_freed_by_compaction() {
         assert!(written < 200, "a 200 MB disk accepted 200 MB of values");
     };
     assert!(matches!(refused, Error::NoSpace { member: 1, .. }), "{refused:?} after {written} writes");
-    for _ in 0..20 {
-        let compared = node.txn(large_comparison()).await.expect_err("a comparison would fill the log");
-        assert!(matches!(compared, Error::NoSpace { .. }), "{compared:?}");
+    // The first refusal is based on an estimate, so a little space may turn out to be left.
+    let mut accepted = 0;
+    for _ in 0..100 {
+        match node.txn(large_comparison()).await {
+            Ok(_) => accepted += 1,
+            Err(error) => assert!(matches!(error, Error::NoSpace { .. }), "{error:?}"),
+        }
     }
+    let free = rustix::fs::statvfs(disk.0.path()).map(|disk| disk.f_bavail * disk.f_frsize).expect("a disk");
+    assert!(free > 48 << 20, "{accepted} comparisons used the reserve of 64 MiB, leaving {free} bytes");
     let keys = v1::Keys { of: Some(v1::keys::Of::Prefix("k/".into())) };
     let delete = v1::DeleteRequest { keys: Some(keys), ..Default::default() };
     node.kv().delete(delete).await.expect("deletes are accepted");

@@ -11,7 +11,7 @@ use tokio::{
 use tonic::{Code, Request};
 
 use super::{assert_serving, one_member};
-use crate::support::cluster::Cluster;
+use crate::support::{SOON, cluster::Cluster, eventually};
 
 /// Number of idle connections per port.
 const IDLE_CONNECTIONS: usize = 100;
@@ -83,9 +83,14 @@ async fn peer_calls_for_another_cluster_or_member_are_refused() {
         PeerClient::connect(format!("http://{}", cluster.peer_addr(1))).await.expect("a connection");
     let append = stream::iter([internal::AppendRequest::default()]);
     bare.append(append).await.expect_err("a call without ids");
-    let log = cluster.log(1);
-    let lines = log.lines().filter(|line| line.contains("refused a call at the peer port"));
-    let lines: Vec<_> = lines.collect();
+    let refusal = "refused a call at the peer port";
+    // A background thread writes the log.
+    let log = eventually("the refusals are logged", SOON, async || {
+        let log = cluster.log(1);
+        if log.matches(refusal).count() >= 2 { Ok(log) } else { Err(log) }
+    })
+    .await;
+    let lines: Vec<_> = log.lines().filter(|line| line.contains(refusal)).collect();
     let sender = "\"from\":2";
     assert!(
         lines.len() == 2 && lines[0].contains(sender) && !lines[1].contains(sender),
