@@ -153,7 +153,10 @@ impl Inner {
         }
         let answers = others.iter().map(|(id, address)| async move {
             let reply = ask(&self.peer_clients, *id, address, request).await?;
-            hints.lock().extend(reply.peer_addrs.values().cloned());
+            // Hints are dialled without an id, so `peer_dial` must be applied here.
+            for (id, address) in &reply.peer_addrs {
+                hints.lock().insert(self.config.peer_dial.get(id).unwrap_or(address).clone());
+            }
             follow_redirect(&self.peer_clients, reply, request).await
         });
         let mut refused = Err(Error::NoLeader);
