@@ -40,7 +40,7 @@ const FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 /// clients.
 const PANIC_FLUSH_TIME_MAX: Duration = Duration::from_millis(100);
 
-/// The writer to standard error, once logging is set up.
+/// The stderr writer, set when logging is initialized.
 static LOG: OnceLock<LossyWriter> = OnceLock::new();
 
 /// Format of log lines.

@@ -157,7 +157,7 @@ impl DataDir {
         toml::from_str(&text).map(Some).map_err(damaged)
     }
 
-    /// Replaces the member's data with the data in the directory `new`. The former data moves to the
+    /// Replaces the member's data with the data in the directory `new`. The old data is moved to the
     /// subdirectory [`SET_ASIDE`]. The identity file is absent during the swap, so a member cannot start with
     /// incomplete data.
     pub fn replace(&self, new: &Path) -> Result<(), Error> {
@@ -220,7 +220,7 @@ impl DataDir {
         match DATA.iter().find(|name| self.join(name).exists()) {
             None => Ok(()),
             Some(name) => Err(Error::Invalid(format!(
-                "data directory {} has a {name} but no {IDENTITY}: restore the file, or leave this member out \
+                "data directory {} contains {name}/ but no {IDENTITY}: restore the file, or leave this member out \
                  (docs/runbook.md, \"Wiped voter\")",
                 self.path.display()
             ))),

@@ -45,7 +45,7 @@ impl Envelope {
     }
 }
 
-/// Adds a client's request id to a request, unless it is empty.
+/// Attaches the client's request id, if there is one.
 pub fn with_request_id<T>(mut request: Request<T>, id: &str) -> Request<T> {
     if !id.is_empty()
         && let Ok(mut value) = AsciiMetadataValue::try_from(id)

@@ -210,7 +210,7 @@ pub trait LeaseApi: Send + Sync {
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList>;
 }
 
-/// The updates of a watch. The stream ends after the first error.
+/// A stream of watch updates. The stream ends after the first error.
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {

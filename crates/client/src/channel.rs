@@ -22,7 +22,7 @@ use crate::{env::Net, pb::convert::root_cause};
 /// The maximum number of connections to pool. Excess connections are closed when their call completes.
 const CONNECTIONS_MAX: usize = 128;
 
-/// How long a member counts as responsive after an answer.
+/// How long a member is considered responsive after its last reply.
 const RESPONSIVE_FOR: Duration = Duration::from_secs(1);
 
 /// A connection attempt, pending or complete.
@@ -69,7 +69,7 @@ impl Pool {
     }
 
     /// Drops the connection to `address`. The next call reconnects. If the name resolves to several
-    /// addresses, it tries a different one first.
+    /// addresses, that call tries a different one first.
     pub fn remove(&self, address: &str) {
         if self.entries.lock().remove(address).is_some() {
             self.addresses.record_failure(address);

@@ -392,7 +392,7 @@ async fn h5_a_directory_without_log_or_identity_is_refused() {
     assert!(refused.contains("identity.toml"), "{refused}");
     fs::rename(dir.join("log"), dir.join("log-away")).expect("the log is moved");
     let refused = members.start_error(1).await;
-    assert!(refused.contains("has a state but no identity.toml"), "{refused}");
+    assert!(refused.contains("contains state/ but no identity.toml"), "{refused}");
     fs::rename(dir.join("identity-away"), dir.join("identity.toml")).expect("the file is restored");
     let emptied = members.start_error(1).await;
     assert!(emptied.contains("log is empty"), "{emptied}");

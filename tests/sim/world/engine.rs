@@ -55,7 +55,7 @@ impl Health {
         self.forget();
     }
 
-    /// Forgets the refused writes, because a restarted member does not know of them.
+    /// Clears the recorded write failure, since a restarted member has no memory of it.
     pub fn forget(&self) {
         *self.since() = None;
     }

@@ -37,7 +37,7 @@ impl Missing<'_> {
     }
 }
 
-/// Observations of the keys of one lease.
+/// Observations of one lease's keys.
 #[derive(Clone, Default)]
 pub(super) struct Observations<'a> {
     pub missing: Vec<Missing<'a>>,
@@ -45,7 +45,7 @@ pub(super) struct Observations<'a> {
     pub found: Vec<&'a Operation>,
 }
 
-/// The lease of a key.
+/// The lease that a key is attached to.
 #[derive(Default)]
 struct Attachment<'a> {
     /// The first attachment that was acknowledged.

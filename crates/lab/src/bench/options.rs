@@ -12,15 +12,15 @@ use super::BenchError;
 pub enum Workload {
     /// Put a key.
     Put,
-    /// Get a key at --consistency from --route.
+    /// Get a key using the given --consistency and --route.
     Get,
     /// Nine gets for each put.
     Mixed,
-    /// Put a key in a transaction that checks that it exists.
+    /// Check that a key exists and update it in one transaction.
     Txn,
-    /// Pass one lock between clients: latency from its release to the next acquisition.
+    /// Pass one lock between clients, and measure the time from a release to the next acquisition.
     Lock,
-    /// Put a key that all clients watch: latency from the put to each watcher's event.
+    /// Put a key that all clients watch, and measure how long each takes to see it.
     Watch,
     /// Scan all keys.
     Scan,
@@ -49,7 +49,7 @@ impl Workload {
         }
     }
 
-    /// Whether the workload reads keys, so that level and route apply.
+    /// Whether the workload reads keys, in which case the level and route apply.
     pub(super) fn is_read(self) -> bool {
         matches!(self, Workload::Get | Workload::Mixed | Workload::Scan)
     }
@@ -82,7 +82,7 @@ impl fmt::Display for Workload {
 pub enum Distribution {
     /// All keys equally often.
     Uniform,
-    /// A few keys much more often, as in YCSB.
+    /// A few hot keys get most of the traffic, as in YCSB.
     Zipf,
 }
 

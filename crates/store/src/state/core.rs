@@ -106,7 +106,7 @@ pub(super) struct KeyVersion {
     newest: bool,
 }
 
-/// One instance of the state. After a snapshot replaces it, it stays alive until its last reader drops it.
+/// One instance of the state. An instance replaced by a snapshot stays alive until the last reader drops it.
 pub(super) struct Core {
     pub engine: Arc<dyn Engine>,
     pub published: RwLock<Published>,
@@ -174,8 +174,7 @@ impl Core {
         Ok(record)
     }
 
-    /// Reads the committed record of a key that was found at `revision`, from the cache or the
-    /// engine.
+    /// Reads the committed record for a key found at `revision`, trying the cache before the engine.
     pub fn record(
         &self,
         reader: &mut RecordReader,
@@ -189,7 +188,7 @@ impl Core {
         cached.map_or_else(|| self.stored(reader, id, revision), Ok)
     }
 
-    /// Reads a record that is visible at `revision` from the engine.
+    /// Reads a record from the engine. The record must be visible at `revision`.
     pub fn stored(
         &self,
         reader: &mut RecordReader,
@@ -230,7 +229,7 @@ fn build_index(engine: &dyn Engine, head: Head) -> Result<(Index, SetDigest), Co
     Ok((index, found))
 }
 
-/// Iterates over the keys in a range that exist at one revision, in order. Looks them up one chunk
+/// Iterates in order over a key range as of a given revision. Looks them up one chunk
 /// at a time.
 pub(super) struct Walk<'a> {
     core: &'a Core,

@@ -50,7 +50,7 @@ impl Applied {
     }
 }
 
-/// Appends the kind of an outcome, a refusal or a result, and its first fields.
+/// Appends a `kind` tag followed by the leading numeric fields.
 fn put_kind(out: &mut Vec<u8>, kind: u8, numbers: &[u64]) {
     out.push(kind);
     numbers.iter().for_each(|number| put_varint(out, *number));

@@ -88,7 +88,7 @@ pub fn write_register(history: &History, key: &str, out: impl Write) -> Result<(
     writer.all(calls)
 }
 
-/// Writes the transactions over lists in Elle's format. Comparisons are omitted: if they did not
+/// Writes list-append transactions in Elle's format. Comparisons are omitted: if they did not
 /// hold, the transaction is exported as failed.
 ///
 /// # Errors
@@ -152,7 +152,7 @@ fn is_fail(operation: &Operation) -> bool {
     matches!(operation.outcome, Outcome::Fail(_))
 }
 
-/// Returns whether the operation must be linearizable, without relying on clocks.
+/// Returns whether the operation must be linearizable even if clocks drift.
 fn is_strict(operation: &Operation) -> bool {
     operation.level.is_none_or(Level::is_linearizable)
 }
