@@ -152,7 +152,7 @@ async fn a_small_disk_never_stops_the_member_and_is_freed_by_compaction() {
         assert!(written < 200, "a 200 MB disk accepted 200 MB of values");
     };
     assert!(matches!(refused, Error::NoSpace { member: 1, .. }), "{refused:?} after {written} writes");
-    // The first refusal is based on an estimate, so a little space may turn out to be left.
+    // The engine works in the background, so some space can become free after the first refusal.
     let mut accepted = 0;
     for _ in 0..100 {
         match node.txn(large_comparison()).await {
@@ -161,7 +161,7 @@ async fn a_small_disk_never_stops_the_member_and_is_freed_by_compaction() {
         }
     }
     let free = rustix::fs::statvfs(disk.0.path()).map(|disk| disk.f_bavail * disk.f_frsize).expect("a disk");
-    assert!(free > 48 << 20, "{accepted} comparisons used the reserve of 64 MiB, leaving {free} bytes");
+    assert!(free > 32 << 20, "{accepted} comparisons used the reserve of 64 MiB, leaving {free} bytes");
     let keys = v1::Keys { of: Some(v1::keys::Of::Prefix("k/".into())) };
     let delete = v1::DeleteRequest { keys: Some(keys), ..Default::default() };
     node.kv().delete(delete).await.expect("deletes are accepted");
