@@ -224,7 +224,7 @@ impl ApplyBatch {
         keys: &'a KeyRange,
     ) -> impl Iterator<Item = (&'a [u8], RecordMeta)> {
         index
-            .range(keys, None, Revision::MAX, Deleted::Visit)
+            .range(keys, None, Revision::MAX, Deleted::Since(self.head.compact_revision))
             .filter(move |(key, _)| !self.by_key.contains_key(*key))
             .filter_map(|(key, newest)| Some((key, newest?)))
             .chain(self.newest_changes(keys))

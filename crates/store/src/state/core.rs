@@ -272,7 +272,11 @@ impl<'a> Walk<'a> {
         let (mut visited, mut last) = (0, &[][..]);
         let published = self.core.published.read();
         self.check_readable(&published)?;
-        let deleted = if self.revision == published.head.revision { Deleted::Skip } else { Deleted::Visit };
+        let deleted = if self.revision == published.head.revision {
+            Deleted::Skip
+        } else {
+            Deleted::Since(self.revision + 1)
+        };
         let range = published.index.range(self.keys, self.after.as_deref(), self.revision, deleted);
         for (key, meta) in range.take(CHUNK_KEYS) {
             visited += 1;

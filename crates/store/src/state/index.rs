@@ -21,11 +21,12 @@ use quorate_types::{KeyRange, LeaseId, Revision};
 use super::{
     block::{RecordId, RecordMeta},
     key_history::KeyHistory,
+    tombstones::Tombstones,
 };
 
 /// The slot of a history in the slab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Slot(u32);
+pub(super) struct Slot(pub u32);
 
 /// A slot that is believed to hold the history of a key. The hint is valid while `newest` is still the last
 /// change in that slot. Record ids are unique, so a slot that was reused for another key never matches.
@@ -137,19 +138,18 @@ impl LeasedKeys {
 #[derive(Default)]
 pub(super) struct Index {
     /// The keys that exist at the newest revision.
-    keys: Tree,
+    keys: BTreeMap<Box<[u8]>, Slot>,
     /// The keys whose last change is a tombstone.
-    deleted: Tree,
+    deleted: Tombstones,
     histories: HistorySlab,
     pub leased: LeasedKeys,
 }
 
-type Tree = BTreeMap<Box<[u8]>, Slot>;
-
-/// Whether an iterator over the index visits deleted keys. Reads of earlier revisions need them.
+/// Which deleted keys an iterator over the index visits. Reads of earlier revisions need them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Deleted {
-    Visit,
+    /// Visits the keys that were deleted at this revision or later.
+    Since(Revision),
     Skip,
 }
 
@@ -167,16 +167,12 @@ impl Index {
             Some(slot) => (slot, self.push(slot, change)),
             None => (self.histories.add(KeyHistory::One(change)), None),
         };
-        let (from, to) = match change.tombstone {
-            true => (&mut self.keys, &mut self.deleted),
-            false => (&mut self.deleted, &mut self.keys),
-        };
-        if known.is_none() {
-            to.insert(key.into(), slot);
-        } else if replaced.is_some() == change.tombstone
-            && let Some((key, slot)) = from.remove_entry(key)
-        {
-            to.insert(key, slot);
+        if change.tombstone {
+            let owned = self.keys.remove_entry(key).map_or_else(|| key.into(), |(owned, _)| owned);
+            self.deleted.insert(owned, slot, change.main);
+        } else if replaced.is_none() {
+            let owned = known.and_then(|_| self.deleted.remove(key)).unwrap_or_else(|| key.into());
+            self.keys.insert(owned, slot);
         }
         let old_lease = replaced.map_or(0, |replaced| replaced.lease);
         self.leased.move_key(key, old_lease, change.lease);
@@ -203,7 +199,7 @@ impl Index {
     }
 
     fn slot(&self, key: &[u8]) -> Option<Slot> {
-        self.keys.get(key).or_else(|| self.deleted.get(key)).copied()
+        self.keys.get(key).copied().or_else(|| self.deleted.get(key))
     }
 
     fn history(&self, key: &[u8]) -> Option<&KeyHistory> {
@@ -230,20 +226,20 @@ impl Index {
         revision: Revision,
         deleted: Deleted,
     ) -> impl Iterator<Item = (&'a [u8], Option<RecordMeta>)> {
-        let range = |tree: &'a Tree, bounds: Option<Bounds<'a>>| {
-            bounds.into_iter().flat_map(|bounds| tree.range::<[u8], _>(bounds)).peekable()
-        };
         let bounds = bounds(keys, after);
-        let mut existing = range(&self.keys, bounds);
-        let mut deleted = range(&self.deleted, bounds.filter(|_| deleted == Deleted::Visit));
+        let existing = bounds.into_iter().flat_map(|bounds| self.keys.range::<[u8], _>(bounds));
+        let mut existing = existing.map(|(key, slot)| (&**key, *slot)).peekable();
+        let deleted = match deleted {
+            Deleted::Since(since) => bounds.map(|bounds| self.deleted.range(bounds, since)),
+            Deleted::Skip => None,
+        };
+        let mut deleted = deleted.into_iter().flatten().peekable();
         let slots = iter::from_fn(move || match (existing.peek(), deleted.peek()) {
             (Some((next, _)), Some((deleted_key, _))) if next < deleted_key => existing.next(),
             (_, Some(_)) => deleted.next(),
             (_, None) => existing.next(),
         });
-        slots.map(move |(key, slot)| {
-            (&**key, self.histories.get(*slot).and_then(|history| history.at(revision)))
-        })
+        slots.map(move |(key, slot)| (key, self.histories.get(slot).and_then(|history| history.at(revision))))
     }
 
     /// Returns whether a compaction to `revision` must keep a record.
@@ -267,7 +263,7 @@ impl Index {
     }
 }
 
-type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+pub(super) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
 
 /// Converts a range to bounds for `BTreeMap::range`. Returns `None` for an empty range, because
 /// that method panics if the start is above the end.
@@ -322,7 +318,7 @@ mod tests {
         index.compact(b"a", 3);
         assert_eq!(changes(&index, b"a"), [tombstone(3)], "the deletion can still be watched");
         index.compact(b"a", 4);
-        assert!(index.keys.is_empty() && index.deleted.is_empty());
+        assert!(index.slot(b"a").is_none());
     }
 
     #[test]
@@ -344,7 +340,8 @@ mod tests {
         };
         let (a, b, c) = (&b"a"[..], &b"b"[..], &b"c"[..]);
         assert_eq!(visit(7, Deleted::Skip), [(b, Some(7)), (c, Some(4))]);
-        assert_eq!(visit(3, Deleted::Visit), [(a, Some(2)), (b, Some(3)), (c, None)]);
+        assert_eq!(visit(3, Deleted::Since(0)), [(a, Some(2)), (b, Some(3)), (c, None)]);
+        assert_eq!(visit(5, Deleted::Since(6)), [(b, Some(3)), (c, Some(4))]);
     }
 
     #[test]
@@ -370,8 +367,8 @@ mod tests {
         index.insert(b"b", put(2), None);
         let keys = |start: &'static [u8], end: &'static [u8]| KeyRange::interval(start, Some(end.into()));
         for (keys, after) in [(keys(b"c", b"a"), None), (keys(b"a", b"c"), Some(&b"c"[..]))] {
-            assert_eq!(index.range(&keys, after, 9, Deleted::Visit).count(), 0);
+            assert_eq!(index.range(&keys, after, 9, Deleted::Since(0)).count(), 0);
         }
-        assert_eq!(index.range(&keys(b"a", b"c"), Some(b"0"), 9, Deleted::Visit).count(), 1);
+        assert_eq!(index.range(&keys(b"a", b"c"), Some(b"0"), 9, Deleted::Since(0)).count(), 1);
     }
 }

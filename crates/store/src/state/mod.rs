@@ -83,6 +83,7 @@ mod stored;
 #[cfg(test)]
 mod testing;
 mod times;
+mod tombstones;
 mod txn;
 mod validate;
 mod view;

@@ -1,6 +1,6 @@
 //! Tests the work limits: an expensive command is either refused without effect or executed in steps.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Instant};
 
 use quorate_types::{
     Compare, CompareTarget, Delete, KeyRange, LeaseId, LogId, Op, Operator, Put, Range, Revision, Revoked,
@@ -239,4 +239,28 @@ fn a_write_whose_response_cannot_be_stored_is_rolled_back_and_can_be_retried() {
     store.apply([Operation::Revoke(1)]);
     assert!(matches!(store.apply([request(24), request(24)]), Outcome::Txn(_)));
     assert_eq!(store.machine.reader().view().revision, before + 24);
+}
+
+/// Regression: compacted tombstones are not charged, but each range visited them until they were removed.
+#[test]
+#[expect(clippy::disallowed_methods, reason = "compares the duration of two runs")]
+fn compacted_tombstones_do_not_slow_down_a_transaction() {
+    let mut store = Store::with_keys(KEYS_VISITED_MAX, 0);
+    let fastest = |store: &mut Store, op: Operation| {
+        let timed = |_| {
+            let started = Instant::now();
+            assert!(matches!(store.apply([op.clone()]), Outcome::Txn(_)));
+            started.elapsed()
+        };
+        (0..5).map(timed).min()
+    };
+    let full_budget = fastest(&mut store, etcd_counts(0, 1));
+    for step in 1..=KEYS_VISITED_MAX / KEYS_DELETED_MAX {
+        store.apply([delete(KeyRange::interval(key(0), Some(key(step * KEYS_DELETED_MAX).into())))]);
+    }
+    store.apply([put(0, 0)]);
+    let revision = store.machine.reader().view().revision;
+    store.apply([Operation::Compact(revision), put(0, 0)]);
+    let skipping = fastest(&mut store, etcd_counts(revision, 16));
+    assert!(skipping < full_budget, "took {skipping:?}, but the full budget takes {full_budget:?}");
 }
