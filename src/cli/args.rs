@@ -537,6 +537,9 @@ pub struct GuardLockedArgs {
     /// Process group of the command.
     #[arg(long, value_name = "PID")]
     pub group: i32,
+    /// Environment variable that identifies the command's descendants.
+    #[arg(long, value_name = "NAME")]
+    pub marker: String,
 }
 
 /// Guards: fencing tokens that a write depends on.

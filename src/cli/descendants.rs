@@ -45,31 +45,52 @@ pub(super) fn wait_for(command: Pid) -> io::Result<ExitStatus> {
 pub(super) async fn kill_all(group: Pid) {
     for _ in 0..KILLS_MAX {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
-        let children = children_in_session();
+        let mut children = processes_in_session();
+        children.retain(|process| process.parent == Some(getpid()));
         let is_empty = kill_process_group(group, Signal::KILL).is_err();
         if is_empty && children.is_empty() {
             return;
         }
         for child in children {
-            let _ = kill_process(child, Signal::KILL);
+            let _ = kill_process(child.pid, Signal::KILL);
         }
         sleep(KILL_INTERVAL).await;
     }
 }
 
-/// Lists the children of this process, except those that created their own session.
-fn children_in_session() -> Vec<Pid> {
+/// Kills the processes of this session that have the environment variable `marker`. The supervisor finds a
+/// command's descendants this way, because it is not their ancestor.
+pub(super) async fn kill_marked(marker: &str) {
+    let prefix = format!("{marker}=");
+    let is_marked = |process: &Process| {
+        let environment =
+            fs::read(format!("/proc/{}/environ", process.pid.as_raw_nonzero())).unwrap_or_default();
+        environment.split(|byte| *byte == 0).any(|variable| variable.starts_with(prefix.as_bytes()))
+    };
+    for _ in 0..KILLS_MAX {
+        let marked = processes_in_session().into_iter().filter(is_marked);
+        if marked.filter(|process| kill_process(process.pid, Signal::KILL).is_ok()).count() == 0 {
+            return;
+        }
+        sleep(KILL_INTERVAL).await;
+    }
+}
+
+struct Process {
+    pid: Pid,
+    parent: Option<Pid>,
+}
+
+fn processes_in_session() -> Vec<Process> {
     // The session id is 0 if the session was created outside of this PID namespace.
     let Ok(session) = getsid(None).map(|session| session.to_string()) else { return Vec::new() };
-    let this = getpid().as_raw_nonzero().to_string();
-    let processes = fs::read_dir("/proc").into_iter().flatten().flatten();
-    let child = |process: fs::DirEntry| {
-        let pid = process.file_name().to_str()?.parse().ok()?;
-        let stat = fs::read_to_string(process.path().join("stat")).ok()?;
+    let parse = |pid: &str| Pid::from_raw(pid.parse().ok()?);
+    let read = |entry: fs::DirEntry| {
+        let pid = parse(entry.file_name().to_str()?)?;
+        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
         // The name, in parentheses, is followed by state, parent, group and session.
         let fields: Vec<&str> = stat.rsplit_once(") ")?.1.splitn(5, ' ').collect();
-        let is_child = fields.get(1) == Some(&&*this) && fields.get(3) == Some(&&*session);
-        Pid::from_raw(pid).filter(|_| is_child)
+        (*fields.get(3)? == session).then(|| Process { pid, parent: parse(fields[1]) })
     };
-    processes.filter_map(child).collect()
+    fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
 }

@@ -8,7 +8,7 @@
 //! 2. `quorate guard-locked` is the supervisor. The holder reports the deadline of the lock to it
 //!    through a pipe. If the pipe is closed, the holder has died. If the deadline is near and was
 //!    not extended, the holder has been stopped. In both cases the supervisor kills the command's
-//!    group.
+//!    group, and then its descendants in other groups.
 
 use std::{
     ffi::{OsStr, OsString},
@@ -43,6 +43,7 @@ use super::{
     Failure,
     args::{GuardLockedArgs, OutputForm, RunLockedArgs},
     child::{CHECK_INTERVAL, GRACE, KILL_FRACTION},
+    descendants,
     signals::Signals,
 };
 
@@ -67,11 +68,14 @@ impl Supervised {
     ) -> io::Result<Supervised> {
         let (start_rx, mut gate) = inherited_pipe()?;
         let form = form.to_possible_value().map_or_else(String::new, |form| form.get_name().to_owned());
+        // The name is unique, so that a nested lock does not overwrite the variable.
+        let marker = format!("QUORATE_HOLDER_{}_{}", std::process::id(), guard.token());
         let command = this_program("run-locked")
             .args(["--output", &form, "--start", &start_rx.as_raw_fd().to_string(), "--"])
             .args(command)
             .env("QUORATE_LOCK_KEY", OsStr::from_bytes(guard.owner_key()))
             .env("QUORATE_FENCING_TOKEN", guard.token().to_string())
+            .env(&marker, "1")
             .spawn()?;
         drop(start_rx);
         let group = Pid::from_child(&command);
@@ -80,6 +84,7 @@ impl Supervised {
             .args(["--lifeline", &reports.as_raw_fd().to_string()])
             .args(["--ttl", &format!("{}ms", guard.ttl().as_millis())])
             .args(["--group", &group.as_raw_nonzero().to_string()])
+            .args(["--marker", &marker])
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -131,7 +136,7 @@ pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
     Err(Failure::usage(format!("cannot run {}: {why}", program.display())))
 }
 
-/// Terminates the command's process group if the lock holder fails.
+/// Terminates the command and its descendants if the lock holder fails.
 pub(super) async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     // Ignore termination signals. The holder ends this process with SIGKILL.
     let _ignored = Signals::all()?;
@@ -149,6 +154,7 @@ pub(super) async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     if kill_process_group(group, Signal::TERM).is_ok() && timeout(grace, ended).await.is_err() {
         let _ = kill_process_group(group, Signal::KILL);
     }
+    descendants::kill_marked(&args.marker).await;
     Ok(ExitCode::SUCCESS)
 }
 

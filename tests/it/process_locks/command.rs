@@ -188,10 +188,29 @@ async fn a_command_does_not_outlive_a_holder_that_is_killed_or_stopped() {
         let name = format!("signal-{}", sent.as_raw());
         let (holder, descendant) = lock_with_descendant(&cluster, &["--ttl", "2s", &name], dir.path()).await;
         signal(holder.0.id(), sent);
-        let probe = format!("grep -s 'State:.[^Z]' /proc/{descendant}/status || echo gone");
-        let next = cluster.cli(&["lock", &name, "--", "sh", "-c", &probe]).expect(0);
-        assert_eq!(next.stdout.trim(), "gone", "it is running alongside the next holder");
+        assert_gone_before_next_holder(&cluster, &name, descendant);
     }
+}
+
+#[tokio::test]
+async fn descendants_in_other_groups_do_not_outlive_a_holder_that_is_killed_or_stopped() {
+    let cluster = Cluster::three().await;
+    let dir = tempfile::tempdir().expect("a directory");
+    for sent in [Signal::KILL, Signal::STOP] {
+        let name = format!("signal-{}", sent.as_raw());
+        let output = dir.path().join(&name);
+        let run = format!("timeout 60 sh -c 'echo $$ > {}; sleep 60'; true", output.display());
+        let holder = start(quorate(&cluster, &["lock", "--ttl", "2s", &name, "--", "sh", "-c", &run]));
+        let descendant = written_line(&output).await.trim().parse().expect("a process id");
+        signal(holder.0.id(), sent);
+        assert_gone_before_next_holder(&cluster, &name, descendant);
+    }
+}
+
+fn assert_gone_before_next_holder(cluster: &Cluster, lock: &str, pid: u32) {
+    let probe = format!("grep -s 'State:.[^Z]' /proc/{pid}/status || echo gone");
+    let next = cluster.cli(&["lock", lock, "--", "sh", "-c", &probe]).expect(0);
+    assert_eq!(next.stdout.trim(), "gone", "process {pid} is running alongside the next holder");
 }
 
 #[tokio::test]
