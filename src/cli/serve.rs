@@ -31,6 +31,7 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
         return Ok(ExitCode::SUCCESS);
     }
     config.validate().map_err(Failure::usage)?;
+    super::signals::survive_file_size_limit()?;
     telemetry::init(args.log_format, Some(&args.log_level)).map_err(Failure::usage)?;
     telemetry::log_panics();
     if let Some(file) = std::env::var_os(env::CLOCK_VARIABLE) {

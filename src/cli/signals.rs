@@ -54,7 +54,8 @@ impl Signals {
         Signals::receive(|signal| signal != Signal::HUP || !hangup_ignored)
     }
 
-    fn receive(wanted: impl Fn(Signal) -> bool) -> io::Result<Signals> {
+    /// Receives the terminating signals for which `wanted` returns true.
+    pub fn receive(wanted: impl Fn(Signal) -> bool) -> io::Result<Signals> {
         let mut received = Vec::new();
         for (signal, name) in TERMINATING.into_iter().filter(|(signal, _)| wanted(*signal)) {
             received.push((name, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
@@ -82,6 +83,12 @@ impl Signals {
         }
         Poll::Pending
     }
+}
+
+/// Makes a write beyond the file size limit (`ulimit -f`) return an error instead of killing the process.
+pub(super) fn survive_file_size_limit() -> io::Result<()> {
+    // The handler stays installed after the listener is dropped.
+    Signals::receive(|signal| signal == Signal::XFSZ).map(drop)
 }
 
 /// Whether this process ignores a signal, according to the kernel.

@@ -108,3 +108,34 @@ impl Watched {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    /// Returns the exit code that the watchdog forces within 10 s, if any.
+    async fn forced_exit(failure: BoxFuture<'static, String>, exit: CancellationToken) -> Option<i32> {
+        let (sender, receiver) = oneshot::channel();
+        assert!(sender.send(failure).is_ok());
+        let watched = Watched {
+            signals: Signals::receive(|_| false).unwrap(),
+            shutdown: CancellationToken::new(),
+            shutdown_timeout: Duration::from_secs(60),
+            failure: receiver,
+            exit,
+        };
+        timeout(Duration::from_secs(10), watched.run()).await.ok()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_failed_or_stopped_member_is_forced_to_exit_without_a_signal() {
+        let exit = CancellationToken::new();
+        assert_eq!(forced_exit(pending().boxed(), exit.clone()).await, None);
+        assert_eq!(forced_exit(async { "disk full".into() }.boxed(), exit.clone()).await, Some(HUNG));
+        exit.cancel();
+        assert_eq!(forced_exit(pending().boxed(), exit).await, Some(HUNG));
+    }
+}

@@ -1,14 +1,14 @@
-//! Tests members that log to a pipe that is closed or never read.
+//! Tests members that log to a full file, or to a pipe that is closed or never read.
 
 use std::{
-    io::Read,
+    io::{Read, Seek, SeekFrom},
     process::{Child, ChildStderr, Stdio},
     thread,
     time::{Duration, Instant},
 };
 
 use futures::future::join_all;
-use rustix::process::Signal;
+use rustix::process::{Pid, Resource, Rlimit, Signal, prlimit};
 
 use crate::support::{
     SOON,
@@ -16,18 +16,19 @@ use crate::support::{
     eventually,
 };
 
-/// A member whose standard output and standard error are pipes.
-struct Piped {
+/// A member whose output is redirected.
+struct Redirected {
     cluster: Cluster,
     process: Child,
 }
 
-impl Piped {
-    async fn start(level: &str) -> Piped {
+impl Redirected {
+    /// Starts a member whose standard output and standard error are pipes.
+    async fn start(level: &str) -> Redirected {
         let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
         let mut command = cluster.serve_command(1, &["--log-level", level]);
         let process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
-        Piped { cluster, process: process.expect("the program starts") }
+        Redirected { cluster, process: process.expect("the program starts") }
     }
 
     /// Performs a thousand writes. At level `trace`, they produce enough output to fill the log
@@ -52,7 +53,7 @@ impl Piped {
     }
 }
 
-impl Drop for Piped {
+impl Drop for Redirected {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -70,7 +71,7 @@ fn read(mut log: ChildStderr) -> thread::JoinHandle<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_serves_while_its_log_is_not_read() {
-    let mut member = Piped::start("trace").await;
+    let mut member = Redirected::start("trace").await;
     member.cluster.wait_ready(1).await;
     member.flood_log().await;
     let log = read(member.process.stderr.take().expect("a pipe"));
@@ -84,7 +85,7 @@ async fn a_member_serves_while_its_log_is_not_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_exits_even_if_its_log_is_not_read() {
-    let mut member = Piped::start("trace").await;
+    let mut member = Redirected::start("trace").await;
     member.cluster.wait_ready(1).await;
     member.flood_log().await;
     let (code, took) = member.stop().await;
@@ -94,7 +95,7 @@ async fn a_member_exits_even_if_its_log_is_not_read() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_with_closed_outputs_still_starts_and_expires_leases() {
-    let mut member = Piped::start("info").await;
+    let mut member = Redirected::start("info").await;
     drop((member.process.stdout.take(), member.process.stderr.take()));
     member.cluster.wait_ready(1).await;
     let granted = member.cluster.cli(&["lease", "grant", "--ttl", "3s"]).expect(0).stdout;
@@ -104,5 +105,21 @@ async fn a_member_with_closed_outputs_still_starts_and_expires_leases() {
         if found.code == Some(1) { Ok(()) } else { Err(format!("{found:?}")) }
     })
     .await;
+    assert_eq!(member.stop().await.0, Some(0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_serves_after_its_log_reaches_the_file_size_limit() {
+    const LIMIT: u64 = 1 << 30;
+    let mut log = tempfile::tempfile().expect("a file");
+    log.seek(SeekFrom::Start(LIMIT)).expect("a sparse file");
+    let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    let process =
+        cluster.serve_command(1, &["--log-level", "trace"]).stdout(Stdio::null()).stderr(log).spawn();
+    let mut member = Redirected { cluster, process: process.expect("the program starts") };
+    let limit = Rlimit { current: Some(LIMIT), maximum: Some(LIMIT) };
+    prlimit(Some(Pid::from_child(&member.process)), Resource::Fsize, limit).expect("a lower limit");
+    member.cluster.wait_ready(1).await;
+    member.flood_log().await;
     assert_eq!(member.stop().await.0, Some(0));
 }
