@@ -11,7 +11,7 @@ use quorate_client::env::Moment;
 use quorate_store::state::{Operation, Outcome};
 use quorate_types::{Error, Revision};
 use tokio::time::sleep;
-use tracing::{debug, info};
+use tracing::{info, warn};
 
 use super::Inner;
 
@@ -37,7 +37,7 @@ pub async fn compact_periodically(node: Arc<Inner>) -> Infallible {
         {
             match node.propose_compaction(revision).await {
                 Ok(()) => info!(revision, ?kept, "compacted the history"),
-                Err(error) => debug!(%error, revision, "the history was not compacted"),
+                Err(error) => warn!(%error, revision, "the history was not compacted"),
             }
         }
         sleep(kept / COMPACTIONS).await;
