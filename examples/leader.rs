@@ -101,7 +101,7 @@ async fn measure_failovers() -> Result<(), Box<dyn Error>> {
     let began = Instant::now();
     service.signal(&second, Signal::KILL)?;
     let third = next_leader(&mut leaders).await?;
-    println!("{second} was killed: {third} took over after {:.2?} (lease of {TTL:?})", began.elapsed());
+    println!("{second} was killed: {third} took over after {:.2?} ({TTL:?} lease)", began.elapsed());
     Ok(())
 }
 

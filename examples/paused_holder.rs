@@ -120,7 +120,7 @@ async fn demonstrate() -> Result<(), Box<dyn Error>> {
     let unguarded = pause_first_worker(&client, UNGUARDED, &endpoints).await?;
     println!("  the balance is {unguarded}: worker 2's deposit of 50 is lost, and no worker noticed\n");
     let guarded = pause_first_worker(&client, GUARDED, &endpoints).await?;
-    println!("  the balance is {guarded}: nothing is lost, and worker 1 knows that it must start again");
+    println!("  the balance is {guarded}: nothing is lost, and worker 1 knows that it must retry");
     assert_eq!((unguarded, guarded), (110, 150));
     Ok(())
 }

@@ -53,8 +53,9 @@ pub struct MemberAddr {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Config {
-    /// Id of this member: positive, and a key of `members`. Never reuse the id of another member, or of a
-    /// member that has lost its data. Leave this at 0 when joining an existing cluster, which assigns the id.
+    /// Id of this member. It must be positive and listed in `members`. Never reuse the id of another member,
+    /// or of a member that has lost its data. Leave this at 0 when joining an existing cluster, which assigns
+    /// the id.
     pub id: NodeId,
     /// Directory for the log, state, snapshots and identity. Created if missing.
     pub data_dir: PathBuf,
@@ -268,19 +269,19 @@ impl Config {
             return self.check_join();
         }
         if self.id == 0 {
-            return Err(
-                "id is 0: give each member a positive id, or the addresses of a cluster to join".into()
-            );
+            return Err("id is 0: give each member a positive id, or list existing members in join".into());
         }
         if !self.members.contains_key(&self.id) {
             let ids: Vec<_> = self.members.keys().collect();
-            return Err(format!("members {ids:?} do not contain this member's id {}", self.id));
+            return Err(format!("this member's id {} is not listed in members {ids:?}", self.id));
         }
         if self.members.contains_key(&0) {
-            return Err("members contain the id 0: ids start at 1".into());
+            return Err("members lists a member with id 0: ids start at 1".into());
         }
         if self.learner || self.replace != 0 {
-            return Err("learner and replace are for members that join a cluster: set join too".into());
+            return Err(
+                "the learner and replace settings apply only to a joining member: set join too".into()
+            );
         }
         let mut taken = BTreeMap::new();
         for (id, addr) in &self.members {
@@ -403,7 +404,7 @@ impl Config {
         }
         if self.election_timeout_max <= self.election_timeout_min {
             return Err(format!(
-                "election_timeout_max is {:?}: it must exceed election_timeout_min, {:?}",
+                "election_timeout_max is {:?}: it must exceed election_timeout_min ({:?})",
                 self.election_timeout_max, self.election_timeout_min
             ));
         }
@@ -422,7 +423,7 @@ impl Config {
         let largest = self.limits.value_bytes_max.saturating_add(self.limits.key_bytes_max);
         if self.limits.request_bytes_max < largest {
             return Err(format!(
-                "limits.request_bytes_max is {}: it must hold the largest key and value, {largest} bytes",
+                "limits.request_bytes_max is {}: it must cover the largest key and value ({largest} bytes)",
                 self.limits.request_bytes_max
             ));
         }
@@ -443,7 +444,7 @@ impl Config {
     }
 
     /// Returns how long a leader may serve reads from its lease after sending a message that a
-    /// quorum acknowledged. `promise` is the shortest promise of that quorum.
+    /// quorum acknowledged. `promise` is the shortest [`Config::promise`] among the members of that quorum.
     ///
     /// ```
     /// use quorate::Config;

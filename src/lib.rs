@@ -1,6 +1,6 @@
 //! Quorate is a Raft-replicated key-value store that runs inside your program or as a separate
 //! cluster. Every read specifies a consistency level, and every response reports the level that was
-//! served, along with the evidence for it.
+//! served, along with evidence that the level was met.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), quorate::Error> {

@@ -12,12 +12,12 @@ use std::{
 
 use quorate_client::pb::v1::status_response;
 
-/// A stage of processing an operation. `NAMES` has the same order.
+/// A stage of processing an operation. The variants are in the same order as `NAMES`.
 #[derive(Clone, Copy, Debug)]
 pub enum Stage {
     /// A write, from admission to response, on the member that received it.
     Write,
-    /// A write on the leader, from the proposal to Raft until its result is available.
+    /// A write on the leader, from when it is proposed to Raft until its result is available.
     Propose,
     /// An append, until it is synced to this member's disk.
     LogSync,
@@ -166,7 +166,7 @@ mod tests {
         for value in values {
             let upper = upper_bound(bucket(value));
             assert!(upper >= value, "{value} is above its bucket's upper bound {upper}");
-            assert!(upper - value <= value / 8, "{value} counts as {upper}");
+            assert!(upper - value <= value / 8, "{value} is rounded up too far, to {upper}");
         }
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);
     }

@@ -110,7 +110,7 @@ pub fn print_error(line: &str) {
 
 fn parse_filter(text: &str) -> Result<Targets, String> {
     let filter = if text == FILTER_DEFAULT { FILTER_INFO } else { text };
-    filter.parse::<Targets>().map_err(|error| format!("{text:?} is not a log filter: {error}"))
+    filter.parse::<Targets>().map_err(|error| format!("{text:?} is not a valid log filter: {error}"))
 }
 
 #[cfg(test)]

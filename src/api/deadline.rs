@@ -22,7 +22,7 @@ const DIGITS_MAX: usize = 8;
 pub fn parse(text: &str) -> Result<Duration, Error> {
     try_parse(text).ok_or_else(|| {
         Error::Invalid(format!(
-            "{METADATA} is {text:?}: it must be 1 to {DIGITS_MAX} digits and a unit of H, M, S, m, u or n"
+            "{METADATA} is {text:?}: it must be 1 to {DIGITS_MAX} digits and a unit (H, M, S, m, u or n)"
         ))
     })
 }

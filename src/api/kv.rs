@@ -111,7 +111,7 @@ pub(super) fn check_answer(call: &RpcContext, bytes: usize) -> Result<(), Error>
 /// Checks that the response to a write fits in the memory budget. If it does not, the client gets
 /// an unknown-outcome error.
 fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
-    let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped: {error}"));
+    let lost = |error| Error::UnknownOutcome(format!("the {bytes}-byte response was dropped: {error}"));
     check_answer(call, bytes).map_err(lost)
 }
 

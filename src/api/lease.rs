@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn keep_alives_are_counted_and_slow_down_when_memory_is_short() {
+    async fn keep_alives_are_charged_and_run_serially_under_memory_pressure() {
         for (bytes_max, in_flight) in [(64 << 20, IN_FLIGHT_MAX), (0, 1)] {
             let call = limited_call(bytes_max);
             let held = || call.memory().connection().share.held();

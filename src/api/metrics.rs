@@ -85,11 +85,11 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Sampl
         ("quorate_is_leader", "1 if the member is the leader", None, flag(status.role == MemberRole::Leader)),
         ("quorate_has_leader", "1 if there is a known leader", None, flag(status.leader_id.is_some())),
         ("quorate_term", "The current Raft term", None, status.header.term as f64),
-        ("quorate_revision", "The newest revision of the state", None, status.header.revision as f64),
+        ("quorate_revision", "The current revision of the store", None, status.header.revision as f64),
         ("quorate_compact_revision", "The oldest readable revision", None, status.compact_revision as f64),
         ("quorate_keys", "The number of keys", None, status.keys as f64),
-        ("quorate_log_first_index", "The first entry in the log", None, status.first_log_index as f64),
-        ("quorate_log_last_index", "The last entry in the log", None, status.last_log_index as f64),
+        ("quorate_log_first_index", "The first index in the log", None, status.first_log_index as f64),
+        ("quorate_log_last_index", "The last index in the log", None, status.last_log_index as f64),
         ("quorate_log_size", "The size of the log on disk", bytes.clone(), status.log_bytes as f64),
         ("quorate_state_size", "The size of the state on disk", bytes.clone(), status.state_bytes as f64),
         ("quorate_disk_free", "The free disk space", bytes.clone(), status.free_disk_bytes as f64),
@@ -103,7 +103,7 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Sampl
         ("quorate_client_connections_max", "The limit on connections", None, connections.max() as f64),
         ("quorate_client_memory", "The memory used by calls", bytes.clone(), memory.held() as f64),
         ("quorate_client_memory_max", "The memory limit for calls", bytes.clone(), memory.bytes_max() as f64),
-        ("quorate_is_learner", "1 if the member has no vote", None, flag(status.role == MemberRole::Learner)),
+        ("quorate_is_learner", "1 if the member cannot vote", None, flag(status.role == MemberRole::Learner)),
         ("quorate_log_format", "The log format that the cluster writes", None, status.log_format.into()),
         ("quorate_entries_pending", "The number of uncommitted log entries", None, pending as f64),
         ("quorate_leases", "The number of leases and sessions", None, status.leases as f64),
@@ -125,7 +125,7 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Sampl
         ("quorate_backup_completed_time", help, Some(Unit::Seconds), unix_ms as f64 / 1000.0)
     }));
     gauges.extend(status.leader_contact_age.map(|age| {
-        let help = "The time since the leader sent a message; on the leader, since a quorum answered";
+        let help = "The time since the member last heard from the leader (on the leader, from a quorum)";
         ("quorate_leader_contact_age", help, seconds, age.as_secs_f64())
     }));
     gauges
@@ -135,12 +135,12 @@ fn counters(status: &Status) -> Vec<Sample> {
     vec![
         ("quorate_entries_committed", "Committed log entries", None, status.commit_index as f64),
         ("quorate_entries_applied", "Applied log entries", None, status.header.applied_index as f64),
-        ("quorate_backups_completed", "Periodic backups made", None, status.backups.completed as f64),
-        ("quorate_backups_failed", "Periodic backups that failed", None, status.backups.failed as f64),
+        ("quorate_backups_completed", "Completed periodic backups", None, status.backups.completed as f64),
+        ("quorate_backups_failed", "Failed periodic backups", None, status.backups.failed as f64),
     ]
 }
 
-/// This process's resident memory and its number of open file descriptors. Either is 0 if unavailable.
+/// This process's resident memory and its number of open file descriptors. Each is 0 if unavailable.
 #[derive(Default)]
 struct Usage {
     resident_bytes: f64,
@@ -176,7 +176,7 @@ impl Collector for Samples {
                 ConstGauge::new(*value).encode(gauge)?;
             }
         }
-        let help = "The errors that clients have received";
+        let help = "The number of errors returned to clients";
         let mut errors = encoder.encode_descriptor("quorate_errors", help, None, MetricType::Counter)?;
         for (reason, count) in ERRORS.lock().iter() {
             ConstCounter::new(*count).encode(errors.encode_family(&[("reason", *reason)])?)?;
@@ -194,7 +194,7 @@ impl Collector for Samples {
             lag.encode_family(&[("member", *member)])?.encode_gauge(entries)?;
         }
         self.encode_load(&mut encoder)?;
-        let help = "How long the stages of processing take; `quorate status --help` explains them";
+        let help = "The duration of each processing stage; see `quorate status --help`";
         let seconds = Some(&Unit::Seconds);
         let mut stages = encoder.encode_descriptor("quorate_stage", help, seconds, MetricType::Histogram)?;
         self.stages.iter().try_for_each(|(stage, times)| histogram(&mut stages, ("stage", *stage), times))
@@ -204,7 +204,7 @@ impl Collector for Samples {
 impl Samples {
     fn encode_load(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
         let load = || ["read", "write"].into_iter().zip(&self.load);
-        let help = "The requests in progress";
+        let help = "The number of requests in progress";
         let mut metric = encoder.encode_descriptor("quorate_requests", help, None, MetricType::Gauge)?;
         for (kind, load) in load() {
             metric.encode_family(&[("kind", kind)])?.encode_gauge(&load.in_progress)?;
@@ -214,7 +214,7 @@ impl Samples {
         for (kind, load) in load() {
             metric.encode_family(&[("kind", kind)])?.encode_gauge(&load.limit)?;
         }
-        let help = "The requests that were refused because of the limit";
+        let help = "The number of requests refused by admission control";
         let name = "quorate_requests_refused";
         let mut metric = encoder.encode_descriptor(name, help, None, MetricType::Counter)?;
         for (kind, load) in load() {

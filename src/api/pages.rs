@@ -111,14 +111,14 @@ async fn answer(request: &Parts, node: &Node, connections: &Connections, etcd: &
         path => {
             let page = gateway::page(etcd, path, request.uri.query().unwrap_or_default()).await;
             page.unwrap_or_else(|| {
-                let known = "/livez, /readyz, /metrics, /health and /version";
-                text(StatusCode::NOT_FOUND, format!("no page {path}: try {known}\n"))
+                let known = "/livez, /readyz, /metrics, /health or /version";
+                text(StatusCode::NOT_FOUND, format!("no page at {path}: try {known}\n"))
             })
         }
     }
 }
 
-/// A check with its name. The error says why it failed.
+/// The name and result of a check. The error says why the check failed.
 type Check = (&'static str, Result<(), String>);
 
 /// Checks whether the process should keep running.
@@ -134,7 +134,7 @@ async fn check_readiness(node: &Node) -> Vec<Check> {
     let in_contact = status.leader_contact_age.is_some_and(|age| age < silence_max);
     vec![
         check_liveness(node),
-        ("recovery", expect(status.ready, "it has not recovered, or cannot reach a quorum")),
+        ("recovery", expect(status.ready, "the member has not recovered or cannot reach a quorum")),
         ("leader", expect(status.leader_id.is_some() && in_contact, "no recent contact with a leader")),
     ]
 }

@@ -93,7 +93,7 @@ pub(super) fn responses(
     stream_from_task(|sender| unconstrained(serve(calls, start, sender, stopping)))
 }
 
-/// Executes a call that arrived at `arrived`.
+/// Executes a call. Its timeout is measured from `arrived`.
 fn answer(
     handlers: &Handlers,
     stream: &RpcContext,
@@ -136,7 +136,7 @@ enum Event<'a> {
     Idle,
 }
 
-/// Serves a stream until it ends. `start` begins to execute a call.
+/// Serves a stream until it ends. `start` returns the future that executes a call.
 async fn serve<M, F>(
     mut calls: Calls<M>,
     start: impl Fn(v1::PipelineCall, Instant) -> F,
@@ -382,7 +382,7 @@ impl<M> Calls<M> {
         self.ready.push_back((answer, bytes));
     }
 
-    /// Takes the answers that fit into one message, but at least one.
+    /// Takes as many answers as fit into one message, and always at least one.
     fn next_response(&mut self) -> v1::PipelineResponse {
         let (mut answers, mut filled) = (Vec::with_capacity(self.ready.len().min(MESSAGE_ANSWERS_MAX)), 0);
         let fits =
@@ -539,7 +539,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn calls_with_large_answers_have_a_lower_limit() {
+    async fn calls_with_large_answers_have_a_lower_concurrency_limit() {
         let prefix = v1::Keys { of: Some(v1::keys::Of::Prefix("k".into())) };
         let query = Some(v1::RangeQuery { keys: Some(prefix), ..Default::default() });
         let range = Request::Range(v1::RangeRequest { query, consistency: None });
@@ -565,7 +565,7 @@ mod tests {
     }
 
     #[test]
-    fn waiting_calls_are_counted() {
+    fn waiting_calls_are_charged_to_the_budget() {
         let mut calls = Calls::new((), call());
         calls.accept(message(0..10_000).expect("a message"));
         calls.report_memory();
@@ -608,7 +608,7 @@ mod tests {
     }
 
     #[test]
-    fn the_operations_of_a_waiting_transaction_are_counted() {
+    fn the_operations_of_a_waiting_transaction_are_charged_to_the_budget() {
         let txn = |then_ops| v1::Txn { then_ops, ..v1::Txn::default() };
         let nested = v1::Op { op: Some(v1::op::Op::Txn(txn(vec![v1::Op::default(); 10_000]))) };
         let request =

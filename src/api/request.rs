@@ -112,7 +112,7 @@ impl RpcContext {
     pub(super) fn options(&self) -> Result<CallOptions, Error> {
         let left = self.deadline.saturating_duration_since(Instant::now());
         if left.is_zero() {
-            return Err(Error::deadline("the request itself"));
+            return Err(Error::deadline("the request to arrive"));
         }
         Ok(self.options_for(left))
     }
@@ -159,8 +159,7 @@ impl RpcContext {
         Ok(RpcContext { request_id, deadline, memory, ..*self })
     }
 
-    /// Returns the options for a write: those of [`RpcContext::options`], with the session and
-    /// guards of the message.
+    /// Returns the options for a write: [`RpcContext::options`] plus the session and guards from the message.
     pub(super) fn write_options(
         &self,
         write_options: Option<v1::WriteOptions>,
@@ -393,7 +392,7 @@ where
 
 /// Returns the response for a call that timed out while being received or handled.
 fn timeout_response(request_id: &str) -> Response<Body> {
-    let waiting_for = "the request or its answer".to_owned();
+    let waiting_for = "the request to be received and handled".to_owned();
     let error = Error::Deadline { waiting_for, maybe_committed: true };
     log_error(request_id, &error);
     convert::to_status(&error, request_id).into_http()
@@ -480,7 +479,7 @@ pub(super) mod tests {
         assert_eq!(left(&HeaderMap::new()), Ok(50));
         assert_eq!(left(&metadata("grpc-timeout", b"2S")), Ok(20));
         assert_eq!(left(&metadata("grpc-timeout", b"9H")), Ok(600));
-        assert_eq!(left(&metadata("grpc-timeout", b"0m")), Err(Error::deadline("the request itself")));
+        assert_eq!(left(&metadata("grpc-timeout", b"0m")), Err(Error::deadline("the request to arrive")));
         let invalid = metadata("grpc-timeout", b"soon");
         assert!(RpcContext::new(&invalid, timeouts, CallMemory::unlimited()).is_err());
     }

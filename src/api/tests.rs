@@ -1,4 +1,4 @@
-//! Tests [`RequestService`] and the translated refusals on a real connection, with a single-method service.
+//! Tests [`RequestService`] and the translation of tonic's errors over a real connection to a stub service.
 
 use std::{future, time::Duration};
 
@@ -179,7 +179,13 @@ async fn reflection_lists_the_client_services_and_not_the_peer_service() {
     let answers = ServerReflectionClient::new(channel().await)
         .server_reflection_info(futures::stream::iter([listing]))
         .await;
-    let answer = answers.expect("answers").into_inner().message().await.expect("an answer").expect("one");
+    let answer = answers
+        .expect("answers")
+        .into_inner()
+        .message()
+        .await
+        .expect("an answer")
+        .expect("the stream is open");
     let Some(MessageResponse::ListServicesResponse(list)) = answer.message_response else {
         panic!("{answer:?}");
     };

@@ -133,7 +133,9 @@ impl Multiplexer {
 
     fn create(&mut self, id: u64, create: v1::WatchCreate) -> Result<(), Error> {
         if self.watches.contains_key(&id) {
-            return Err(Error::Invalid(format!("the stream already has a watch {id}: choose another id")));
+            return Err(Error::Invalid(format!(
+                "the stream already has a watch with id {id}: choose another"
+            )));
         }
         let limit = self.node.limits().watches_per_stream_max;
         if self.watches.len() >= limit {
@@ -223,7 +225,7 @@ impl Multiplexer {
 }
 
 fn unknown(id: u64) -> Error {
-    Error::Invalid(format!("the stream has no watch {id}"))
+    Error::Invalid(format!("the stream has no watch with id {id}"))
 }
 
 fn response(id: u64, header: Header) -> v1::WatchResponse {

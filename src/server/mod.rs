@@ -187,7 +187,7 @@ async fn shut_down(node: &Node) -> Result<(), ServerError> {
         .map_err(ServerError::Shutdown)
 }
 
-/// Serves the clients of `incoming` until `shutdown` resolves. Intended for applications that embed
+/// Serves client connections from `incoming` until `shutdown` resolves. Intended for applications that embed
 /// a node and provide their own listener.
 ///
 /// Returns at most `shutdown_timeout` after `shutdown` resolves; the node keeps running. Dropping
@@ -227,6 +227,6 @@ pub async fn serve_clients<IO>(
     stop.cancel();
     let (served, ()) = tokio::join!(tokio::time::timeout(config.shutdown_timeout, serving), health.close());
     if served.is_err() {
-        tracing::warn!(open = connections.count(), "closing connections that are still open");
+        tracing::warn!(open = connections.count(), "shutdown timed out; closing the remaining connections");
     }
 }

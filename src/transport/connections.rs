@@ -61,8 +61,8 @@ pub struct Connection {
     pub inboxes: Inboxes,
     received: AtomicU64,
     sent: AtomicU64,
-    /// When the last call began, or the connection was accepted: milliseconds since the port was
-    /// opened.
+    /// When the last call began, in milliseconds since the port was opened. Before the first call, this is
+    /// when the connection was accepted.
     used_at_ms: AtomicU64,
     close: CancellationToken,
 }
@@ -228,7 +228,7 @@ mod tests {
 
     async fn admit(connections: &Arc<Connections>, last: u8) -> Admitted {
         tokio::time::advance(Duration::from_millis(1)).await;
-        connections.admit(address(last)).expect("room")
+        connections.admit(address(last)).expect("a free slot")
     }
 
     fn is_closing(admitted: &Admitted) -> bool {
@@ -253,12 +253,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn busy_connections_are_kept_unless_their_address_holds_most_slots() {
         let connections = full(4);
-        let admitted = [1, 1, 2, 2].map(|last| connections.admit(address(last)).expect("room"));
+        let admitted = [1, 1, 2, 2].map(|last| connections.admit(address(last)).expect("a free slot"));
         let calls = admitted.each_ref().map(|one| CallMemory::new(one.connection.clone()));
         assert!(connections.admit(address(3)).is_none(), "all are busy");
         drop(calls);
         drop(admitted);
-        let admitted = [1, 1, 1, 2].map(|last| connections.admit(address(last)).expect("room"));
+        let admitted = [1, 1, 1, 2].map(|last| connections.admit(address(last)).expect("a free slot"));
         let _calls = admitted.each_ref().map(|one| CallMemory::new(one.connection.clone()));
         assert!(connections.admit(address(3)).is_some());
         assert!(is_closing(&admitted[0]) && !is_closing(&admitted[3]));

@@ -1,7 +1,7 @@
 //! Accounts for the memory held by calls: requests being received or processed, and unsent answers.
 //!
-//! The limit applies to all connections on a port together. Three quarters of it form a shared pool, from
-//! which a single connection may take at most half of the limit. The last quarter is divided evenly among the
+//! The limit applies to all connections on a port together. Three quarters of it form a shared pool, but no
+//! single connection may hold more than half of the limit. The last quarter is divided evenly among the
 //! connections, so a client with small requests is served even if others hold all the rest.
 
 use std::{
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn the_total_follows_many_small_changes() {
+    fn the_total_stays_accurate_over_many_small_changes() {
         let memory = Arc::new(Memory::new("limits.test", 64 * MIB));
         let connections = connections(&memory, 2);
         let calls: Vec<_> = (0..1000).map(|n| CallMemory::new(connections[n % 2].clone())).collect();

@@ -3,7 +3,7 @@
 //!
 //! - *Connections.* At the connection limit, idle connections are evicted (`connections`). A new
 //!   connection must complete its handshake within seconds and, over HTTP/2, answer pings from then on.
-//! - *Memory.* Requests count from their first byte until their call has ended, answers until they
+//! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they
 //!   are sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
 //!   connections that hold the most memory.
 //! - *TLS.* The handshake runs in the connection's own task (`tls`).

@@ -210,13 +210,13 @@ mod tests {
             let stream = [message(MIB), message(10), message(2 * MIB)].concat();
             let (mut most, mut partial) = (0, 0);
             for part in stream.chunks(cut) {
-                messages.follow(part, &call).expect("room");
+                messages.follow(part, &call).expect("the message fits in the budget");
                 most = most.max(held());
                 partial += usize::from(messages.is_partial());
             }
             assert_eq!((messages.count, messages.is_partial(), most, held()), (3, false, 2 * MIB, 2 * MIB));
             assert!(partial > stream.len() / cut - 4, "{partial}");
-            messages.follow(&message(5 * MIB)[..HEADER_BYTES], &call).expect("tonic refuses it");
+            messages.follow(&message(5 * MIB)[..HEADER_BYTES], &call).expect("not charged if oversized");
             assert_eq!(held(), 2 * MIB);
         }
         assert_eq!(connection.share.held(), 0);

@@ -110,7 +110,7 @@ async fn a_client_may_speak_http1() {
             end.extend(rest);
         }
     }
-    client.read_to_end(&mut Vec::new()).await.expect("closed, because it is idle");
+    client.read_to_end(&mut Vec::new()).await.expect("the idle connection is closed");
     assert_eq!(connections.count(), 0);
 }
 
@@ -243,7 +243,7 @@ async fn calls_with_unread_responses_are_aborted_under_memory_pressure() {
         tokio::task::yield_now().await;
         assert!(connections.memory().held() >= count * MIB, "answer {count} is counted");
     }
-    let ended = unread[0].data().await.expect("an end").expect_err("reset");
+    let ended = unread[0].data().await.expect("a stream error").expect_err("reset");
     assert_eq!(ended.reason(), Some(h2::Reason::ENHANCE_YOUR_CALM));
     assert!(connections.memory().held() <= 6 * MIB, "{} bytes", connections.memory().held());
 }
@@ -281,7 +281,7 @@ async fn a_client_that_trickles_http1_headers_is_disconnected() {
     let (mut client, connections) = served(64 * MIB, |_| done());
     client.write_all(b"GET /livez HTTP/1.1\r\nhost: ").await.expect("sent");
     for _ in 0..9 {
-        client.write_all(b"x").await.expect("open for a minute");
+        client.write_all(b"x").await.expect("the connection stays open for a minute");
         sleep(Duration::from_secs(7)).await;
     }
     assert_eq!(connections.count(), 0);

@@ -125,7 +125,7 @@ fn configure(certificates: &Certificates) -> Result<Current, Box<dyn Error + Sen
         true => WebPkiClientVerifier::no_client_auth(),
         false => WebPkiClientVerifier::builder_with_provider(trusted.clone(), provider()).build()?,
     };
-    let (chain, key) = certificates.identity().ok_or("there is no certificate")?;
+    let (chain, key) = certificates.identity().ok_or("no certificate is configured")?;
     let server = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     let mut server = server.with_client_cert_verifier(verifier).with_single_cert(chain, key)?;
     // Disable session resumption, because it does not check whether the client's certificate has expired.

@@ -57,7 +57,7 @@ impl Budget {
     }
 }
 
-/// Events that wait for a reader. Dropping this releases them.
+/// Events waiting to be read. Dropping this value releases them.
 pub enum Held<T> {
     /// The events fit in the budget.
     Charged { events: Arc<[T]>, _charge: Charge },

@@ -37,7 +37,7 @@ pub struct Hub {
     shared: Arc<Shared>,
 }
 
-/// The state that the apply path, the dispatcher and the watches share.
+/// The state shared by the apply path, the dispatcher and the watches.
 pub struct Shared {
     pub state: StateReader,
     /// Locked only to push a commit or to copy a few references.

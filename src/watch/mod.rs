@@ -30,8 +30,8 @@
 //! The history is complete back to the compact revision. A watch that still needs older events ends
 //! with [`Error::Compacted`](quorate_types::Error::Compacted).
 //!
-//! A watch reports what this member has applied, which may be behind the leader. Response headers
-//! and gRPC belong to `node` and `api`.
+//! A watch reports what this member has applied, which may be behind the leader. The `node` module adds the
+//! response headers, and `api` handles gRPC.
 
 mod budget;
 mod hub;
@@ -74,8 +74,8 @@ const WATCHES_BYTES_MAX: usize = 64 << 20;
 /// total is bounded by `limits.watches_max`.
 const SHORT_KEYS_BYTES: usize = 512;
 
-/// Maximum total of the key bytes by which watches exceed [`SHORT_KEYS_BYTES`]. A watch that would exceed
-/// this total is refused.
+/// Maximum total size of all watches' keys, not counting the first [`SHORT_KEYS_BYTES`] of each watch. A
+/// watch that would exceed this total is refused.
 const LONG_KEYS_BYTES_MAX: usize = 16 << 20;
 
 /// Maximum number of steps (hashes, comparisons and matches) spent on looking up one revision's events in the
@@ -117,5 +117,5 @@ const INLINE_READS_MAX: usize = 8;
 /// Shortest progress interval that a client may ask for.
 const PROGRESS_INTERVAL_MIN: Duration = Duration::from_millis(100);
 
-/// Suggested delay before a client retries a watch that exceeded a limit of the member.
+/// Suggested delay before a client retries a watch that was refused because the member was at a limit.
 const RETRY_AFTER: Duration = Duration::from_secs(1);

@@ -159,7 +159,7 @@ async fn filtered_events_are_left_out_and_progress_continues() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn progress_follows_the_events_that_it_covers() {
+async fn progress_is_reported_after_the_events_that_it_covers() {
     let mut store = Store::new().dispatching();
     let mut watcher = store.watch(Watch::new(KeyRange::all()));
     assert_eq!(output(&mut watcher).await, "created 1");
@@ -200,7 +200,7 @@ async fn a_future_start_revision_waits_and_a_compacted_one_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_watch_reads_from_history_what_left_the_ring_and_then_syncs() {
+async fn a_watch_reads_evicted_events_from_history_and_then_syncs() {
     let mut store = Store::new().dispatching();
     store.put("a", "1");
     let last = store.flood();
@@ -213,7 +213,7 @@ async fn a_watch_reads_from_history_what_left_the_ring_and_then_syncs() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_unread_watch_becomes_unsynced_at_its_bound_and_loses_no_event() {
+async fn a_watch_with_a_full_inbox_becomes_unsynced_and_loses_no_events() {
     let mut store = Store::new().dispatching();
     let mut slow = store.watch(Watch::new(KeyRange::prefix("a")));
     let mut quick = store.watch(Watch::new(KeyRange::prefix("a")));
@@ -257,7 +257,7 @@ async fn previous_pairs_of_a_large_deletion_are_read_part_by_part() {
     let (mut keys, mut parts) = (Vec::new(), 0);
     loop {
         let Output::Events { revision: 32, events, more } = watcher.next().await.expect("a watch") else {
-            panic!("expected events of the deletion")
+            panic!("expected delete events")
         };
         let bytes: usize = events.iter().map(wire_bytes).sum();
         assert!((1..PART_BYTES + (101 << 10)).contains(&bytes), "{bytes} bytes in a part");
@@ -277,14 +277,18 @@ async fn previous_pairs_of_a_large_deletion_are_read_part_by_part() {
         }
         watcher.progress_request().send();
     }
-    assert_eq!(keys, (0..30).map(|n| format!("large/{n:02}")).collect::<Vec<_>>(), "each once, in order");
+    assert_eq!(
+        keys,
+        (0..30).map(|n| format!("large/{n:02}")).collect::<Vec<_>>(),
+        "each key appears once, in order"
+    );
     assert!(parts > 1);
     assert_eq!(output(&mut watcher).await, "33: large/=again", "progress follows the events that it covers");
     assert_eq!(output(&mut watcher).await, "progress 33");
 }
 
 #[tokio::test(start_paused = true)]
-async fn dropping_the_future_of_next_loses_no_event() {
+async fn next_is_cancel_safe() {
     let mut store = Store::new().dispatching();
     let mut watcher = watch_of_large_deletion(&mut store).await;
     let mut count = 0;
@@ -296,7 +300,7 @@ async fn dropping_the_future_of_next_loses_no_event() {
         };
         let next = next.expect("a watch");
         let Output::Events { revision: 32, events, more } = next else {
-            panic!("expected events of the deletion: {next:?}")
+            panic!("expected delete events: {next:?}")
         };
         count += events.len();
         if !more {
@@ -307,7 +311,7 @@ async fn dropping_the_future_of_next_loses_no_event() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_held_by_unread_watches_are_bounded_and_a_reader_still_gets_all() {
+async fn unread_watches_use_bounded_memory_and_an_active_reader_misses_nothing() {
     let mut store = Store::new().dispatching();
     let value = "v".repeat(32 << 10);
     let last = (0..20).map(|_| store.put("a", &value)).last();
@@ -325,8 +329,8 @@ async fn events_held_by_unread_watches_are_bounded_and_a_reader_still_gets_all()
         (WATCHES_BYTES_MAX / 2..WATCHES_BYTES_MAX + HISTORY_BYTES).contains(&held),
         "{held} bytes are held"
     );
-    let mut read = unread.pop().expect("one of them");
-    for revision in 3..=last.expect("some were put") {
+    let mut read = unread.pop().expect("an unread watch");
+    for revision in 3..=last.expect("at least one put") {
         assert!(output(&mut read).await.starts_with(&format!("{revision}: ")));
     }
     drop((unread, read));
@@ -350,7 +354,7 @@ async fn a_dispatcher_overtaken_by_the_ring_reads_history() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn unread_watches_that_catch_up_delay_no_other_watch() {
+async fn watches_that_stall_while_catching_up_do_not_delay_others() {
     let mut store = Store::new().dispatching();
     let mut live = store.watch(Watch::new(KeyRange::key("a")));
     assert_eq!(output(&mut live).await, "created 1");
@@ -364,7 +368,7 @@ async fn unread_watches_that_catch_up_delay_no_other_watch() {
     for watcher in &mut unread {
         assert_eq!(output(watcher).await, "created 1");
         let mut next = Box::pin(watcher.next());
-        assert!(futures::poll!(&mut next).is_pending(), "it reads history or waits for a permit");
+        assert!(futures::poll!(&mut next).is_pending(), "the watch is reading history or awaiting a permit");
         open.push(next);
     }
     let mut read = store.watch(from(KeyRange::key("a"), 2));
@@ -376,7 +380,7 @@ async fn unread_watches_that_catch_up_delay_no_other_watch() {
     for next in open {
         assert!(
             matches!(next.await, Ok(Output::Events { revision: 2, .. })),
-            "a watch that is read again continues"
+            "a stalled watch resumes when it is polled again"
         );
     }
 }
@@ -444,7 +448,7 @@ async fn too_many_watches_are_refused_and_closing_the_hub_ends_them() {
 }
 
 #[test]
-fn the_index_finds_exactly_the_subscriptions_that_contain_a_key() {
+fn the_index_finds_exactly_the_subscriptions_that_match_a_key() {
     let store = Store::new();
     let mut index = index::Index::default();
     let ranges = [
@@ -653,7 +657,7 @@ impl Engine for SlowEngine {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_slow_read_of_one_previous_pair_leaves_the_runtime_thread() {
+async fn a_slow_read_of_one_previous_pair_runs_on_a_blocking_thread() {
     let engine = Arc::new(SlowEngine(MemoryEngine::default()));
     let machine = StateMachine::open(engine).expect("an empty engine opens");
     let mut store = Store { hub: Hub::new(machine.reader(), 1), machine, index: 0 }.dispatching();

@@ -36,7 +36,7 @@ pub enum Output {
     Progress(Revision),
 }
 
-/// A watch. It produces output only when polled and holds a bounded amount of memory in between.
+/// A watch. It produces output only when polled and holds a bounded amount of memory between polls.
 /// Dropping it ends the watch.
 pub struct Watcher {
     hub: Arc<Shared>,

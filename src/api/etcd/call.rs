@@ -128,7 +128,7 @@ fn status(context: &RpcContext, error: EtcdError) -> Status {
     status
 }
 
-/// Adds the evidence of a read to its answer.
+/// Adds a read's consistency level and staleness bound to the response metadata.
 pub fn with_evidence<T>(answer: T, evidence: &Evidence) -> Response<T> {
     let mut response = Response::new(answer);
     let metadata = response.metadata_mut();
@@ -211,7 +211,7 @@ fn consistency(text: &str) -> Result<Consistency, String> {
     }
     match consistency.level {
         Level::Bounded { max_age: Duration::ZERO } => {
-            Err(format!("{CONSISTENCY}: bounded needs a maximum age, for example max-age=500ms"))
+            Err(format!("{CONSISTENCY}: level bounded needs a maximum age, such as max-age=500ms"))
         }
         _ => Ok(consistency),
     }
@@ -273,7 +273,7 @@ mod tests {
         assert!(parse(&[(SESSION, "x")]).is_err() && parse(&[(SESSION, "7; sequence=1")]).is_err());
         assert!(
             parse(&[(SESSION, "open"), (SESSION, "7; seq=1")]).is_err(),
-            "the write would have no session"
+            "a repeated session header is ambiguous"
         );
         assert_eq!((guard(&"a".into()), guard(&"a:b".into())), (None, None));
     }

@@ -69,9 +69,9 @@ where
     let answered = match timeout(REQUEST_TIME_MAX, read(&memory, body)).await {
         Ok(Ok(body)) => call(services, memory, head, body, method).await,
         Ok(Err(status)) => Err(status),
-        Err(_) => {
-            Err(Status::deadline_exceeded(format!("the request is incomplete after {REQUEST_TIME_MAX:?}")))
-        }
+        Err(_) => Err(Status::deadline_exceeded(format!(
+            "the request body did not arrive within {REQUEST_TIME_MAX:?}"
+        ))),
     };
     answered.unwrap_or_else(|status| failure(&status))
 }

@@ -89,16 +89,16 @@ impl Etcd {
         if range.limit == 0 && is_truncated(&result, &range) {
             let (what, limit, actual) = match result.kvs.len() {
                 RANGE_PAIRS_MAX => {
-                    ("of pairs in a range without a limit", RANGE_PAIRS_MAX, result.count as usize)
+                    ("pairs in a range without a limit", RANGE_PAIRS_MAX, result.count as usize)
                 }
-                _ => ("of an answer to a range without a limit", RANGE_BYTES_MAX, RANGE_BYTES_MAX + 1),
+                _ => ("bytes in a range without a limit", RANGE_BYTES_MAX, RANGE_BYTES_MAX + 1),
             };
             return Err(Error::too_large(what, limit, actual).into());
         }
         Ok(RangeAnswer { result, ..first })
     }
 
-    /// Counts all keys of a range at the revision of `answer`. Revision filters do not affect the count.
+    /// Counts all keys in a range at the revision of `answer`. Revision filters do not affect the count.
     async fn count(&self, range: &Range, answer: &RangeAnswer, call: &Call) -> Result<u64, Error> {
         let revision = if range.revision == 0 { answer.header.revision } else { range.revision };
         let all = Range { revision, count_only: true, ..Range::new(range.keys.clone()) };
@@ -267,7 +267,7 @@ fn only_result<T>(
     extract: impl FnOnce(OpResult) -> Option<T>,
 ) -> Result<WriteAnswer<T>, Error> {
     let WriteAnswer { header, mut result, write } = answer;
-    let wrong = || Error::Protocol("the state machine returned the result of another operation".to_owned());
+    let wrong = || Error::Protocol("the state machine returned a result for the wrong operation".to_owned());
     let result = result.pop().and_then(extract).ok_or_else(wrong)?;
     Ok(WriteAnswer { header, result, write })
 }
@@ -284,7 +284,7 @@ fn bytes(kvs: &[KeyValue]) -> usize {
 /// Checks that the response to a write fits in the memory budget. If it does not, the client gets
 /// an unknown-outcome error.
 fn check_written(call: &Call, bytes: usize) -> Result<(), Error> {
-    let lost = |error| Error::UnknownOutcome(format!("its answer of {bytes} bytes was dropped: {error}"));
+    let lost = |error| Error::UnknownOutcome(format!("the {bytes}-byte response was dropped: {error}"));
     check_answer(&call.context, bytes).map_err(lost)
 }
 

@@ -187,7 +187,7 @@ mod tests {
         transport::CallMemory,
     };
 
-    /// Returns the memory that a call about lease 7 holds when its answer is ready.
+    /// Calls `path` with lease id 7, and returns the bytes charged to the call once its answer is ready.
     async fn charged_bytes(node: &Node, path: &str) -> usize {
         let service = RequestService::new(node.config(), pb::lease_server::LeaseServer::new(Etcd::new(node)));
         let (memory, body) = (CallMemory::unlimited(), Body::new(r#"{"ID":7,"keys":true}"#.to_owned()));

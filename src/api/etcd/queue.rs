@@ -48,7 +48,7 @@ pub async fn first(
     Ok((answer.header, answer.result.kvs.pop()))
 }
 
-/// Returns a compare that holds while `key` is the entry that was created at `revision`.
+/// Returns a compare that is true as long as `key` is the entry that was created at `revision`.
 pub fn is_entry(key: Bytes, revision: Revision) -> Compare {
     let target = CompareTarget::CreateRevision(revision);
     Compare { keys: KeyRange::key(key), operator: Operator::Equal, target }
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_retry_in_a_session_finds_its_entry_without_a_lease() {
+    async fn a_retry_in_a_session_finds_its_entry_even_if_no_lease_was_given() {
         let (_dir, node) = start().await;
         let grant = Grant { id: 0, ttl: LEASE_TTL, session: true };
         let id = node.etcd_grant(grant, CallOptions::default()).await.unwrap().result.id;

@@ -17,8 +17,8 @@ use super::{
     },
 };
 
-/// Converts a transaction. Each of its lists can have up to `ops_max` elements. A nested
-/// transaction gets its parent's limit minus the length of the parent's longest list.
+/// Converts a transaction. Each of its three lists (compare, success and failure) can have up to `ops_max`
+/// elements. A nested transaction gets its parent's limit minus the length of the parent's longest list.
 pub fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<EtcdTxn, EtcdError> {
     let txn = unchecked(request, ops_max)?;
     writes(&txn.then_ops)?;

@@ -278,8 +278,8 @@ impl Multiplexer {
         Ok(())
     }
 
-    /// Returns the id of a new watch, or `None` if the client has chosen one that is in use. 0 lets the
-    /// member choose.
+    /// Returns the id of a new watch, or `None` if the client has chosen one that is in use. If `chosen` is
+    /// 0, the member picks the id.
     fn id_for(&mut self, chosen: i64) -> Option<i64> {
         if chosen != 0 {
             return (!self.watches.contains_key(&chosen)).then_some(chosen);

@@ -148,7 +148,7 @@ async fn changed_certificates_are_reloaded_unless_corrupt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_stalled_handshake_is_closed() {
+async fn a_stalled_handshake_times_out() {
     let ca = Ca::new("ours");
     let acceptor = Acceptor::for_clients(ca.files("member", &ca)).expect("usable files");
     let settings = Settings { tls: Some(Arc::new(acceptor)), ..SETTINGS };

@@ -69,7 +69,7 @@ struct Encoded<'a> {
     bytes: &'a [u8],
 }
 
-/// The messages nested in another, by field number.
+/// The messages nested in a parent message, by field number.
 type Nested<'a> = BTreeMap<u32, Vec<Encoded<'a>>>;
 
 impl<'a> Encoded<'a> {
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn names_and_numbers_are_read_in_either_form_and_written_in_one() {
+    fn either_form_of_names_and_numbers_is_accepted_and_normalized() {
         let written = r#"{"key":"YQ==","range_end":"AA==","limit":"1","sort_order":"DESCEND"}"#;
         for body in [
             r#"{"key":"YQ==","range_end":"AA==","limit":"1","sort_order":"DESCEND"}"#,
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_stream_has_several_messages() {
+    fn only_a_streaming_method_accepts_several_messages() {
         assert_eq!(parsed("/v3/lease/keepalive", r#"{"ID":1} {"ID":2}"#).expect("valid").len(), 2);
         assert!(parsed("/v3/lease/revoke", r#"{"ID":1} {"ID":2}"#).is_err());
         assert_eq!(parsed("/v3/kv/range", "").expect("an empty message"), ["{}"]);
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn a_request_with_too_many_values_is_refused_before_it_is_parsed() {
         for value in ["{}", "0,"] {
-            assert_eq!(parsed_bytes(value.repeat(9).as_bytes()).expect("few"), 9 * VALUE_BYTES);
+            assert_eq!(parsed_bytes(value.repeat(9).as_bytes()).expect("within the limit"), 9 * VALUE_BYTES);
             let refused = parsed_bytes(value.repeat(MESSAGE_PARTS_MAX + 1).as_bytes()).expect_err("too many");
             assert!(refused.message().contains("32769 values"), "{refused}");
         }

@@ -36,7 +36,7 @@ pub enum Item {
     Progress(Revision),
 }
 
-/// Converts the outputs of a watch. `may_split` allows a response to be split into several items.
+/// Batches the outputs of a watch into items. `may_split` allows a response to be split into several items.
 pub fn batches(
     outputs: WatchOutputs,
     may_split: bool,
@@ -140,19 +140,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn events_that_are_ready_are_joined() {
+    async fn ready_events_are_batched() {
         let outputs = vec![events(2, 1, false), events(3, 1, false), Ok(Output::Progress(5))];
         assert_eq!(sent(outputs, false).await, [(2, 3, false), (0, 5, false)]);
     }
 
     #[tokio::test]
-    async fn a_long_backlog_is_not_one_response() {
+    async fn a_long_backlog_is_split_into_several_responses() {
         let items = sent((2..40).map(|revision| events(revision, 1_000_000, false)).collect(), true).await;
         assert_eq!(items.iter().position(|(.., fragment)| !fragment), Some(5));
     }
 
     #[tokio::test]
-    async fn a_large_response_is_split_and_marked() {
+    async fn a_large_response_is_split_into_fragments() {
         let outputs = || (2..5).map(|revision| events(revision, 1_000_000, false)).collect();
         assert_eq!(sent(outputs(), true).await, [(2, 4, true), (1, 4, false)]);
         assert_eq!(sent(outputs(), false).await, [(2, 4, false), (1, 4, false)]);

@@ -22,7 +22,7 @@ pub struct Progress {
     reached: BTreeMap<i64, Revision>,
     /// The floor of each watch that has not yet reported reaching it.
     floors: BTreeMap<i64, Revision>,
-    /// The highest revision in a response so far, or the highest floor that was reached.
+    /// The highest revision in a response so far, or the highest floor reached if that is higher.
     sent_revision: Revision,
     /// The watches that have not answered the request yet. Empty if there is no request.
     waiting: BTreeSet<i64>,
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_report_never_goes_back() {
+    fn the_reported_revision_never_decreases() {
         let mut progress = of_two_watches();
         progress.request([0, 1].into_iter());
         assert_eq!(progress.reached(1, 8), []);
