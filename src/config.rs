@@ -164,7 +164,7 @@ pub struct Config {
     /// "Full disk"). Default: 128 MiB.
     pub free_bytes_min: u64,
 
-    /// Directory or URL for periodic backups. If empty, they are disabled. Members take turns making the
+    /// Directory or URL for periodic backups. Leave empty to disable them. Members take turns making the
     /// backups, so they should share this location. With the `cloud` feature, it can be in S3, Google
     /// Cloud Storage or Azure.
     pub backup_to: String,

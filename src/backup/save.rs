@@ -34,7 +34,7 @@ pub enum SaveError {
     #[error(transparent)]
     Store(#[from] StorageError),
     /// The caller cancelled the backup.
-    #[error("stopped by {0}, nothing was saved")]
+    #[error("stopped by {0}; nothing was saved")]
     Stopped(String),
 }
 

@@ -1,10 +1,10 @@
-//! Admission control: decides which requests run and rejects the rest before they cost anything.
+//! Admission control: decides which requests run and rejects the rest before any work is done for them.
 //!
 //! - The concurrency limit adapts to request latency ([`limit`]).
 //! - A client with less than its fair share of in-flight requests is always admitted, regardless of other
 //!   clients. Lease keep-alives are always admitted too.
 //! - Large reads run a few at a time, and their clients take turns ([`turns`]).
-//! - No connection can take all leases or sessions ([`grants`]).
+//! - No single connection can use up the limit on leases or sessions ([`grants`]).
 //!
 //! A request holds its permit until its work is done, even if the client has stopped waiting.
 
@@ -194,7 +194,7 @@ impl Admission {
     /// # Errors
     /// `Deadline` if the call times out in the queue. Nothing was written.
     pub async fn range_write(&self, call: &Call) -> Result<Turn, Error> {
-        call.within("its turn among the range writes", self.range_writes.next(call.origin)).await
+        call.within("other range writes to finish", self.range_writes.next(call.origin)).await
     }
 
     /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so
@@ -203,7 +203,7 @@ impl Admission {
     /// # Errors
     /// `Deadline` if the call times out in the queue. Nothing was written.
     pub async fn compaction(&self, call: &Call) -> Result<Turn, Error> {
-        call.within("its turn among the compactions", self.compactions.next(call.origin)).await
+        call.within("other compactions to finish", self.compactions.next(call.origin)).await
     }
 
     /// Starts `work`, the blocking part of an admitted read, when it is the client's turn. `permit` is held
@@ -225,7 +225,7 @@ impl Admission {
         permit.0.is_large.store(true, Ordering::Relaxed);
         let starting = AbortOnDropHandle::new(tokio::spawn(async move {
             let turn = timeout_at(deadline, turns.next(permit.0.origin)).await;
-            let turn = Arc::new(turn.map_err(|_| Error::deadline("its turn among the large reads"))?);
+            let turn = Arc::new(turn.map_err(|_| Error::deadline("other large reads to finish"))?);
             let held = (permit, turn.clone());
             let reading = blocking(move || {
                 let _held = held;
@@ -244,11 +244,12 @@ impl Admission {
         Ok(reading.map(|done| done.map_err(|panic| Error::Stopped(panic.to_string())).flatten()))
     }
 
-    /// Waits until no other hash is running. A hash reads the whole state and cannot be cancelled, so hashes
-    /// must not occupy every large-read slot. Hold the returned turn until the work finishes.
+    /// Waits until no other state hash is being computed. Hashing reads the whole state and cannot be
+    /// cancelled, so hashes must not occupy every large-read slot. Hold the returned turn until the work
+    /// finishes.
     pub async fn hash(&self, permit: &Permit, call: &Call) -> Result<Turn, Error> {
         permit.0.is_large.store(true, Ordering::Relaxed);
-        call.within("its turn among the hashes", self.hashes.next(call.origin)).await
+        call.within("other state hashes to finish", self.hashes.next(call.origin)).await
     }
 
     /// Refuses new requests. Running ones may finish.
@@ -410,8 +411,8 @@ mod tests {
         let polite = [admit(2, 10), admit(3, 10)];
         assert!(polite.iter().all(|admitted| admitted.len() == 10));
         greedy.truncate(90);
-        assert!(admit(1, 1).is_empty(), "it has more than a third");
-        assert_eq!(admit(4, 1000).len(), 25, "a quarter");
+        assert!(admit(1, 1).is_empty(), "client 1 already exceeds its fair share");
+        assert_eq!(admit(4, 1000).len(), 25, "the fourth client gets a quarter of the limit");
     }
 
     #[tokio::test]

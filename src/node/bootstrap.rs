@@ -40,8 +40,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The number of attempts between log messages about missing members.
 const ATTEMPTS_PER_REPORT: u32 = 25;
 
-/// The identity of a member, and its part in founding the cluster. The identity is empty until the member
-/// belongs to a cluster.
+/// Holds a member's identity and runs its side of the bootstrap protocol. The identity is empty until the
+/// member belongs to a cluster.
 pub struct Bootstrap {
     config: Config,
     dir: Arc<DataDir>,
@@ -191,8 +191,8 @@ impl Bootstrap {
 
     /// Returns whether this founder started Raft in an earlier run but stopped before recording it. Its peers
     /// start Raft only when it asks for their votes, so if a peer has started Raft, the founder must have
-    /// too. In that case the founder must also have a log, because it was on disk before the first vote
-    /// request.
+    /// too. In that case the founder must also have a log, because it syncs its log before it requests any
+    /// vote.
     fn has_started_raft(&self, present: &[IdentifyReply]) -> bool {
         let own = self.identity().map(|own| own.cluster_id);
         present.iter().any(|peer| peer.initialized && Some(peer.cluster_id) == own)
@@ -282,7 +282,7 @@ impl Bootstrap {
             let founded = timeout(REQUEST_TIMEOUT, client.found(cluster_id, &members)).await;
             let no_answer = |_| Err(Error::NotReady(format!("member {id} did not respond")));
             if let Err(error) = founded.unwrap_or_else(no_answer) {
-                warn!(member = id, %error, "a member cannot join the new cluster");
+                warn!(member = id, %error, "a member could not join the new cluster");
                 return Ok(vec![*id]);
             }
         }

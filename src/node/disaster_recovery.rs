@@ -137,7 +137,8 @@ fn save(
     file.write_all(&backup::head(identity.cluster_id))?;
     machine.pin().write(&mut file).map_err(io::Error::other)?;
     file.into_inner()?.sync_all()?;
-    let (_, encoded) = machine.membership().ok_or_else(|| io::Error::other("it has no members"))?;
+    let (_, encoded) =
+        machine.membership().ok_or_else(|| io::Error::other("it contains no cluster membership"))?;
     let (membership, _) = decode_membership(encoded).map_err(io::Error::other)?;
     let own = membership.get_node(&identity.node_id).cloned().unwrap_or_default();
     Ok(MemberAddr { peer: own.peer_addr, client: own.client_addr })

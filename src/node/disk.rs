@@ -75,7 +75,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
         match low {
             Some(shortage) if !was_low => {
                 let why = shortage.on(node.config.id);
-                warn!(%why, "as leader, this member refuses writes that add data");
+                warn!(%why, "while it is the leader, this member will refuse writes that add data");
             }
             None if was_low => info!(free = node.space.free_bytes(), "disk space is no longer low"),
             _ => {}
@@ -180,7 +180,7 @@ impl Inner {
             if checked != Some(newest) {
                 let size = snapshot_size(u64::MAX, 0, self.state.size());
                 let measured = self.space.measure();
-                measured.map_err(|error| Error::NotReady(format!("it cannot read free space: {error}")))?;
+                measured.map_err(|error| Error::NotReady(format!("it cannot check disk space: {error}")))?;
                 self.space.check_snapshot(size).map_err(|shortage| shortage.on(self.config.id))?;
                 checked = Some(newest);
             }

@@ -55,10 +55,10 @@ impl Inner {
     }
 
     /// Hands leadership to the voter `to`, or to the best successor, and waits until another member takes
-    /// over or the deadline passes.
+    /// over or the wait times out. A timeout is not an error.
     pub async fn hand_over(&self, to: Option<NodeId>, deadline: Instant) -> Result<(), Error> {
         let successor = self.successor(to)?;
-        info!(successor, "handing leadership over");
+        info!(successor, "handing over leadership");
         // The timeout has its own task, so that it also applies if this call is cancelled.
         self.lifecycle.spawn_finite("handover timeout", self.step_down_after_timeout(successor));
         let handed = self.raft.trigger().transfer_leader(successor).await;
@@ -74,7 +74,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Returns a task that ends this member's term if the transfer to `successor` has not ended it in time.
+    /// Returns a task that makes this member step down if the transfer to `successor` times out.
     /// The member can then campaign again, which matters if no other member can win an election.
     ///
     /// Resuming the current term would be unsafe: a delayed transfer message makes the followers ignore the

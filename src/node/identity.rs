@@ -82,7 +82,7 @@ impl Identity {
     fn check(&self, config: &Config, path: &Path) -> Result<(), Error> {
         let refuse = |why: String| Err(Error::Invalid(format!("data directory {}: {why}", path.display())));
         if self.format != FORMAT {
-            return refuse(format!("it has format {}, this version reads {FORMAT}", self.format));
+            return refuse(format!("it has format {}, but this version reads {FORMAT}", self.format));
         }
         if self.removed {
             return Err(Error::Removed(self.node_id));

@@ -64,7 +64,7 @@ impl Node {
         let call = self.begin(options);
         let admitted = node.admission.read(&call)?;
         let permission = node.permit(consistency, &call).await?;
-        call.check_time("its turn to be read")?;
+        call.check_time("the read to start")?;
         let at_revision = range.revision != 0;
         // The data and the position are read at the same instant.
         let read = if node.state.is_cheap(&range) {

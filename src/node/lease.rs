@@ -77,7 +77,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn a_suspension_voids_one_full_lease() {
+    async fn a_suspension_voids_the_lease_for_one_full_period() {
         let lease = Duration::from_secs(1);
         let guard = SuspensionGuard::new(lease, Duration::from_secs(7));
         let start = Instant::now();

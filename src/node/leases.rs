@@ -110,7 +110,7 @@ impl Node {
         }
         if let Some(reserved) = [GENERATED_IDS, GENERATED_IDS_V1].iter().find(|ids| ids.contains(&grant.id)) {
             return Err(Error::Invalid(format!(
-                "id is {}: the cluster chooses the ids from {} to {}; use another one, or 0",
+                "id is {}: ids from {} to {} are reserved for the cluster; use another id, or 0",
                 grant.id,
                 reserved.start,
                 reserved.end - 1,
@@ -156,7 +156,7 @@ impl Inner {
         loop {
             match self.deadlines.renew(lease, read_index.term, call.began)? {
                 Some(remaining) => return Ok(LeaseTime { read_index, remaining }),
-                None => call.within("the lease to end", sleep(EXPIRING_POLL)).await?,
+                None => call.within("the outcome of the lease's expiry", sleep(EXPIRING_POLL)).await?,
             }
         }
     }

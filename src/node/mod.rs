@@ -196,7 +196,7 @@ impl Node {
         &self.inner.config
     }
 
-    /// A header with this member's current position.
+    /// Returns a response header with this member's current term, revision and applied index.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -208,8 +208,8 @@ impl Node {
         self.inner.header(request_id.to_owned(), &self.inner.state.view())
     }
 
-    /// Becomes true once this member has recovered and a quorum has confirmed its position, and
-    /// false when it shuts down.
+    /// Subscribes to this member's readiness. The value becomes true once the member has recovered and a
+    /// quorum has confirmed its position, and false when the member fails or shuts down.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {

@@ -53,7 +53,7 @@ impl LeaderHandler for NodeHandler {
         if node.has_complete_log() {
             return Error::Invalid(format!("member {} never acknowledged {entry}", node.config.id));
         }
-        let why = format!("its leader knows that it reached {entry}, but {}", end_of_log(last));
+        let why = format!("the leader reports that it had reached {entry}, but {}", end_of_log(last));
         if let Err(error) = node.bootstrap.record_lost_entry(Some(entry)) {
             warn!(%error, "cannot record that the log has lost entries");
         }

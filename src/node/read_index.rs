@@ -322,7 +322,7 @@ mod tests {
         for sets in [voters([&[1, 2]]), voters([&[1, 2, 3]])] {
             assert!(two_are_a_quorum(&sets, [1, 2]));
         }
-        assert!(two_are_a_quorum(&voters([&[1, 2, 3], &[1, 2, 4]]), [2, 1]), "of both sets");
+        assert!(two_are_a_quorum(&voters([&[1, 2, 3], &[1, 2, 4]]), [2, 1]), "a quorum of both sets");
     }
 
     #[test]
@@ -331,7 +331,7 @@ mod tests {
         assert!(!two_are_a_quorum(&voters([&[1, 2, 3, 4, 5]]), [1, 2]));
         assert!(
             !two_are_a_quorum(&voters([&[1, 2, 3], &[1, 2, 3, 4, 5]]), [1, 2]),
-            "the second set has five"
+            "the second set has five voters"
         );
         assert!(!two_are_a_quorum(&voters([&[1, 2, 3], &[1, 3, 4]]), [1, 2]), "2 is in one set only");
         assert!(!two_are_a_quorum(&voters([&[1, 2, 3]]), [1, 4]), "4 is a learner");
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn the_leader_is_not_asked_for_a_read_that_was_cancelled() {
+    async fn a_cancelled_read_is_not_sent_to_the_leader() {
         let (batcher, joined) = Batcher::new(9);
         let (batcher, leader) = (Arc::new(batcher), Leader::new(9));
         let cancelled = time::timeout(Duration::from_millis(1), batcher.join("")).await;

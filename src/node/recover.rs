@@ -141,8 +141,8 @@ fn check_space(dir: &DataDir) -> Result<(), String> {
     let free = dir.free_space().map_err(|e| format!("cannot read the free space under {dir_name}: {e}"))?;
     let check = |unit, free, needed| match free < needed {
         true => Err(format!(
-            "disk full under {dir_name}: {free} {unit} are free, startup requires {needed}: free up space and \
-             restart"
+            "disk full under {dir_name}: {free} {unit} are free, but startup requires {needed}: \
+             free up space and restart"
         )),
         false => Ok(()),
     };
@@ -150,7 +150,7 @@ fn check_space(dir: &DataDir) -> Result<(), String> {
     check("inodes", free.inodes, START_MIN.inodes)
 }
 
-/// Opens the state, or rebuilds it if it is damaged or does not reach the beginning of the log.
+/// Opens the state, or rebuilds it if it is damaged or ends before the log begins.
 fn open_state(
     generations: &dyn Generations,
     snapshots: &SnapshotStore,

@@ -203,10 +203,10 @@ fn write(
 
 /// Returns the first log position of a cluster restored from `old`. Its revisions begin at the same number.
 ///
-/// The index is the current Unix time in microseconds. No cluster writes an entry per microsecond, so
-/// neither the old cluster nor an earlier restore of the same backup can have reached it. Revisions,
-/// fencing tokens and generated lease ids are therefore never reused, and a client that remembers an old
-/// revision gets `Compacted`.
+/// The index is the current Unix time in microseconds. No cluster writes as fast as one entry per
+/// microsecond, so neither the old cluster nor an earlier restore of the same backup can have reached it.
+/// Revisions, fencing tokens and generated lease ids are therefore never reused, and a client that remembers
+/// an old revision gets `Compacted`.
 fn first_position(old: &SnapshotHeader) -> LogId {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_micros() as u64);
     let newest = old.revision.max(old.applied.map_or(0, |at| at.index));

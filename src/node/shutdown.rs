@@ -72,7 +72,7 @@ impl Inner {
         match timeout_at(deadline, stopping).await {
             Ok(stopped) => stopped.map_err(|panic| panic.to_string()).flatten().map_err(Error::Stopped),
             Err(_) => {
-                warn!("raft did not stop in time: continuing without it");
+                warn!("raft did not stop in time: continuing the shutdown");
                 Ok(())
             }
         }

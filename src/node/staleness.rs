@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn age_counts_from_the_request_of_the_newest_applied_bound() {
+    fn age_is_measured_from_when_the_newest_applied_bound_was_requested() {
         let staleness = StalenessBounds::default();
         assert_eq!(staleness.staleness(at(5), 100), None, "nothing is proved without a bound");
         staleness.add(at(10), 7);
@@ -82,8 +82,8 @@ mod tests {
         }
         assert!(staleness.kept.lock().len() <= KEPT_MAX);
         let age = |applied| staleness.staleness(at(1000), applied).map(|age| age.as_millis());
-        assert_eq!(age(10), Some(1000), "the applied one is kept");
-        assert!(age(510).is_some_and(|age| (500..600).contains(&age)), "one from around that time is kept");
-        assert!(age(2000).is_some_and(|age| age < 100), "a new one is kept");
+        assert_eq!(age(10), Some(1000), "the oldest bound is kept");
+        assert!(age(510).is_some_and(|age| (500..600).contains(&age)), "an intermediate bound is kept");
+        assert!(age(2000).is_some_and(|age| age < 100), "a recent bound is kept");
     }
 }

@@ -260,8 +260,8 @@ impl Starting {
         let restored = restored.read_meta().map_err(unreadable)?.last_membership;
         let nodes = restored.membership().nodes().map(|(id, peer)| (*id, Peer { format: 0, ..peer.clone() }));
         let (restored, configured) = (nodes.collect::<BTreeMap<_, _>>(), self.bootstrap.founding_members());
-        // The only member of a cluster may have changed its addresses since the restore. It will announce the
-        // new ones.
+        // In a single-member cluster, the member may have changed its addresses since the restore. It will
+        // announce the new ones.
         let is_alone = restored.len() == 1 && restored.keys().eq(configured.keys());
         if is_alone || restored == configured {
             return Ok(true);
@@ -394,7 +394,7 @@ impl Inner {
     }
 }
 
-/// Lets this member vote and campaign once the promises that it made before the restart have expired
+/// Lets this member campaign once the promises that it made before the restart have expired
 /// (hazard H2 in docs/adr/0002-openraft-alpha.md).
 async fn allow_elections(node: Arc<Inner>, guard: Duration) {
     sleep(guard).await;

@@ -162,7 +162,7 @@ impl Node {
         self.inner.log.stages()
     }
 
-    /// The members of the cluster, as seen by this member. A member that does not serve clients has no
+    /// The members of the cluster, as seen by this member. A member that does not serve clients has an empty
     /// `client_addr`.
     ///
     /// ```no_run

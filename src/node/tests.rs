@@ -224,7 +224,7 @@ async fn without_a_leader_a_call_retries_once_per_heartbeat() {
     drop(cluster.dir);
 }
 
-/// The address of a member that accepts calls and never answers, until the listener is dropped.
+/// Creates a peer that accepts connections but never answers. It lasts until the listener is dropped.
 async fn silent_peer() -> (tokio::net::TcpListener, Peer) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let peer_addr = listener.local_addr().expect("a bound port").to_string();
@@ -363,10 +363,10 @@ fn large_reads_are_limited_and_do_not_block_small_ones() {
         let node = &cluster.nodes[0];
         let blocked = BlockedThreads::new().await;
         let reads = futures::future::join_all((0..50).map(|_| read_all(node, SHORT))).await;
-        let waiting = reads.iter().filter(|read| format!("{read:?}").contains("its turn")).count();
+        let waiting = reads.iter().filter(|read| format!("{read:?}").contains("other large reads")).count();
         assert_eq!(waiting, 50 - 2, "{reads:?}");
         let single = node.range_with(get("k"), Consistency::from(Level::Eventual), within(SOON)).await;
-        single.expect("a read of one key needs no such permit");
+        single.expect("a single-key read does not wait for large reads");
         drop(blocked);
         read_all(node, SOON).await.expect("a read");
     });
@@ -383,12 +383,12 @@ fn a_slow_read_of_one_key_does_not_queue_behind_ranges() {
         let _blocked = BlockedThreads::new().await;
         futures::future::join_all((0..2).map(|_| read_all(node, SHORT))).await;
         let read = node.range_with(get("k"), Consistency::from(Level::Eventual), within(SHORT)).await;
-        assert!(!format!("{read:?}").contains("among the large reads"), "{read:?}");
+        assert!(!format!("{read:?}").contains("other large reads"), "{read:?}");
     });
 }
 
 #[test]
-fn abandoned_hashes_leave_a_turn_for_ranges() {
+fn abandoned_hashes_do_not_block_range_reads() {
     with_few_threads(async {
         let cluster = Cluster::start(1, |_| ()).await;
         let node = &cluster.nodes[0];
@@ -397,7 +397,7 @@ fn abandoned_hashes_leave_a_turn_for_ranges() {
             tokio::time::timeout(SHORT, node.state_hash(0)).await.expect_err("no thread is free");
         }
         let read = read_all(node, SHORT).await;
-        assert!(!format!("{read:?}").contains("among the large reads"), "{read:?}");
+        assert!(!format!("{read:?}").contains("other large reads"), "{read:?}");
         drop(blocked);
         node.state_hash(0).await.expect("a hash");
     });
@@ -426,15 +426,15 @@ async fn snapshot_index(node: &Node) -> u64 {
 }
 
 #[tokio::test]
-async fn a_member_that_restarts_before_each_snapshot_still_takes_one() {
+async fn bytes_written_before_a_restart_count_toward_the_next_snapshot() {
     let mut cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 64 << 10).await;
     fill(&cluster.nodes[0], 40).await;
     cluster.restart(|_| ()).await;
-    assert_eq!(snapshot_index(&cluster.nodes[0]).await, 0, "40 of 64 KiB");
+    assert_eq!(snapshot_index(&cluster.nodes[0]).await, 0, "40 KiB is below the threshold");
     fill(&cluster.nodes[0], 40).await;
     let node = &cluster.nodes[0];
     let taken = || node.inner.snapshots.newest().expect("a directory");
-    eventually("80 of 64 KiB", taken).await;
+    eventually("a snapshot after 80 KiB of writes", taken).await;
 }
 
 #[tokio::test]
@@ -476,7 +476,7 @@ async fn a_lease_is_no_longer_than_the_shortest_promise() {
     }
     eventually("member 1 is the leader", || leader.inner.leads().then_some(())).await;
     let by_lease = || leader.range_with(get("k"), Consistency::from(Level::Lease), within(SOON));
-    let served = by_lease().await.expect("control: a lease, while the others answer");
+    let served = by_lease().await.expect("control: the lease holds while the followers respond");
     assert_eq!(served.evidence.level_served, Level::Lease);
 
     for stopped in others {
@@ -522,8 +522,11 @@ async fn a_request_that_completes_a_quorum_needs_no_heartbeats() {
         let confirming = handler.confirm_read_index(from, request);
         tokio::time::timeout(Duration::from_millis(200), confirming).await.ok().and_then(Result::ok)
     };
-    let confirmed = ask(follower, term).await.expect("the leader confirms itself immediately");
-    assert!(confirmed.term == term && confirmed.index >= written, "{confirmed}, not {written} of {term}");
+    let confirmed = ask(follower, term).await.expect("leadership is confirmed immediately");
+    assert!(
+        confirmed.term == term && confirmed.index >= written,
+        "got {confirmed}, expected at least entry {written} in term {term}"
+    );
     for (from, voted_term) in [(follower, 0), (follower, term + 1), (leader.id(), term), (99, term)] {
         assert_eq!(ask(from, voted_term).await, None, "{from} in term {voted_term}");
     }
@@ -537,7 +540,7 @@ async fn old_history_is_compacted_automatically() {
     fill(node, 3).await;
     let newest = node.inner.state.view().revision;
     let compacted = || (node.inner.state.view().compact_revision == newest).then_some(());
-    eventually("the history is older than a second", compacted).await;
+    eventually("the history is compacted", compacted).await;
     let read = node.range_with(get("k"), Consistency::from(Level::Linearizable), within(SOON)).await;
     assert_eq!(read.expect("a read").result.count, 1);
 }

@@ -12,8 +12,9 @@ use tokio::time::sleep;
 use super::Node;
 use crate::watch::{Output, ProgressRequest, wire_bytes};
 
-/// A member counts as out of touch after this many maximum election timeouts without confirmation by a
-/// quorum. This leaves enough time for an election, even one that needs a second round.
+/// A member counts as out of touch after this many election timeouts (or staleness intervals, if those are
+/// longer) without confirmation by a quorum. This leaves enough time for an election, even one that needs a
+/// second round.
 const OUT_OF_TOUCH_ELECTIONS: u32 = 4;
 
 /// The maximum size of one revision's events for an in-process watch with `prev_kv`. The previous key-value
@@ -124,7 +125,7 @@ impl Node {
     }
 
     /// Returns whether this member has gone several election timeouts without confirmation from a
-    /// quorum. Its watches stay open, but may miss what the other members have committed since.
+    /// quorum. Its watches stay open, but may lag behind what the other members have committed.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {

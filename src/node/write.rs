@@ -25,7 +25,7 @@ use crate::{
 pub enum Attempt {
     /// Nothing was appended to the log, so another attempt is safe.
     NotAppended(Error),
-    /// The caller gets this error. The command may have been appended.
+    /// The error is returned to the caller without a retry. The command may have been appended.
     Final(Error),
 }
 
@@ -101,7 +101,7 @@ impl Inner {
         }
         let mut search = self.search_leader(call);
         loop {
-            call.check_time("its turn to be proposed")?;
+            call.check_time("the write to be proposed")?;
             let attempt = match self.leader() {
                 Leader::Me => self.propose_here(proposal.clone(), call).await,
                 // Boxed so that forwarding does not inflate the future of writes on the leader.
@@ -158,7 +158,7 @@ impl Inner {
         state::validate_command(proposal.command(), &self.config.limits)?;
         call.permit = Some(self.admission.write(&call)?);
         self.check_is_leader()?;
-        call.check_time("its turn to be proposed")?;
+        call.check_time("the write to be proposed")?;
         Ok(self.propose_here(proposal, &call).await?)
     }
 
@@ -179,7 +179,7 @@ impl Inner {
         reply.map_err(|error| forward_failed(id, error))
     }
 
-    /// Rejects a command whose ranges visit too many keys before it enters the log. The state machine rejects
+    /// Keeps a command out of the log if its ranges visit too many keys. The state machine rejects
     /// any overly expensive command that gets past this check.
     ///
     /// The check is skipped in a session, where the command may be a retry that must get its stored response.
@@ -194,8 +194,8 @@ impl Inner {
         Ok(checked.map_err(|panic| Error::Stopped(panic.to_string()))??)
     }
 
-    /// Refuses a command that an older member cannot read, or for which this leader or a quorum has no disk
-    /// space.
+    /// Refuses a command that an older member cannot read, or that does not fit on the disks of both this
+    /// leader and a quorum.
     fn accept(&self, proposal: &Proposal) -> Result<InFlight, Error> {
         let op = &proposal.command().op;
         self.members.check_format(op)?;

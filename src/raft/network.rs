@@ -251,7 +251,7 @@ async fn send_snapshot(
         fed = feed(file, head, chunks) => {
             fed.map_err(Status::unavailable)?;
             let limit = install_limit(size);
-            let late = |_| Status::unavailable(format!("no answer to the snapshot for {limit:?}"));
+            let late = |_| Status::unavailable(format!("no reply to the snapshot within {limit:?}"));
             tokio::time::timeout(limit, answer).await.map_err(late)?
         }
     };

@@ -175,7 +175,7 @@ impl PeerClient {
         self.answered(reply, RequestKind::Read).map(drop)
     }
 
-    /// Asks the member at this address for an id.
+    /// Asks to join the cluster, or announces the addresses of an existing member.
     pub async fn join(&mut self, request: pb::JoinRequest) -> Result<pb::JoinReply, Error> {
         let request = self.request(request);
         let reply = self.grpc.join(request).await;

@@ -53,7 +53,12 @@ impl Promises {
         received.insert(member, Received { promise, at: Instant::now() });
         if promise != self.own {
             let own = self.own;
-            warn!(member, ?promise, ?own, "election_timeout_max differs: leases use the shortest");
+            warn!(
+                member,
+                ?promise,
+                ?own,
+                "election_timeout_max differs between members: the leader lease uses the lowest value"
+            );
         }
     }
 
@@ -79,7 +84,7 @@ mod tests {
         promises.record(3, 5 * SECOND, Instant::now());
         assert_eq!(promises.shortest(), 5 * SECOND);
         promises.record(2, Duration::ZERO, Instant::now());
-        assert_eq!(promises.shortest(), Duration::ZERO, "an older version sends none");
+        assert_eq!(promises.shortest(), Duration::ZERO, "an older version sends no promise");
     }
 
     #[tokio::test(start_paused = true)]
@@ -93,6 +98,6 @@ mod tests {
         assert_eq!(promises.shortest(), 3 * SECOND, "sent before the shorter one was received");
         tokio::time::advance(SECOND).await;
         promises.record(2, 8 * SECOND, Instant::now());
-        assert_eq!(promises.shortest(), 8 * SECOND, "the member has restarted again with the longer one");
+        assert_eq!(promises.shortest(), 8 * SECOND, "the member restarted with the longer promise");
     }
 }

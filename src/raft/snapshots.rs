@@ -313,7 +313,7 @@ impl SnapshotStore {
         }
         self.needs_replacement.store(self.newest()?.is_none(), Ordering::SeqCst);
         let path = Path::new(&to);
-        error!(path = %path.display(), %why, "the snapshot file is damaged: moved aside, a new one will be taken");
+        error!(path = %path.display(), %why, "the snapshot file is damaged: moved aside to be replaced");
         for other in self.files(DAMAGED)?.into_iter().filter(|other| other != path) {
             fs::remove_file(other)?;
         }
@@ -387,7 +387,7 @@ mod tests {
             store.store_received(&file_with(&store, "received"), at(3, 9))?;
             store.recover_received(purged)?;
             assert_eq!(store.newest()?, Some(own.clone()), "the log is purged up to {purged:?}");
-            assert_eq!(fs::read_dir(&store.dir)?.count(), 1, "removed");
+            assert_eq!(fs::read_dir(&store.dir)?.count(), 1, "the received file is removed");
         }
         store.store_received(&file_with(&store, "received"), at(3, 9))?;
         store.recover_received(Some(at(3, 9)))?;

@@ -176,7 +176,7 @@ impl Applier {
 
     /// Purges the log up to a snapshot from the leader, and then publishes the snapshot. This order
     /// ensures that no snapshot or state is ever ahead of the log on disk. Recovery relies on this:
-    /// it takes such a snapshot or state as proof that the log has lost entries.
+    /// it treats a snapshot or state that is ahead of the log as proof that the log has lost entries.
     async fn publish_received(&self, snapshot: SnapshotFile, last: RaftLogId) -> io::Result<SnapshotFile> {
         let (snapshots, at) = (self.snapshots.clone(), log_id(last));
         let stored = on_disk(move || snapshots.store_received(snapshot.path(), at)).await?;

@@ -73,7 +73,10 @@ impl LossyWriter {
             };
             if unwritten == 0 && lost > reported {
                 reported = lost;
-                tracing::warn!(lost, "log lines were lost: standard error was closed, full or not read");
+                tracing::warn!(
+                    lost,
+                    "log lines were lost: standard error was closed, full or not being read"
+                );
             }
         }
     }

@@ -137,9 +137,9 @@ mod tests {
         let limit = &mut AdaptiveLimit::new(4096);
         assert_eq!(offer(limit, 500, 10_000, 20).await, 4096, "each request takes 50 ms");
         let overloaded = offer(limit, 6000, 10_000, 20).await;
-        assert!((540..=660).contains(&overloaded), "{overloaded} should take 60 ms");
+        assert!((540..=660).contains(&overloaded), "{overloaded} requests should take 60 ms");
         let slower = offer(limit, 6000, 5000, 20).await;
-        assert!((270..=330).contains(&slower), "{slower} should take 60 ms");
+        assert!((270..=330).contains(&slower), "{slower} requests should take 60 ms");
         assert_eq!(offer(limit, 6000, 100_000, 200).await, 4096);
     }
 

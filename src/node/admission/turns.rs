@@ -39,7 +39,7 @@ impl Turns {
             }
             waiting.join(origin)
         };
-        turn.await.expect("the queue keeps the sender until it has a turn")
+        turn.await.expect("the queue never drops a waiting request")
     }
 }
 

@@ -120,7 +120,7 @@ mod tests {
     async fn only_one_member_gets_a_turn_and_old_backups_are_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let (own, other) = (files(&dir, 1), files(&dir, 2));
-        other.backup(HOUR, 7).create("of another cluster".into()).await.unwrap();
+        other.backup(HOUR, 7).create("another cluster's backup".into()).await.unwrap();
         for hour in 1..=4 {
             let turn = Turn::after(HOUR * hour - Duration::from_secs(1), HOUR);
             assert!(!own.has_backup(&turn).await.unwrap());

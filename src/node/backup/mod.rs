@@ -49,7 +49,8 @@ const KEEPALIVE: Duration = Duration::from_millis(500);
 /// backups from starting.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The lowest rate at which a client must read. It may fall behind this rate by [`UNREAD_TIME_MAX`].
+/// The lowest rate at which a client must read. The client may fall up to [`UNREAD_TIME_MAX`] behind this
+/// pace.
 const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
 
 /// The retry delay suggested to a rejected client.
@@ -252,7 +253,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_backup_is_aborted_if_the_client_reads_too_slowly() {
-        read_with_pauses(Duration::from_secs(3)).await.expect("control: a slow link");
+        read_with_pauses(Duration::from_secs(3)).await.expect("control: a slow link is tolerated");
         let ended = read_with_pauses(Duration::from_secs(59)).await;
         assert!(matches!(ended, Err(Error::Deadline { .. })), "{ended:?}");
     }

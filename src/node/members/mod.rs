@@ -5,8 +5,8 @@
 //! and a majority of the new ones.
 //!
 //! A new member starts as a learner. The leader promotes it once it has caught up, and completes any change
-//! that a previous leader started (`upkeep`). The membership itself records what is left to do, so a leader
-//! change does not lose it.
+//! that a previous leader started (`upkeep`). The remaining steps are recorded in the membership itself, so
+//! they survive a leader change.
 
 mod plan;
 mod upkeep;
@@ -55,7 +55,7 @@ impl Node {
     /// members after the change. Other members may show the change slightly later.
     ///
     /// The change is refused unless a majority of the resulting voters is reachable and caught up. `force`
-    /// skips this check, but the cluster may then be unable to commit anything.
+    /// skips this check, at the risk of leaving the cluster unable to commit anything.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {

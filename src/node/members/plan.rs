@@ -113,14 +113,14 @@ impl Current<'_> {
             self.member(replaces)?;
             if is_replica || !self.voters().contains(&replaces) {
                 return Err(Error::Invalid(format!(
-                    "only a voter can replace another one: to replace the read replica {replaces}, remove it and \
-                     add a new one"
+                    "only a voter can be replaced, and only by a voter: to replace member {replaces}, \
+                     remove it and add a new one"
                 )));
             }
             if let Some((id, _)) = self.membership.nodes().find(|(_, peer)| peer.replaces == replaces) {
                 return Err(Error::Invalid(format!(
-                    "member {id} already replaces member {replaces}: if it is lost, remove it first (quorate \
-                     member remove {id})"
+                    "member {id} is already replacing member {replaces}: if {id} is gone, remove it first \
+                     (quorate member remove {id})"
                 )));
             }
         }

@@ -81,8 +81,8 @@ impl Inner {
     }
 }
 
-/// Plans the second step of joint consensus, after which only the new voters decide. A voter that loses its
-/// vote stays in the cluster only if it was demoted to a read replica.
+/// Plans the second step of joint consensus, after which only the new voters count toward a quorum. A voter
+/// that loses its vote stays in the cluster only if it was demoted to a read replica.
 fn completion(stored: &StoredMembership) -> Plan {
     let membership = stored.membership();
     let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
@@ -96,8 +96,9 @@ fn completion(stored: &StoredMembership) -> Plan {
 /// registered incorrectly.
 ///
 /// The leader may be unable to reach this member at its old address. This member then does not know who
-/// the leader is, so it sends the announcement to all others. Their replies also reveal whether this member
-/// has been removed. Raft does not report that, so the announcement is repeated whenever contact is lost.
+/// the leader is, so it sends the announcement to all of its peers. Their replies also reveal whether this
+/// member has been removed. Raft does not report that, so the announcement is repeated whenever contact is
+/// lost.
 pub async fn announce(node: Arc<Inner>) -> Infallible {
     loop {
         announce_until_accepted(&node).await;

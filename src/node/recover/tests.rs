@@ -198,7 +198,7 @@ fn a_damaged_snapshot_that_is_needed_fails_recovery_and_is_kept() {
         let dir = tempfile::tempdir().expect("a directory");
         let snapshots = snapshot_at(dir.path(), 2, Some(offset));
         let refused = open_state(&damaged_state(), &snapshots, &*log_of(&[1, 1, 1, 1], Some(1))).err();
-        let Some(RecoverError::Other(why)) = refused else { panic!("its data is needed: {refused:?}") };
+        let Some(RecoverError::Other(why)) = refused else { panic!("expected a refusal: {refused:?}") };
         assert!(why.contains("cannot be rebuilt") && why.contains(".snapshot: "), "{why}");
         assert!(snapshots.newest().expect("a directory").is_some(), "the snapshot is left in place");
     }
@@ -233,7 +233,7 @@ fn a_full_disk_is_not_mistaken_for_a_damaged_state() {
     let dir = tempfile::tempdir().expect("a directory");
     let generations = FullDisk::default();
     let refused = open_state(&generations, &no_snapshots(dir.path()), &*log_of(&[1, 1], None)).err();
-    let Some(RecoverError::Other(why)) = refused else { panic!("no space: {refused:?}") };
+    let Some(RecoverError::Other(why)) = refused else { panic!("expected a refusal: {refused:?}") };
     assert!(why.starts_with("state: cannot open the state: "), "{why}");
     assert!(!generations.0.load(Ordering::SeqCst), "an intact state was set aside");
 }

@@ -117,7 +117,7 @@ async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn writes_are_refused_before_a_quorum_is_full() {
+async fn writes_are_refused_before_a_quorum_runs_out_of_space() {
     let cluster = Cluster::start(3, short_timeouts).await;
     let (leader, others) = cluster.roles().await;
     for follower in &others {
@@ -180,7 +180,7 @@ async fn copied_values_count_toward_snapshots_and_the_reserve() {
     let copy = EtcdOp::Put(EtcdPut { put: put("k"), keep_value: true, keep_lease: false });
     let txn = EtcdTxn { then_ops: vec![copy], ..EtcdTxn::default() };
     node.etcd_txn(txn.clone(), within(SOON)).await.expect("a copy");
-    eventually("80 of 64 KiB", || node.inner.snapshots.newest().ok().flatten()).await;
+    eventually("a snapshot after 80 KiB of writes", || node.inner.snapshots.newest().ok().flatten()).await;
 
     set_measured(&cluster, mib(130));
     write(node).await.expect("control: a small write fits");

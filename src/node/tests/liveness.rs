@@ -26,7 +26,7 @@ async fn a_leader_steps_down_if_its_successor_cannot_reach_it() {
             other.inner.members.use_announced(node.id(), silent.peer_addr.clone());
         }
     }
-    leader.transfer_leadership().await.expect_err("the successor cannot collect any vote");
+    leader.transfer_leadership().await.expect_err("the successor cannot collect any votes");
     let is_reelected = || leader.inner.leads() && leader.inner.term() > term;
     eventually("the old leader wins an election", || is_reelected().then_some(())).await;
     fill(&leader, 1).await;

@@ -54,7 +54,7 @@ pub enum CodecError {
     #[error("the entry at {expected} has log id {actual}")]
     Misplaced { expected: String, actual: String },
     /// Transactions are nested more deeply than a decoder allows.
-    #[error("transactions are nested {actual} deep, the log format allows {}", TXN_DEPTH_MAX)]
+    #[error("transactions are nested {actual} deep, but the log format allows only {}", TXN_DEPTH_MAX)]
     TooDeep { actual: usize },
 }
 

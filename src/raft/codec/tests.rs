@@ -161,7 +161,7 @@ fn a_record_without_an_entry_is_an_error() {
 }
 
 #[test]
-fn an_unknown_command_comes_from_a_newer_version() {
+fn an_unknown_command_is_attributed_to_a_newer_version() {
     // request_id "r1", followed by a message in field 99, which no version defines.
     let bytes = Bytes::from_static(&[0x0a, 2, b'r', b'1', 0x9a, 0x06, 0]);
     let error = decode_command(bytes).unwrap_err();

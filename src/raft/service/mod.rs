@@ -206,7 +206,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             return Ok(envelope);
         }
         let Envelope { from, to, .. } = envelope;
-        let why = format!("this is member {}, the call is from member {from} to member {to}", self.me);
+        let why = format!("this is member {}, but the call is from member {from} to member {to}", self.me);
         Err(self.refusals.refuse(Some(envelope), Error::WrongCluster(why)))
     }
 
@@ -249,7 +249,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             .map_err(|why| self.refusals.refuse(Some(caller), why))?;
         if !request.leadership_transfer && self.env.now() < context.vote_guard_until {
             return Err(Status::unavailable(format!(
-                "member {} restarted less than one lease period ago and does not vote yet",
+                "member {} restarted less than one lease period ago and cannot vote yet",
                 self.me
             )));
         }
@@ -421,7 +421,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         let members = members.map_err(|error| refused(error.into()))?;
         if members.keys().next() != Some(&caller.from) {
             let why =
-                format!("member {} is not the one with the lowest id, which founds the cluster", caller.from);
+                format!("member {} cannot found the cluster: it does not have the lowest id", caller.from);
             return Err(refused(Error::WrongCluster(why)));
         }
         self.bootstrap.found(request.cluster_id, members).map_err(refused)?;

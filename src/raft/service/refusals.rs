@@ -38,7 +38,9 @@ impl Refusals {
         if self.is_due(from) {
             warn!(
                 from,
-                cluster, error, "refused a call at the peer port; similar calls are temporarily suppressed"
+                cluster,
+                error,
+                "refused a call at the peer port; similar warnings are temporarily suppressed"
             );
         }
     }

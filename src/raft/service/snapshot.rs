@@ -136,7 +136,7 @@ async fn install(
 /// A snapshot covers only committed entries, so this passes Raft an empty append that marks them as
 /// committed. Raft then skips the installation. If it installed a snapshot that ends before the log does,
 /// openraft's view of the log would go backwards (hazard S2 in ADR 0002): a debug build panics, and a release
-/// build has a wrong view until the next append.
+/// build keeps the incorrect view until the next append.
 async fn commit_existing(raft: &Raft<Applier>, vote: Vote, last: RaftLogId) -> Result<(), Status> {
     if Mutant::LongerLogReplaced.is_on() || Mutant::SnapshotBeforeDurable.is_on() {
         return Ok(());

@@ -21,8 +21,8 @@ use crate::raft::{
 
 /// How many terms a message may be ahead of its receiver.
 ///
-/// A member misses elections while it is offline. With the shortest timeouts that a configuration allows, 30
-/// ms, it takes four years of uninterrupted elections to get this far. The limit is relative to the
+/// A member misses elections while it is offline. Even with the shortest allowed election timeout (30 ms), it
+/// would take four years of back-to-back elections to fall this far behind. The limit is relative to the
 /// receiver's term. With only a fixed limit, a single vote for the highest allowed term would make further
 /// elections impossible.
 const TERMS_AHEAD_MAX: u64 = 1 << 32;
@@ -78,14 +78,14 @@ impl Validator {
     ) -> Result<(Vote, SnapshotMeta), String> {
         let (vote, meta) = codec::snapshot_head_from_pb(head).map_err(text)?;
         if meta.last_log_id.is_none() {
-            return Err("the snapshot covers nothing".to_owned());
+            return Err("the snapshot covers no log entries".to_owned());
         }
         let (what, term) = ("the last entry of the snapshot", self.check_vote(&vote, true)?);
         check_position(what, meta.last_log_id, term)?;
         check_order(what, meta.last_log_id, applied)?;
         let membership = &meta.last_membership;
         if membership.voter_ids().next().is_none() || *membership.log_id() > meta.last_log_id {
-            return Err("the snapshot does not cover a membership".to_owned());
+            return Err("the snapshot has no valid membership".to_owned());
         }
         Ok((vote, meta))
     }
@@ -106,12 +106,12 @@ impl Validator {
         }
         match (is_leader, committed) {
             (true, false) => return Err("only an elected leader may send this message".to_owned()),
-            (false, true) => return Err("a candidate is not elected yet".to_owned()),
+            (false, true) => return Err("a candidate must not claim to be elected".to_owned()),
             _ => {}
         }
         if term.saturating_sub(self.own_term) > TERMS_AHEAD_MAX {
             return Err(format!(
-                "its term is {term}: it can be at most {TERMS_AHEAD_MAX} after this member's term, {}",
+                "its term is {term}: it can be at most {TERMS_AHEAD_MAX} ahead of this member's term, {}",
                 self.own_term
             ));
         }
@@ -129,10 +129,13 @@ fn check_entries(request: &AppendEntriesRequest) -> Result<Option<RaftLogId>, St
     for entry in &request.entries {
         let next = last.map_or(0, |last| last.index().saturating_add(1));
         if entry.log_id.index() != next {
-            return Err(format!("the entries are not consecutive: {} is not {next}", entry.log_id.index()));
+            return Err(format!(
+                "the entries are not consecutive: expected index {next}, got {}",
+                entry.log_id.index()
+            ));
         }
         if Some(entry.log_id) < last {
-            return Err(format!("the entries' terms decrease: {}", log_id(entry.log_id)));
+            return Err(format!("the entries' terms decrease at {}", log_id(entry.log_id)));
         }
         last = Some(entry.log_id);
     }
@@ -143,7 +146,7 @@ fn check_entries(request: &AppendEntriesRequest) -> Result<Option<RaftLogId>, St
 fn check_position(what: &str, position: Option<RaftLogId>, term: u64) -> Result<(), String> {
     let Some(position) = position.map(log_id) else { return Ok(()) };
     if position.index > INDEX_MAX {
-        return Err(format!("{what} is {position}: no log reaches index {INDEX_MAX}"));
+        return Err(format!("{what} is {position}: the maximum index is {INDEX_MAX}"));
     }
     if position.term > term {
         return Err(format!("{what} is {position}, from a later term than the sender's, {term}"));

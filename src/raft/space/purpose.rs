@@ -12,8 +12,8 @@
 //! | is a leader's first entry, or promotes or removes a member | nothing | nothing |
 //!
 //! A follower stores whatever the leader has accepted, because it cannot skip an entry: if it refused
-//! a delete, the compaction after it could not free any space. Followers therefore need less free
-//! space than the leader does for any entry, and the leader stops before they do.
+//! a delete, the compaction after it could not free any space. Followers therefore need less free space than
+//! the leader does for any command, so the leader starts refusing commands first.
 //!
 //! The last part of the reserve is for files that keep growing even after writes are refused: the log has
 //! segments of up to 16 MiB, and the state is written a few seconds later than the log.

@@ -63,7 +63,7 @@ fn only_small_commands_that_add_nothing_may_use_the_reserve() {
 }
 
 #[test]
-fn a_compaction_that_may_be_refused_reclaims_nothing() {
+fn a_compaction_that_may_be_refused_does_not_count_as_reclaiming_space() {
     for (revision, session) in [(4, None), (5, None), (10, None), (9, SESSION)] {
         assert_eq!(purpose(Operation::Compact(revision), session), Purpose::Keep, "{revision}");
     }

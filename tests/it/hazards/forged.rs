@@ -64,9 +64,9 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
     let transfer = pb::TransferRequest { from: vote(term, true), to: 1, last: beyond };
     vec![
         (Forged::Vote(campaign(vote(GREATEST, false), greatest)), "exceeds the maximum term"),
-        (Forged::Vote(campaign(vote(GREATEST / 2, false), greatest)), "after this member's term"),
-        (Forged::Vote(campaign(vote(term + 1, false), far)), "no log reaches"),
-        (Forged::Vote(campaign(vote(term + 1, true), None)), "not elected"),
+        (Forged::Vote(campaign(vote(GREATEST / 2, false), greatest)), "ahead of this member"),
+        (Forged::Vote(campaign(vote(term + 1, false), far)), "the maximum index"),
+        (Forged::Vote(campaign(vote(term + 1, true), None)), "claim to be elected"),
         (Forged::Vote(campaign(of_another(false), None)), "for member 3"),
         (Forged::PreVote(campaign(vote(GREATEST, false), greatest)), "exceeds the maximum term"),
         (
@@ -74,14 +74,14 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
             "exceeds the maximum term",
         ),
         (Forged::Append(pb::AppendRequest { vote: of_another(true), ..append.clone() }), "for member 3"),
-        (Forged::Append(pb::AppendRequest { commit: far, ..append.clone() }), "no log reaches"),
+        (Forged::Append(pb::AppendRequest { commit: far, ..append.clone() }), "the maximum index"),
         (Forged::Append(pb::AppendRequest { acknowledged: beyond, ..append }), "never acknowledged"),
         (
             Forged::Snapshot(pb::SnapshotHead { vote: vote(GREATEST, true), ..head.clone() }),
             "exceeds the maximum term",
         ),
-        (Forged::Snapshot(head), "does not cover a membership"),
-        (Forged::Transfer(pb::TransferRequest { last: far, ..transfer }), "no log reaches"),
+        (Forged::Snapshot(head), "no valid membership"),
+        (Forged::Transfer(pb::TransferRequest { last: far, ..transfer }), "the maximum index"),
         (Forged::Transfer(pb::TransferRequest { from: of_another(true), ..transfer }), "for member 3"),
         (Forged::Found(pb::FoundRequest { cluster_id: 1, members: vec![] }), "founds the cluster"),
     ]

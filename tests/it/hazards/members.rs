@@ -151,7 +151,7 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
     for pre in [true, false] {
         let refused = caller.ask_for_vote(pre, false).await.expect_err("a vote during the guard");
         assert_eq!(refused.code(), Code::Unavailable, "{refused:?}");
-        assert!(refused.message().contains("does not vote yet"), "{refused:?}");
+        assert!(refused.message().contains("cannot vote yet"), "{refused:?}");
     }
     let transferred = caller.ask_for_vote(false, true).await.expect("an answer");
     assert!(
@@ -305,7 +305,7 @@ async fn h2_a_voter_that_restarts_with_shorter_timeouts_keeps_its_longer_promise
     let caller = members.caller(3);
     let refused =
         caller.ask_for_vote(true, false).await.expect_err("it promised a longer lease before the restart");
-    assert!(refused.message().contains("does not vote yet"), "{refused:?}");
+    assert!(refused.message().contains("cannot vote yet"), "{refused:?}");
 
     let path = config.data_dir.join("identity.toml");
     eventually("the old promise has expired", SOON, async || {
@@ -365,7 +365,7 @@ async fn h5_a_member_restored_from_an_old_copy_stops_and_does_not_start_again() 
     fs::rename(&older, &dir).expect("the old copy replaces it");
     members.restart(id, |_| ()).await.expect("its disk shows no damage");
     let why = tokio::time::timeout(SOON, members.node(id).failed()).await.expect("it stops");
-    assert!(why.contains("has lost entries") && why.contains("its leader knows"), "{why}");
+    assert!(why.contains("has lost entries") && why.contains("the leader reports"), "{why}");
     members.stop(id).await;
     let refused = members.start_error(id).await;
     assert!(refused.contains("this member had reached entry"), "it must not start again: {refused}");

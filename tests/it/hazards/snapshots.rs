@@ -161,7 +161,7 @@ const BAD: [(&str, Change, Code, &str); 11] = [
     ),
     ("noise", |parts| parts[1] = Part::Data(vec![0xa5; CHUNK].into()), Code::DataLoss, "damaged"),
     ("another position", |parts| head(parts).last = at(head(parts), 1), Code::DataLoss, "does not match"),
-    ("no position", |parts| head(parts).last = None, Code::InvalidArgument, "covers nothing"),
+    ("no position", |parts| head(parts).last = None, Code::InvalidArgument, "covers no log"),
     (
         "from a candidate",
         |parts| set_vote(head(parts), |vote| vote.committed = false),

@@ -339,7 +339,7 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
 /// replaced.
 fn cannot_replace(error: &Error) -> bool {
     match error {
-        Error::Invalid(why) => why.contains("only a voter can replace") || why.contains("replaces member"),
+        Error::Invalid(why) => why.contains("only a voter can") || why.contains("already replacing"),
         other => matches!(other, Error::MemberNotFound(_)),
     }
 }

@@ -53,14 +53,14 @@ fn invalid_vote_requests_are_refused() {
     let changes: [Change<pb::VoteRequest>; 8] = [
         (|m| m.vote = None, "vote is missing"),
         (|m| set(&mut m.vote, |vote| vote.node_id = 3), "for member 3"),
-        (|m| set(&mut m.vote, |vote| vote.committed = true), "not elected yet"),
+        (|m| set(&mut m.vote, |vote| vote.committed = true), "must not claim to be elected"),
         (|m| set(&mut m.vote, |vote| vote.term = u64::MAX), "exceeds the maximum term"),
         (
             |m| set(&mut m.vote, |vote| vote.term = u64::MAX / 2),
-            "at most 4294967296 after this member's term, 3",
+            "at most 4294967296 ahead of this member's term, 3",
         ),
         (|m| set(&mut m.vote, |vote| vote.term += TERMS_AHEAD_MAX + 1), "at most 4294967296"),
-        (|m| m.last = Some(at(2, u64::MAX)), "no log reaches"),
+        (|m| m.last = Some(at(2, u64::MAX)), "the maximum index"),
         (|m| m.last = Some(at(4, 9)), "later term"),
     ];
     refuses(&valid, |message| PEER.vote_request(message), &changes);
@@ -99,8 +99,8 @@ fn invalid_appends_are_refused() {
         (|m| drop(m.entries.remove(0)), "not consecutive"),
         (|m| m.prev = None, "not consecutive"),
         (|m| m.prev = Some(at(2, 7)), "terms decrease"),
-        (|m| (m.prev, m.entries) = (Some(at(1, u64::MAX)), vec![]), "no log reaches"),
-        (|m| m.commit = Some(at(3, u64::MAX)), "no log reaches"),
+        (|m| (m.prev, m.entries) = (Some(at(1, u64::MAX)), vec![]), "the maximum index"),
+        (|m| m.commit = Some(at(3, u64::MAX)), "the maximum index"),
         (|m| m.commit = Some(at(4, 20)), "later term"),
         (|m| m.commit = Some(at(2, 7)), "the committed entry is entry 7 (term 2), which contradicts"),
         (|m| m.commit = Some(at(2, 20)), "contradicts entry 9 (term 3)"),
@@ -141,15 +141,15 @@ fn invalid_snapshots_are_refused() {
         size: 1,
     };
     let changes: [Change<pb::SnapshotHead>; 9] = [
-        (|m| m.last = None, "covers nothing"),
+        (|m| m.last = None, "covers no log entries"),
         (|m| set(&mut m.vote, |vote| vote.committed = false), "elected leader"),
         (|m| set(&mut m.vote, |vote| vote.node_id = 1), "for member 1"),
         (|m| m.last = Some(at(4, 20)), "later term"),
-        (|m| m.last = Some(at(3, u64::MAX)), "no log reaches"),
+        (|m| m.last = Some(at(3, u64::MAX)), "the maximum index"),
         (|m| m.last = Some(at(3, 10)), "contradicts entry 10 (term 2)"),
         (|m| m.membership = None, "membership is missing"),
-        (|m| m.membership = Some(pb::Membership::default()), "does not cover a membership"),
-        (|m| m.membership_id = Some(at(2, 21)), "does not cover a membership"),
+        (|m| m.membership = Some(pb::Membership::default()), "no valid membership"),
+        (|m| m.membership_id = Some(at(2, 21)), "no valid membership"),
     ];
     let applied = Some(RaftLogId::new_term_index(2, 10));
     refuses(&valid, |head| PEER.snapshot(head, applied), &changes);
@@ -163,7 +163,7 @@ fn invalid_leadership_transfers_are_refused() {
         (|m| set(&mut m.from, |vote| vote.node_id = 3), "for member 3"),
         (|m| set(&mut m.from, |vote| vote.term = 1 << 40), "at most"),
         (|m| m.last = Some(at(4, 9)), "later term"),
-        (|m| m.last = Some(at(3, u64::MAX)), "no log reaches"),
+        (|m| m.last = Some(at(3, u64::MAX)), "the maximum index"),
     ];
     refuses(&valid, |message| PEER.transfer(message), &changes);
 }
