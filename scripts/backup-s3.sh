@@ -27,7 +27,7 @@ fail() {
 eventually() {
     local deadline=$((SECONDS + 30))
     until "$@" >/dev/null 2>&1; do
-        [ "$SECONDS" -lt "$deadline" ] || fail "not within 30 s: $*"
+        [ "$SECONDS" -lt "$deadline" ] || fail "timed out after 30 s: $*"
         sleep 0.2
     done
 }

@@ -37,8 +37,8 @@ usage: scripts/bench-etcd.sh [options]
   --workloads "W …"  put, get (linearizable), serializable (etcd's word for Quorate's eventual), mixed, txn
   --value-size N     bytes per value (default 256)
   --keys N           number of keys (default 10000)
-  --native           add the side `native`: Quorate with bare calls of its own API. The line `quorate/native` shows
-                     the cost of the etcd API
+  --native           add the side `native`: plain gRPC calls to Quorate's own API. The row `quorate/native`
+                     shows the cost of the etcd API
   --rust-client      like --native, but with Quorate's Rust client
   --benchmark PATH   generate the load with etcd's own tool (tools/benchmark in its repository). The workloads are
                      put, get and serializable; the reads ask for a single key. Ignores --duration and --warmup
@@ -87,14 +87,14 @@ done
 case $FORM in table | json) ;; *) fail "-o is $FORM: it must be table or json" ;; esac
 if [ -n "$QUICK" ]; then ROUNDS=1 DURATION=3s WARMUP=1s TOTAL=10000 CLIENTS="64 256" WORKLOADS="put get serializable"; fi
 if [ -n "$BENCHMARK" ]; then
-    command -v "$BENCHMARK" >/dev/null || fail "--benchmark: $BENCHMARK is not a program"
+    command -v "$BENCHMARK" >/dev/null || fail "--benchmark: $BENCHMARK is not executable"
     [ "${#SIDES[@]}" -eq 2 ] || fail "etcd's tool cannot call Quorate's own API: omit --native and --rust-client"
     WORKLOADS=${WORKLOADS:-put get serializable}
 fi
 WORKLOADS=${WORKLOADS:-put get serializable mixed txn}
 
 [ -x "$BIN" ] || fail "$BIN does not exist: run \`make build\`, or set QUORATE_BIN"
-command -v python3 >/dev/null || fail "python3 is missing: it computes the medians"
+command -v python3 >/dev/null || fail "python3 is required to compute the medians"
 mkdir -p "$DIR"
 
 # Builds etcd in a directory. `go install` refuses etcd's module because of its replace directives.

@@ -349,7 +349,7 @@ stop) cmd_stop ;;
 status) cmd_status ;;
 kill) need_id; cmd_kill "$ID" ;;
 pause) need_id; signal_node "$ID" STOP; echo "node $ID is paused" ;;
-resume) need_id; signal_node "$ID" CONT; echo "node $ID continues" ;;
+resume) need_id; signal_node "$ID" CONT; echo "node $ID has resumed" ;;
 restart) need_id; cmd_restart "$ID" ;;
 clean) cmd_clean ;;
 help | -h | --help) usage ;;

@@ -56,7 +56,7 @@ within() {
     local seconds=$1 what=$2 deadline=$((SECONDS + $1))
     shift 2
     until "$@" >/dev/null 2>&1; do
-        [ "$SECONDS" -lt "$deadline" ] || fail "$what: not within $seconds s"
+        [ "$SECONDS" -lt "$deadline" ] || fail "timed out after $seconds s waiting for $what"
         sleep 0.02
     done
 }
@@ -141,7 +141,7 @@ kill_leader() {
     done
     FIRST=$(leader)
     [ -n "$FIRST" ] || fail "no node reports a leader"
-    good "all $KEYS writes were acknowledged; node $FIRST leads"
+    good "all $KEYS writes were acknowledged; node $FIRST is the leader"
     started=$(now_ms)
     cluster kill "$FIRST" >/dev/null
     first_acknowledged_put
@@ -159,7 +159,7 @@ has_all_keys() {
 
 check_keys() {
     local id
-    for id in "$@"; do within 10 "an acknowledged key is missing on node $id" has_all_keys "$id"; done
+    for id in "$@"; do within 10 "node $id to have every acknowledged key" has_all_keys "$id"; done
     good "every acknowledged key ($(wc -l <"$WORK/acknowledged")) is on node${2:+s} $*"
 }
 
@@ -187,7 +187,7 @@ lose_quorum() {
     refused "$SURVIVOR" get greeting --consistency linearizable
     refused "$SURVIVOR" get greeting --consistency lease
     refused "$SURVIVOR" put lost cause
-    within 5 "bounded reads are refused" bounded_refuses
+    within 5 "bounded reads to be refused" bounded_refuses
     refused "$SURVIVOR" get greeting --consistency bounded --max-age 300ms
     q_at "$SURVIVOR" get greeting --consistency eventual --evidence >"$WORK/eventual.txt" 2>&1 ||
         fail "an eventual read was refused: $(cat "$WORK/eventual.txt")"
@@ -214,7 +214,7 @@ recover() {
         cluster restart "$id" >"$WORK/restart-$id.txt" 2>&1 &
     done
     wait
-    for id in 1 2 3; do within 30 "node $id answers" q_at "$id" --timeout 1s get greeting; done
+    for id in 1 2 3; do within 30 "node $id to answer" q_at "$id" --timeout 1s get greeting; done
     good "all three nodes answer linearizable reads"
     check_keys 1 2 3
     within 10 "equal state hashes" equal_hashes
@@ -237,4 +237,4 @@ for survivor in 1 2 3; do if [ "$survivor" -ne "$FIRST" ]; then check_keys "$sur
 lose_quorum
 recover
 cluster stop >/dev/null || fail "the cluster did not stop"
-step "Every expectation held. \`make cluster\` starts a cluster to try things with; \`quorate help\` lists the commands."
+step "Every expectation held. \`make cluster\` starts a local cluster; \`quorate help\` lists the commands."

@@ -8,7 +8,8 @@ usage() {
 usage: scripts/etcd-failover.sh [DURATION]
 
 Checks the watches and locks of etcd's Go client while the leader is killed every 5 s. DURATION is a time such as 30s
-or 5m (default 1m). Exits with 1 if a check fails or the run is void, and then keeps the members' data and logs.
+or 5m (default 1m). Exits with 1 if a check fails or the run is inconclusive, in which case
+the members' data and logs are kept.
 
 environment:
   QUORATE_BIN  default target/release/quorate

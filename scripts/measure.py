@@ -7,7 +7,7 @@
       Startup, restart, idle memory, binary size.
   growth [--quick] [--of log …]
       The cost of puts and gets by number of keys, size of values, and number of clients, watchers,
-      leases and log entries. --of selects some of them.
+      leases and log entries. --of selects which of these to vary.
   beside
       The latency of puts during a snapshot, a compaction, a follower's catch-up, and other work.
   backup [--keys 5000000]
@@ -17,14 +17,14 @@
       The cost of puts and gets with and without mutual TLS, in alternating runs.
   overload
       Goodput of puts with a deadline of 300 ms: at its peak, with ten times the clients, and a second
-      after they have left.
+      after the extra clients stop.
   soak [--minutes 30]
       Full load with periodic compaction: terms, memory, disk space.
   check [--record]
       CPU time per operation relative to a server that does nothing. Fails if a ratio exceeds 1.5
       times the one in docs/bench-baseline.json. --record writes that file.
 
-Each starts its own cluster of three members in target/measure, on free ports, and stops it
+Each command starts its own cluster of three members in target/measure, on free ports, and stops it
 afterwards. Results go to standard output as a Markdown table, progress to standard error.
 QUORATE_BIN selects the binary (default target/release/quorate). Needs only Python's standard
 library.
@@ -186,7 +186,7 @@ def cold(_):
     row("a killed member after 15 s of puts until it is ready again (ms, median of 5)", round(statistics.median(starts)))
     row("idle memory (MiB)", idle)
     row("memory after 15 s of puts by 256 clients (MiB)", loaded)
-    row("size of the program (MiB; stripped)", f"{BIN.stat().st_size / 2**20:.0f}; {stripped():.0f}")
+    row("binary size (MiB; stripped)", f"{BIN.stat().st_size / 2**20:.0f}; {stripped():.0f}")
 
 
 def stripped():
@@ -254,7 +254,7 @@ def growth_of_leases(_):
 
 
 def growth_of_log(_):
-    """Prevents snapshots, so that the log grows. Compacting the state keeps the rest equal."""
+    """Prevents snapshots, so that the log grows. Compaction keeps the size of the state constant."""
     with Cluster(snapshot_log_bytes="16GiB") as cluster:
         for seconds in [2, 15, 30]:
             filling = ["--plain", "--clients", 1000, "--connections", 4, "--keys", 1000, "--duration", f"{seconds}s"]
@@ -302,9 +302,9 @@ def beside(_):
         cluster.run("compact", revision)
         report(f"a compaction of {revision:,} revisions", result(run))
         report("none, again", cluster.measured(*load))
-        # A control for the next row: the effect of any other work on the CPU.
+        # A control for the next row: the effect of unrelated CPU load.
         computing = subprocess.Popen(["timeout", "30", sys.executable, "-c", "while True: pass"])
-        report("a program that only computes", cluster.measured(*load))
+        report("an unrelated CPU-bound process", cluster.measured(*load))
         computing.terminate()
         computing.wait()
         follower = 1 + leader % 3
@@ -348,7 +348,7 @@ def backup(options):
             beside.append(p99())
         saved, seconds = saving.result(), time.time() - began
         after = [p99() for _ in range(3)]
-        row("puts", "median p99 ms", "p99 ms of each 8 s")
+        row("puts", "median p99 ms", "p99 ms of each 8 s run")
         row(*["---"] * 3)
         for name, p99s in [("before", before), (f"during the backup, {seconds:.0f} s", beside), ("after", after)]:
             row(name, f"{statistics.median(p99s):.1f}", " ".join(f"{ms:.0f}" for ms in p99s))

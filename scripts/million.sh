@@ -39,5 +39,5 @@ scripts/cluster.sh kill 3 --dir "$dir" >/dev/null
 start=$(date +%s%N)
 QUORATE_BIN=$bin scripts/cluster.sh restart 3 --dir "$dir" >/dev/null
 end=$(date +%s%N)
-echo "member 3 was killed, and ready again after $(((end - start) / 1000000)) ms; memory $(rss)"
+echo "member 3 was killed and was ready again after $(((end - start) / 1000000)) ms; memory $(rss)"
 "$bin" --endpoints "$endpoints" --timeout 60s hash

@@ -26,8 +26,8 @@ the replica is promoted and has the row. Then stops everything and deletes the d
   --keep          after the failover, restart the old primary as a replica, and run until Ctrl-C
   --base-port N   use ports between N+1 and N+103 (default 9000)
 
-A missing PostgreSQL is installed with apt-get, through sudo if necessary. A missing Patroni is installed with apt-get
-for root, and from PyPI into target/patroni for other users.
+If PostgreSQL is missing, it is installed with apt-get (using sudo if needed). Patroni is installed
+with apt-get for root, and from PyPI into target/patroni for other users.
 
 environment: QUORATE_BIN   the program to run (default target/release/quorate)
 USAGE
@@ -226,4 +226,4 @@ fi
 start_all
 show_failover
 if [ -n "$KEEP" ]; then keep_running; fi
-echo "The failover has succeeded. Stopping everything."
+echo "The failover succeeded. Stopping everything."

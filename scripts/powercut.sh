@@ -42,7 +42,7 @@ usage: scripts/powercut.sh [--rounds 20] [--log-store wal|sled] [--seconds 4] [-
   --log-store S    implementation of the Raft log
   --seconds N      maximum time under load before a cut; the actual time is random
   --commit S       seconds between journal commits of the file systems; random: 1 or 600 for each disk
-  --lying ID       the disk of node ID (1 to 3) confirms syncs of the log without doing them
+  --lying ID       the disk of node ID (1 to 3) acknowledges log syncs without performing them
 
 environment:
   QUORATE_BIN       default target/release/quorate
@@ -176,10 +176,10 @@ start_without_liar() {
     wait
     UP=${IDS/$LYING/}
     if "$ROOT/scripts/cluster.sh" restart "$LYING" --dir "$CLUSTER" >"$WORK/refused.txt" 2>&1; then
-        fail "node $LYING starts, although its log has lost acknowledged entries"
+        fail "node $LYING started even though its log has lost acknowledged entries"
     fi
     grep -q -e 'has lost entries' -e 'it has lost its data' "$WORK/refused.txt" ||
-        { cat "$WORK/refused.txt" >&2; fail "node $LYING does not say why it refuses to start"; }
+        { cat "$WORK/refused.txt" >&2; fail "node $LYING did not say why it refused to start"; }
 }
 
 start_nodes() {
@@ -282,7 +282,7 @@ while [ $# -gt 0 ]; do
     esac
 done
 
-[ "$(id -u)" -eq 0 ] || fail "mounting images needs root"
+[ "$(id -u)" -eq 0 ] || fail "mounting disk images requires root"
 for tool in mkfs.ext4 losetup mount umount mountpoint; do
     command -v "$tool" >/dev/null 2>&1 || fail "$tool is missing: install e2fsprogs and util-linux"
 done

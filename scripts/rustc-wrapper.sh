@@ -5,7 +5,7 @@
 # most tests spend their time waiting, so optimizing them only slows down the build. A Cargo profile cannot
 # treat the targets of one package differently, so this script turns optimization off for those targets.
 case "${CARGO_PKG_NAME:-} $* " in
-    # These tests are limited by the CPU.
+    # These tests are CPU-bound, so they stay optimized.
     "quorate-check "* | "quorate-store "*) ;;
     *" opt-level=1 "*" --test "* | *" examples/"*" opt-level=1 "*) exec "$@" -C opt-level=0 ;;
 esac

@@ -55,7 +55,7 @@ pub struct GlobalArgs {
     /// True if `endpoints` is the default, in which case some of the members may not exist.
     #[arg(skip)]
     pub endpoints_defaulted: bool,
-    /// Read level; see `get --help` [default: linearizable]
+    /// Consistency level; see `get --help` [default: linearizable]
     #[arg(long, global = true, default_value = "linearizable", value_name = "LEVEL")]
     #[arg(value_parser = one_of(Level::ALL.map(|level| (level.name(), level))))]
     #[arg(hide_possible_values = true, hide_default_value = true)]
@@ -66,7 +66,7 @@ pub struct GlobalArgs {
     /// With session: minimum revision the answer must reflect
     #[arg(long, global = true, value_name = "REVISION")]
     pub min_revision: Option<Revision>,
-    /// Read from any, nearest, leader, follower, or an id
+    /// Read from: any, nearest, leader, follower, or an id
     #[arg(long, global = true, default_value = "any", value_name = "ROUTE")]
     pub route: Route,
     /// Time limit for the whole command, retries included
@@ -182,7 +182,7 @@ pub enum Command {
     /// Run a transaction: compare keys, then apply one of two lists of operations.
     #[command(after_help = help::TXN)]
     Txn(TxnArgs),
-    /// Stream a range of any size from one revision.
+    /// Stream a range of any size, read at a single revision.
     #[command(after_help = help::SCAN)]
     Scan(ScanArgs),
     /// Watch keys: print each change, or run a command for it.
@@ -209,7 +209,7 @@ pub enum Command {
         /// Name of the election.
         #[arg(value_name = "NAME")]
         name: OsString,
-        /// Print only changes after this revision; 0: start with the current leader.
+        /// Print only changes after this revision; 0 starts with the current leader.
         #[arg(long, default_value_t = 0, value_name = "REVISION")]
         after: Revision,
     },
@@ -254,7 +254,7 @@ pub enum Command {
     /// Make another voter the leader.
     #[command(after_help = help::TRANSFER_LEADER)]
     TransferLeader {
-        /// Id of the new leader; omitted: the voter with the longest log.
+        /// Id of the new leader. Defaults to the voter with the longest log.
         #[arg(value_name = "ID", default_value_t = 0, hide_default_value = true)]
         id: u64,
     },
@@ -264,7 +264,7 @@ pub enum Command {
     /// Print a hash of each member's state, to compare replicas.
     #[command(after_help = help::HASH)]
     Hash {
-        /// Hash the state at this revision; 0: what each member has applied.
+        /// Hash the state at this revision; 0 means each member's latest revision.
         #[arg(long, default_value_t = 0, value_name = "REVISION")]
         revision: Revision,
     },
@@ -316,13 +316,13 @@ pub enum MemberCommand {
         #[arg(value_name = "PEER[,CLIENT]", value_parser = member_addr)]
         addresses: MemberAddrArg,
     },
-    /// Give a read replica a vote.
+    /// Promote a read replica to voter.
     #[command(after_help = help::MEMBER)]
     Promote {
         /// Id of the member.
         #[arg(value_name = "ID")]
         id: u64,
-        /// Promote it even if it lags behind. The cluster may stop working until it has caught up.
+        /// Promote it even if it lags behind. The cluster may be unavailable until the member catches up.
         #[arg(long)]
         force: bool,
     },
@@ -332,7 +332,8 @@ pub enum MemberCommand {
         /// Id of the member.
         #[arg(value_name = "ID")]
         id: u64,
-        /// Demote it even if no majority of the other voters is reachable. The cluster may stop working.
+        /// Demote it even without a reachable majority of the other voters. The cluster may become
+        /// unavailable.
         #[arg(long)]
         force: bool,
     },
@@ -342,7 +343,8 @@ pub enum MemberCommand {
         /// Id of the member.
         #[arg(value_name = "ID")]
         id: u64,
-        /// Remove it even if no majority of the other voters is reachable. The cluster may stop working.
+        /// Remove it even without a reachable majority of the other voters. The cluster may become
+        /// unavailable.
         #[arg(long)]
         force: bool,
     },
@@ -418,7 +420,7 @@ pub enum LeaseCommand {
         /// Time to live: the lease expires this long after its last renewal.
         #[arg(long, value_parser = humantime::parse_duration, default_value = "60s", value_name = "TIME")]
         ttl: Duration,
-        /// Id of the lease; 0: let the cluster choose one.
+        /// Id of the lease; 0 lets the cluster choose one.
         #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "ID", value_parser = lease_id)]
         id: u64,
     },
@@ -449,7 +451,7 @@ pub enum LeaseCommand {
         #[arg(long, requires = "keys", default_value = "", hide_default_value = true, value_name = "KEY")]
         after: OsString,
     },
-    /// List all leases, including those of sessions.
+    /// List all leases, including sessions.
     List,
 }
 
@@ -493,7 +495,7 @@ pub struct HoldArgs {
     /// Time after which the lock is released if its holder dies.
     #[arg(long, value_parser = humantime::parse_duration, default_value = "10s", value_name = "TIME")]
     pub ttl: Duration,
-    /// How long to wait for the lock; 0s: fail immediately if it is taken [default: no limit]
+    /// How long to wait for the lock; 0s fails immediately if it is taken [default: no limit]
     #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
     pub wait: Option<Duration>,
     /// Command to run while holding the lock. Without one, print the key and token, and hold the
@@ -514,7 +516,7 @@ pub struct ElectArgs {
     pub hold: HoldArgs,
 }
 
-/// The command of `lock` or `elect`.
+/// Arguments of `run-locked`, which starts the command given to `lock` or `elect`.
 #[derive(Debug, Args)]
 pub struct RunLockedArgs {
     /// File descriptor from which a byte is read before the command starts.
@@ -570,7 +572,7 @@ pub struct KeyArgs {
     /// Select all keys that start with KEY.
     #[arg(long, conflicts_with = "range_end")]
     pub prefix: bool,
-    /// Select all keys from KEY up to END (exclusive); empty: no upper bound.
+    /// Select all keys from KEY up to END (exclusive). An empty END means no upper bound.
     #[arg(long, value_name = "END")]
     pub range_end: Option<OsString>,
 }
@@ -579,10 +581,10 @@ pub struct KeyArgs {
 pub struct GetArgs {
     #[command(flatten)]
     pub keys: KeyArgs,
-    /// Read at this revision; 0: the latest.
+    /// Read at this revision; 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub revision: Revision,
-    /// Maximum number of pairs; 0: as many as fit into one response.
+    /// Maximum number of pairs; 0 returns as many as fit into one response.
     #[arg(long, default_value_t = 0, value_name = "PAIRS")]
     pub limit: u64,
     /// Sort by key, version, create, mod or value.
@@ -627,7 +629,7 @@ const SORT_FIELDS: [(&str, SortBy); 5] = [
 pub struct PutArgs {
     /// The key.
     pub key: OsString,
-    /// The value; `-`: read it from standard input.
+    /// The value, or `-` to read it from standard input.
     pub value: OsString,
     /// Attach the key to this lease: it is deleted when the lease expires or is revoked.
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "ID", value_parser = lease_id)]
@@ -652,7 +654,7 @@ pub struct DelArgs {
 
 #[derive(Debug, Args)]
 pub struct TxnArgs {
-    /// The transaction; `-` or omitted: read it from standard input.
+    /// The transaction. If `-` or omitted, it is read from standard input.
     #[arg(value_name = "TXN")]
     pub text: Option<String>,
     /// Parse the transaction as JSON.
@@ -664,7 +666,7 @@ pub struct TxnArgs {
 
 #[derive(Debug, Args)]
 pub struct ScanArgs {
-    /// Select all keys that start with PREFIX; omitted: all keys.
+    /// Select all keys that start with PREFIX. Defaults to all keys.
     #[arg(value_name = "PREFIX", default_value = "", hide_default_value = true)]
     pub prefix: OsString,
     /// Accepted for symmetry with `get`; PREFIX is a prefix with or without it.
@@ -676,7 +678,7 @@ pub struct ScanArgs {
     /// Stop after this many pairs.
     #[arg(long, value_name = "PAIRS")]
     pub limit: Option<NonZeroU64>,
-    /// Read at this revision; 0: the latest when the scan starts.
+    /// Read at this revision; 0 means the latest when the scan starts.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub revision: Revision,
     /// Omit the values.
@@ -688,7 +690,7 @@ pub struct ScanArgs {
 pub struct WatchArgs {
     #[command(flatten)]
     pub keys: KeyArgs,
-    /// First revision to report, which may be in the future; 0: only new changes.
+    /// First revision to report, which may be in the future; 0 reports only new changes.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub from_revision: Revision,
     /// Include the previous pair, unless it has been compacted.

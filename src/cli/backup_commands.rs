@@ -106,7 +106,7 @@ pub(super) async fn run_restore(
         note(describe_point(&restored));
     }
     if has_others {
-        note("now start all members with `quorate serve`, the others with empty data directories");
+        note("now start all members with `quorate serve`; the other members need empty data directories");
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -142,12 +142,13 @@ pub(super) async fn run_recover(
     Ok(ExitCode::SUCCESS)
 }
 
-/// Prints the end of the member's log and what may be lost. Returns whether the user answers yes.
+/// Prints the position of the member's last log entry and what may be lost. Returns whether the user answers
+/// yes.
 fn confirm(survivor: &Survivor) -> bool {
     let log = survivor.last_entry().map_or("is empty".to_owned(), |last| format!("ends with {last}"));
     note(format_args!(
-        "member {} of cluster {} becomes the only member of a new cluster. Its log {log}: later writes are lost. \
-         No other member of the old cluster may ever run again. Type yes to continue:",
+        "member {} of cluster {} will become the only member of a new cluster. Its log {log}: later writes \
+         will be lost. No other member of the old cluster may ever run again. Type yes to continue:",
         survivor.id(),
         survivor.cluster_id()
     ));

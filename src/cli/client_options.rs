@@ -29,7 +29,7 @@ fn accepts(command: &str, option: &str) -> bool {
     }
 }
 
-/// Returns the client options of clap's definition.
+/// Returns the client options, which are the global arguments of `command`.
 fn options(command: &Command) -> Vec<Arg> {
     command.get_arguments().filter(|arg| arg.is_global_set()).cloned().collect()
 }
@@ -67,7 +67,7 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
             && !given("endpoints")
             && ["tls_ca", "tls_cert", "tls_key"].into_iter().any(given)
         {
-            let why = "--tls-ca, --tls-cert and --tls-key need --endpoints; --tls is for a cluster that torture starts";
+            let why = "--tls-ca, --tls-cert and --tls-key need --endpoints; without it, use --tls";
             return Err(command.error(ErrorKind::ArgumentConflict, why));
         }
     }

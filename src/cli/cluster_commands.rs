@@ -56,7 +56,8 @@ async fn query_all<T>(
     endpoints.into_iter().zip(answers).collect()
 }
 
-/// Prints the answers: as a JSON array with an `object` for each, or as a table and the errors.
+/// Prints the answers, either as a JSON array with one `object` per answer, or as a table followed by any
+/// errors.
 fn print<'a, T, O: Serialize>(
     context: &mut Context<'_>,
     answers: &'a Answers<T>,
@@ -252,7 +253,7 @@ fn foreign_cluster<T>(answers: &Answers<T>) -> Option<Error> {
     errors.find(|error| matches!(error, Error::WrongCluster(_))).cloned()
 }
 
-/// Prints the full errors of endpoints that did not answer. The table shows only their reasons.
+/// Prints the full errors of endpoints that did not answer. The table shows only their reason codes.
 fn print_errors<T>(out: &mut dyn Write, answers: &Answers<T>) -> io::Result<()> {
     for (endpoint, answer) in answers {
         if let Err(error) = answer {

@@ -22,7 +22,7 @@ Examples:
   quorate status --endpoints srv:_quorate._tcp.example.com";
 
 pub(super) const SERVE: &str = "\
-Without --id, --member and --join it starts a single-member cluster on 127.0.0.1, with its data in \
+Without --id, --member or --join, starts a single-member cluster on 127.0.0.1, with its data in \
 ./quorate-data.
 
 Every option under Configuration, TLS, Timing, Storage, Backups and Limits is also a field of the TOML \
@@ -86,8 +86,8 @@ Examples:
   quorate put -- -5 minus-five";
 
 pub(super) const DEL: &str = "\
-Exit code 1 if no key was deleted. More than 10,000 keys are deleted in several revisions, with a \
-warning; other clients can see and change the rest in between.
+Exit code 1 if no key was deleted. A range of more than 10,000 keys is deleted in several revisions, with a \
+warning; other clients can see and change the remaining keys in the meantime.
 
 Examples:
   quorate del greeting
@@ -132,14 +132,14 @@ Examples:
 pub(super) const WATCH: &str = "\
 Delivers every event exactly once and in order, even if members fail. Prints \
 put<TAB>KEY<TAB>VALUE and delete<TAB>KEY lines, followed by the previous value with --prev-kv; \
-with -o json one object per event. Ends on SIGINT, on SIGTERM, or when its output is closed. \
+with -o json one object per event. Exits on SIGINT, on SIGTERM, or when its output is closed. \
 --timeout limits the wait for the watch to start. Exit code 3 if the next event to deliver has \
 been compacted.
 
 COMMAND gets QUORATE_WATCH_EVENT_TYPE (put or delete), QUORATE_WATCH_KEY, QUORATE_WATCH_VALUE and \
 QUORATE_WATCH_REVISION in its environment, and the value on standard input. A value above 64 KiB \
 or with a zero byte is passed on standard input only. If a command fails, the watch reports it \
-and continues. On a signal, a running command gets SIGTERM, then SIGKILL after 10 s or at a \
+and continues. On a signal, a running command gets SIGTERM, then SIGKILL after 10 s or on a \
 second signal.
 
 Examples:
@@ -151,7 +151,7 @@ Examples:
 
 pub(super) const LEASE: &str = "\
 A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one \
-revision unless there are more than 10,000. After a leader change every lease starts again with its full \
+revision unless there are more than 10,000. After a leader change every lease is reset to its full \
 time to live.
 
 Examples:
@@ -165,10 +165,10 @@ Examples:
 pub(super) const LOCK: &str = "\
 COMMAND runs in its own process group while the lock is held, with QUORATE_LOCK_KEY and \
 QUORATE_FENCING_TOKEN in its environment. If the lock is about to expire, or if quorate is \
-stopped, killed or receives any other signal, the group gets SIGTERM and then SIGKILL, before \
+stopped, killed or told to terminate, the group gets SIGTERM and then SIGKILL, before \
 another client can acquire the lock.
 
-This fails if the whole machine is suspended. Protect critical writes with the fencing token: \
+This cannot be guaranteed if the whole machine is suspended. Protect critical writes with the fencing token: \
 pass it to `quorate put --guard`, or to a resource that rejects older tokens.
 
 Exit codes: that of COMMAND (128 + N if signal N ended it), 1 if the lock was not acquired within \
@@ -183,7 +183,7 @@ Examples:
 
 pub(super) const ELECT: &str = "\
 An election is an exclusive lock whose holder is the leader and whose value can be observed. \
-COMMAND runs while this candidate is the leader. Signals, environment and exit codes are those of \
+COMMAND runs while this candidate is the leader. Signals, environment and exit codes are described in \
 `quorate lock --help`.
 
 Examples:
@@ -215,7 +215,7 @@ the revisions (COMPACTED to REVISION) and times (FROM to TO) that can be restore
 file is damaged.
 
 FILE is a path or a URL: file:///…, or in a build with `--features cloud` also s3://BUCKET/…, gs://… \
-and az://…. Credentials come from the vendor's variables, such as AWS_ACCESS_KEY_ID. Schedule \
+and az://…. Credentials come from the provider's environment variables, such as AWS_ACCESS_KEY_ID. Schedule \
 automatic backups with `quorate serve --backup-to URL`.
 
 Examples:
@@ -226,13 +226,13 @@ Examples:
 
 pub(super) const RESTORE: &str = "\
 Takes the options and variables of `quorate serve`. Restore on the member with the lowest id, and start \
-the others with empty data directories: they receive the data from it. The cluster gets a new id. Its \
-revisions begin far above the old ones, which are compacted. Leases start again with their full time \
+the others with empty data directories: they replicate the restored data. The cluster gets a new id. Its \
+revisions begin far above the old ones, which are compacted. Leases are reset to their full time \
 to live. The data directory must be empty. Exit code 2 if it is not, or if the backup is damaged.
 
 --revision and --time restore the keys as they were earlier; `quorate backup inspect` prints the \
 possible values. While clients write, the time is recorded every 5 seconds, and less often in a long \
-history. The last record at or before TIME is used. Leases \
+history. --time selects the last recorded time at or before TIME. Leases \
 have no history: those that have since ended are granted again for 60 seconds, with their keys.
 
 Examples:
@@ -245,9 +245,9 @@ Examples:
   quorate restore monday.backup --config member1.toml";
 
 pub(super) const RECOVER: &str = "\
-Only for a cluster that has lost a majority of its members permanently. Stop the survivors, run this on each, \
-and answer no: it prints the last entry of the member's log. Recover the member whose last entry has the \
-highest term, and among equal terms the highest index. Writes that it lacks are lost. The new cluster has \
+Use this only if a majority of the members is permanently lost. Stop the survivors, run this on each, \
+and answer no after noting its last log entry. Recover the member whose last entry has the \
+highest term, breaking ties by the highest index. Writes that it lacks are lost. The new cluster has \
 only this member, with its old id and addresses; others can join it. It gets a new cluster id, and \
 revisions far above the old ones, which are compacted. The other old members must never run again. The \
 old data is kept in DIR/before-recovery.
@@ -270,7 +270,7 @@ Queries every endpoint; an endpoint that does not answer is listed with its erro
 number of log entries that the member has yet to receive from the leader. Exit code 3 if no \
 endpoint answered, or if the endpoints belong to different clusters.
 
-Stages (--stages), measured since the member started; quantiles are at most 12.5 % too high:
+Stages (--stages), measured since the member started; quantiles may be up to 12.5% too high:
   write     a write, from admission to response
   propose   a write on the leader, from the proposal to its result
   log_sync  an append, until it is synced to this member's disk
@@ -316,7 +316,7 @@ Example:
   quorate upgrade";
 
 pub(super) const HASH: &str = "\
-Queries every endpoint. Members with equal revisions must have equal hashes: exit code 1 if two \
+Queries every endpoint. Members at the same revision must have the same hash. Exit code 1 if two \
 differ.
 
 Examples:

@@ -206,7 +206,8 @@ fn read_txn(argument: Option<String>, is_json: bool) -> Result<Txn, Failure> {
     parsed.map_err(Failure::usage)
 }
 
-/// Prints one line per operation, and its pairs. The server limits the nesting depth.
+/// Prints one line per operation, followed by its pairs. The recursion is bounded by the server's nesting
+/// limit.
 fn print_results(context: &mut Context<'_>, result: &TxnResult) -> io::Result<()> {
     for op in &result.results {
         match op {

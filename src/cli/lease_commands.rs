@@ -136,7 +136,7 @@ fn count_keys(count: u64) -> String {
 fn note_if_truncated(LeaseInfo { keys, key_count, more, .. }: &LeaseInfo) {
     if *more {
         let shown = keys.len();
-        note(format_args!("showing {shown} of {key_count} keys; use --after with the last one for more"));
+        note(format_args!("showing {shown} of {key_count} keys; pass the last one to --after for more"));
     }
 }
 

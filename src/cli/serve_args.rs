@@ -58,7 +58,8 @@ pub struct ConfigArgs {
 #[derive(Debug, Default, Args, Serialize)]
 #[command(next_help_heading = "Configuration")]
 pub struct ConfigFlags {
-    /// Id of this member, above 0. Never reuse the id of another member, or of a member whose data was lost.
+    /// Id of this member, at least 1. Never reuse the id of another member, or of a member whose data was
+    /// lost.
     #[arg(long, env = "QUORATE_ID", value_name = "ID")]
     id: Option<u64>,
     /// Directory for log, state, snapshots and identity.
@@ -160,14 +161,14 @@ struct TimingFlags {
     /// before it campaigns [default: 150ms]
     #[arg(long, env = "QUORATE_ELECTION_TIMEOUT_MIN", value_parser = duration, value_name = "TIME")]
     election_timeout_min: Option<String>,
-    /// Upper bound of that random time. Also how long a member refuses to vote for another
-    /// candidate after hearing from its leader; this bounds the leader's lease [default: 350ms]
+    /// Upper bound of the random wait before a follower campaigns. Also how long a member refuses to vote for
+    /// another candidate after hearing from its leader; this bounds the leader's lease [default: 350ms]
     #[arg(long, env = "QUORATE_ELECTION_TIMEOUT_MAX", value_parser = duration, value_name = "TIME")]
     election_timeout_max: Option<String>,
     /// Maximum difference between the clock rates of two members, as a fraction [default: 0.05]
     #[arg(long, env = "QUORATE_CLOCK_DRIFT_MAX", value_name = "FRACTION")]
     clock_drift_max: Option<f64>,
-    /// Subtracted from the lease, to allow for scheduling delays [default: 50ms]
+    /// Time subtracted from the leader's lease to allow for scheduling delays [default: 50ms]
     #[arg(long, env = "QUORATE_LEASE_MARGIN", value_parser = duration, value_name = "TIME")]
     lease_margin: Option<String>,
     /// Interval at which a follower updates its staleness bound [default: 100ms]
@@ -191,8 +192,8 @@ struct StorageFlags {
     /// Take a snapshot when the log has grown by this much [default: 64MiB]
     #[arg(long, env = "QUORATE_SNAPSHOT_LOG_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     snapshot_log_bytes: Option<u64>,
-    /// How long earlier versions of keys stay readable; older ones are compacted automatically. 0:
-    /// no automatic compaction [default: 1h]
+    /// How long earlier versions of keys stay readable; older ones are compacted automatically. 0 disables
+    /// automatic compaction [default: 1h]
     #[arg(long, env = "QUORATE_HISTORY_KEPT", value_parser = duration, value_name = "TIME")]
     history_kept: Option<String>,
     /// Log entries to keep after a snapshot, for slow followers [default: 10000]
@@ -201,10 +202,10 @@ struct StorageFlags {
     /// Size of the cache of recent log entries [default: 4MiB]
     #[arg(long, env = "QUORATE_ENTRY_CACHE_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     entry_cache_bytes: Option<u64>,
-    /// Data that the storage engine reads or writes before it evicts a cached page [default: 8MiB]
+    /// Amount of data that the storage engine reads or writes before it evicts a cached page [default: 8MiB]
     #[arg(long, env = "QUORATE_ENGINE_CACHE_BYTES", value_parser = byte_size::<u64>, value_name = "SIZE")]
     engine_cache_bytes: Option<u64>,
-    /// Disk space to keep free. Below it, writes that add data are refused [default: 128MiB]
+    /// Disk space to keep free. Writes that add data are refused below this threshold [default: 128MiB]
     #[arg(long, env = "QUORATE_FREE_BYTES_MIN", value_parser = byte_size::<u64>, value_name = "SIZE")]
     free_bytes_min: Option<u64>,
 }
@@ -250,12 +251,12 @@ struct LimitFlags {
     /// Maximum size of the response to a range read [default: 3MiB]
     #[arg(long, env = "QUORATE_RANGE_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     range_bytes_max: Option<usize>,
-    /// Maximum number of concurrent writes on this member; lowered while they take too long [default:
-    /// 4096]
+    /// Maximum number of concurrent writes on this member; lowered automatically while latency is high
+    /// [default: 4096]
     #[arg(long, env = "QUORATE_INFLIGHT_WRITES_MAX", value_name = "COUNT")]
     inflight_writes_max: Option<usize>,
-    /// Maximum number of concurrent reads on this member; lowered while they take too long [default:
-    /// 8192]
+    /// Maximum number of concurrent reads on this member; lowered automatically while latency is high
+    /// [default: 8192]
     #[arg(long, env = "QUORATE_INFLIGHT_READS_MAX", value_name = "COUNT")]
     inflight_reads_max: Option<usize>,
     /// Maximum memory for the calls of all clients on this member [default: a quarter of the
@@ -307,7 +308,7 @@ fn dial_address(text: &str) -> Result<(NodeId, String), String> {
     Ok((id, address.trim().to_owned()))
 }
 
-/// Splits the id of a member from the text after `=`.
+/// Splits `ID=REST` into the member id and the rest.
 fn split_id(text: &str) -> Option<(NodeId, &str)> {
     let (id, rest) = text.split_once('=')?;
     Some((id.trim().parse().ok()?, rest))
@@ -395,11 +396,11 @@ fn one_line(text: &str) -> String {
     text.lines().map(str::trim).collect::<Vec<_>>().join(" ")
 }
 
-/// Tables with one entry per member. The command line replaces each as a whole, so that no entry of
-/// the file remains.
+/// Tables with one entry per member. The command line replaces each as a whole, so that no entry from the
+/// file remains.
 const PER_MEMBER: [&str; 2] = ["members", "peer_dial"];
 
-/// Merges `over` into `table`. Values of `over` win; nested tables are merged, except those in
+/// Merges `over` into `table`. Values in `over` win; nested tables are merged, except those in
 /// [`PER_MEMBER`].
 fn overlay(table: &mut toml::Table, over: toml::Table) {
     for (key, value) in over {

@@ -145,7 +145,7 @@ async fn a_lone_survivor_bootstraps_a_new_cluster_from_its_whole_log() {
     let data = cluster.data_dir(1);
     let data = data.to_str().expect("UTF-8");
     let asked = cli::run(&["recover", "--data-dir", data]).expect(2);
-    assert!(asked.stderr.contains("later writes are lost"), "{asked:?}");
+    assert!(asked.stderr.contains("later writes will be lost"), "{asked:?}");
     let recovered = cli::run(&["recover", "--data-dir", data, "--yes", "-o", "json"]).expect(0).json();
     assert_eq!(recovered["keys"], 2, "{recovered}");
 

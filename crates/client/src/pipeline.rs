@@ -140,7 +140,7 @@ impl Transport {
             Answer::Failure(failure) => Err(status_of_failure(failure)),
             answer => R::unwrap(answer)
                 .map(Response::new)
-                .ok_or_else(|| Status::data_loss("the answer belongs to another kind of request")),
+                .ok_or_else(|| Status::data_loss("the answer does not match the request type")),
         }
     }
 }

@@ -632,8 +632,8 @@ macro_rules! request_methods {
                 $crate::requests::LockRequest::new(self, name.into())
             }
 
-            /// Campaigns in an election, and returns once this process is the leader. Dropping the
-            /// returned leadership resigns.
+            /// Campaigns in an election, and returns once this process is the leader. The leader resigns when
+            /// the returned value is dropped.
             ///
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {

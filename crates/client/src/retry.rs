@@ -53,8 +53,8 @@ pub(super) enum Retry {
     Never,
     /// The error is specific to one member. Try another one immediately, or pause if none is left.
     OtherMember,
-    /// The answer is definite for one member, but another may have newer data. Try every other
-    /// member once.
+    /// The answer is definite for one member, but another may have newer data. Try each of the other members
+    /// once.
     EachMemberOnce,
     /// The error is cluster-wide or caused by load. Back off for at least this long.
     After(Duration),

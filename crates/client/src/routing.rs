@@ -43,14 +43,14 @@ pub(super) struct Rank {
     advertised: bool,
     /// Whether the last call failed.
     failed: bool,
-    /// The distance in round-robin order.
+    /// How many turns away the endpoint is in round-robin order.
     distance: usize,
 }
 
 #[derive(Debug)]
 struct Endpoint {
     address: String,
-    /// Whether a member has advertised the address. Otherwise it was configured.
+    /// True if the address was advertised by a member, false if it was configured.
     advertised: bool,
     /// The member that last answered at this address.
     member: Option<NodeId>,
@@ -103,7 +103,7 @@ impl ClusterView {
         self.endpoints.iter().map(|endpoint| endpoint.address.clone()).collect()
     }
 
-    /// Whether the last call to some endpoint failed.
+    /// Whether any endpoint failed its most recent call.
     pub fn has_failure(&self) -> bool {
         self.endpoints.iter().any(|endpoint| endpoint.down_until.is_some())
     }

@@ -3,7 +3,7 @@
 //!
 //! The first write opens the session. It is kept alive while in use and closed once idle. If it expires
 //! during a write, the cluster no longer knows whether earlier attempts were applied, and the outcome of that
-//! write is unknown. If no attempt can have been applied, the write is retried in a new session.
+//! write is unknown. If no attempt could have been applied, the write is retried in a new session.
 
 use std::{
     collections::BTreeSet,
@@ -253,7 +253,11 @@ mod tests {
         let (first, second) = (next(), next());
         assert_eq!(second.for_attempt(), SessionSeq { id: 7, seq: 2, ack_below: 1 });
         drop(first);
-        assert_eq!(second.for_attempt(), SessionSeq { id: 7, seq: 2, ack_below: 2 }, "on the next attempt");
+        assert_eq!(
+            second.for_attempt(),
+            SessionSeq { id: 7, seq: 2, ack_below: 2 },
+            "a retry acknowledges more"
+        );
         drop(second);
         assert_eq!(next().for_attempt(), SessionSeq { id: 7, seq: 3, ack_below: 3 });
     }

@@ -94,7 +94,7 @@ impl Member {
             Some(Act::Fail(error)) => Err(to_status(&error, "")),
             Some(Act::Hang) => {
                 sleep(Duration::from_secs(600)).await;
-                Err(Status::internal("the test hangs"))
+                Err(Status::internal("the scripted hang ended"))
             }
             Some(Act::Answer) | None => Ok(Header { member_id: self.id, term: 1, ..Header::default() }),
         }
@@ -327,7 +327,7 @@ async fn a_write_with_a_session_is_retried_until_a_definite_answer() {
     assert_eq!(
         client(&[&address]).put_with(put(), numbered(5000)).await,
         Err(lost),
-        "not an unknown outcome"
+        "a final refusal overrides an earlier unknown outcome"
     );
 }
 
@@ -409,7 +409,7 @@ async fn a_definite_error_is_preferred_to_connection_errors() {
     let refusals = || std::iter::repeat_with(|| Act::Fail(Error::NoQuorum)).take(100);
     let (_, address) = Member::start(1, refusals()).await;
     let client = client(&[&closed_port(), &address, &closed_port()]);
-    assert_eq!(client.put_with(put(), within(400)).await, Err(Error::NoQuorum), "not the connection errors");
+    assert_eq!(client.put_with(put(), within(400)).await, Err(Error::NoQuorum), "NoQuorum takes precedence");
 }
 
 #[tokio::test]
@@ -504,7 +504,7 @@ async fn unreachable_members_are_reported_within_the_deadline() {
 }
 
 #[tokio::test]
-async fn a_scan_without_an_answer_is_an_error() {
+async fn an_empty_scan_stream_is_a_protocol_error() {
     let (_, address) = Member::start(1, []).await;
     let scan = Scan { keys: KeyRange::all(), revision: 0, keys_only: false };
     let answer = client(&[&address]).scan(scan, Level::Eventual.into(), within(1000)).await;

@@ -79,7 +79,7 @@ pub enum Error {
     /// The session has expired or was closed, so this attempt had no effect. Open a new session.
     ///
     /// An earlier attempt at the same write may have been applied.
-    #[error("session {0} has ended; nothing was done")]
+    #[error("session {0} has ended; this attempt had no effect")]
     SessionExpired(u64),
     /// The session has already acknowledged the response to this write, so the retry is not
     /// applied.

@@ -9,11 +9,11 @@ pub const MESSAGE_PARTS_MAX: usize = 32 << 10;
 /// The names that [`Error::TooLarge`](crate::Error::TooLarge) reports for the per-write work limits. These
 /// limits are fixed, because all members must make the same decision.
 pub mod work {
-    /// Existing keys that the compares and reads of a transaction visit.
+    /// The limit on existing keys visited by a transaction's compares and reads.
     pub const KEYS_VISITED: &str = "of keys visited by one write";
-    /// Keys that a delete or a transaction deletes.
+    /// The limit on keys removed by one delete or transaction.
     pub const KEYS_DELETED: &str = "of keys deleted by one write";
-    /// Bytes of keys and values that a write reads.
+    /// The limit on bytes of keys and values read by one write.
     pub const BYTES_READ: &str = "of bytes read by one write";
 }
 

@@ -88,8 +88,8 @@ pub enum Mutant {
     OldVotersIgnored,
     /// A leader assumes that all voters promise the same lease duration as it does itself.
     PromisesIgnored,
-    /// A member whose log has lost entries rebuilds its state from the remaining ones, and
-    /// continues.
+    /// A member whose log has lost entries rebuilds its state from the remaining ones instead of refusing to
+    /// start.
     LostLogRebuilt,
 }
 

@@ -89,7 +89,7 @@ pub enum Level {
         /// The highest revision that the caller has seen.
         min_revision: Revision,
     },
-    /// Returns some committed state. Reads from one member never go back in time.
+    /// Returns a committed state that may be arbitrarily stale. Reads from one member never go back in time.
     ///
     /// This level works without a quorum. While a restarted member is recovering its state, the
     /// read fails with [`NotReady`](crate::Error::NotReady).

@@ -53,7 +53,7 @@ fn a_command_shows_and_accepts_only_the_options_that_apply_to_it() {
 }
 
 #[test]
-fn client_options_follow_the_commands_own_and_take_one_line_each() {
+fn help_lists_client_options_last_with_one_line_each() {
     let help = help_of("get");
     let at = |text: &str| help.find(text).unwrap_or_else(|| panic!("no {text}: {help}"));
     assert!(at("--prefix") < at("Client options:") && at("Client options:") < at("Examples:"));

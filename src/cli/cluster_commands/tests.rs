@@ -50,7 +50,7 @@ fn hashes_are_compared_at_equal_revisions_only() {
 }
 
 #[test]
-fn one_answer_is_enough() {
+fn a_query_succeeds_if_any_endpoint_answers() {
     let dead = || ("c:1".to_owned(), Err(unreachable()));
     assert!(require_one(vec![dead(), ("a:1".to_owned(), Ok(()))]).is_ok());
     let failure = require_one::<()>(vec![dead()]).expect_err("no answer");
@@ -71,7 +71,7 @@ fn the_error_names_all_unreachable_endpoints_and_the_reason_once() {
 
 #[test]
 fn endpoints_from_different_clusters_are_rejected() {
-    let foreign = Error::WrongCluster("b:1 belongs to cluster 8, others asked to 7".into());
+    let foreign = Error::WrongCluster("b:1 belongs to cluster 8, but this client uses cluster 7".into());
     let answers = vec![("a:1".to_owned(), Ok(())), ("b:1".to_owned(), Err(foreign))];
     let failure = require_one(answers).expect_err("two clusters");
     assert_eq!(failure.code, 3);

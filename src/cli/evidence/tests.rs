@@ -29,7 +29,7 @@ fn a_linearizable_read_is_described_in_one_sentence() {
 }
 
 #[test]
-fn unknown_facts_are_stated_rather_than_omitted() {
+fn a_missing_leader_and_staleness_bound_are_stated_explicitly() {
     let alone = Evidence {
         level_asked: Level::Eventual,
         level_served: Level::Eventual,

@@ -26,7 +26,7 @@ mod verdict;
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// The history to check; -: read it from standard input.
+    /// The history to check, or `-` to read it from standard input.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Format of the history [default: detected from its first bytes]

@@ -65,11 +65,11 @@ history.jsonl (for `quorate check`), report.html, summary.json, and the log of e
 Exit codes: 0 all guarantees held, 1 a guarantee was violated, 2 inconclusive (the checker did \
 not finish, or there was too little traffic), 3 the run failed.
 
-Nemeses (--nemesis, comma-separated; all: everything except clock-beyond):
+Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyond):
   kill kill-all restart rolling-restart pause partition one-way slow drop reset client clock
   disk-full corrupt compact hostile members
   clock-beyond exceeds the clock drift that leases assume; its violations are excused
-Workloads (--workload, comma-separated; all):
+Workloads (--workload, comma-separated, or `all`):
   register cas txn append set counter lock lease watch election
 
 Examples:
@@ -81,7 +81,7 @@ Examples:
   quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 --duration 5m --out theirs";
 
 const BENCH: &str = "\
-Clients run for --warmup, then for --duration, which is measured. Read workloads first write \
+Clients warm up for --warmup and are then measured for --duration. Read workloads first write \
 their keys. Without --rate each client starts an operation when its previous one completes. --route \
 any spreads get and scan over the members; writes go to the leader. --timeout applies to each \
 operation. Failed operations are counted by kind, and their client pauses for 10 ms. The keys \
@@ -90,7 +90,7 @@ operation. Failed operations are counted by kind, and their client pauses for 10
 --server-pids adds the CPU time and the bytes written to disk per operation. Disk flushes are \
 counted for the whole machine. Unknown values are null in JSON and - in the table.
 
-Exit codes: 0 measured, 1 no operation succeeded, 2 usage error, 3 the keys could not be written.
+Exit codes: 0 success, 1 no operation succeeded, 2 usage error, 3 the keys could not be written.
 
 Examples:
   quorate bench put --clients 256 --server-pids $(pgrep -d, -f 'quorate serve')

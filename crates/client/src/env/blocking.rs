@@ -11,8 +11,8 @@ use tokio::task::{JoinError, JoinHandle, spawn_blocking};
 
 use super::simulation::is_simulated;
 
-/// Runs `work` on a thread where it may block. It starts immediately and runs to completion, even if the
-/// returned future is dropped. In a simulation, `work` runs before this function returns, and takes no
+/// Runs `work` on a thread where it may block. The work starts immediately and runs to completion, even if
+/// the returned future is dropped. In a simulation, `work` runs before this function returns, and takes no
 /// simulated time.
 pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
     if is_simulated() {

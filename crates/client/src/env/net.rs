@@ -189,7 +189,7 @@ const KEEPALIVE: Duration = Duration::from_secs(2);
 /// The HTTP/2 flow-control windows: how many unread bytes the peer can send per stream and per connection.
 ///
 /// The HTTP/2 library closes a connection if too many small frames are waiting to be read. Each unread frame
-/// shorter than 256 bytes is charged the difference, against a budget of half the connection window. A watch
+/// shorter than 256 bytes costs 256 minus its length, out of a budget of half the connection window. A watch
 /// with a slow reader stays within that budget even if it fills its stream window with the smallest possible
 /// events, which take 60 bytes each.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;

@@ -1,6 +1,6 @@
 //! Clock skew for tests: the clocks of this process run fast, run slow, or jump ahead relative to the
 //! machine's. `quorate torture` uses it to show which guarantees hold while clocks differ, and which fail
-//! once they differ by more than leases allow.
+//! once clocks differ by more than leases allow.
 //!
 //! The skew affects Raft's clock and timers and [`super::SystemClock`], like a machine with a faulty
 //! oscillator. Request deadlines and retry pauses use real time, because no guarantee depends on them.
@@ -135,7 +135,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clock_file_has_a_rate_and_a_jump() {
+    fn a_clock_file_is_parsed_into_a_rate_and_a_jump() {
         assert_eq!(parse("0.5 0\n"), Some((0.5, Duration::ZERO)));
         assert_eq!(parse("1 3000"), Some((1.0, Duration::from_secs(3))));
         for bad in ["", "1", "-1 0", "0 0", "NaN 0", "1 -3", "fast 0"] {

@@ -152,7 +152,7 @@ struct Observer<A: Api> {
     seen: Revision,
     /// The leader at the revision `seen`.
     leader: Option<Fingerprint>,
-    /// Used when the watch fails.
+    /// The backoff between attempts to restart a failed watch.
     backoff: Backoff,
 }
 

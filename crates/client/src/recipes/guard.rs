@@ -69,7 +69,7 @@ impl LockOptions {
 /// }
 /// ```
 pub trait Recipes: Api {
-    /// Acquires a lock and keeps its lease alive. Dropping the future leaves the queue.
+    /// Acquires a lock and keeps its lease alive. If the future is dropped, the waiter leaves the queue.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -378,7 +378,7 @@ impl<A: Api> From<&LockGuard<A>> for Guard {
     }
 }
 
-/// The leadership of an election. Dropping it resigns in the background.
+/// The leadership of an election. When it is dropped, the leader resigns in the background.
 ///
 /// ```no_run
 /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {

@@ -277,7 +277,7 @@ pub struct Waiter<A: Api> {
     wait: Option<Wait>,
     /// The position most recently returned by [`Waiter::next`].
     reported: Option<u64>,
-    /// Used when watches fail.
+    /// The backoff between attempts to restart failed watches.
     backoff: Backoff,
     runtime: Handle,
 }
@@ -648,7 +648,7 @@ async fn own_entry<A: Api>(
     Ok((answer.header.revision, found))
 }
 
-/// The keys that the session's entry can have, one range per mode.
+/// The possible keys of the session's entry, one range per mode.
 fn own_keys(acquire: &Acquire) -> [KeyRange; 3] {
     let key = |mode| LockKey { name: acquire.name.clone(), session: acquire.session, mode }.encode();
     let own = LockKey::of_session(&acquire.name, acquire.session).start;

@@ -57,7 +57,7 @@ fn an_idempotent_write_is_retried_like_a_read() {
 }
 
 #[test]
-fn each_error_has_a_decision() {
+fn each_error_maps_to_the_expected_retry_decision() {
     for (error, write, read) in table() {
         assert_eq!(decide(Kind::Write, &error), write, "write: {error:?}");
         assert_eq!(decide(Kind::Read, &error), read, "read: {error:?}");
@@ -117,7 +117,7 @@ fn the_caller_gets_the_most_informative_error() {
     assert_eq!(
         more_informative(Some(deadline(false)), silent()),
         deadline(false),
-        "a member knows what it waited for"
+        "a member's deadline error is more specific than the client's"
     );
     assert_eq!(more_informative(Some(silent()), deadline(false)), deadline(false));
     assert_eq!(more_informative(Some(Error::ShuttingDown), connection(false)), Error::ShuttingDown);

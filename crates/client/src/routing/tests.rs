@@ -38,7 +38,7 @@ fn unreachable() -> Error {
 }
 
 #[test]
-fn a_read_is_routed_by_route_and_level() {
+fn the_effective_route_depends_on_the_requested_route_and_level() {
     let of = |level: Level, route: Route| route_of_read(Consistency { level, route });
     assert_eq!(of(Level::Linearizable, Route::Any), Route::Any);
     assert_eq!(of(Level::Log, Route::Any), Route::Any);
@@ -71,9 +71,9 @@ fn a_follower_read_tries_the_leader_last() {
 }
 
 #[test]
-fn a_request_for_one_member_goes_only_there_once_it_is_known() {
+fn a_request_for_a_known_member_goes_only_to_that_member() {
     assert_eq!(order(&mut cluster(), Route::Member(3)), ["c:1"]);
-    assert_eq!(order(&mut cluster(), Route::Member(9)), [""; 0], "all endpoints are other members");
+    assert_eq!(order(&mut cluster(), Route::Member(9)), [""; 0], "all endpoints belong to other members");
     assert_eq!(order(&mut new_view(), Route::Member(3)).len(), 3, "any endpoint may be this member");
 }
 
@@ -103,7 +103,7 @@ fn a_failed_endpoint_is_not_used_to_reach_the_leader() {
 }
 
 #[test]
-fn a_client_belongs_to_one_cluster() {
+fn an_answer_from_a_second_cluster_is_rejected() {
     let mut view = cluster();
     assert_eq!(view.learn_cluster("a:1", 0), Ok(()), "an answer without a cluster id");
     assert_eq!(view.learn_cluster("a:1", 7), Ok(()));
@@ -142,7 +142,7 @@ fn a_leader_that_returns_not_leader_is_forgotten() {
 fn a_leader_without_a_quorum_is_forgotten() {
     let mut view = cluster();
     view.learn_error("c:1", &Error::NoQuorum, now());
-    assert!(!view.lacks_leader(), "only the leader itself can report this");
+    assert!(!view.lacks_leader(), "NoQuorum from a follower does not invalidate the leader");
     view.learn_error("b:1", &Error::NoQuorum, now());
     assert!(view.lacks_leader());
 }

@@ -163,7 +163,7 @@ mod tests {
         let mut cursor = cursor(0, None);
         advance(&mut cursor, created(1));
         assert_eq!(advance(&mut cursor, events(2, "a", true)), "-");
-        assert_eq!(cursor.next, 2, "another member would send it again");
+        assert_eq!(cursor.next, 2, "a partial revision does not advance the cursor");
         assert_eq!(advance(&mut cursor, events(2, "b", false)), "2: a b");
     }
 }
