@@ -382,7 +382,7 @@ fn log_of_another_kind_is_not_opened() {
     log::open(Kind::Wal, dir.path(), OWNER).unwrap().close().unwrap();
     let Err(error) = log::open(Kind::Sled, dir.path(), OWNER) else { panic!("opened a wal as sled") };
     assert!(matches!(&error, OpenError::WrongKind { .. }), "{error}");
-    assert!(error.to_string().contains("holds a wal log, not sled"), "{error}");
+    assert!(error.to_string().contains("holds a wal log, not a sled log"), "{error}");
     log::open(Kind::Wal, dir.path(), OWNER).unwrap();
 }
 

@@ -150,7 +150,7 @@ fn invalid_options_are_refused_with_a_reason() {
         ("get --etcd 127.0.0.1:2379 --endpoints 127.0.0.1:1", "cannot be combined"),
         ("bulk --against-noop", "--against-noop supports put, get, mixed, txn and pipeline"),
         ("scan --pipeline", "--pipeline does not apply to the scan workload"),
-        ("pipeline --etcd 127.0.0.1:2379", "etcd has no pipelines"),
+        ("pipeline --etcd 127.0.0.1:2379", "etcd does not support pipelining"),
         ("put --server-pids 4194305", "there is no process 4194305"),
         ("put --endpoints nonsense", "is not an endpoint"),
         ("put --html no/such/directory/page.html", "cannot write no/such/directory/page.html"),

@@ -144,8 +144,8 @@ fn invalid_options_are_refused_with_a_reason() {
     let refused = cli::run(&["torture", "--out", &out]).expect(2);
     assert!(refused.stderr.contains("is not empty"), "{}", refused.stderr);
     for (arguments, why) in [
-        (["--nemesis", "earthquake"], "unknown nemesis \"earthquake\": use all, none, kill"),
-        (["--workload", "gossip"], "unknown workload \"gossip\": use all, register"),
+        (["--nemesis", "earthquake"], "unknown nemesis \"earthquake\": expected one of all, none, kill"),
+        (["--workload", "gossip"], "unknown workload \"gossip\": expected one of all, register"),
         (["--duration", "1s"], "between 5s and 1day"),
         (["--nodes", "4"], "must be 3 or 5"),
         (["--consistency", "lease"], "--consistency does not apply to torture"),

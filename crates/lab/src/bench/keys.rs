@@ -176,7 +176,7 @@ mod tests {
     fn a_few_zipf_keys_are_drawn_most_of_the_time() {
         let counts = counts(&Keys::new(&data(10_000, Distribution::Zipf)), 100_000);
         let top: u32 = counts.iter().take(100).sum();
-        assert!((40_000..70_000).contains(&top), "the most frequent 1 % are drawn {top} of 100000 times");
+        assert!((40_000..70_000).contains(&top), "the hottest 1% of keys got {top} of 100000 draws");
     }
 
     #[test]

@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn cpu_time_is_measured_for_this_process_and_the_server() {
-        // This process is also the server.
+        // This process stands in for the server.
         let meter = Meter::new(&[std::process::id()]).expect("this process exists");
         let (before, start) = (meter.sample(), Instant::now());
         let mut number = 1u64;
@@ -129,7 +129,7 @@ mod tests {
         let server = after.server_cpu.expect("readable") - before.server_cpu.expect("readable");
         assert!(own > Duration::from_millis(30), "{own:?}");
         // A tick is 10 ms, and other tests may run in this process between the two measurements.
-        assert!(server + Duration::from_millis(50) > own, "{server:?} and {own:?}");
+        assert!(server + Duration::from_millis(50) > own, "server CPU: {server:?}, own CPU: {own:?}");
         assert!(after.resident[0] > 1 << 20 && number != 0);
     }
 

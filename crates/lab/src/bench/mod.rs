@@ -8,7 +8,7 @@
 //! in flight.
 //!
 //! - `options`: what to measure.
-//! - `run`: the phases.
+//! - `run`: the phases of a run.
 //! - `workload`: what the clients do.
 //! - `connection`: how operations reach a server: through the Rust client, or as plain gRPC to
 //!   Quorate or etcd.

@@ -14,7 +14,7 @@ pub enum Workload {
     Put,
     /// Get a key using the given --consistency and --route.
     Get,
-    /// Nine gets for each put.
+    /// Perform nine gets for every put.
     Mixed,
     /// Check that a key exists and update it in one transaction.
     Txn,
@@ -80,7 +80,7 @@ impl fmt::Display for Workload {
 /// How often each key is used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Distribution {
-    /// All keys equally often.
+    /// All keys are used equally often.
     Uniform,
     /// A few hot keys get most of the traffic, as in YCSB.
     Zipf,
@@ -221,11 +221,11 @@ impl Options {
         } else if self.tls.is_some() && matches!(self.driver, Driver::Plain | Driver::Etcd) {
             "TLS needs the Rust client: omit --plain and --etcd".into()
         } else if is_etcd && self.is_pipelined() {
-            "etcd has no pipelines: omit --etcd".into()
+            "etcd does not support pipelining: omit --etcd".into()
         } else if is_etcd && !matches!(level, Level::Linearizable | Level::Eventual) {
             "etcd supports only the linearizable and eventual (serializable) levels".into()
         } else if is_etcd && matches!(route, Route::Member(_)) {
-            "etcd supports the routes any, leader and follower".into()
+            "with --etcd, --route must be any, leader or follower".into()
         } else {
             return Ok(());
         };

@@ -40,7 +40,7 @@ pub(super) struct Pace {
     open_loop: Option<Arc<OpenLoop>>,
 }
 
-/// Operations that are due at fixed intervals, whether or not a client is free.
+/// A schedule in which operations become due at fixed intervals, whether or not a client is free.
 struct OpenLoop {
     interval: Duration,
     /// A permit for each operation that is due but has not started.

@@ -12,7 +12,7 @@ use super::{
 const WIDTH: f64 = 760.0;
 /// The height of the chart.
 const HEIGHT: f64 = 320.0;
-/// Space for labels on the left and below.
+/// The space for axis labels to the left of the chart and below it.
 const MARGIN: f64 = 65.0;
 /// The number of steps on the horizontal axis: 90 %, 99 %, 99.9 % and so on. Each step covers 90 %
 /// of the remaining operations.

@@ -35,7 +35,7 @@ pub struct Report {
     pub consistency: Option<&'static str>,
     /// The route of reads. `null` if the workload reads nothing.
     pub route: Option<String>,
-    /// Operations due per second. `null` for a closed loop.
+    /// The target rate in operations per second. `null` for a closed loop.
     pub rate: Option<u32>,
     /// Successful operations: events received for `watch`, handovers for `lock`, and transactions
     /// for `bulk`.

@@ -35,7 +35,8 @@ pub async fn run(
     run.await.unwrap_or_else(|error| Err(BenchError::io("the run failed")(error.into())))
 }
 
-/// Executes a run on its own runtime. It is not generic, so that the clients are compiled only in this crate.
+/// Executes a run on its own runtime. This function is not generic, so the client code is compiled once, in
+/// this crate, rather than in each caller.
 fn run_blocking(options: Options, on_progress: &dyn Fn(&LiveStats)) -> Result<Report, BenchError> {
     let threads = Threads::start(options.load.threads)?;
     let runtime = Builder::new_current_thread().enable_all().build();

@@ -2,8 +2,8 @@
 //!
 //! Each thread has its own single-threaded runtime, and all clients of a connection run on one
 //! thread. A connection therefore never wakes a task on another thread, and requests that are made
-//! at the same time are sent together. Compared with a shared runtime, this was measured to save a
-//! third of the client's CPU time per call.
+//! at the same time are sent together. Compared with a shared runtime, this saved a third of the client's CPU
+//! time per call in our measurements.
 
 use std::{future::Future, thread, time::Duration};
 

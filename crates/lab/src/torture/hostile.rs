@@ -28,10 +28,10 @@ type Interrupted = Box<dyn std::error::Error + Send + Sync>;
 /// Prefix of the keys that hostile clients read. Their values are large.
 pub const BLOBS: &str = "hostile/";
 
-/// The number of connections per port that send nothing.
+/// The number of idle connections opened to each port.
 pub const SILENT_CONNECTIONS: usize = 200;
 
-/// The number of calls of each kind that one connection leaves half sent or unread.
+/// The number of calls that a connection leaves half sent (in total) or unread (per method).
 const STUCK_CALLS: usize = 40;
 
 /// The number of clients that repeatedly read all the large values.

@@ -16,7 +16,7 @@
 //! - `workload`: the clients.
 //! - `monitor`: status requests to each member, bypassing the faulty network.
 //! - `recorder`: the history, with one clock for all clients.
-//! - `run`: the phases.
+//! - `run`: the phases of a run.
 //! - `summary`: the verdict and the counts.
 //!
 //! The seed determines the plan of a run, but not its timing. To reproduce a failure exactly, use the
@@ -92,7 +92,7 @@ pub enum TortureError {
     /// An operation on a file, a port or a process failed.
     #[error("{what}: {source}")]
     Io {
-        /// The operation, such as "cannot create the history".
+        /// The operation, such as "cannot create the history file".
         what: String,
         /// The underlying I/O error.
         source: io::Error,
@@ -104,7 +104,7 @@ pub enum TortureError {
         id: u64,
         /// How long the run waited.
         within: Duration,
-        /// The member's last answer.
+        /// The reason why the last readiness check failed.
         why: String,
     },
     /// The options are invalid.

@@ -81,7 +81,7 @@ pub async fn run(
     run_boxed(options, &on_progress).await
 }
 
-/// Boxes the run, so that the workloads and faults are compiled only in this crate.
+/// Boxes the run, so that its code is compiled once, in this crate, rather than in each caller.
 fn run_boxed<'a>(
     options: &'a Options,
     on_progress: &'a dyn Fn(Phase, &LiveStats),
@@ -98,7 +98,7 @@ async fn run_phases(
     let testbed = Testbed::prepare(options).await?;
     let about = about(options, testbed.monitor.ids().len());
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
-    let recorder = Arc::new(recorder.map_err(TortureError::io("cannot create the history"))?);
+    let recorder = Arc::new(recorder.map_err(TortureError::io("cannot create the history file"))?);
     testbed.inject_faults(options, &recorder, on_progress).await?;
     on_progress(Phase::Converging, &recorder.live());
     let convergence = testbed.converge(options, &recorder).await;
@@ -234,10 +234,8 @@ impl Testbed {
                 states.into_iter().for_each(|state| recorder.final_state(state));
                 Convergence::Converged
             }
-            (Err(error), _) => {
-                Convergence::Unverified(format!("cannot hash the state of every member: {error}"))
-            }
-            (_, Err(error)) => Convergence::Unverified(format!("cannot read every key at the end: {error}")),
+            (Err(error), _) => Convergence::Unverified(format!("cannot get a member's state hash: {error}")),
+            (_, Err(error)) => Convergence::Unverified(format!("the final reads failed: {error}")),
         }
     }
 }

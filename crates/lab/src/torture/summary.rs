@@ -37,9 +37,9 @@ pub enum Outcome {
 /// Counts of the reads at one level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct LevelCounts {
-    /// Answered reads.
+    /// Successful reads.
     pub ok: u64,
-    /// Reads without an answer.
+    /// Reads that failed or timed out.
     pub failed: u64,
     /// Reads that missed a change acknowledged before they started.
     pub stale: u64,
@@ -70,7 +70,7 @@ pub struct Summary {
     pub faults_landed: u64,
     /// For each kind of fault, how many were injected and how many had an effect.
     pub faults_by_kind: BTreeMap<&'static str, (u64, u64)>,
-    /// Violated guarantees.
+    /// The number of violations.
     pub violations: u64,
     /// Assumptions that faults deliberately broke.
     #[serde(skip_serializing_if = "BTreeSet::is_empty")]

@@ -60,10 +60,10 @@ impl fmt::Display for Kind {
 pub enum OpenError {
     /// The directory holds another kind of log. Use that kind, or give the member a new directory
     /// and a new id.
-    #[error("{dir} holds a {found} log, not {asked}: the kind is fixed when the directory is created")]
+    #[error("{dir} holds a {found} log, not a {asked} log: the kind of an existing log cannot be changed")]
     WrongKind { dir: PathBuf, found: Kind, asked: Kind },
     /// The directory contains unrelated files.
-    #[error("{dir} is not empty and has no KIND file: not a log directory, or a damaged one")]
+    #[error("{dir} is not empty and has no KIND file: it is either damaged or not a log directory")]
     Foreign { dir: PathBuf },
     /// The log is damaged, in use, or cannot be read.
     #[error("cannot open the {kind} log in {dir}: {source}")]

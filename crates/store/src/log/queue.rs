@@ -1,4 +1,4 @@
-//! The queue in front of every log store: group commit (Gawlick and Kinkade, 1985).
+//! The queue in front of every log store. It implements group commit (Gawlick and Kinkade, 1985).
 //!
 //! Each call is checked against the [`View`], applied to it, and queued as an operation. [`Queue::pump`]
 //! commits everything that is queued to the backend as one group, and then calls the completions in order,
@@ -42,7 +42,7 @@ struct Inner {
     items: VecDeque<Item>,
     /// The size of the payloads that are queued or being committed.
     bytes: usize,
-    /// The number of operations ever queued. The newest operation has this number.
+    /// The number of operations ever queued. This is also the sequence number of the newest one.
     queued: u64,
     /// The number of operations ever taken out of the queue.
     taken: u64,
@@ -58,7 +58,7 @@ enum Item {
 struct Group {
     ops: Vec<Op>,
     completions: Vec<Completion>,
-    /// The number of the last operation.
+    /// The sequence number of the last operation.
     last_op: u64,
 }
 

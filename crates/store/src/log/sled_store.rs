@@ -211,7 +211,7 @@ fn key(first: u64, chunk: u16) -> [u8; 11] {
 
 /// Decodes the index of a pack's first entry from a chunk key.
 fn first_entry(key: &[u8]) -> io::Result<u64> {
-    let wrong = || damaged(format!("key {key:?} is not the key of an entry"));
+    let wrong = || damaged(format!("malformed entry key {key:?}"));
     let (first, _chunk) = key.get(1..).and_then(<[u8]>::split_first_chunk).ok_or_else(wrong)?;
     Ok(u64::from_be_bytes(*first))
 }
@@ -249,7 +249,7 @@ fn read_pack(db: &sled::Db, first: u64) -> io::Result<Vec<Record>> {
     }
     let records = codec::decode_pack(bytes.into())?;
     if records.is_empty() {
-        return Err(damaged(format!("the pack of entry {first} is empty")));
+        return Err(damaged(format!("the pack that starts at entry {first} is empty")));
     }
     match (first..).zip(&records).find(|(index, record)| record.at.index != *index) {
         Some((index, record)) => {

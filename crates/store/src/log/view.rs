@@ -117,7 +117,10 @@ impl View {
             return Ok(ReadPlan::default());
         }
         if let Some(purged) = self.state.purged.filter(|purged| range.start <= purged.index) {
-            let text = format!("entry {} is purged: the log is purged up to {}", range.start, purged.index);
+            let text = format!(
+                "entry {} is no longer available: the log has been purged up to {}",
+                range.start, purged.index
+            );
             return Err(io::Error::new(io::ErrorKind::NotFound, text));
         }
         let start = range.start.max(self.first);

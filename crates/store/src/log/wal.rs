@@ -51,8 +51,8 @@ use super::{
 /// enough that new segments are rarely needed, and small enough that a purge frees space promptly.
 pub(super) const SIZES: Sizes = Sizes { first: 1 << 20, max: 16 << 20 };
 
-/// The size limit for a frame's entries, because reading one entry requires reading its whole frame. A larger
-/// entry gets its own frame.
+/// The maximum size of a frame's entries. Frames are kept small because reading one entry requires reading
+/// its whole frame. A larger entry gets its own frame.
 const FRAME_BYTES_MAX: usize = 256 << 10;
 
 /// Closed frames are written out once they total this many bytes, even if their group is incomplete.
@@ -112,7 +112,7 @@ struct Wal {
     /// The writer, and the lock on the directory. `None` after `close`.
     writer: Mutex<Option<(Writer, File)>>,
     index: RwLock<Index>,
-    /// The size of all frames.
+    /// The total size of all frames in bytes.
     bytes: AtomicU64,
 }
 

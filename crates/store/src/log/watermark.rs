@@ -27,8 +27,8 @@ const BYTES: usize = 28;
 /// The extent of a log on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Synced {
-    /// The number of records ever written. It only grows, since truncations and purges write
-    /// records too.
+    /// The number of physical records (WAL frames or sled groups) ever written. It only grows, since
+    /// truncations and purges write records too.
     pub records: u64,
     /// The last entry, for error messages.
     pub last: Option<LogId>,
@@ -113,12 +113,12 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let at = |index| Some(LogId { term: 7, index });
         let first = Watermark::open(dir.path()).unwrap();
-        first.check(Synced::default()).expect("a new file proves nothing");
+        first.check(Synced::default()).expect("a new watermark accepts any log");
         first.raise(Synced { records: 14, last: at(1313) });
 
         let next = Watermark::open(dir.path()).unwrap();
         next.check(Synced { records: 14, last: at(1313) }).expect("nothing is missing");
-        next.check(Synced { records: 15, last: at(1314) }).expect("synced, but not yet recorded");
+        next.check(Synced { records: 15, last: at(1314) }).expect("the watermark may lag behind");
         let lost = next.check(Synced { records: 12, last: at(1200) }).unwrap_err();
         assert_eq!(lost.kind(), io::ErrorKind::InvalidData);
         assert_eq!(
@@ -135,6 +135,6 @@ mod tests {
         let mut bytes = std::fs::read(&file).unwrap();
         bytes[3] ^= 1;
         std::fs::write(&file, bytes).unwrap();
-        Watermark::open(dir.path()).unwrap().check(Synced::default()).expect("no evidence");
+        Watermark::open(dir.path()).unwrap().check(Synced::default()).expect("the watermark is ignored");
     }
 }

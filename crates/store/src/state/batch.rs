@@ -113,7 +113,7 @@ impl ApplyBatch {
         }
     }
 
-    /// Adds a change to a key.
+    /// Adds a record to the batch.
     pub(super) fn push(&mut self, record: Record) {
         let changes = self.by_key.entry(record.key.clone()).or_default();
         let old_lease = changes.last().map_or(0, |change| self.changes[*change].meta.lease);
@@ -190,7 +190,7 @@ impl ApplyBatch {
     }
 
     /// Returns the existing keys in a range, unordered, or `None` if it has more than `limit` keys.
-    /// Deleted keys count as in [`ApplyBatch::uncompacted`].
+    /// Deleted keys count until they are compacted: see [`ApplyBatch::uncompacted`].
     pub(super) fn find_up_to(&self, keys: &KeyRange, limit: usize) -> Option<Vec<(Bytes, RecordMeta)>> {
         let published = self.core.published.read();
         let counted = self.uncompacted(&published.index, keys).take(limit + 1);
@@ -202,7 +202,8 @@ impl ApplyBatch {
         Some(found)
     }
 
-    /// Counts the keys in a range, up to `limit`. Deleted keys count as in [`ApplyBatch::uncompacted`].
+    /// Counts the keys in a range, up to `limit`. Deleted keys count until they are compacted: see
+    /// [`ApplyBatch::uncompacted`].
     pub(super) fn count_up_to(&self, keys: &KeyRange, limit: usize) -> usize {
         let published = self.core.published.read();
         self.uncompacted(&published.index, keys).take(limit).count()

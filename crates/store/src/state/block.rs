@@ -117,7 +117,7 @@ pub(super) struct Block {
 }
 
 impl Block {
-    /// Verifies the version and checksum, and that the block is not empty.
+    /// Checks that the block has a known version, a valid checksum and at least one record.
     pub fn open(id: RecordId, bytes: Bytes) -> Result<Block, Corruption> {
         let (_, body) = codec::open(&bytes, BLOCK_VERSION).map_err(|why| damaged(id, why))?;
         if body.is_empty() {

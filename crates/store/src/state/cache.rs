@@ -209,7 +209,7 @@ mod tests {
             let (records, bytes) = count_and_bytes(&cache);
             assert!(
                 cache.bytes == bytes && bytes <= BYTES_MAX && records <= SETS * WAYS,
-                "{records} {bytes}"
+                "{records} records, {bytes} bytes"
             );
             let capacity = BYTES_MAX / (RECORD_OVERHEAD_BYTES + 9 + value);
             assert!(records * 10 >= capacity.min(SETS * WAYS) * 6, "{records} of {capacity}");

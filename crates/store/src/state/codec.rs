@@ -182,7 +182,7 @@ mod tests {
         }
 
         #[test]
-        fn a_flipped_bit_breaks_the_seal(
+        fn a_flipped_bit_in_an_envelope_is_detected(
             body in prop::collection::vec(any::<u8>(), 0..64),
             position in any::<prop::sample::Index>(),
             bit in 0..8,

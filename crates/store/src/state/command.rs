@@ -13,7 +13,7 @@ use super::etcd::{EtcdOp, EtcdTxn};
 /// A decoded command from the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Command {
-    /// Identifies the request in the members' logs. Has no effect on the state.
+    /// Identifies the request in the members' log messages. Has no effect on the state.
     pub request_id: String,
     /// Makes the command exactly-once: a retry returns the stored response.
     pub session: Option<SessionSeq>,
@@ -59,8 +59,8 @@ impl Operation {
         }
     }
 
-    /// Whether the operation contains a range of keys. Such an operation is bounded, but can take much longer
-    /// than one that names individual keys.
+    /// Whether the operation contains a range of keys. The work of such an operation is bounded, but it can
+    /// take much longer than one that names individual keys.
     pub fn has_ranges(&self) -> bool {
         match self {
             Operation::Delete(delete) => is_range(&delete.keys),

@@ -217,7 +217,7 @@ fn build_index(engine: &dyn Engine, head: Head) -> Result<(Index, SetDigest), Co
             let id = record.meta.id();
             if id <= last || id.main > head.revision {
                 return Err(Corruption::Damaged(format!(
-                    "record {}.{} follows {}.{}, and the head is at revision {}",
+                    "record {}.{} is out of order: it follows {}.{}, and the head is at revision {}",
                     id.main, id.sub, last.main, last.sub, head.revision
                 )));
             }
@@ -229,7 +229,7 @@ fn build_index(engine: &dyn Engine, head: Head) -> Result<(Index, SetDigest), Co
     Ok((index, found))
 }
 
-/// Iterates in order over a key range as of a given revision. Looks them up one chunk
+/// Iterates in order over a key range as of a given revision. Looks up the keys one chunk
 /// at a time.
 pub(super) struct Walk<'a> {
     core: &'a Core,

@@ -92,7 +92,7 @@ impl EtcdRange {
 }
 
 impl EtcdTxn {
-    /// Whether any operation matches `is`, in either branch and at any depth.
+    /// Whether any operation satisfies the predicate, in either branch and at any depth.
     pub fn any(&self, is: &impl Fn(&EtcdOp) -> bool) -> bool {
         self.then_ops.iter().chain(&self.else_ops).any(|op| match op {
             EtcdOp::Txn(nested) => nested.any(is),

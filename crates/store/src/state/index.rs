@@ -159,7 +159,7 @@ impl Index {
         self.keys.len() as u64
     }
 
-    /// Adds the newest change to a key. Returns the slot of its history.
+    /// Appends a change to a key's history, and returns the history's slot.
     pub fn insert(&mut self, key: &[u8], change: RecordMeta, hint: Option<Hint>) -> Slot {
         let known = hint.filter(|hint| self.is_valid(hint)).map(|hint| hint.slot);
         let known = known.or_else(|| self.slot(key));
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn empty_ranges_are_empty() {
+    fn an_inverted_or_exhausted_range_yields_no_keys() {
         let mut index = Index::default();
         index.insert(b"b", put(2), None);
         let keys = |start: &'static [u8], end: &'static [u8]| KeyRange::interval(start, Some(end.into()));

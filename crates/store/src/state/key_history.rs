@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn a_single_change_takes_40_bytes_and_an_update_less_than_14() {
         assert_eq!(size_of::<Option<KeyHistory>>(), 40);
-        let (KeyHistory::Many(runs), _) = build(&[9; 1000]) else { panic!("a single change") };
+        let (KeyHistory::Many(runs), _) = build(&[9; 1000]) else { panic!("expected several changes") };
         assert!(runs.capacity() * size_of::<Run>() < 14 * 1000, "{} runs", runs.capacity());
     }
 

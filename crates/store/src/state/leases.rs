@@ -49,7 +49,8 @@ const KIND_RESPOND: u8 = 4;
 const KIND_GRANT: u8 = 5;
 const KIND_ALARM: u8 = 6;
 
-/// The maximum number of alarms that can be raised at the same time. A cluster has far fewer members.
+/// The maximum number of alarms that can be raised at the same time. Alarms are raised per member, so a real
+/// cluster stays far below this limit.
 const ALARMS_MAX: u64 = 256;
 
 /// The ids that the state machine generates: numbers that JavaScript and other JSON parsers represent
@@ -73,8 +74,8 @@ pub struct LeaseRecord {
 }
 
 impl LeaseRecord {
-    /// Whether the lease remains only until its last keys are deleted. It cannot be used, renewed
-    /// or revoked, and its id is taken.
+    /// Whether the lease has expired or been revoked, but still has keys to delete. Such a lease cannot be
+    /// used, renewed or revoked, and its id cannot be reused yet.
     pub fn is_ending(&self) -> bool {
         self.ttl_ms == 0
     }
@@ -159,7 +160,7 @@ impl Session {
     }
 }
 
-/// Refuses if a limit is reached.
+/// Returns [`Refusal::TooMany`] if `actual` has reached `limit`.
 fn check_below(what: &str, limit: u64, actual: u64) -> Result<(), Refusal> {
     if actual < limit { Ok(()) } else { Err(Refusal::TooMany { what: what.to_owned(), limit }) }
 }
@@ -430,9 +431,9 @@ mod tests {
     fn sessions_with_large_responses_do_not_block_the_others() {
         let mut leases = table(&[1, 2]);
         respond(&mut leases, 1, 1, LARGE_RESPONSES_BYTES_MAX as usize);
-        assert!(!fits(&leases, 2, 1, 1, 4096), "a first response counts, too");
+        assert!(!fits(&leases, 2, 1, 1, 4096), "the limit also applies to a session's first response");
         assert!(fits(&leases, 2, 9, 1, 100), "space is reserved for small responses");
-        assert!(fits(&leases, 1, 2, 2, 4096), "its acknowledgement frees enough memory");
+        assert!(fits(&leases, 1, 2, 2, 4096), "acknowledging the large response frees enough memory");
     }
 
     #[test]
@@ -461,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn generated_ids_are_unused() {
+    fn generated_ids_skip_ids_that_are_in_use() {
         let mut leases = table(&[]);
         assert_eq!(leases.generate_id(0, 7), GENERATED_ID_MIN_V1 + 7, "old log entries keep their ids");
         let min = GENERATED_IDS.start;

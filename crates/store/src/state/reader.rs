@@ -27,7 +27,7 @@ const RETRIES_MAX: usize = 3;
 /// memory.
 const HASH_KEYS: usize = 1 << 18;
 
-/// Maximum number of keys in a [`LeaseKeys`]. Copying the keys holds a lock that blocks apply.
+/// Maximum number of keys in a [`LeaseKeys`]. The keys are copied under a lock that blocks apply.
 const LEASE_KEYS_MAX: usize = 10_000;
 
 /// Maximum size of a [`LeaseKeys`]. gRPC libraries accept answers of up to 4 MiB by default.

@@ -50,10 +50,10 @@ fn validate_grant(grant: &GrantLease, limits: &Limits) -> Result<(), Error> {
     let (min, max) = (limits.lease_ttl_min, limits.lease_ttl_max);
     let ttl = Duration::from_millis(grant.ttl_ms);
     if ttl < min {
-        return invalid(format!("ttl is {ttl:?}: it must be at least limits.lease_ttl_min, {min:?}"));
+        return invalid(format!("ttl is {ttl:?}: it must be at least limits.lease_ttl_min ({min:?})"));
     }
     if ttl > max {
-        return invalid(format!("ttl is {ttl:?}: it must be at most limits.lease_ttl_max, {max:?}"));
+        return invalid(format!("ttl is {ttl:?}: it must be at most limits.lease_ttl_max ({max:?})"));
     }
     Ok(())
 }

@@ -36,8 +36,8 @@ impl Event {
     }
 }
 
-/// The state is unusable: its data is damaged, its engine failed, or its caller broke the protocol. The
-/// member must stop.
+/// The state is unusable: its data is damaged, its engine failed, or entries were applied or committed out of
+/// order. The member must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Corruption {
     /// Stored data is damaged or missing.
@@ -49,7 +49,7 @@ pub enum Corruption {
     #[error("log gap: entry {index} of term {term} does not follow {applied:?}")]
     LogGap { term: u64, index: u64, applied: Option<LogId> },
     /// A batch was committed after the state had moved on from where the batch began.
-    #[error("a batch that began at {begun:?} was committed at {applied:?}")]
+    #[error("cannot commit a batch that began at {begun:?}: the state is now at {applied:?}")]
     StaleBatch {
         /// The last log entry applied before the batch.
         begun: Option<LogId>,

@@ -18,8 +18,8 @@ const TIMES: u8 = 0x04;
 
 /// A key in the storage engine.
 ///
-/// The head is rewritten with every batch. It sorts last, next to the newest records, so that it shares a
-/// page with them. If it sorted first, every batch would rewrite a page of the oldest records.
+/// The head is rewritten with every batch. It sorts after the blocks, close to the newest records, so that it
+/// shares a page with them. If it sorted first, every batch would rewrite a page of the oldest records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Key {
     /// `10 main:u64 sub:u32`: a block of records in order of revision, identified by its first

@@ -122,7 +122,7 @@ impl SledEngine {
 
 impl Engine for SledEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let found = guarded("get", || self.db.get(key))?;
+        let found = guarded("read", || self.db.get(key))?;
         found.map(|value| self.record(&value).map(|()| Bytes::from_owner(value))).transpose()
     }
 
@@ -189,7 +189,8 @@ impl Drop for Directory {
     }
 }
 
-/// Calls sled and converts an error or panic.
+/// Calls sled and converts any error or panic to an [`EngineError`]. `what` completes the message "cannot …
+/// the state".
 fn guarded<T>(what: &str, call: impl FnOnce() -> sled::Result<T>) -> Result<T, EngineError> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(Ok(value)) => Ok(value),
@@ -203,7 +204,7 @@ fn guarded<T>(what: &str, call: impl FnOnce() -> sled::Result<T>) -> Result<T, E
 fn failed(what: &str, error: sled::Error) -> EngineError {
     match error {
         sled::Error::Io(error) if !is_from_sled(&error) => super::failed(&format!("{what} the state"))(error),
-        error => EngineError::Damaged(format!("sled {what}: {error}")),
+        error => EngineError::Damaged(format!("sled failed to {what} the state: {error}")),
     }
 }
 
@@ -217,7 +218,7 @@ fn panicked(what: &str, message: &str) -> EngineError {
     let code = message.split_once("Os { code: ").and_then(|(_, rest)| rest.split(',').next()?.parse().ok());
     match code {
         Some(code) => super::failed(&format!("{what} the state"))(io::Error::from_raw_os_error(code)),
-        None => EngineError::Damaged(format!("sled {what} panicked: {message}")),
+        None => EngineError::Damaged(format!("sled panicked while trying to {what} the state: {message}")),
     }
 }
 
@@ -246,7 +247,7 @@ mod tests {
         let deleted = size_after(|batch, key| batch.delete(key));
         assert!(
             written < 200 && deleted < written,
-            "{written} MiB for 100 MiB, {deleted} MiB after deleting them"
+            "disk usage is {written} MiB after writing 100 MiB, and {deleted} MiB after deleting it"
         );
     }
 

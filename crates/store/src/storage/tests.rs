@@ -115,7 +115,7 @@ fn flushed_data_survives_reopening() {
 }
 
 #[test]
-fn adopted_generation_replaces_the_previous_one_after_its_last_reader() {
+fn replaced_generation_is_removed_when_its_last_reader_finishes() {
     let dir = tempfile::tempdir().unwrap();
     let generations = generations(dir.path());
     let old = generations.open_current().unwrap();
@@ -123,7 +123,7 @@ fn adopted_generation_replaces_the_previous_one_after_its_last_reader() {
     let fresh = generations.create_fresh().unwrap();
     put(&*fresh.engine, b"a", b"new");
     let new = generations.adopt(fresh).unwrap();
-    assert_eq!(old.get(b"a").unwrap().as_deref(), Some(&b"old"[..]), "an earlier reader");
+    assert_eq!(old.get(b"a").unwrap().as_deref(), Some(&b"old"[..]), "the old generation stays readable");
     assert_eq!(names(dir.path()), ["00000001", "00000002", "CURRENT"]);
     drop(old);
     assert_eq!(names(dir.path()), ["00000002", "CURRENT"]);

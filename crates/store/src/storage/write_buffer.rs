@@ -11,8 +11,8 @@
 //! at the engine. A memtable leaves the queue only after it has been written, so readers always find every
 //! pair.
 //!
-//! Memtables hold no deletions. A batch that deletes waits until all earlier ones are written, and is then
-//! written directly. Such batches come from compaction, which runs concurrently with apply, and from
+//! Memtables hold no deletions. A batch that contains deletions waits until all earlier ones are written, and
+//! is then written directly. Such batches come from compaction, which runs concurrently with apply, and from
 //! rewriting the lease journal, which apply does only after the journal has grown to a megabyte or more.
 
 use std::{
@@ -65,7 +65,7 @@ struct Buffer {
     /// The size of all memtables.
     bytes: usize,
     stop: bool,
-    /// The error from the first failed write. Every later call returns a copy.
+    /// The error from the first failed write. Every later write or flush returns a copy of it.
     failure: Option<EngineError>,
 }
 

@@ -8,7 +8,7 @@ use quorate_types::{CallOptions, Error, Route};
 use super::{ErrorKind, EtcdClient, within};
 use crate::bench::{BenchError, options::Options};
 
-/// A member that has answered.
+/// A member that responded to a status request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Member {
     address: String,
@@ -39,7 +39,7 @@ pub(super) fn choose(members: &[Member], options: &Options) -> Result<Vec<String
     match (chosen.is_empty(), route) {
         (false, _) => Ok(chosen),
         (true, Route::Leader) => Err(Error::NoLeader.into()),
-        (true, route) => Err(BenchError::Invalid(format!("no member that answered matches --route {route}"))),
+        (true, route) => Err(BenchError::Invalid(format!("no reachable member matches --route {route}"))),
     }
 }
 

@@ -66,10 +66,10 @@ const SETUP_CONCURRENCY: usize = 8;
 /// The timeout for a transaction that preloads keys.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A connection to a server. Each client that uses it has a clone.
+/// A connection to a server. Clients share a connection by cloning it.
 #[derive(Clone)]
 pub(super) enum Connection {
-    /// The Rust client and its read consistency.
+    /// The Rust client, and the consistency to use for reads.
     Rust(Client, Consistency),
     /// Plain gRPC calls and their timeout.
     Plain(PlainClient, Duration),
@@ -87,7 +87,7 @@ impl Connection {
         }
     }
 
-    /// Reads a key that must exist.
+    /// Reads a key. Fails if the key does not exist.
     pub async fn get(&mut self, key: Bytes) -> Result<(), ErrorKind> {
         let is_found = match self {
             Connection::Rust(client, Consistency { level, route }) => {
@@ -99,7 +99,7 @@ impl Connection {
         if is_found { Ok(()) } else { Err(NOT_FOUND) }
     }
 
-    /// Puts a key that must exist, in a transaction.
+    /// Updates a key in a transaction. Fails if the key does not exist.
     pub async fn put_existing(&mut self, key: Bytes, value: Bytes) -> Result<(), ErrorKind> {
         self.txn(vec![(key, value)], true).await
     }
@@ -123,7 +123,7 @@ impl Connection {
         if has_succeeded { Ok(()) } else { Err(NOT_FOUND) }
     }
 
-    /// Streams a range that must contain `expected` keys.
+    /// Scans a range. Fails unless it contains exactly `expected` keys.
     pub async fn scan(&self, keys: KeyRange, expected: u64) -> Result<(), ErrorKind> {
         let Connection::Rust(client, consistency) = self else { return Err(ErrorKind::new("invalid")) };
         let scan = Scan { keys, revision: 0, keys_only: false };

@@ -20,7 +20,7 @@ use super::{DEADLINE, ErrorKind, NOT_FOUND, plain::error_kind, put_txn};
 
 /// The maximum number of queued messages. If the queue is full, the sender waits.
 const MESSAGES_MAX: usize = 4;
-/// The maximum size of one message. Members accept at least this much.
+/// The maximum size of one message. Every member accepts messages of this size.
 const MESSAGE_BYTES_MAX: usize = 64 << 10;
 
 /// Opens streams to one member, and creates requests for them.

@@ -39,7 +39,7 @@ static GRPC_STATUS: HeaderName = HeaderName::from_static("grpc-status");
 #[derive(Clone)]
 pub(super) struct UnaryClient {
     connection: Arc<SharedConnection>,
-    /// The handle that this clone used last.
+    /// This clone's cached handle to the connection, which avoids taking the lock on every call.
     requests: Option<SendRequest<Bytes>>,
 }
 
@@ -56,7 +56,7 @@ impl UnaryClient {
     /// # Errors
     /// `Invalid` if the address is not of the form `host:port`.
     pub fn new(address: &str) -> Result<UnaryClient, BenchError> {
-        let invalid = |error| BenchError::Invalid(format!("{address:?} is not an address: {error}"));
+        let invalid = |error| BenchError::Invalid(format!("{address:?} is not a valid address: {error}"));
         let address = address.parse::<Authority>().map_err(invalid)?;
         let connection = SharedConnection { address, open: Mutex::new(None) };
         Ok(UnaryClient { connection: Arc::new(connection), requests: None })
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_refused_connection_is_unavailable() {
+    async fn a_refused_connection_is_reported_as_unavailable() {
         let mut client = UnaryClient::new("127.0.0.1:1").expect("a valid address");
         assert_eq!(call(&mut client, "/test/Echo").await, Err(Code::Unavailable));
         assert!(UnaryClient::new("not an address").is_err());

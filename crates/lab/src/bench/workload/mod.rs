@@ -154,7 +154,7 @@ async fn operate(shared: &Shared, connection: &mut Connection, random: &mut Rand
     }
 }
 
-/// Returns the random number generator of a client.
+/// Creates a random number generator seeded with the client's number.
 fn random(client: usize) -> Random {
     Random::new((client as u64 + 1).wrapping_mul(0xd134_2543_de82_ef95))
 }

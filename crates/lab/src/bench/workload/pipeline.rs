@@ -49,10 +49,10 @@ pub(super) async fn run(shared: Arc<Shared>, connector: PipelineConnector, numbe
 struct Slots {
     shared: Arc<Shared>,
     connector: PipelineConnector,
-    /// The number of the stream.
+    /// The index of this stream among the run's streams.
     number: usize,
     random: Random,
-    /// The start of each slot's operation. `None` for free and paused slots.
+    /// The start time of each slot's operation. `None` for free and paused slots.
     started: Vec<Option<Instant>>,
     free: Vec<u64>,
     /// Slots whose last operation failed. They become free at `resume_at`.

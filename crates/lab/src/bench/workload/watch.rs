@@ -67,7 +67,7 @@ async fn open_watch(client: &Client) -> Result<WatchStream, Error> {
     match stream.next().await {
         Some(Ok(WatchUpdate::Created(_))) => Ok(stream),
         Some(Err(error)) => Err(error),
-        _ => Err(Error::Protocol("the first update of a watch must be its creation".into())),
+        _ => Err(Error::Protocol("the watch did not start with a Created update".into())),
     }
 }
 

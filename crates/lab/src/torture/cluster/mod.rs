@@ -165,12 +165,12 @@ impl Cluster {
         process.map_or(0, Process::peak_mib)
     }
 
-    /// The length of a member's log in bytes.
+    /// The size of a member's log output in bytes.
     pub fn log_bytes(&self, id: NodeId) -> u64 {
         fs::metadata(self.dir(id).join("log")).map_or(0, |log| log.len())
     }
 
-    /// Returns the part of a member's log that starts at a byte offset. Empty if it cannot be read.
+    /// Returns a member's log output from a byte offset onwards, or an empty string if it cannot be read.
     pub fn log_since(&self, id: NodeId, offset: u64) -> String {
         let mut text = Vec::new();
         let read = fs::File::open(self.dir(id).join("log")).and_then(|mut log| {
@@ -277,7 +277,7 @@ impl Cluster {
         crashed
     }
 
-    /// Pauses a member (SIGSTOP). Returns whether it has stopped.
+    /// Pauses a member (SIGSTOP). Returns whether the pause took effect.
     pub async fn pause(&self, id: NodeId) -> bool {
         match self.members.get(&id).and_then(|member| member.process.as_ref()) {
             Some(process) => process.pause().await,

@@ -64,7 +64,7 @@ impl Process {
         Ok(false)
     }
 
-    /// Pauses the process (SIGSTOP). Returns whether it has stopped.
+    /// Pauses the process (SIGSTOP). Returns whether the pause took effect.
     pub async fn pause(&self) -> bool {
         self.signal(Signal::STOP);
         // The signal takes effect asynchronously, so poll until the process has stopped.

@@ -31,7 +31,7 @@ use tokio::{
     time::Instant,
 };
 
-/// The sender and the receiver of bytes. All clients share the id [`CLIENTS`].
+/// A direction of traffic, as `(sender, receiver)`. All clients share the id [`CLIENTS`].
 pub type Direction = (NodeId, NodeId);
 
 /// The id that stands for all clients in a [`Direction`].
@@ -59,7 +59,8 @@ pub struct LinkFaultId(u64);
 struct Faults {
     next_id: u64,
     active: BTreeMap<LinkFaultId, (BTreeSet<Direction>, LinkFault)>,
-    /// The number of resets in each direction. A connection closes when its count increases.
+    /// The number of resets in each direction. A connection closes when the count for either of its
+    /// directions increases.
     resets: BTreeMap<Direction, u64>,
 }
 
@@ -120,7 +121,7 @@ pub struct Traffic {
 /// All proxies of a cluster. Dropping it stops them.
 pub struct Network {
     faults: watch::Sender<Faults>,
-    /// The address of the proxy for each dialling side and target.
+    /// The proxy addresses, keyed by the dialler and the target.
     proxies: BTreeMap<Direction, String>,
     traffic: BTreeMap<Direction, Arc<TrafficCounters>>,
     _tasks: JoinSet<()>,
@@ -198,7 +199,7 @@ impl Network {
         self.inject(self.between_members().into_iter().filter(touches), LinkFault::Cut)
     }
 
-    /// Returns all directions from one member to another.
+    /// Returns every ordered pair of members.
     pub fn between_members(&self) -> Vec<Direction> {
         self.proxies.keys().copied().filter(|(from, _)| *from != CLIENTS).collect()
     }
@@ -231,7 +232,7 @@ impl Network {
     }
 }
 
-/// The connections from one side to one target.
+/// The path that connections take from one dialler to one target.
 #[derive(Clone)]
 struct Link {
     requests: Flow,
@@ -240,7 +241,7 @@ struct Link {
     target: String,
 }
 
-/// The bytes in one direction of a link.
+/// One direction of a link.
 #[derive(Clone)]
 struct Flow {
     direction: Direction,

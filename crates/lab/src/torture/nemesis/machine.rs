@@ -1,4 +1,4 @@
-//! Clock, disk and file corruption faults, and compaction.
+//! Injects clock skew, full disks, file corruption and compactions.
 
 use std::{
     fs, io,
@@ -137,7 +137,7 @@ impl FaultInjector {
     }
 }
 
-/// The directories in which files can be damaged. A member can rebuild them from its log and its
+/// The directories whose files the `corrupt` fault may damage. A member can rebuild them from its log and its
 /// peers. Damage at the end of the log looks like a torn write, so log corruption is left to tests
 /// that know what was written.
 const DAMAGED_DIRS: [&str; 2] = ["state", "snapshots"];

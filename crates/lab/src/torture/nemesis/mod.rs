@@ -36,9 +36,9 @@ pub enum Nemesis {
     Kill,
     /// Kills all founding members and restarts them. Members that joined later are spared.
     KillAll,
-    /// Terminates a member and restarts it.
+    /// Stops a member gracefully (SIGTERM) and restarts it.
     Restart,
-    /// Terminates and restarts all founding members, one after another.
+    /// Gracefully stops and restarts all founding members, one after another.
     RollingRestart,
     /// Pauses a process.
     Pause,
@@ -101,7 +101,7 @@ impl Nemesis {
         }
     }
 
-    /// The kind in the recorded history.
+    /// The kind under which this fault is recorded in the history.
     fn fault_kind(self) -> FaultKind {
         match self {
             Nemesis::Kill => FaultKind::Kill,
@@ -162,7 +162,7 @@ impl FromStr for Nemesis {
         let mut all = Nemesis::ALL.into_iter().chain([Nemesis::ClockBeyond]);
         all.find(|nemesis| nemesis.name() == text).ok_or_else(|| {
             let names = Nemesis::ALL.map(Nemesis::name).join(", ");
-            format!("unknown nemesis {text:?}: use all, none, {names}, clock-beyond")
+            format!("unknown nemesis {text:?}: expected one of all, none, {names}, clock-beyond")
         })
     }
 }
@@ -184,7 +184,7 @@ pub struct FaultInjector {
 /// The members that are affected by current faults.
 #[derive(Default)]
 struct Affected {
-    /// Disabled members, and what disables them.
+    /// The disabled members, each with the fault that disabled it.
     disabled: BTreeMap<NodeId, Nemesis>,
     /// Members with a skewed clock. They may be disabled too.
     skewed: BTreeSet<NodeId>,

@@ -19,7 +19,7 @@ impl FaultInjector {
     /// Disrupts the network for the duration of the fault.
     pub(super) async fn disturb_network(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let cluster = self.cluster.lock().await;
-        // Read replicas count too. Otherwise an isolated leader would learn of the new term through them.
+        // Include the read replicas. Otherwise an isolated leader would learn of the new term through them.
         let members = cluster.ids().len() as u64;
         let Disturbance { what, directions, fault } =
             Disturbance::draw(planned, nodes[0], self.nodes, members);
@@ -91,7 +91,7 @@ impl Disturbance {
                 fault: Some(LinkFault::Lossy(0.02)),
             },
             Nemesis::Reset => Disturbance {
-                what: format!("{name}'s connections reset"),
+                what: format!("{name}'s connections are reset"),
                 directions: [peer_links, client_links].concat(),
                 fault: None,
             },
@@ -105,7 +105,7 @@ impl Disturbance {
     }
 
     /// Chooses a random partition. Three members are split into the target and the others. Five
-    /// members can also be split into two and three, or form a ring in which each reaches only its
+    /// members can also be split into groups of two and three, or form a ring in which each reaches only its
     /// neighbours. Only founding members determine the shape. Those that joined later are on the larger side
     /// of a split, and keep their links in a ring.
     fn partition(rng: &mut SmallRng, target: NodeId, founders: u64, nodes: u64) -> Disturbance {
@@ -120,7 +120,7 @@ impl Disturbance {
             let pairs = (0..members.len()).flat_map(|a| (0..members.len()).map(move |b| (a, b)));
             let cut = pairs.filter(|(a, b)| are_apart(*a, *b)).map(|(a, b)| (members[a], members[b]));
             return Disturbance {
-                what: format!("ring, each reaches only its neighbours: {}", names(&members)),
+                what: format!("ring in which each member reaches only its neighbours: {}", names(&members)),
                 directions: cut.collect(),
                 fault: Some(LinkFault::Cut),
             };

@@ -54,8 +54,8 @@ impl FaultInjector {
         Injected::new(format!("{} paused", names(nodes)), nodes, landed)
     }
 
-    /// Starts the members that are not running, and waits until all are ready. Returns whether they
-    /// are.
+    /// Starts the members that are not running, and waits until all are ready. Returns false if any of them
+    /// fails to become ready.
     pub(super) async fn start(&self, nodes: &[NodeId]) -> bool {
         for id in nodes {
             if let Err(error) = self.cluster.lock().await.launch(*id) {

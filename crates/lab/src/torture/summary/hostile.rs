@@ -47,7 +47,7 @@ impl HostileImpact {
     pub fn excess(&self) -> Option<String> {
         let peak = self.peak_mib;
         (peak > PEAK_MIB_MAX)
-            .then(|| format!("hostile clients made a member use {peak} MiB, more than {PEAK_MIB_MAX}"))
+            .then(|| format!("hostile clients made a member use {peak} MiB; the limit is {PEAK_MIB_MAX} MiB"))
     }
 }
 

@@ -20,7 +20,7 @@ use crate::torture::recorder::Recorder;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The maximum age of bounded reads.
+/// The staleness that bounded reads tolerate.
 const MAX_AGE: Duration = Duration::from_millis(300);
 
 /// The maximum number of attempts for a final read.

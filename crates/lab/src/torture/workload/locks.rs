@@ -54,7 +54,7 @@ fn lease_end(sent: Nanos, ttl: Duration) -> Nanos {
     sent + nanos(ttl.mul_f64(1.0 - CLOCK_BOUND))
 }
 
-/// Grants and records a lease.
+/// Grants a lease and records the operation.
 pub async fn grant(actor: &mut Actor, ttl: Duration) -> Option<LeaseId> {
     let grant = Grant { id: 0, ttl, session: false };
     let (client, action) = (actor.client.clone(), Action::Grant { ttl: nanos(ttl), lease: None });

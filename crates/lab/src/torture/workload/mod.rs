@@ -34,7 +34,7 @@ pub enum Part {
     Register,
     /// Reads followed by compare-and-set.
     Cas,
-    /// Transactions that write several keys, and reads of all of them at once.
+    /// Transactions that write several keys, and range reads that cover those keys.
     Txn,
     /// Transactions that read lists and append to them, as Elle expects.
     Append,
@@ -50,7 +50,7 @@ pub enum Part {
     Lease,
     /// Watches on the keys of other parts.
     Watch,
-    /// Leaders that write with a guard.
+    /// Elections whose winners make guarded writes.
     Election,
 }
 
@@ -69,7 +69,7 @@ impl Part {
         Part::Election,
     ];
 
-    /// The name on the command line and in histories. The part's keys start with it and a `/`.
+    /// The name on the command line and in histories. The part's keys start with this name followed by `/`.
     pub fn name(self) -> &'static str {
         match self {
             Part::Register => "register",
@@ -113,7 +113,10 @@ impl FromStr for Part {
     fn from_str(text: &str) -> Result<Part, String> {
         let found = Part::ALL.into_iter().find(|part| part.name() == text);
         found.ok_or_else(|| {
-            format!("unknown workload {text:?}: use all, {}", Part::ALL.map(Part::name).join(", "))
+            format!(
+                "unknown workload {text:?}: expected one of all, {}",
+                Part::ALL.map(Part::name).join(", ")
+            )
         })
     }
 }
@@ -213,7 +216,7 @@ impl Workload {
     /// Reads every key of the run once more, with linearizable reads.
     ///
     /// # Errors
-    /// Fails if a read fails several times.
+    /// Fails if the keys cannot be listed, or if a read still fails after several attempts.
     pub async fn final_reads(&self, recorder: &Arc<Recorder>) -> Result<(), Error> {
         let context = Context {
             client: self.client(false)?,

@@ -1,4 +1,4 @@
-//! Registers: a few keys that are read at every level side by side.
+//! Registers: a few keys that are read concurrently at every consistency level.
 
 use quorate_types::{Level, NodeId};
 use rand::{RngExt, seq::IndexedRandom};

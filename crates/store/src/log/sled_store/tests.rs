@@ -82,7 +82,7 @@ fn lost_pack_is_an_error() {
     db.remove(key(1, 0)).unwrap();
     db.flush().unwrap();
     drop(db);
-    let Err(error) = open(dir.path(), OWNER) else { panic!("opened with a hole") };
+    let Err(error) = open(dir.path(), OWNER) else { panic!("the log opened despite a gap") };
     assert_eq!(error.to_string(), "entries 1 to 1 are missing");
 }
 

@@ -19,7 +19,7 @@ const FILL_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Copy, Debug)]
 pub struct Sizes {
-    /// The size of the first segment. Each following one is twice as large as the previous one.
+    /// The size of the first segment. The size doubles with each segment, up to `max`.
     pub first: usize,
     pub max: usize,
 }

@@ -82,7 +82,7 @@ fn used(bytes: &[u8]) -> usize {
 
 fn error_of(opened: io::Result<QueuedLog>, why: &str) -> io::Error {
     match opened {
-        Ok(log) => panic!("{why}: opened with {:?}", log.state()),
+        Ok(log) => panic!("{why}: expected an error, but the log opened with {:?}", log.state()),
         Err(error) => error,
     }
 }
@@ -175,11 +175,11 @@ fn torn_write_is_removed_whichever_sectors_were_written() {
         assert_eq!(
             read_all(&log),
             (0..5).map(record).collect::<Vec<_>>(),
-            "appended after the removed write"
+            "entries appended after recovery survive reopening"
         );
         log.close().unwrap();
     }
-    assert_eq!(read_all(&group.crashed(|_| true).unwrap()).len(), 4, "all of it was written");
+    assert_eq!(read_all(&group.crashed(|_| true).unwrap()).len(), 4, "a complete write is kept");
 }
 
 #[test]
@@ -202,7 +202,7 @@ fn either_frame_of_a_group_can_be_torn() {
 /// Only the newest segment can lose sectors, because the earlier ones are synced before the commit
 /// continues.
 #[test]
-fn commit_over_several_segments_is_torn_only_in_the_newest() {
+fn commit_spanning_segments_can_be_torn_only_in_the_last_segment() {
     let dir = written(3, SMALL);
     let before = segments(&dir).iter().filter(|file| used_of(file) > 0).count();
     let ops: Vec<Op> =
@@ -234,7 +234,7 @@ fn commit_over_several_segments_is_torn_only_in_the_newest() {
 }
 
 #[test]
-fn flipped_bit_at_any_offset_is_an_error() {
+fn flipped_bit_outside_the_padding_is_an_error() {
     let group = LastGroup::new([large(3)]);
     let end = used(&group.after);
     // Every byte of the headers, and some of the rest.
@@ -261,7 +261,7 @@ fn flipped_bit_after_the_last_frame_is_harmless() {
     let log = open(dir.path(), LARGE).unwrap();
     assert_eq!(read_all(&log).len(), 4);
     log.close().unwrap();
-    assert_eq!(fs::read(&file).unwrap().last(), Some(&0), "it was zeroed again");
+    assert_eq!(fs::read(&file).unwrap().last(), Some(&0), "recovery zeroes the unused space");
 }
 
 #[test]
@@ -353,7 +353,7 @@ fn lost_beginning_of_the_oldest_segment_is_an_error() {
         let mut bytes = whole.clone();
         bytes[..lost].fill(0);
         fs::write(&left[0], bytes).unwrap();
-        let error = error_of(open(dir.path(), SMALL), "the log would be empty");
+        let error = error_of(open(dir.path(), SMALL), "the start of the only segment is lost");
         assert_eq!(error.kind(), io::ErrorKind::InvalidData, "{error}");
     }
     fs::write(&left[0], whole).unwrap();
@@ -363,7 +363,7 @@ fn lost_beginning_of_the_oldest_segment_is_an_error() {
 /// The first segment is kept until a purge, even if it is empty: it proves that the start of the log is
 /// intact.
 #[test]
-fn first_segment_without_an_entry_stays_until_a_purge() {
+fn first_segment_is_kept_until_a_purge_even_without_entries() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path(), SMALL).unwrap();
     for term in 1..9 {
@@ -566,7 +566,7 @@ fn large_group_is_read_back() {
 fn log_cannot_be_opened_twice() {
     let dir = written(1, LARGE);
     let _log = open(dir.path(), LARGE).unwrap();
-    assert_eq!(error_of(open(dir.path(), LARGE), "twice").kind(), io::ErrorKind::WouldBlock);
+    assert_eq!(error_of(open(dir.path(), LARGE), "a second open").kind(), io::ErrorKind::WouldBlock);
 }
 
 /// Segments are created and removed during the reads.

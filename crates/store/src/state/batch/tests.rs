@@ -150,7 +150,7 @@ fn the_time_is_recorded_while_the_corrupt_alarm_is_raised() {
 /// A follower that is catching up can apply all these expiries in one batch.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "compares the duration of two runs")]
-fn expiring_many_leases_in_one_batch_is_not_slower_than_one_by_one() {
+fn expiring_many_leases_in_one_batch_is_not_much_slower_than_one_by_one() {
     const ENDS: u64 = 400;
     const LEASES: u64 = 256;
     let all = 1..=ENDS * LEASES;
@@ -171,7 +171,10 @@ fn expiring_many_leases_in_one_batch_is_not_slower_than_one_by_one() {
     assert_eq!(answers, expected_answers);
     assert_eq!(contents, expected);
     assert_eq!(contents.2, []);
-    assert!(at_once < one_by_one * 5 + Duration::from_secs(1), "{at_once:?}, one by one {one_by_one:?}");
+    assert!(
+        at_once < one_by_one * 5 + Duration::from_secs(1),
+        "in one batch: {at_once:?}, one by one: {one_by_one:?}"
+    );
 }
 
 fn lease() -> impl Strategy<Value = LeaseId> {

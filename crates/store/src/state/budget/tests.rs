@@ -46,7 +46,7 @@ impl Store {
         last
     }
 
-    /// Applies an operation. Returns the limit that it exceeds, and checks that it changed nothing.
+    /// Applies an operation. If it exceeds a work limit, checks that nothing changed and returns that limit.
     fn refused(&mut self, op: Operation) -> Option<u64> {
         let before = self.machine.reader().view().revision;
         let Outcome::Refused(Refusal::TooMuchWork { limit, actual, .. }) = self.apply([op]) else {

@@ -19,7 +19,7 @@ fn blocks(engine: &dyn Engine) -> Vec<bytes::Bytes> {
 
 /// Removes one block, and returns whether opening the state detects that. Then restores the block.
 fn detects_loss(engine: &Arc<MemoryEngine>, block: usize) -> bool {
-    assert!(StateMachine::open(engine.clone()).is_ok(), "control: the state is complete");
+    assert!(StateMachine::open(engine.clone()).is_ok(), "the intact state opens");
     let key = blocks(&**engine)[block].clone();
     let kept = engine.get(&key).unwrap().unwrap();
     let mut lost = Batch::default();
@@ -81,7 +81,7 @@ fn a_lost_block_is_detected_after_loading_a_snapshot() {
 
 /// Older versions wrote a head without a digest. The next commit adds one.
 #[test]
-fn a_head_without_a_digest_opens_and_gets_one() {
+fn a_head_without_a_digest_is_upgraded_by_the_next_commit() {
     let (engine, machine) = filled();
     let view = machine.reader().view();
     let mut head = codec::unsealed(32);

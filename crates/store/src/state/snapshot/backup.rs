@@ -151,8 +151,8 @@ mod tests {
         Operation::Grant(grant)
     }
 
-    /// A state at revision 5 with the keys `a` and `b`, a deleted key, and a lease. At the recorded time,
-    /// it was at revision 4.
+    /// A state at revision 5 with the keys `a` and `b`, a deleted key, and a lease. A time is recorded for
+    /// revision 4.
     fn filled() -> StateMachine {
         let mut machine = StateMachine::open(Arc::new(MemoryEngine::default())).unwrap();
         apply(&mut machine, lease(7, false));
@@ -244,7 +244,7 @@ mod tests {
         let reader = restored.machine.reader();
         assert_eq!(reader.lease(7).unwrap().ttl_ms, ENDED_LEASE_TTL_MS);
         assert_eq!(reader.keys_of_lease(7, b"").keys, ["b"]);
-        assert!(reader.lease(8).is_some(), "a later lease remains, and expires");
+        assert!(reader.lease(8).is_some(), "a lease that was granted later is kept");
     }
 
     /// If the response were kept, a retry would report success for a write that the restored state does not

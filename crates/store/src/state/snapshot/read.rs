@@ -187,7 +187,7 @@ impl<R: Read> SnapshotReader<R> {
 
     fn records_of(&mut self, body: Bytes) -> Result<Vec<Record>, SnapshotError> {
         let Some((id, block)) = split_block(&body) else {
-            return Err(self.damaged("a records frame without a block"));
+            return Err(self.damaged("a records frame is too short to hold a block"));
         };
         let records = Block::open(id, block)?.records()?;
         for record in &records {
@@ -219,9 +219,7 @@ impl<R: Read> SnapshotReader<R> {
     fn check_footer(&mut self, body: &Bytes, checksum: u128) -> Result<(), SnapshotError> {
         let footer = decode_footer(body).map_err(|why| self.damaged(&format!("footer: {why}")))?;
         if footer != (self.records, self.frames - 1, checksum) {
-            return Err(
-                self.damaged("the footer does not match the number of records or frames, or the checksum")
-            );
+            return Err(self.damaged("the footer does not match the record count, frame count or checksum"));
         }
         let mut rest = Vec::new();
         (&mut self.source).take(ETCD_TRAILER_BYTES_MAX + 1).read_to_end(&mut rest)?;

@@ -78,8 +78,7 @@ fn without_later_responses(leases: &Leases, revision: Revision) -> Result<Leases
     Ok(kept)
 }
 
-/// Grants again every lease that a key in `index` refers to but that no longer exists. Returns the number
-/// granted.
+/// Recreates the missing leases that keys in `index` refer to. Returns how many were recreated.
 fn grant_again(leases: &mut Leases, index: &Index) -> u64 {
     let mut granted = 0;
     for lease in index.leased.leases() {

@@ -35,7 +35,7 @@ fn check_delete(keys: KeyRange) -> String {
 }
 
 #[test]
-fn keys_and_values() {
+fn keys_values_and_revisions_are_validated() {
     assert_eq!(check_put("k", 1536 << 10), "ok");
     assert_eq!(check_put("", 0), "key is empty");
     assert_eq!(check_put(vec![1; 8192], 0), "ok");
@@ -50,7 +50,7 @@ fn keys_and_values() {
 }
 
 #[test]
-fn ranges() {
+fn empty_ranges_and_oversized_bounds_are_rejected() {
     let empty = "range is empty: its end must sort after its start";
     let too_long = "the key is 8194 bytes; limits.key_bytes_max is 8192";
     assert_eq!(check_delete(KeyRange::all()), "ok");

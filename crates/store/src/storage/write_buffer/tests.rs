@@ -121,7 +121,7 @@ fn full_buffer_blocks_writes_but_not_reads() {
 }
 
 #[test]
-fn failed_write_fails_all_later_calls_with_the_same_error() {
+fn failed_write_makes_later_writes_and_flushes_return_the_same_error() {
     let (engine, buffer) = buffered();
     put(&buffer, &b"a"[..], &b"1"[..]).expect("a write");
     buffer.flush().expect("a flush");
