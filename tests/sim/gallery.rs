@@ -127,7 +127,9 @@ impl MutantCase {
     /// Fails unless the bug is caught.
     fn must_catch(&self) -> Result<(), Failed> {
         let (name, violation) = (name_of(self.twin.mutant), self.twin.violation);
-        let missed = |others| format!("{name}: no {violation:?} in {} seeds; found {others:#?}", self.seeds);
+        let missed = |others| {
+            format!("{name}: {violation:?} was not reported in {} seeds; found {others:#?}", self.seeds)
+        };
         self.catch().map(drop).map_err(|others| missed(others).into())
     }
 
@@ -204,7 +206,7 @@ fn every_mutant_has_a_test() -> Result<(), Failed> {
     let missing = |mutant: &&Mutant| !required.contains(mutant) && !RARE.contains(mutant);
     match ALL.iter().find(missing) {
         None => Ok(()),
-        Some(mutant) => Err(format!("no test is required to catch {}", name_of(*mutant)).into()),
+        Some(mutant) => Err(format!("no test covers the mutant {}", name_of(*mutant)).into()),
     }
 }
 
@@ -230,12 +232,15 @@ pub fn show(names: &[String]) -> ExitCode {
         let ran = caught.unwrap_or(case.seeds);
         (seeds, fine) = (seeds + ran, fine && caught.is_some());
         if let Err(violations) = case.is_clean(ran) {
-            println!("WITHOUT the bug, {}: {violations:#?}", case.by);
+            println!("{} failed even WITHOUT the bug: {violations:#?}", case.by);
             fine = false;
         }
     }
     let took = began.elapsed().as_secs_f64();
-    println!("{}: {seeds} seeds without any bug in {took:.1} s", if fine { "all held" } else { "FAILED" });
+    println!(
+        "{}: {seeds} seeds run with bugs disabled in {took:.1} s",
+        if fine { "all held" } else { "FAILED" }
+    );
     if fine { ExitCode::SUCCESS } else { ExitCode::from(1) }
 }
 

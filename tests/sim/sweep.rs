@@ -183,7 +183,7 @@ impl Sweep {
         }
     }
 
-    /// Looks for a smaller run that still fails: less time, fewer parts of the workload, and fewer
+    /// Looks for a smaller run that still fails: a shorter duration, fewer parts of the workload, and fewer
     /// kinds of faults.
     fn shrink(&self, seed: u64) {
         println!("looking for a smaller run that fails…");

@@ -254,7 +254,11 @@ type Hashes = (u64, u64);
 /// Checks that two runs of a seed are identical.
 fn repeats(seed: u64, other: fn(u64) -> Result<Hashes, Failed>) -> Result<(), Failed> {
     let (first, second) = (again(seed)?, other(seed)?);
-    if first == second { Ok(()) } else { Err(format!("seed {seed}: {first:x?}, then {second:x?}").into()) }
+    if first == second {
+        Ok(())
+    } else {
+        Err(format!("seed {seed} is not deterministic: hashes {first:x?} and {second:x?}").into())
+    }
 }
 
 fn repeated(seed: u64) -> Setup {

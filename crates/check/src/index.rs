@@ -129,7 +129,7 @@ impl<'a> Index<'a> {
         self.has_past() && (1..=self.first).contains(&mod_revision)
     }
 
-    /// Returns the assumption that a fault broke while the operation ran, if any.
+    /// Returns the assumption, if any, that was broken by a fault during or shortly before the operation.
     pub fn broken_assumption(&self, operation: &Operation) -> Option<&'a str> {
         let overlaps = |from: u64, to: Option<u64>| {
             from <= operation.ret && to.is_none_or(|to| operation.call <= to.saturating_add(GRACE))

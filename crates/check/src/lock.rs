@@ -189,7 +189,7 @@ fn check_tokens(name: &str, holds: &[Hold], promises: &mut Promises) {
         }
         if let Some((before, higher)) = highest.filter(|(_, higher)| *higher > token) {
             let why = format!(
-                "operation {} got token {token} for {name}, but operation {} had already received {higher}",
+                "operation {} got token {token} for {name}, but operation {} already had token {higher}",
                 operation.index, before.index
             );
             promises.broken("token-order", broken("token-order", why, vec![before.index, operation.index]));
@@ -244,7 +244,7 @@ fn check_guards(name: &str, lock: &Lock, holds: &[Hold], promises: &mut Promises
         let released = hold.released.filter(|released| released.is_ok() && comes_after(operation, released));
         if let Some(released) = released.filter(|_| done) {
             let why = format!(
-                "operation {index} wrote with token {token} for {name}, but operation {} had released it",
+                "operation {index} wrote with token {token} for {name} after operation {} released the lock",
                 released.index
             );
             let operations = vec![acquired.index, released.index, index];

@@ -5,7 +5,7 @@ use std::{fmt, num::NonZero, str::FromStr, thread, time::Duration};
 /// Options that control a check.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Options {
-    /// Data model of the history. `None` runs every tier that finds rows of its kind.
+    /// Data model of the history. `None` runs every tier that applies to the history.
     pub model: Option<Model>,
     /// Time limit shared by all searches in tier T2. The search for each lock without tokens gets
     /// the same limit separately. Default: 60 s. Anything still undecided is reported as unknown.
@@ -85,6 +85,6 @@ impl FromStr for Model {
     fn from_str(text: &str) -> Result<Self, String> {
         let names = || Model::ALL.map(Model::name).join(", ");
         let found = Model::ALL.into_iter().find(|model| model.name() == text);
-        found.ok_or_else(|| format!("{text:?} is not a model; use one of {}", names()))
+        found.ok_or_else(|| format!("unknown model {text:?}; use one of {}", names()))
     }
 }

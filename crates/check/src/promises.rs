@@ -1,4 +1,4 @@
-//! Counts tests and violations of the guarantees in tier T4.
+//! Counts how often each guarantee in tier T4 was tested and violated.
 
 use super::{
     Findings,
@@ -58,7 +58,7 @@ impl Promises<'_> {
     }
 }
 
-/// Returns the assumption that a fault broke during the span.
+/// Returns the assumption, if any, that was broken by a fault during the span.
 fn excuse(faults: &[Fault], (from, to): (Nanos, Nanos)) -> Option<&str> {
     let meanwhile = |fault: &&Fault| fault.from <= to && fault.to.is_none_or(|end| end >= from);
     faults.iter().filter(meanwhile).find_map(|fault| fault.breaks.as_deref())

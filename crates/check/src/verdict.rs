@@ -83,7 +83,7 @@ pub struct GuaranteeCounts {
     /// Operations for which the guarantee did not hold.
     pub violations: u64,
     /// Violations that occurred while an assumption of the guarantee was deliberately broken, for
-    /// example by a clock beyond its bound. They do not affect the verdict.
+    /// example by excessive clock drift. They do not affect the verdict.
     pub excused: u64,
     /// The assumption that was broken.
     #[serde(skip_serializing_if = "Option::is_none")]

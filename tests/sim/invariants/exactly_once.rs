@@ -41,15 +41,15 @@ pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {
         let applied = applications.get(mark).map_or(&[][..], Vec::as_slice);
         let write = format!("exactly once: {mark} by c{} ({}, session: {session})", op.client, op.outcome);
         if applied.len() > 1 {
-            violations.push(format!("{write} was applied at {applied:?}"));
+            violations.push(format!("{write} was applied at log indexes {applied:?}"));
         }
         match &op.outcome {
             Outcome::Failed(_) if !applied.is_empty() => {
-                violations.push(format!("{write} was applied at {applied:?}"));
+                violations.push(format!("{write} was applied at log indexes {applied:?}"));
             }
             Outcome::Written { revision, index, .. } => match replayed.commands.get(index) {
                 Some(replay) if applied == [*index] && replay.applied.revision == *revision => {}
-                _ => violations.push(format!("{write} was applied at {applied:?}")),
+                _ => violations.push(format!("{write} was applied at log indexes {applied:?}")),
             },
             _ => {}
         }

@@ -52,7 +52,7 @@ fn counter(replayed: &Replayed) -> Vec<String> {
         }
         let (text, count) = (String::from_utf8_lossy(&put.value), parse_count(&put.value));
         if count != last + 1 {
-            violations.push(format!("guards: {text:?} at index {index} follows {last}"));
+            violations.push(format!("guards: the counter went from {last} to {text:?} at index {index}"));
         }
         last = count;
     }

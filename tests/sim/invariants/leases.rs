@@ -21,16 +21,16 @@ pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {
         let least = leased.alive_from + leased.ttl.mul_f64(TTL_FRACTION_MIN);
         match replayed.ended.get(&leased.id) {
             Some(ended) if *ended < least => violations.push(format!(
-                "leases: {} with TTL {:?}, alive at {:?}, ended at {ended:?}",
+                "leases: lease {} with TTL {:?}, renewed at {:?}, ended early at {ended:?}",
                 leased.id, leased.ttl, leased.alive_from
             )),
             None => violations.push(format!(
-                "leases: {} with TTL {:?}, abandoned at {:?}, never ended",
+                "leases: lease {} with TTL {:?}, abandoned at {:?}, never ended",
                 leased.id, leased.ttl, leased.left_at
             )),
             Some(ended) if *ended > (leased.left_at + leased.ttl).max(history.healed) + EXPIRY_DELAY_MAX => {
                 violations.push(format!(
-                    "leases: {} with TTL {:?}, abandoned at {:?}, did not end until {ended:?}",
+                    "leases: lease {} with TTL {:?}, abandoned at {:?}, did not end until {ended:?}",
                     leased.id, leased.ttl, leased.left_at
                 ));
             }

@@ -70,8 +70,9 @@ fn prefix(op: &Op, replayed: &Replayed) -> Option<String> {
     let (Call::Read { range, level }, Outcome::Read(read)) = (&op.call, &op.outcome) else { return None };
     let revision = if range.revision == 0 { read.revision } else { range.revision };
     let at = Range { revision, ..range.clone() };
-    let violation =
-        |why: &str| Some(format!("{level}: {} (c{}, from {:?}): {why}", op.outcome, op.client, op.began));
+    let violation = |why: &str| {
+        Some(format!("{level}: {} (c{}, called at {:?}): {why}", op.outcome, op.client, op.began))
+    };
     match replayed.state.range(&at, &Limits::default()) {
         Ok((expected, _)) => {
             let same =
@@ -87,7 +88,7 @@ fn fresh(op: &Op, (writes, all): (&Floor, &Floor), clocks: bool) -> Option<Strin
     let too_old = |what: &str, revision: Revision, floor: Revision| {
         (revision < floor).then(|| {
             format!(
-                "{what}: {} {} (c{}, from {:?}), after revision {floor}",
+                "{what}: {} {} (c{}, called at {:?}), expected at least revision {floor}",
                 op.call, op.outcome, op.client, op.began
             )
         })
@@ -135,7 +136,10 @@ fn monotonic(history: &History) -> Vec<String> {
         Outcome::Read(read) => {
             let floor = floors[&read.member].before(op.began);
             (read.revision < floor).then(|| {
-                format!("monotonic member: n{} served {floor}, then {} {}", read.member, op.call, op.outcome)
+                format!(
+                    "monotonic member: n{} served revision {floor}, then {} {}",
+                    read.member, op.call, op.outcome
+                )
             })
         }
         _ => None,

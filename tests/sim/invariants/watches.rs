@@ -74,13 +74,13 @@ fn differs(watched: &Watched, replayed: &Replayed) -> Option<String> {
         Some((revision, changes)) => {
             let keys = changes.iter().map(|change| {
                 let prev = change.prev.as_ref().map_or(0, |(_, revision)| *revision);
-                format!("{} after {prev}", String::from_utf8_lossy(&change.key))
+                format!("{} (previous revision {prev})", String::from_utf8_lossy(&change.key))
             });
-            format!("revision {revision} of {:?}", keys.collect::<Vec<_>>())
+            format!("revision {revision} with keys {:?}", keys.collect::<Vec<_>>())
         }
     };
     Some(format!(
-        "{} (from {} to {}): delivered {}, expected {}",
+        "{} (revisions {} to {}): delivered {}, expected {}",
         watched.name,
         watched.from,
         watched.until,

@@ -13,7 +13,7 @@ use crate::world::{Broken, Flip, ms};
 pub enum Kind {
     /// Drops everything from the first host of each pair to the second.
     Cut { name: &'static str, links: Vec<(String, String)> },
-    /// Delays all messages until the fault ends.
+    /// Holds all messages between two hosts until the fault ends.
     Held { a: String, b: String },
     /// Delays network segments by up to `most`.
     Delayed { a: String, b: String, most: Duration },

@@ -1,8 +1,8 @@
 //! Injects random, temporary faults, several at a time.
 //!
 //! The state of each link is recomputed from all active network faults whenever one starts or ends, so
-//! that the end of one fault does not undo another. The fault that finds the most bugs crashes a member
-//! while its disk is slow, so that many writes are lost, and restarts it immediately.
+//! that the end of one fault does not undo another. One fault finds more bugs than any other: it crashes
+//! a member whose disk is slow, losing many writes, and restarts it immediately.
 
 mod kind;
 mod links;
@@ -79,7 +79,7 @@ impl Nemesis {
         if now >= self.scope.ends {
             self.end(sim, |_| true);
             self.healed = true;
-            return self.note(sim, "everything is healed");
+            return self.note(sim, "all faults are healed");
         }
         self.end(sim, |fault| fault.ends <= now);
         if now >= self.next {

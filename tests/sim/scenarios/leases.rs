@@ -29,7 +29,7 @@ async fn grant(stage: &Stage, client: &Client) -> Leased {
         let grant = Grant { id: 0, ttl: TTL, session: false };
         if let Ok(granted) = client.grant(grant, CallOptions::default()).await {
             let id = granted.result.id;
-            stage.world().trace.event("script", format!("has lease {id}"));
+            stage.world().trace.event("script", format!("is granted lease {id}"));
             return Leased { id, ttl: TTL, alive_from, left_at: now() };
         }
         tokio::time::sleep(ms(10)).await;

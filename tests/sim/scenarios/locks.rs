@@ -19,7 +19,7 @@ use crate::{
 
 const NAME: &str = "lock";
 
-/// The session TTL, which is long enough to outlast every script.
+/// Session TTL, long enough to outlast every script.
 const TTL: Duration = Duration::from_secs(30);
 
 pub fn scenarios() -> Vec<Scenario> {

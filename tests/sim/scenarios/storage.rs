@@ -190,7 +190,7 @@ async fn all_traces_are_lost(stage: Arc<Stage>) {
         stage
             .world()
             .trace
-            .violation(format!("lost entries: n{liar} continues without entries that it acknowledged"));
+            .violation(format!("lost entries: n{liar} is still running after losing acknowledged entries"));
     }
     stage.crash(liar, Loss::Some, true).await;
 }

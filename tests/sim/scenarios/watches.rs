@@ -53,7 +53,10 @@ impl Watcher {
             let mut watched = Watched { name, watch, from: 1, events: Vec::new(), until: 0 };
             if let Err(why) = receive(&client, &mut watched, (wanted, reading)).await {
                 let until = watched.until;
-                stage.world().trace.violation(format!("liveness: a watch is stuck at {until}: {why}"));
+                stage
+                    .world()
+                    .trace
+                    .violation(format!("liveness: a watch is stuck at revision {until}: {why}"));
             }
             stage.clients.history().watched.push(watched);
         });
@@ -116,7 +119,7 @@ async fn unread(stage: Arc<Stage>) {
         stage
             .world()
             .trace
-            .event("script", format!("a large revision: {:?}", written.map(|w| w.header.revision)));
+            .event("script", format!("writes a large revision: {:?}", written.map(|w| w.header.revision)));
         tokio::time::sleep(ms(500)).await;
     }
     watcher.read(true);

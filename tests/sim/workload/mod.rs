@@ -147,7 +147,10 @@ pub async fn finish(clients: &Clients) {
         match unsettled(&clients.world, index).await {
             None => break,
             Some(why) if now() > deadline => {
-                return clients.world.trace.violation(format!("liveness: {why} long after healing"));
+                return clients
+                    .world
+                    .trace
+                    .violation(format!("liveness: long after all faults were healed, {why}"));
             }
             Some(_) => tokio::time::sleep(ms(50)).await,
         }
@@ -164,7 +167,7 @@ async fn unsettled(world: &World, index: u64) -> Option<String> {
         applied.push(crate::world::compare(world, member.id, &node).await.unwrap_or(0));
     }
     let equal = applied.iter().all(|at| *at >= index && Some(at) == applied.first());
-    if equal { None } else { Some(format!("the members are at {applied:?} (target {index})")) }
+    if equal { None } else { Some(format!("the applied indexes are {applied:?} (target {index})")) }
 }
 
 /// Waits between two requests.

@@ -31,10 +31,10 @@ pub async fn work(clients: Arc<Clients>, prefix: &'static str, slow: bool) {
         let mut watched =
             Watched { name: format!("watch of {prefix:?}"), watch, from: 0, events: Vec::new(), until: 0 };
         let followed = follow(&clients, &client, &mut rng, (&mut watched, &mut until)).await;
-        clients
-            .world
-            .trace
-            .event(&format!("c{worker}"), format!("has received up to {}: {followed:?}", watched.until));
+        clients.world.trace.event(
+            &format!("c{worker}"),
+            format!("has received events up to revision {}: {followed:?}", watched.until),
+        );
         let watched_began = watched.from != 0;
         clients.history().watched.push(watched);
         match followed {
@@ -45,8 +45,7 @@ pub async fn work(clients: Arc<Clients>, prefix: &'static str, slow: bool) {
                 start_revision = 0;
             }
             Err(error) if watched_began && now() <= deadline => {
-                let what =
-                    format!("watches: a started watch ended, although the client should resume it: {error}");
+                let what = format!("watches: the client failed to resume an established watch: {error}");
                 return clients.world.trace.violation(what);
             }
             Err(error) => clients.world.cover(format!("watch {}", super::Outcome::of(error).name())),

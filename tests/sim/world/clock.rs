@@ -17,7 +17,7 @@ pub struct SimClock {
 #[derive(Clone, Copy)]
 struct State {
     rate: f64,
-    /// Simulated time at which the clock showed `shown`.
+    /// Simulated time at which the clock's reading was `shown`.
     since: Duration,
     shown: Duration,
     suspended: Duration,

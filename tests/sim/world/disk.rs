@@ -1,7 +1,7 @@
 //! A member's simulated disk. It outlives the host, and loses unsynced writes in a crash.
 //!
 //! The Raft log uses `log::Disk` with simulated time: one sync at a time, which takes longer while
-//! the disk is stalled. `engine` simulates the state's storage. The identity and snapshots are real
+//! the disk is stalled. The `engine` module simulates the storage engine. The identity and snapshots are real
 //! files, since they are always synced before anything depends on them. A disk can fail, fill up,
 //! and flip bits while its member is down.
 

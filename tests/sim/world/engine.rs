@@ -140,7 +140,10 @@ impl Generations for SimGenerations {
 
     fn adopt(&self, _fresh: FreshGeneration) -> Result<Arc<dyn Engine>, EngineError> {
         let mut generations = self.generations();
-        let adopted = generations.fresh.take().ok_or_else(|| EngineError::Damaged("not fresh".to_owned()))?;
+        let adopted = generations
+            .fresh
+            .take()
+            .ok_or_else(|| EngineError::Damaged("no fresh generation to adopt".to_owned()))?;
         generations.current = Some(adopted.clone());
         Ok(adopted)
     }

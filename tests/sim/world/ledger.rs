@@ -107,7 +107,8 @@ impl Ledger {
         if let Some(known) = known {
             if known.at != record.at || known.payload != record.payload {
                 self.trace.violation(format!(
-                    "state machine safety: n{} committed term {} at index {index}, n{id} term {}{}",
+                    "state machine safety: at index {index}, n{} committed term {} but n{id} committed \
+                     term {}{}",
                     known.by,
                     known.at.term,
                     record.at.term,
@@ -182,7 +183,7 @@ impl Ledger {
         let (first, known) = inner.hashes.entry(applied).or_insert_with(|| (id, hash.clone())).clone();
         if known != hash {
             self.trace.violation(format!(
-                "states differ at applied index {applied}: n{first} {known}, n{id} {hash}"
+                "states differ at applied index {applied}: n{first} has hash {known}, n{id} has {hash}"
             ));
         }
     }

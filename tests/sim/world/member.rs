@@ -38,7 +38,7 @@ pub struct Member {
     pub disk: Arc<SimDisk>,
     pub clock: Arc<SimClock>,
     founders: u64,
-    /// Whether the member has the timings of a geographically distributed cluster. Even seeds use them.
+    /// Whether the member uses wide-area network timings. This is true for even-numbered seeds.
     wide: bool,
     dir: PathBuf,
     world: OnceLock<Weak<World>>,
@@ -247,9 +247,10 @@ impl Member {
             let mut state = self.state();
             let known = state.reported;
             if known > Some(upto.index) {
-                world
-                    .trace
-                    .violation(format!("monotonic: n{} commits {} after {known:?}", self.id, upto.index));
+                world.trace.violation(format!(
+                    "monotonic: n{} commits index {} after {known:?}",
+                    self.id, upto.index
+                ));
             }
             state.reported = known.max(Some(upto.index));
             known
@@ -423,7 +424,7 @@ async fn leap(member: Arc<Member>) {
     }
 }
 
-/// Observes a member's status, and checks that its term and positions never decrease.
+/// Observes a member's status, and checks that its term, commit index and applied index never decrease.
 async fn observe(member: Arc<Member>, node: Node) {
     let (mut seen, mut polls) = (None, 0);
     let (mut commit, mut applied) = (0, 0);
@@ -517,8 +518,11 @@ impl RaftLog for WatchedLog {
         if let Some(world) = self.member.world().filter(|_| is_new) {
             let beyond = self.log.state().last.is_none_or(|last| last.index < upto.index);
             world.cover(if beyond { "snapshot installed" } else { "log purged" });
-            let what =
-                format!("purges its log up to {}{}", upto.index, if beyond { ", all of it" } else { "" });
+            let what = format!(
+                "purges its log up to {}{}",
+                upto.index,
+                if beyond { " (the whole log)" } else { "" }
+            );
             world.trace.event(&self.member.name(), what);
         }
         self.log.purge(upto)

@@ -127,7 +127,7 @@ impl World {
 
 impl Drop for World {
     fn drop(&mut self) {
-        // Ignore errors: a leftover directory only wastes memory.
+        // Ignore errors: a leftover directory only wastes space.
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 }

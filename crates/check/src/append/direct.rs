@@ -70,12 +70,14 @@ impl Direct<'_, '_> {
         let reader = self.name(read.txn);
         match key.writers.get(&**element) {
             None => {
-                let why = format!("{reader} found {element} in {}, but it was never appended", key.name);
+                let why =
+                    format!("{reader} found {element} in {}, but that element was never appended", key.name);
                 self.violated("phantom", why, &[read.txn]);
             }
             Some(writer) if self.lists.txns[writer.txn].state == State::Aborted => {
                 let aborted = self.name(writer.txn);
-                let why = format!("{reader} found {element} in {}, but {aborted} was aborted", key.name);
+                let why =
+                    format!("{reader} found {element} in {}, but its writer, {aborted}, aborted", key.name);
                 self.violated("G1a", why, &[writer.txn, read.txn]);
             }
             Some(_) => {}
@@ -90,7 +92,7 @@ impl Direct<'_, '_> {
             if writer.txn != read.txn {
                 let (reader, writer_name) = (self.name(read.txn), self.name(writer.txn));
                 let why = format!(
-                    "{reader} found {last} at the end of {}, but {writer_name} appended more to it",
+                    "{reader} found {last} at the end of {}, but {writer_name} went on to append more",
                     key.name
                 );
                 self.violated("G1b", why, &[writer.txn, read.txn]);

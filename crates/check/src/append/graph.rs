@@ -11,7 +11,7 @@ pub(super) type Kinds = u8;
 pub(super) const WW: Kinds = 1;
 /// The target read what the source had appended.
 pub(super) const WR: Kinds = 2;
-/// The source did not read what the target appended (an anti-dependency).
+/// The source read the list but missed the target's append (an anti-dependency).
 pub(super) const RW: Kinds = 4;
 /// The source preceded the target in its session.
 pub(super) const SESSION: Kinds = 8;

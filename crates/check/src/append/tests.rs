@@ -76,7 +76,7 @@ fn anomalies(history: &History) -> Vec<&'static str> {
 }
 
 #[test]
-fn anomalies_are_found_by_name() {
+fn each_anomaly_is_reported_under_the_right_name() {
     for (names, lines) in [
         (vec![], "0 0 9 ok x+1 y+1 \n 1 0 9 ok x=1 y=1 \n 2 20 30 ok x=1"),
         (vec!["G1a"], "0 0 9 fail x+1 \n 1 20 30 ok x=1"),

@@ -152,7 +152,7 @@ fn an_error_names_line_column_and_what_was_expected() {
             "line 2, column 60: expected one of read, write, delete, cas, range, txn, acquire, renew, \
              release, guarded, grant, keep-alive, revoke or attach, found \"raed\"",
         ),
-        (with("\"ret\":9", "\"ret\":4"), "line 2, column 39: expected 5 (the call) or later, found 4"),
+        (with("\"ret\":9", "\"ret\":4"), "line 2, column 39: expected 5 (the call time) or later, found 4"),
         (with("\"index\":1,", ""), "line 2, column 1: expected a field \"index\", found none"),
         (with("\"key\":\"k\",", ""), "line 2, column 1: expected a field \"key\", found none"),
         (
@@ -224,7 +224,7 @@ fn the_format_is_detected_from_the_first_bytes() {
     let jsonl = format!("{{ \"quorate_history\":1}}\r\n{ROW}\r\n");
     for text in [&edn[..], jsonl.as_bytes(), b"; a comment\n [{:process 0, :type :invoke, :f :write}]"] {
         assert_eq!(history(text).expect("a history"), 1);
-        assert_eq!(history(&[b"\xef\xbb\xbf", text].concat()).expect("with a byte order mark"), 1);
+        assert_eq!(history(&[b"\xef\xbb\xbf", text].concat()).expect("the BOM is skipped"), 1);
     }
     for (text, expected) in [
         (&b"\x1f\x8b\x08"[..], "found a gzip archive: decompress it first"),
@@ -237,7 +237,7 @@ fn the_format_is_detected_from_the_first_bytes() {
 }
 
 #[test]
-fn a_range_read_may_return_a_key_twice() {
+fn a_duplicate_key_in_a_range_read_is_a_violation_not_a_parse_error() {
     let pair = r#"{"key":"a","value":"1"}"#;
     let row = format!(
         r#"{{"index":1,"process":1,"call":5,"ret":9,"outcome":"ok","f":"range","prefix":"","pairs":[{pair},{pair}]}}"#
@@ -250,12 +250,12 @@ fn a_range_read_may_return_a_key_twice() {
 }
 
 #[test]
-#[ignore = "a measurement: cargo test --release"]
+#[ignore = "benchmark; run it with --release"]
 fn a_million_operations_are_read_in_seconds() {
     use std::io::{BufReader, BufWriter, Seek};
 
     let file = tempfile::tempfile().expect("a file");
-    let mut out = jsonl::Writer::new(BufWriter::new(&file), &About::default()).expect("written");
+    let mut out = jsonl::Writer::new(BufWriter::new(&file), &About::default()).expect("the write succeeds");
     for index in 0..1_000_000 {
         let action = match index % 2 {
             0 => {
@@ -267,14 +267,14 @@ fn a_million_operations_are_read_in_seconds() {
             },
         };
         let seen = full().operations[0].seen;
-        out.operation(&Operation { seen, ..operation(index, action) }).expect("written");
+        out.operation(&Operation { seen, ..operation(index, action) }).expect("the write succeeds");
     }
-    out.end().expect("written");
-    (&file).rewind().expect("a file");
+    out.end().expect("the write succeeds");
+    (&file).rewind().expect("the file is seekable");
     let began = std::time::Instant::now();
     let history = read(BufReader::with_capacity(1 << 20, &file), Format::Jsonl).expect("a valid history");
     let took = began.elapsed();
-    let status = std::fs::read_to_string("/proc/self/status").expect("Linux");
+    let status = std::fs::read_to_string("/proc/self/status").expect("/proc is available");
     let peak = status.lines().find(|line| line.starts_with("VmHWM")).expect("a VmHWM line");
     assert_eq!(history.operations.len(), 1_000_000);
     let peak: u64 = peak.split_whitespace().nth(1).and_then(|kib| kib.parse().ok()).expect("a number");

@@ -42,8 +42,8 @@ pub struct History {
     pub finals: Vec<FinalState>,
 }
 
-/// Metadata about a run. This is the first line of a history file. All fields are optional; checks
-/// that need a missing field are skipped.
+/// Metadata about a run. This is the first line of a history file. All fields except the version are
+/// optional; checks that need a missing field are skipped.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct About {

@@ -5,7 +5,7 @@ use crate::format::{self, Format};
 
 fn history(rows: &[String]) -> History {
     let file = format!("{{\"quorate_history\":1}}\n{}", rows.join("\n"));
-    format::read(file.as_bytes(), Format::Jsonl).expect("rows")
+    format::read(file.as_bytes(), Format::Jsonl).expect("the rows are valid")
 }
 
 fn row(index: u64, (call, ret): (u64, u64), rest: &str) -> String {
@@ -50,7 +50,7 @@ fn names(rows: &[String]) -> Vec<&'static str> {
 }
 
 #[test]
-fn a_lease_does_not_expire_early() {
+fn early_expiry_is_reported() {
     let at = |ret: u64| [grant(100), attach(2, "a"), read(3, (90, ret), false)];
     assert_eq!(names(&at(100)), [""; 0]);
     assert_eq!(names(&at(99)), ["lease-early"]);
@@ -76,13 +76,13 @@ fn a_revocation_or_a_deletion_explains_a_missing_key() {
 }
 
 #[test]
-fn an_expired_lease_is_not_extended() {
+fn extending_an_expired_lease_is_reported() {
     let back = [grant(100), keep_alive(2, (150, 160), 0), keep_alive(3, (161, 170), 100)];
     assert_eq!(names(&back), ["lease-early", "lease-revived"]);
 }
 
 #[test]
-fn a_lease_expires_promptly_if_there_are_no_faults() {
+fn late_expiry_is_reported_unless_something_explains_it() {
     let over = 110 + LATE_MAX;
     let late = |call: u64| vec![grant(100), attach(2, "a"), read(3, (call, call + 5), true)];
     assert_eq!(names(&late(over)), [""; 0]);

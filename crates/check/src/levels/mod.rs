@@ -1,4 +1,4 @@
-//! Measures what each consistency level delivered, and compares it with its guarantees.
+//! Compares what each consistency level delivered with what it guarantees.
 //!
 //! The store has a single revision counter, so each guarantee can be checked by comparing revisions.
 //! `A(t)` is the highest revision in any answer returned before `t`. A read that was called at `t` and

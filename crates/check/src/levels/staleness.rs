@@ -71,7 +71,7 @@ fn describe(writer: &Operation) -> String {
         changes.push(match change {
             effect::Change::Set(value) => format!("the write of {value:?} to {key:?}"),
             effect::Change::Append(element) => format!("the append of {element:?} to {key:?}"),
-            effect::Change::Delete => format!("the delete of {key:?}"),
+            effect::Change::Delete => format!("the deletion of {key:?}"),
         });
     });
     changes.join(" and ")

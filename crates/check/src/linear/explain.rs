@@ -99,7 +99,7 @@ impl Explainer<'_> {
         let (slot, is_delete) = self.key_of(new);
         let key = self.name(slot);
         let change = match is_delete {
-            true => format!("the delete of {key:?}"),
+            true => format!("the deletion of {key:?}"),
             false => format!("the write of {} to {key:?}", self.values.text(new)),
         };
         let value = self.values.text(value);
@@ -117,7 +117,7 @@ impl Explainer<'_> {
         let (slot, is_absent) = self.key_of(value);
         let written = self.ops.iter().filter(|op| self.writes(op, value)).count() + usize::from(is_absent);
         let (value, key) = (self.values.text(value), self.name(slot));
-        let why = || format!("two operations replaced {value} in {key:?}, a value written only once");
+        let why = || format!("two operations replaced {value} in {key:?}, but it was written only once");
         (again && replaces(op) && written <= 1).then(|| ("lost-update", why()))
     }
 

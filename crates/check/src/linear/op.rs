@@ -191,7 +191,7 @@ impl<'a> Values<'a> {
         Values { lists, next: HashMap::new(), known: vec![], states }
     }
 
-    /// Returns the state in which all keys are missing.
+    /// Returns the state in which no key exists.
     pub fn nothing(&mut self) -> StateId {
         self.states.first()
     }

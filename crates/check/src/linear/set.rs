@@ -2,9 +2,9 @@
 //!
 //! Such keys need no search: a key appears once and never disappears. A read takes effect after the
 //! writes of the keys that it found, and before the writes of the keys that it missed. A valid order
-//! exists if and only if each read has such a point between its call and its return, and the results
-//! are nested: of any two reads, one found every key that the other found. The check takes `O(n log n)`
-//! time, even if each read returns many keys.
+//! exists if and only if each read has such a point between its call and its return, and the results are
+//! nested: for any two reads, one result is a subset of the other. The check takes `O(n log n)` time,
+//! even if each read returns many keys.
 
 use std::collections::{BTreeMap, HashMap};
 

@@ -8,7 +8,7 @@ use crate::{
 
 fn history(rows: &str) -> History {
     let file = format!("{{\"quorate_history\":1}}\n{rows}");
-    format::read(file.as_bytes(), Format::Jsonl).expect("rows")
+    format::read(file.as_bytes(), Format::Jsonl).expect("the rows are valid")
 }
 
 fn row(index: u64, (call, ret): (u64, u64), rest: &str) -> String {
@@ -54,7 +54,7 @@ fn two_simultaneous_holders_are_reported() {
 }
 
 #[test]
-fn a_clock_beyond_its_bound_excuses_a_violation() {
+fn excessive_clock_drift_excuses_a_violation() {
     let mut history = history(&(acquire(1, (0, 10), (5, 101)) + &acquire(2, (0, 100), (6, 200))));
     history.faults.push(Fault {
         kind: FaultKind::Clock,
@@ -117,7 +117,7 @@ fn mutex(calls: &str) -> History {
             rows += &format!("{{:process {process} :type :{kind} :f :{f}}}\n");
         }
     }
-    format::read(rows.as_bytes(), Format::Edn).expect("calls")
+    format::read(rows.as_bytes(), Format::Edn).expect("the calls are valid")
 }
 
 #[test]

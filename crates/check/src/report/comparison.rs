@@ -14,7 +14,7 @@ use crate::{
 /// instantaneous, but its effects last longer.
 pub const PHASE_MIN: Nanos = 1_000_000_000;
 
-/// A comparison of all classes of operations.
+/// Latency, availability and staleness for each class of operations.
 #[derive(Debug, Serialize)]
 pub struct Comparison {
     /// The phases of the run: one without faults, and one for each kind of fault.

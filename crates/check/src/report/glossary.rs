@@ -7,16 +7,13 @@ use crate::history::{Action, FaultKind, Operation};
 /// Classes of operations, with an explanation of each: the read levels from strong to weak, then
 /// writes, then locks and leases.
 pub const CLASSES: [(&str, &str); 10] = [
-    ("linearizable", "Sees every write that was acknowledged before the read began. Relies on no clock."),
-    ("log", "Like linearizable, but sends a marker through the log. It serves as the baseline for costs."),
-    (
-        "lease",
-        "Like linearizable, provided that clock rates differ by less than a bound. The leader answers alone.",
-    ),
-    ("lease-or-index", "Like lease. If the lease has expired, the leader asks a quorum."),
+    ("linearizable", "Sees every write that was acknowledged before the read began. Needs no clocks."),
+    ("log", "Like linearizable, but sends a marker through the log. A baseline for comparing costs."),
+    ("lease", "Like linearizable, provided that clock drift is bounded. The leader answers locally."),
+    ("lease-or-index", "Like lease, but falls back to a quorum check if the lease has expired."),
     ("bounded", "Sees every write that was acknowledged at least max_age before the read began."),
     ("session", "A client sees its own writes and never goes back in time. Other writes may appear late."),
-    ("leader-local", "The state of a member that believes it is the leader. The belief may be wrong."),
+    ("leader-local", "The state of a member that believes it is the leader, but may have been deposed."),
     ("eventual", "The state of any member, however old. Available without a quorum."),
     ("write", "Writes, and transactions that write. Acknowledged once a quorum has them on disk."),
     ("locks, leases", "Locks, elections and leases."),
@@ -79,7 +76,7 @@ const PROMISES: [(&str, &str, &str); 18] = [
     ("watches", "filter", "Only requested events are delivered."),
     ("watches", "bookmark", "After a progress report, no older events are delivered."),
     ("watches", "consistent", "Events match the acknowledged writes and each other."),
-    ("watches", "previous", "The previous value in an event is the value that it replaced."),
+    ("watches", "previous", "An event's previous value is what the key held before the change."),
     ("watches", "version", "Versions and create revisions match the earlier events."),
     ("watches", "cancel", "Nothing is delivered after a cancellation, and the stated reason is correct."),
     ("leases", "not-early", "A lease lives for its full TTL after each acknowledged keep-alive."),
@@ -89,7 +86,7 @@ const PROMISES: [(&str, &str, &str); 18] = [
     ("locks", "mutual-exclusion", "No two clients hold the same lock at the same time."),
     ("locks", "token-order", "Later holders have higher tokens."),
     ("locks", "fencing", "Guarded writes from a client that has lost the lock are refused."),
-    ("locks", "held-while-sure", "A client does not lose a lock before its lease can expire."),
+    ("locks", "held-while-sure", "A client does not lose a lock while its lease is still valid."),
 ];
 
 /// Returns the display position and explanation of a watch, lease or lock guarantee. Returns `None`
@@ -115,14 +112,11 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("lost-update", "Two updates replaced the same state, so one of them was lost."),
     ("non-linearizable", "No order of the operations explains their answers and respects real time."),
     ("non-serializable", "No order of the transactions explains their answers and respects real time."),
-    (
-        "causal-reverse",
-        "A read returned a write, but missed another one that existed before that write was requested.",
-    ),
-    ("write-order", "A write took effect before another one that had been acknowledged before it began."),
+    ("causal-reverse", "A read saw a later write but missed an earlier one."),
+    ("write-order", "A write began after another was acknowledged, yet took effect first."),
     ("applied-twice", "A write took effect twice."),
     ("duplicate-revision", "Two changes have the same revision."),
-    ("unexplained-revision", "The store changed without a request."),
+    ("unexplained-revision", "The store reached a revision that no request accounts for."),
     ("inconsistent-read", "The answer differs from the state at its revision."),
     ("wrong-answer", "The answer contradicts the changes before it."),
     ("wrong-refusal", "An operation was refused, although its conditions held."),
@@ -138,14 +132,14 @@ const ANOMALIES: [(&str, &str); 60] = [
     // Transactions, with Adya's names.
     ("G0", "Dirty write: the writes of several transactions are interleaved."),
     ("G1a", "Aborted read: a transaction read a write from an aborted transaction."),
-    ("G1b", "Intermediate read: a transaction read a state from the middle of another transaction."),
-    ("G1c", "Circular information flow: several transactions each read a write by the next."),
+    ("G1b", "Intermediate read: a transaction saw another transaction's partial result."),
+    ("G1c", "Circular information flow: transactions read each other's writes in a cycle."),
     ("G-single", "Read skew: a transaction saw one part of another transaction and missed the rest."),
     (
         "G-nonadjacent",
-        "A cycle of transactions in which some missed a write by the next, but no two in a row.",
+        "A dependency cycle with several missed writes (anti-dependencies), none of them adjacent.",
     ),
-    ("G2", "A cycle of transactions in which several in a row missed a write by the next."),
+    ("G2", "A dependency cycle with two or more adjacent missed writes (anti-dependencies)."),
     ("write-skew", "Two transactions each missed the other's writes."),
     ("long-fork", "Two readers saw two writes in opposite orders."),
     ("internal", "A transaction did not see its own earlier steps."),
@@ -162,7 +156,7 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("watch-mismatch", "A watch delivered an event that contradicts a write or another watch."),
     ("watch-previous", "A watch delivered the wrong previous value."),
     ("watch-version", "A watch delivered the wrong version or create revision."),
-    ("watch-cancel", "A watch was cancelled as compacted, although its events were available."),
+    ("watch-cancel", "A watch was cancelled due to compaction, although its events were available."),
     ("watch-after-cancel", "A watch delivered something after it was cancelled."),
     // Leases, locks and elections.
     ("lease-early", "A lease expired early."),
@@ -175,7 +169,7 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("token-reuse", "Two holders of a lock got the same token."),
     ("stale-token-write", "A guarded write was applied after its client had lost the lock."),
     ("guard-after-release", "A guarded write was applied after its client had released the lock."),
-    ("lock-lost-early", "A client lost a lock before its lease could expire."),
+    ("lock-lost-early", "A client lost a lock while its lease was still valid."),
 ];
 
 /// Returns the question that a tier answers.
@@ -212,7 +206,7 @@ pub fn fault(kind: FaultKind) -> &'static str {
         FaultKind::Transfer => "Leadership was transferred.",
         FaultKind::Compact => "Old revisions were compacted.",
         FaultKind::Hostile => {
-            "Clients opened silent connections, sent partial requests, left answers unread, and read everything."
+            "Clients held idle connections, sent partial requests, ignored responses, and scanned all keys."
         }
         FaultKind::Members => "Members were promoted or demoted.",
     }

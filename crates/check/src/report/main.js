@@ -57,7 +57,7 @@ function scrollTo(positions) {
   if (top < VIEW.scroll + 10 || bottom > VIEW.scroll + layout.body) VIEW.scroll = Math.max(0, top - 30);
 }
 
-// Shows a case: some operations, and what they prove.
+// Shows a case (a violation or a worst-case read) with the operations involved.
 function showCase({ title, why, operations, bad, meaning }) {
   const positions = operations.map((index) => POSITION.get(index)).filter((at) => at !== undefined);
   VIEW.marked = new Set(positions);
@@ -128,7 +128,7 @@ function details(at) {
     ['staleness bound', OPS.bound[at] ? millis((OPS.bound[at] - 1) / 1000) : ''],
     ['staleness', stale === undefined ? '' : `${millis(STALE.stale[stale] / 1000)}, ` +
       plural(STALE.revisions[stale], 'missed change', 'missed changes')],
-    ['stored', OPS.stored[at] ? 'the answer was stored by an earlier attempt' : ''],
+    ['stored', OPS.stored[at] ? 'this retry returned the stored answer of an earlier attempt' : ''],
     ['client', `session ${OPS.session[at]}, process ${OPS.process[at]}`],
     ['workload', OPS.parts[OPS.part[at]]],
   ].filter(([, value]) => value);
@@ -393,7 +393,7 @@ function start() {
   showFindings();
   showLegend();
   const drawn = TIME.total > OPS.count
-    ? ` It shows ${grouped(OPS.count)} of ${grouped(TIME.total)} operations: all that the findings refer to, ` +
+    ? ` It shows ${grouped(OPS.count)} of ${grouped(TIME.total)} operations: those cited in the findings, ` +
       'and an evenly spaced sample of the rest.' : '';
   $('timeline-lead').append(drawn);
   $('previous').disabled = $('next').disabled = DATA.violations.length === 0;

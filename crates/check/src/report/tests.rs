@@ -19,7 +19,7 @@ use crate::{
 };
 
 #[test]
-fn the_glossary_has_the_name_of_each_level() {
+fn the_glossary_lists_every_level() {
     for level in Level::ALL {
         assert_eq!(glossary::CLASSES[glossary::class_of(level)].0, level.name());
     }
@@ -106,7 +106,7 @@ fn a_value_cannot_close_the_element_that_contains_the_data() {
 }
 
 #[test]
-fn an_empty_history_has_a_page() {
+fn an_empty_history_produces_a_page() {
     let data = data(&page(&History::default(), &Findings::default()));
     assert_eq!(data["counts"]["operations"], 0);
     assert_eq!(data["witness"], Value::Null);
@@ -141,7 +141,7 @@ fn an_operation_counts_in_each_phase_that_it_overlaps() {
             // Overlaps the start of both faults.
             read(1, (9_990, 10_000), failed()),
             read(2, (10_500, 10_600), Outcome::Unknown("deadline".into())),
-            // The kill counts for one second, which has passed, so only the partition is still active.
+            // The kill's one-second window has passed, so only the partition is still active.
             read(3, (11_500, 11_600), Outcome::Ok),
             read(4, (20_001, 20_002), Outcome::Ok),
         ],

@@ -6,8 +6,7 @@ const SIZE = { axis: 20, fault: 17, leader: 20, gap: 4, lane: 15, right: 12, buc
 const WRITES_FIRST = [8, 0, 1, 2, 3, 4, 5, 6, 7, 9];
 
 // The rows: sessions, locks and watches. Each lane contains positions of operations, holds or
-// messages, sorted by time and without overlaps. SESSION_ROWS has the order that operations refer
-// to.
+// messages, sorted by time and without overlaps. SESSION_ROWS is indexed by OPS.row.
 const SESSION_ROWS = [];
 const ROWS = buildRows();
 const FAULT_LANES = stack(DATA.faults.map((fault) => [fault.from, Math.max(fault.to ?? END, fault.from + END / 12)]));
@@ -96,8 +95,8 @@ const xOf = (time) => layout.left + ((time - VIEW.from) / (VIEW.to - VIEW.from))
 const timeAt = (x) => VIEW.from + ((x - layout.left) / layout.scale) * (VIEW.to - VIEW.from);
 const yOf = (row) => layout.head + row.y - VIEW.scroll;
 
-// Returns the index of the first item that ends at or after a time. In a lane, the ends are in
-// order.
+// Returns the index of the first item that ends at or after a time. The items in a lane are sorted by
+// end time.
 function firstAfter(list, time, end) {
   let low = 0, high = list.length;
   while (low < high) {

@@ -111,7 +111,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         }
         let start = *self.start.get_or_insert(revision);
         if !key.starts_with(self.prefix) {
-            let why = format!("delivered {key} at revision {revision}, which does not match its prefix");
+            let why = format!("delivered {key} at revision {revision}, but that key is outside its prefix");
             self.broken("filter", "watch-filter", why);
         } else if !self.delivered.insert((revision, key)) {
             self.broken("unique", "watch-duplicate", format!("delivered {key} at revision {revision} twice"));
@@ -195,7 +195,7 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         let next = self.next();
         if self.start.is_some() && next >= left {
             let why = format!(
-                "was cancelled as compacted, but it needed revisions from {next} on, and those from {left} on \
+                "was cancelled due to compaction, but it needed revision {next} and revisions from {left} on \
                  are available"
             );
             self.broken("cancel", "watch-cancel", why);

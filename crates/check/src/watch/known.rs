@@ -25,7 +25,7 @@ impl Change<'_> {
         match (self.operation, self.watch) {
             (Some(index), _) => format!("operation {index} was acknowledged"),
             (None, Some(watch)) => format!("watch {watch} delivered it"),
-            (None, None) => "it happened".to_owned(),
+            (None, None) => "source unknown".to_owned(),
         }
     }
 }

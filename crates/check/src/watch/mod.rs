@@ -3,7 +3,7 @@
 //!
 //! The guarantees are those that etcd's robustness tests check for its watches (`tests/robustness`
 //! in its repository): filterable, ordered, unique, atomic, reliable, resumable, bookmarkable,
-//! previous value, and is-create. In addition, a watch is cancelled as compacted only if it needs a
+//! previous value, and is-create. In addition, a watch is cancelled due to compaction only if it needs a
 //! compacted event, and delivers nothing after it was cancelled.
 //!
 //! Each watch is checked as a whole, across all its resumptions. It is compared with the known

@@ -187,11 +187,15 @@ fn complete_watches_pass_and_duplicate_or_late_events_are_detected() {
         let Some(at) = events.get(rng.random_range(0..events.len().max(1))).copied() else { continue };
         let mut twice = whole.clone();
         twice.deliveries.insert(at, whole.deliveries[at].clone());
-        assert!(!found(&twice).is_empty(), "twice: {:#?}", twice.deliveries);
+        assert!(!found(&twice).is_empty(), "a duplicate event was not detected: {:#?}", twice.deliveries);
         let mut later = whole.clone();
         let taken = later.deliveries.remove(at);
-        let other = later.deliveries.iter().rposition(|one| one.watch == taken.watch).expect("progress");
+        let other = later
+            .deliveries
+            .iter()
+            .rposition(|one| one.watch == taken.watch)
+            .expect("a final progress report");
         later.deliveries.insert(other + 1, taken);
-        assert!(!found(&later).is_empty(), "after the last progress: {:#?}", later.deliveries);
+        assert!(!found(&later).is_empty(), "a late event was not detected: {:#?}", later.deliveries);
     }
 }

@@ -84,7 +84,7 @@ fn violation(index: &Index<'_>, (before, entry): (Latest, Entry)) -> Violation {
         (Kind::Created, Kind::Created) => {
             let why = format!(
                 "the write created revision {}, although the write that created revision {} was \
-                 acknowledged {ms:.3} ms before it was called",
+                 acknowledged {ms:.3} ms before this one was called",
                 first.revision, entry.revision
             );
             ("write-order", why, first)

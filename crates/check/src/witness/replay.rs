@@ -86,7 +86,7 @@ impl<'a> Replayer<'a, '_> {
         {
             let operations = &self.index.history.operations;
             let operations = [other, entry].map(|entry| operations[entry.at as usize].index).to_vec();
-            let why = format!("two writes both claim revision {}", entry.revision);
+            let why = format!("two writes claim revision {}", entry.revision);
             let anomaly = "duplicate-revision";
             self.findings.violated(Violation { tier: TIER, anomaly, level: None, why, operations });
         }

@@ -157,8 +157,8 @@ impl<'a> RevisionOrder<'a> {
     }
 }
 
-/// Returns whether the action may end a lease. When a lease ends, its keys are deleted in a separate
-/// revision.
+/// Returns whether the action involves a lease that may end during the history. When a lease ends, its
+/// keys are deleted in a separate revision.
 fn ends_leases(action: &Action) -> bool {
     use Action::{Acquire, Attach, Grant, Release, Revoke};
     matches!(action, Acquire { .. } | Attach { .. } | Grant { .. } | Release { .. } | Revoke { .. })

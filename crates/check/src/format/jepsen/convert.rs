@@ -175,7 +175,7 @@ impl Converter {
     fn set(&mut self, asked: &Node, answer: Option<&Node>) -> Result<Action, Malformed> {
         let (key, nothing) = split(asked);
         if nothing.edn != Edn::Nil || key.is_some() != self.is_keyed_set {
-            let what = if self.is_keyed_set { KEYED_SET } else { "a read of a set must not have a value" };
+            let what = if self.is_keyed_set { KEYED_SET } else { "a set read must be invoked with nil" };
             return Err(asked.error(what));
         }
         let prefix = self.prefix(key)?;

@@ -30,7 +30,7 @@ const REGISTER_FILE: &str = r#"
 "#;
 
 #[test]
-fn a_register_is_read() {
+fn a_register_history_is_parsed() {
     let history = good(REGISTER_FILE);
     let key = || "r".into();
     let actions: Vec<_> = history.operations.iter().map(|operation| operation.action.clone()).collect();
@@ -56,7 +56,7 @@ fn a_register_is_read() {
 }
 
 #[test]
-fn tuples_sets_mutexes_and_a_vector_are_read() {
+fn tuples_sets_mutexes_and_an_enclosing_vector_are_parsed() {
     let keyed = good(
         "[{:process 0 :type :invoke :f :read :value [7 nil]} {:process 0 :type :ok :f :read :value [7 \"x\"]}
           #jepsen.history.Op{:process 1 :type :invoke :f :cas :value [7 [1 2]]}]",
@@ -93,16 +93,16 @@ fn lists_survive_an_export() {
     // The export omits conditions. This one held, so adding it must not change the output.
     when.push(Condition { key: "2".into(), expected: Expected::ModRevision(7) });
     let mut out = vec![];
-    write_lists(&history, &mut out).expect("lists");
-    assert_eq!(String::from_utf8(out).expect("text"), LISTS);
+    write_lists(&history, &mut out).expect("the export succeeds");
+    assert_eq!(String::from_utf8(out).expect("the export is UTF-8"), LISTS);
 }
 
 #[test]
 fn a_register_survives_an_export_for_knossos() {
     let history = good(REGISTER_FILE);
     let mut out = vec![];
-    write_register(&history, "r", &mut out).expect("a register");
-    let text = String::from_utf8(out).expect("text");
+    write_register(&history, "r", &mut out).expect("the export succeeds");
+    let text = String::from_utf8(out).expect("the export is UTF-8");
     let lines: Vec<_> = text.lines().collect();
     assert_eq!(lines[0], "{:index 0, :time 0, :process 0, :type :invoke, :f :write, :value :absent}");
     assert_eq!(lines[5], "{:index 5, :time 40, :process 2, :type :ok, :f :read, :value :absent}");
@@ -136,7 +136,9 @@ fn a_register_survives_an_export_for_knossos() {
 #[test]
 fn operations_without_an_equivalent_are_refused() {
     let history = good(LISTS);
-    let refused = write_register(&history, "1", &mut vec![]).expect_err("appends").to_string();
+    let refused = write_register(&history, "1", &mut vec![])
+        .expect_err("a register cannot represent appends")
+        .to_string();
     assert_eq!(
         refused,
         "operation 0 cannot be exported in this format: it is a transaction that writes the key"
@@ -191,10 +193,10 @@ fn an_error_names_line_column_and_what_was_expected() {
         assert_eq!(error, expected);
     }
     assert_eq!(
-        read(&format!("[{call}")).expect_err("cut"),
+        read(&format!("[{call}")).expect_err("the vector is not closed"),
         "line 2, column 1: expected \"]\", found the end of the input"
     );
-    let after = read(&format!("[{call}] 17")).expect_err("more");
+    let after = read(&format!("[{call}] 17")).expect_err("a value follows the vector");
     assert_eq!(after, "line 2, column 5: expected the end of the input after the vector");
     assert!(read(&"#_ ".repeat(100_000)).is_err_and(|why| why.contains("64 levels")));
     assert!(read(&"[".repeat(100_000)).is_err_and(|why| why.contains("64 levels")));

@@ -103,7 +103,7 @@ pub fn write_lists(history: &History, out: impl Write) -> Result<(), ExportError
         }
         let texts = micro_ops(steps, false).zip(micro_ops(steps, true));
         let Some((asked, answered)) = texts else {
-            let what = "a transaction over lists and other keys";
+            let what = "a transaction that mixes lists and plain values";
             return Err(ExportError::NoForm { operation: operation.index, what });
         };
         let outcome = done(&operation.outcome, *applied);

@@ -19,7 +19,7 @@ pub(super) fn operation(mut row: OperationRow, texts: &mut Interner) -> Result<O
     let process = required(row.process, "process")?;
     let (call, ret) = (required(row.call, "call")?, required(row.ret, "ret")?);
     if ret < call {
-        return Err(FieldError::new("ret", format!("expected {call} (the call) or later, found {ret}")));
+        return Err(FieldError::new("ret", format!("expected {call} (the call time) or later, found {ret}")));
     }
     let outcome = outcome(&row, texts)?;
     let level = level(&mut row)?;
