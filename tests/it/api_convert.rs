@@ -17,7 +17,7 @@ use tonic::{Code, Status};
 
 /// Encodes and decodes a message.
 fn wire<M: Message + Default>(message: M) -> M {
-    M::decode(message.encode_to_vec().as_slice()).expect("an encoded message decodes")
+    M::decode(message.encode_to_vec().as_slice()).expect("a decodable message")
 }
 
 proptest! {
@@ -37,7 +37,7 @@ proptest! {
     }
 
     #[test]
-    fn a_consistency_survives_a_round_trip(asked in strategies::consistency()) {
+    fn consistency_options_survive_a_round_trip(asked in strategies::consistency()) {
         prop_assert_eq!(convert::consistency(Some(wire(asked.into()))), Ok(asked));
     }
 
@@ -216,7 +216,7 @@ fn refused<T: std::fmt::Debug>(result: Result<T, Error>, field: &str) {
 }
 
 #[test]
-fn missing_and_unknown_fields_are_refused_by_name() {
+fn the_error_for_a_missing_or_invalid_field_names_the_field() {
     let keys = || Some(v1::Keys::from(KeyRange::key("k")));
     refused(Range::try_from(v1::RangeQuery::default()), "keys is missing");
     refused(KeyRange::try_from(v1::Keys { of: None }), "a key, a prefix or an interval");
@@ -236,13 +236,13 @@ fn missing_and_unknown_fields_are_refused_by_name() {
 }
 
 #[test]
-fn a_request_without_a_consistency_is_linearizable() {
+fn a_request_without_a_consistency_level_is_linearizable() {
     assert_eq!(convert::consistency(None), Ok(Consistency::default()));
     assert_eq!(convert::consistency(Some(v1::Consistency::default())), Ok(Consistency::default()));
 }
 
 #[test]
-fn a_transaction_that_nests_too_deep_is_refused_with_the_limit() {
+fn a_transaction_nested_too_deeply_is_refused_and_the_error_names_the_limit() {
     let nest = |txn: Txn| Txn { then_ops: vec![Op::Txn(txn)], ..Txn::default() };
     let deep = (1..4).fold(Txn::default(), |txn, _| nest(txn));
     assert_eq!(convert::txn(deep.clone().into(), 4), Ok(deep.clone()));
@@ -275,7 +275,7 @@ fn a_write_with_an_undecodable_answer_has_an_unknown_outcome() {
 }
 
 #[test]
-fn a_proved_staleness_is_rounded_up_and_a_requested_one_down() {
+fn a_proven_staleness_bound_is_rounded_up_and_a_requested_one_down() {
     let odd = Duration::from_micros(1500);
     let asked = v1::Consistency::from(Consistency::from(Level::Bounded { max_age: odd }));
     assert_eq!(asked.max_age_ms, 1);

@@ -89,7 +89,7 @@ async fn every_call_is_answered_with_evidence() {
     let written = kv.put(put("a", "1")).await.expect("put").into_inner();
     let header = written.header.expect("a header");
     assert_eq!((header.member_id, header.revision), (1, 2));
-    assert_eq!(header.request_id.len(), 16, "a random id");
+    assert_eq!(header.request_id.len(), 16, "expected a generated request id");
     assert!(written.write.expect("its evidence").log_index > 0);
     kv.put(put("b", "2")).await.expect("put");
 
@@ -173,9 +173,9 @@ async fn watch_a_large_deletion(fragment: bool) -> Vec<v1::WatchResponse> {
         v1::WatchCreate { keys: Some(KeyRange::all().into()), prev_kv: true, fragment, ..Default::default() };
     let create = v1::WatchRequest { request: Some(v1::watch_request::Request::Create(create)) };
     let requests = stream::iter([create]).chain(stream::pending());
-    let watching = WatchClient::new(member.channel.clone()).watch(requests).await.expect("watching");
+    let watching = WatchClient::new(member.channel.clone()).watch(requests).await.expect("a watch stream");
     let mut watching = watching.into_inner();
-    let mut responses = vec![watching.message().await.expect("a response").expect("the first")];
+    let mut responses = vec![watching.message().await.expect("a response").expect("the first response")];
     let keys = Some(KeyRange::all().into());
     kv.delete(v1::DeleteRequest { keys, ..Default::default() }).await.expect("delete");
     while responses.last().is_some_and(|last| last.created || last.fragment) {
@@ -255,14 +255,14 @@ async fn a_shutdown_is_clean_and_reported_to_health_watchers() {
     let member = start().await;
     let request = HealthCheckRequest { service: String::new() };
     let mut watching =
-        HealthClient::new(member.channel.clone()).watch(request).await.expect("watching").into_inner();
+        HealthClient::new(member.channel.clone()).watch(request).await.expect("a watch stream").into_inner();
     let first = watching.message().await.expect("a status").expect("the first status");
     assert_eq!(first.status(), ServingStatus::Serving);
 
     member.stop.send(()).expect("the member is running");
     let last = watching.message().await.expect("a status").expect("the second status");
     assert_eq!(last.status(), ServingStatus::NotServing);
-    assert!(watching.message().await.expect("an end").is_none());
+    assert!(watching.message().await.expect("a clean end of stream").is_none());
     let ended =
         tokio::time::timeout(Duration::from_secs(10), member.running).await.expect("a prompt shutdown");
     ended.expect("no panic").expect("a clean shutdown");

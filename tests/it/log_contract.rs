@@ -114,7 +114,7 @@ fn entries_are_readable_before_they_are_durable() {
     assert_eq!(driver.queued_sizes(), [2]);
     driver.pump(1);
     log.append(vec![record(1, 2)], Box::new(|_| ())).unwrap();
-    assert_eq!(entries(&*log), "1.0 1.1 1.2", "two entries from the disk, one from the queue");
+    assert_eq!(entries(&*log), "1.0 1.1 1.2", "expected two entries from disk and one from the queue");
     assert_eq!(log.read(1..2, usize::MAX).unwrap(), [record(1, 1)]);
     assert_eq!(log.read(2..3, usize::MAX).unwrap(), [record(1, 2)]);
 }
@@ -145,7 +145,7 @@ fn truncated_entries_are_gone_and_can_be_replaced() {
         append(&*log, 3, 4..6);
         let log = store.check_reopened(log, |log| assert_eq!(entries(log), "1.0 1.1 1.2 1.3 3.4 3.5"));
         log.truncate_after(Some(at(3, 9))).unwrap();
-        assert_eq!(log.state().last, Some(at(3, 5)), "truncating beyond the end keeps everything");
+        assert_eq!(log.state().last, Some(at(3, 5)), "truncating beyond the end must keep everything");
         log.truncate_after(None).unwrap();
         store.check_reopened(log, |log| {
             assert_eq!(entries(log), "");
@@ -193,7 +193,7 @@ fn purged_entries_are_gone() {
         let log = store.check_reopened(log, |log| {
             assert_eq!(entries(log), "1.3 1.4 1.5 1.6 1.7");
             assert_eq!(log.state().purged, Some(at(1, 2)));
-            assert_eq!(kind_of(log.read(2..4, 1)), io::ErrorKind::NotFound, "2 is purged");
+            assert_eq!(kind_of(log.read(2..4, 1)), io::ErrorKind::NotFound, "entry 2 was purged");
         });
         log.purge(at(1, 7)).unwrap();
         let log = store.check_reopened(log, |log| {
@@ -345,9 +345,9 @@ fn read_stops_at_the_byte_limit() {
                 let records = log.read(range, bytes_max).unwrap();
                 records.iter().map(|record| record.at.index).collect::<Vec<_>>()
             };
-            assert_eq!(indexes(10..50, 1), [10], "at least one");
+            assert_eq!(indexes(10..50, 1), [10], "a read must return at least one entry");
             assert_eq!(indexes(10..50, 2500), [10, 11, 12]);
-            assert_eq!(indexes(48..90, usize::MAX), [48, 49], "the end of the log");
+            assert_eq!(indexes(48..90, usize::MAX), [48, 49], "a read must stop at the end of the log");
             assert_eq!(indexes(50..90, usize::MAX), Vec::<u64>::new());
             assert_eq!(indexes(20..20, usize::MAX), Vec::<u64>::new());
         });

@@ -50,7 +50,7 @@ fn a_prefix_of_the_unsynced_operations_may_survive_a_crash() {
         append_unsynced(&*log, vec![record(2, 1)]);
         driver.crash(keep).unwrap();
         let (log, _) = disk.open();
-        assert_eq!(entries(&*log), expected, "{keep} survive");
+        assert_eq!(entries(&*log), expected, "with {keep} surviving operations");
         assert_eq!(log.state().vote.is_some(), keep >= 2);
     }
 }

@@ -48,7 +48,7 @@ fn ready(future: impl Future<Output = io::Result<()>>) -> bool {
 }
 
 #[tokio::test]
-async fn entry_is_durable_when_its_append_is() {
+async fn entry_is_durable_once_its_append_is_synced() {
     let (mut store, _log, driver) = store(1 << 20);
     append(&mut store, [blank(1, 0), blank(1, 1)]).await;
     append(&mut store, [blank(1, 2)]).await;
@@ -78,7 +78,7 @@ async fn entry_that_is_written_again_after_a_truncation_is_not_yet_durable() {
 
     store.truncate_after(Some(id(1, 0))).await.unwrap();
     append(&mut store, [blank(2, 1), blank(2, 2)]).await;
-    assert!(ready(store.wait_durable(id(1, 0))), "was not truncated");
+    assert!(ready(store.wait_durable(id(1, 0))), "an entry that was not truncated must stay durable");
     assert!(!ready(store.wait_durable(id(2, 1))));
     assert!(!ready(store.wait_durable(id(2, 2))));
     driver.pump(usize::MAX);
@@ -106,7 +106,7 @@ async fn barrier_waits_for_all_earlier_operations() {
     let mut barrier = Box::pin(store.barrier());
     assert!(barrier.as_mut().now_or_never().is_none());
     driver.pump(1);
-    assert!(barrier.as_mut().now_or_never().is_none(), "the purge is not on disk");
+    assert!(barrier.as_mut().now_or_never().is_none(), "the barrier must wait for the purge");
     driver.pump(1);
     assert!(ready(barrier));
 }
@@ -131,10 +131,10 @@ async fn entries_stay_while_the_snapshot_that_covers_them_is_damaged() {
 
     snapshots.set_aside(&file, &io::ErrorKind::InvalidData.into()).unwrap();
     store.purge(id(1, 4)).await.unwrap();
-    assert_eq!(log.state().purged.map(|at| at.index), Some(2), "no snapshot covers them");
+    assert_eq!(log.state().purged.map(|at| at.index), Some(2), "purged without an intact snapshot");
     publish(7);
     store.purge(id(1, 6)).await.unwrap();
-    assert_eq!(log.state().purged.map(|at| at.index), Some(6), "the next purge includes them");
+    assert_eq!(log.state().purged.map(|at| at.index), Some(6), "a new snapshot must allow the purge");
 
     let file = snapshots.newest().unwrap().unwrap();
     snapshots.set_aside(&file, &io::ErrorKind::InvalidData.into()).unwrap();
@@ -143,7 +143,7 @@ async fn entries_stay_while_the_snapshot_that_covers_them_is_damaged() {
     assert_eq!(
         log.state().purged.map(|at| at.index),
         Some(20),
-        "an installed snapshot covers entries that the log never had"
+        "a purge past the end of the log, for an installed snapshot, must not be deferred"
     );
 }
 
@@ -154,7 +154,7 @@ async fn vote_is_saved_only_when_it_is_durable() {
     let mut reader = store.clone();
     let mut saving = Box::pin(store.save_vote(&vote));
     assert!(saving.as_mut().now_or_never().is_none());
-    assert_eq!(reader.read_vote().await.unwrap(), Some(vote), "it can be read before it is durable");
+    assert_eq!(reader.read_vote().await.unwrap(), Some(vote), "an unsynced vote must be readable");
     driver.pump(1);
     saving.await.unwrap();
     assert_eq!(log.state().vote.map(raft_vote), Some(vote));
@@ -179,7 +179,7 @@ async fn failure_reaches_every_waiter() {
 }
 
 #[tokio::test]
-async fn entries_read_the_same_from_cache_and_log() {
+async fn cache_and_log_return_the_same_entries() {
     let entries: Vec<Entry> = (0..50).map(|index| put(index, 1000)).collect();
     for cache_bytes in [0, 10_000, 1 << 20] {
         let (mut store, _log, driver) = store(cache_bytes);

@@ -97,12 +97,12 @@ async fn a_backup_taken_during_writes_bootstraps_a_new_cluster() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_damaged_backup_or_a_used_directory_is_refused() {
+async fn a_damaged_backup_or_a_non_empty_directory_is_refused() {
     let (dir, file) = backup_file();
     let old = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     old.cli(&["put", "k", "v"]).expect(0);
     old.cli(&["backup", "save", text(&file)]).expect(0);
-    assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1, "no temporary file remains");
+    assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1, "a temporary file remains");
 
     let new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
     let intact = fs::read(&file).expect("the backup");
@@ -113,7 +113,7 @@ async fn a_damaged_backup_or_a_used_directory_is_refused() {
         fs::write(&path, damaged).expect("a file");
         inspect(&path).expect(2);
         new.restore(1, &path).expect(2);
-        assert!(!new.data_dir(1).exists(), "something was written");
+        assert!(!new.data_dir(1).exists(), "a failed restore created the data directory");
     }
     new.restore(1, &file).expect(0);
     let again = new.restore(1, &file).expect(2);
@@ -198,7 +198,7 @@ async fn backups_made(cluster: &Cluster) -> BTreeMap<u64, u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_makes_periodic_backups_and_is_replaced_when_it_dies() {
+async fn another_member_takes_over_periodic_backups_when_the_one_making_them_dies() {
     const KEPT: usize = 2;
     let (dir, _) = backup_file();
     let flags = ["--backup-to", text(dir.path()), "--backup-every", "4s", "--backup-keep", "2"];
@@ -218,7 +218,7 @@ async fn a_follower_makes_periodic_backups_and_is_replaced_when_it_dies() {
     };
     let maker = makes(&cluster, 3).await;
     let files = backups();
-    assert!(files.len() <= KEPT + 1, "the oldest are deleted: {files:?}");
+    assert!(files.len() <= KEPT + 1, "old backups were not deleted: {files:?}");
     inspect(files.iter().max().expect("a backup")).expect(0);
     cluster.kill(maker);
     let before = backups_made(&cluster).await.values().max().copied().unwrap_or(0);
@@ -260,7 +260,7 @@ async fn read_slowly<T>(stream: impl Stream<Item = Result<T, Error>> + Unpin, pa
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_that_was_restored_for_other_members_does_not_start() {
+async fn a_member_restored_with_a_different_member_list_does_not_start() {
     let (_dir, file) = backup_file();
     let old = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     old.cli(&["backup", "save", text(&file)]).expect(0);

@@ -46,7 +46,7 @@ async fn acknowledged_put(node: &NodeClient, prefix: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn every_member_serves_every_level_that_it_can_prove() {
+async fn every_member_serves_every_level_that_it_can_guarantee() {
     let cluster = Cluster::three().await;
     let leader = cluster.leader().await;
     let revision = cluster.node(1).put("k", "v").await.expect("a write");
@@ -202,7 +202,7 @@ async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
     }
     let node = cluster.node(leader).within(DEADLINE);
     let two_leases = 2_000;
-    let status = eventually("two leases have passed", SOON, async || {
+    let status = eventually("two lease periods have passed", SOON, async || {
         let status = node.status().await.map_err(|error| error.to_string())?;
         let age = status.leader_contact_age_ms;
         if age > Some(two_leases) { Ok(status) } else { Err(format!("{age:?}")) }
@@ -211,7 +211,7 @@ async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
     assert!(!status.ready && status.leader_id == leader, "{status:?}");
     let asked = Instant::now();
     assert_eq!(refused("a linearizable read", node.get("k", Level::Linearizable)).await, Error::NoQuorum);
-    assert!(asked.elapsed() < Duration::from_millis(500), "it waited {:?}", asked.elapsed());
+    assert!(asked.elapsed() < Duration::from_millis(500), "the read waited {:?}", asked.elapsed());
     node.get("k", Level::Eventual).await.expect("an eventual read needs no quorum");
 }
 
@@ -290,5 +290,5 @@ async fn slow_links_delay_quorum_reads_but_not_local_ones() {
     let waited = async |level| node.get("slow/1", level).await.expect("a read").evidence.waited.quorum;
     let (local, round) = (waited(Level::LeaderLocal).await, waited(Level::Linearizable).await);
     assert!(local < delay, "a local read waited for a peer: {local:?}");
-    assert!(round >= delay * 2, "a quorum round takes a full round trip: {round:?}");
+    assert!(round >= delay * 2, "a quorum read must take a full round trip: {round:?}");
 }

@@ -92,7 +92,7 @@ async fn errors_are_counted_and_do_not_stop_the_run() {
     assert!(report["errors"]["connection"].as_u64() > Some(10), "{report}");
     assert!(
         number(&report, "ops") > number(&report["errors"], "connection"),
-        "failed clients must pause: {report}"
+        "clients must back off after an error: {report}"
     );
 
     let dead = "127.0.0.1:1";
@@ -106,7 +106,7 @@ async fn errors_are_counted_and_do_not_stop_the_run() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_open_loop_keeps_its_rate() {
+async fn an_open_loop_run_sustains_its_target_rate() {
     let cluster = Cluster::three().await;
     let report = bench(&cluster, &["get", "--rate", "100", "--duration", "3s"]).expect(0).json();
     assert_sane(&report);

@@ -173,7 +173,7 @@ async fn a_failure_prints_one_line_and_one_json_object() {
     let unreachable =
         cli::run(&["--endpoints", &unused, "--timeout", "2s", "-o", "json", "get", "k"]).expect(3);
     let error = error_of(&unreachable);
-    assert_eq!(error["maybe_committed"], false, "nothing was sent: {error}");
+    assert_eq!(error["maybe_committed"], false, "an unsent request cannot have committed: {error}");
     assert!(unreachable.took.as_secs() < 5, "{unreachable:?}");
 }
 

@@ -187,7 +187,7 @@ async fn count_writes_across_cuts(pipeline_above: usize) {
     let total: u64 = written.iter().map(|(_, writes)| writes).sum();
     println!("{total} writes, {cuts} cuts, {kills} leaders killed, {stored} stored answers");
     assert!(kills > 0, "no leader was killed during the writes");
-    assert!(cuts > 0 && stored > 0, "nothing was cut after sending: {cuts} cuts, {stored} stored answers");
+    assert!(cuts > 0 && stored > 0, "no retry was deduplicated: {cuts} cuts, {stored} stored answers");
     for (key, writes) in written {
         for id in cluster.ids() {
             eventually(&format!("member {id} has applied all writes to {key}"), SOON, async || {
@@ -204,7 +204,7 @@ async fn count_writes_across_cuts(pipeline_above: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_write_in_an_unknown_session_is_refused_and_the_client_replaces_its_own() {
+async fn an_unknown_session_is_refused_and_the_client_replaces_a_revoked_one() {
     let cluster = Cluster::three().await;
     let client = crate::support::load::connect(&cluster);
     let lease = client
@@ -224,13 +224,13 @@ async fn a_write_in_an_unknown_session_is_refused_and_the_client_replaces_its_ow
         assert_eq!(refused, Err(Error::SessionExpired(id)));
     }
     // Another client revokes this client's session. The next write must open a new one.
-    client.put("never", "x").await.expect("in a session");
+    client.put("never", "x").await.expect("a write in a session");
     let sessions = client.leases(0, 0, CallOptions::default()).await.expect("a list").leases;
     for session in sessions.iter().filter(|lease| lease.session) {
         let revoke = CallOptions { session: None, ..CallOptions::default() };
         let other = ClientBuilder::new(cluster.endpoints()).sessions(false).build().expect("a client");
         other.revoke(session.id, revoke).await.expect("revoked");
     }
-    let again = client.put("never", "x").await.expect("in another session");
+    let again = client.put("never", "x").await.expect("a write in a new session");
     assert!(!again.write.deduplicated);
 }

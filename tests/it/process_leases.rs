@@ -120,7 +120,7 @@ async fn a_resumed_leader_does_not_expire_leases_that_were_kept_alive() {
         kept += u32::from(client.keep_alive(lease, soon).await.is_ok());
         tokio::time::sleep(TTL / 8).await;
     }
-    assert!(kept > 5 && exists(&client, "kept").await, "{kept} keep-alives");
+    assert!(kept > 5 && exists(&client, "kept").await, "the lease was not kept alive ({kept} renewals)");
     client.revoke(lease, patient()).await.expect("the lease is alive");
     assert!(!exists(&client, "kept").await);
 }
@@ -250,7 +250,7 @@ async fn mass_lease_expiry_does_not_delay_writes() {
     while let Some(granted) = grants.join_next().await {
         granted.expect("leases are granted");
     }
-    println!("{leases} leases with a key each in {:?}", granting.elapsed());
+    println!("granted {leases} leases with one key each in {:?}", granting.elapsed());
     eventually("the first lease expires", ttl + SOON, async || {
         if count(&client).await < leases { Ok(()) } else { Err("no lease has expired".to_owned()) }
     })

@@ -79,8 +79,8 @@ async fn a_member_serves_while_its_log_is_not_read() {
     let (code, _) = member.stop().await;
     let log = log.join().expect("the log");
     assert_eq!(code, Some(0));
-    assert!(log.contains("log lines were lost"), "the loss is reported");
-    assert!(log.contains("member has stopped"), "the last lines are written");
+    assert!(log.contains("log lines were lost"), "the lost lines must be reported");
+    assert!(log.contains("member has stopped"), "the last lines must be written");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -86,7 +86,7 @@ async fn a_change_that_would_leave_no_majority_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_read_replica_serves_reads_and_never_votes() {
+async fn a_read_replica_serves_reads_and_is_not_a_voter_until_promoted() {
     let mut cluster = Cluster::three().await;
     cluster.join(4, 1, &["--learner"]).await;
     cluster.cli(&["put", "k", "v"]).expect(0);
@@ -98,13 +98,13 @@ async fn a_read_replica_serves_reads_and_never_votes() {
         assert_eq!(read.result.kvs.len(), 1, "{level}");
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert_eq!(listed(&cluster, 1).last(), Some(&(4, false)), "it stays a replica");
+    assert_eq!(listed(&cluster, 1).last(), Some(&(4, false)), "member 4 must remain a read replica");
     cluster.cli(&["member", "promote", "4"]).expect(0);
     assert_eq!(listed(&cluster, 4).last(), Some(&(4, true)));
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_moves_and_a_copy_of_a_running_one_is_refused() {
+async fn a_member_can_change_address_but_a_copy_of_a_running_member_is_refused() {
     let mut cluster = Cluster::three().await;
     cluster.cli(&["transfer-leader", "1"]).expect(0);
     let elsewhere = Cluster::prepare(Spec { members: 2, ..Spec::default() }).await;

@@ -42,7 +42,7 @@ async fn probes_report_whether_a_member_is_alive_and_ready() {
     cluster.kill(2);
     let text = answer_with(&cluster, 3, "/readyz", 503).await;
     assert!(text.contains("[-] "), "{text}");
-    assert_eq!(request(&cluster, 3, "GET", "/livez").await.0, 200, "a restart would not help");
+    assert_eq!(request(&cluster, 3, "GET", "/livez").await.0, 200, "liveness must not need a quorum");
 }
 
 /// A single member must stay ready even though it has no followers to confirm its leadership.

@@ -178,7 +178,7 @@ async fn no_read_is_older_than_its_level_promises_while_leaders_fail() {
     }
     eventually("every level has answered enough reads", SOON, async || {
         match levels(0).into_iter().find(|level| seen.answered(level.name()) <= 100) {
-            Some(level) => Err(format!("too few at level {level}")),
+            Some(level) => Err(format!("too few reads at level {level}")),
             None => Ok(()),
         }
     })

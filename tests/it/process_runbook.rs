@@ -189,7 +189,7 @@ async fn every_runbook_command_works_as_written() {
 }
 
 #[test]
-fn a_document_is_a_list_of_steps() {
+fn a_document_is_parsed_into_steps() {
     let document = "## One\n```toml\nx = 1\n```\n## Two\n<!-- test: kill member 2 -->\n  ```console\n  $ a \\\n      b\n  \
                     output\n  $ c\n  ```\n";
     let run = Step::Run { line: 7, commands: "a \\\nb\nc\n".to_owned() };

@@ -47,7 +47,7 @@ async fn catch_up_by_snapshot(log_store: &'static str) {
     let node = cluster.node(leader);
     eventually("the leader has purged what the follower lacks", SOON, async || {
         let first = node.status().await.map_err(|error| error.to_string())?.first_log_index;
-        if first > had + 1 { Ok(()) } else { Err(format!("first {first}, the follower had {had}")) }
+        if first > had + 1 { Ok(()) } else { Err(format!("log starts at {first}, follower at {had}")) }
     })
     .await;
 
@@ -147,14 +147,14 @@ async fn a_follower_catches_up_even_if_the_leaders_snapshot_is_damaged() {
     let load = Load::start(&cluster, Workload::small("bad/"), acknowledged.clone());
     acknowledged.grows_by(2_000, Duration::from_secs(120)).await;
     load.finish().await;
-    // A backup forces a snapshot of the whole log, so no snapshot is due that would replace the damaged one.
+    // A backup forces a snapshot of the whole log, so no scheduled snapshot will replace the damaged one.
     let dir = tempfile::tempdir().expect("a directory");
     let backup = dir.path().join("backup");
     cluster.cli_at(leader, &["backup", "save", backup.to_str().expect("a path in UTF-8")]).expect(0);
     let node = cluster.node(leader);
     eventually("the log is purged", SOON, async || {
         let first = node.status().await.map_err(|error| error.to_string())?.first_log_index;
-        if first > 1000 { Ok(()) } else { Err(format!("it begins at {first}")) }
+        if first > 1000 { Ok(()) } else { Err(format!("the log begins at {first}")) }
     })
     .await;
     damage_snapshot(cluster.data_dir(leader).as_ref(), 500);

@@ -130,7 +130,7 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
     }
     certs.client(&cluster).put("k", "v").await.expect("the other two are a quorum");
     let members = certs.client(&cluster).members(CallOptions::default()).await.expect("a list").members;
-    assert_eq!(members.len(), 3, "the untrusted member has not joined");
+    assert_eq!(members.len(), 3, "the untrusted member must not join");
 }
 
 #[tokio::test]

@@ -55,12 +55,12 @@ fn a_run_finds_no_violation_and_writes_its_history_and_report() {
     assert_eq!(
         check::check(&history, &check::Options::default()).verdict(),
         Verdict::Ok,
-        "the history that was written"
+        "the saved history must also pass the checker"
     );
     let parts: BTreeSet<_> =
         history.operations.iter().filter_map(|operation| operation.part.clone()).collect();
-    assert_eq!(parts.len(), 10, "every part but watches, and the last reads: {parts:?}");
-    assert!(history.deliveries.len() > 100, "watches delivered events");
+    assert_eq!(parts.len(), 10, "expected the final reads and every workload except watches: {parts:?}");
+    assert!(history.deliveries.len() > 100, "watches delivered too few events");
     assert!(!history.leaders.is_empty() && history.finals.len() == 3);
     let report = fs::read_to_string(dir.path().join("run/report.html")).expect("a report");
     assert!(report.contains("</html>") && report.contains("eventual"));
@@ -76,7 +76,7 @@ fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     let named = answer["assumptions"].to_string();
     assert!(named.contains("clock rates") && named.contains("runs at 0.2"), "{answer:#}");
     let history = history(dir.path());
-    assert_eq!(history.finals.len(), 3, "a script runs without read replicas");
+    assert_eq!(history.finals.len(), 3, "a scripted run must not have read replicas");
     let clocks = history.faults.iter().filter(|fault| fault.kind == FaultKind::Clock);
     assert!(clocks.clone().count() >= 3 && clocks.into_iter().all(|fault| fault.landed));
 }

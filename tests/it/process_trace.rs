@@ -57,6 +57,6 @@ async fn a_request_can_be_followed_through_the_logs_of_all_members() {
     assert_eq!(
         messages(&cluster, other, "a-get"),
         Vec::<String>::new(),
-        "this member had no part in the read"
+        "a member that took no part in the read logged its request id"
     );
 }

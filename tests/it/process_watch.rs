@@ -108,7 +108,7 @@ async fn watchers_of_other_keys_do_not_slow_puts_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn idle_and_active_readers_get_every_event_without_faults() {
+async fn idle_and_active_readers_get_every_event_in_a_healthy_cluster() {
     let scale = Scale::from_environment();
     let cluster = Cluster::three().await;
     let readers = scale.start(&cluster).await;
@@ -134,7 +134,7 @@ async fn a_follower_sends_every_event_even_those_from_a_snapshot() {
     let leader = cluster.leader().await;
     let away = cluster.ids().into_iter().find(|id| *id != leader).expect("three members");
     let mut stream = watch_at(&cluster, away, Watch::new(KeyRange::prefix("s/"))).await;
-    let created = stream.message().await.expect("a response").expect("the first");
+    let created = stream.message().await.expect("a response").expect("the first response");
     assert!(created.created && !created.canceled, "{created:?}");
     let had = cluster.node(away).status().await.expect("a status").last_log_index;
 
@@ -145,7 +145,7 @@ async fn a_follower_sends_every_event_even_those_from_a_snapshot() {
     let node = cluster.node(leader);
     eventually("the leader has purged what the follower lacks", SOON, async || {
         let first = node.status().await.map_err(|error| error.to_string())?.first_log_index;
-        if first > had + 1 { Ok(()) } else { Err(format!("first {first}, the follower had {had}")) }
+        if first > had + 1 { Ok(()) } else { Err(format!("log starts at {first}, follower at {had}")) }
     })
     .await;
     load.finish().await;
@@ -218,7 +218,10 @@ async fn watches_and_observers_leave_an_isolated_member() {
         if progress.out_of_touch { Ok(()) } else { Err(format!("{progress:?}")) }
     })
     .await;
-    let end = tokio::time::timeout(SOON, observing.message()).await.expect("an end").expect_err("an error");
+    let end = tokio::time::timeout(SOON, observing.message())
+        .await
+        .expect("a final message")
+        .expect_err("an error");
     assert_eq!(from_status(&end, "member", RequestKind::Read).reason(), "not_ready", "{end:?}");
     cluster.network().heal();
     eventually("the member is in touch again", SOON, async || {
@@ -261,7 +264,7 @@ async fn a_watch_fails_on_a_compacted_revision_and_waits_for_a_future_one() {
     }
     let from = |start_revision| Watch { start_revision, ..Watch::new(KeyRange::key("c")) };
     let mut gone = client.watch_with(from(last - 6)).await.expect("a stream");
-    let error = gone.next().await.expect("an end").expect_err("it is compacted");
+    let error = gone.next().await.expect("a final message").expect_err("the revision is compacted");
     let compacted = last - 5;
     assert_eq!(error, quorate_types::Error::Compacted { requested: last - 6, compacted });
     assert!(gone.next().await.is_none());

@@ -82,7 +82,7 @@ fn the_readme_starts_with_an_example_that_compiles() {
     let library = fs::read_to_string(root().join("src/lib.rs")).expect("the library");
     let example = readme.split("```rust\n").nth(1).and_then(|rest| rest.split("```").next());
     let example: Vec<&str> = example.expect("a Rust example").lines().collect();
-    assert!(example.len() <= 5, "{} lines", example.len());
+    assert!(example.len() <= 5, "the example is too long: {} lines", example.len());
     for line in example {
         assert!(library.contains(&format!("//! {line}\n")), "src/lib.rs lacks the line `{line}`");
     }

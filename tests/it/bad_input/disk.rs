@@ -44,7 +44,7 @@ async fn a_follower_with_a_full_disk_still_forwards_writes() {
     cluster.kill(entry);
     cluster.launch(entry, &["--free-bytes-min", "1000000000000000000"]);
     cluster.wait_ready(entry).await;
-    assert_ne!(cluster.leader().await, entry, "a restarted follower does not become leader");
+    assert_ne!(cluster.leader().await, entry, "the restarted follower became the leader");
     cluster.node(entry).put("k", "v").await.expect("the leader has space for the write");
 }
 
@@ -130,7 +130,7 @@ fn large_comparison() -> v1::Txn {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_small_disk_never_stops_the_member_and_is_freed_by_compaction() {
+async fn a_member_survives_a_nearly_full_disk_and_compaction_frees_space() {
     let Some(disk) = SmallDisk::mount("200m") else {
         println!("skipped: mounting a small disk needs root");
         return;
@@ -161,7 +161,7 @@ async fn a_small_disk_never_stops_the_member_and_is_freed_by_compaction() {
         }
     }
     let free = rustix::fs::statvfs(disk.0.path()).map(|disk| disk.f_bavail * disk.f_frsize).expect("a disk");
-    assert!(free > 32 << 20, "{accepted} comparisons used the reserve of 64 MiB, leaving {free} bytes");
+    assert!(free > 32 << 20, "{accepted} comparisons ate into the 64 MiB reserve, leaving {free} bytes");
     let keys = v1::Keys { of: Some(v1::keys::Of::Prefix("k/".into())) };
     let delete = v1::DeleteRequest { keys: Some(keys), ..Default::default() };
     node.kv().delete(delete).await.expect("deletes are accepted");

@@ -173,7 +173,7 @@ async fn one_client_cannot_take_all_sessions() {
         opened += 1;
     }
     assert_eq!(opened, 75);
-    connect().await.expect("a connection").open(request).await.expect("another client gets one");
+    connect().await.expect("a connection").open(request).await.expect("a session for another client");
 }
 
 /// Regression: the health service accepted messages larger than `limits.request_bytes_max`, which escaped the

@@ -40,14 +40,14 @@ fn read_keys(keys: Option<v1::Keys>) -> v1::RangeRequest {
     read(v1::RangeQuery { keys, ..v1::RangeQuery::default() }, v1::Consistency::default())
 }
 
-/// Checks the reason of an error and part of its message.
+/// Checks an error's reason and part of its message.
 fn check(name: &str, error: &Error, (reason, words): (&str, &str)) {
     assert_eq!(error.reason(), reason, "{name}: {error:?}");
     assert!(error.to_string().contains(words), "{name}: {words:?} is not in the message: {error}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn invalid_writes_are_refused_with_limit_and_actual_value() {
+async fn invalid_writes_are_refused_with_a_detailed_error() {
     let cluster = one_member().await;
     let node = cluster.node(1);
     let cases = [
@@ -97,13 +97,13 @@ async fn invalid_transactions_are_refused_as_a_whole() {
     let cases = [
         ("129 operations", then(many(129)), ("too_large", "has 129 operations; limits.")),
         (
-            "129, two of them nested",
+            "129 operations, two of them nested",
             then([many(127), vec![nested(then(many(2)))]].concat()),
             ("too_large", ""),
         ),
         ("a key put twice", then(vec![put_op("same"), put_op("same")]), ("invalid", "same")),
-        ("a put inside a delete", then(vec![put_op("k"), delete]), ("invalid", "k")),
-        ("20 levels", deep, ("too_large", "")),
+        ("a put in a deleted range", then(vec![put_op("k"), delete]), ("invalid", "k")),
+        ("20 levels of nesting", deep, ("too_large", "")),
         ("a past revision", then(vec![old]), ("invalid", "revision")),
         ("an empty operation", then(vec![v1::Op { op: None }]), ("invalid", "")),
         ("a comparison without a target", without_target, ("invalid", "target")),
@@ -137,13 +137,13 @@ async fn invalid_reads_are_refused_with_a_reason() {
         ("a compacted revision", read(at(2), any()), ("compacted", "2")),
         ("an unknown level", read(at(0), no_level), ("invalid", "level")),
         ("an unknown member", read(at(0), unrouted), ("wrong_route", "99")),
-        ("an unknown order", read(unsorted, any()), ("invalid", "sort_by")),
+        ("an unknown sort order", read(unsorted, any()), ("invalid", "sort_by")),
     ];
     for (name, request, expected) in cases {
         check(name, &node.refusal(node.kv().range(request)).await, expected);
     }
     let future = v1::CompactRequest { revision: 1000, ..Default::default() };
-    check("compact the future", &node.refusal(node.kv().compact(future)).await, ("future_revision", "1000"));
+    check("a future compaction", &node.refusal(node.kv().compact(future)).await, ("future_revision", "1000"));
     let impatient = node.within(Duration::from_millis(300));
     let error = impatient
         .get("k", Level::Session { min_revision: 1000 })

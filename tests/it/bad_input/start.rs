@@ -73,7 +73,7 @@ async fn a_directory_with_foreign_files_is_refused_and_left_unchanged() {
     fs::write(dir.path().join("thesis.tex"), "ten years").expect("a file");
     let words = ["not empty and not a quorate data directory", "thesis.tex"];
     refuses(cluster.serve_command_on(dir.path(), 1, &[]), FAILED, &words);
-    assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1, "nothing was added");
+    assert_eq!(fs::read_dir(dir.path()).expect("a directory").count(), 1, "files were added");
 }
 
 #[tokio::test(flavor = "multi_thread")]

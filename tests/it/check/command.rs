@@ -34,7 +34,7 @@ fn the_text_output_shows_the_violation_and_its_operations() {
 }
 
 #[test]
-fn an_invalid_history_is_refused_with_its_position() {
+fn the_error_for_an_invalid_history_gives_the_line_and_column() {
     let dir = tempfile::tempdir().expect("a directory");
     let file = dir.path().join("bad.jsonl");
     fs::write(&file, "{\"quorate_history\":1}\n{\"index\":1,\"f\":\"raed\"}\n").expect("written");

@@ -53,7 +53,7 @@ fn check_file(name: &str) -> Findings {
 }
 
 #[test]
-fn each_anomaly_is_found_by_its_name() {
+fn each_anomaly_is_detected_and_named_correctly() {
     for (name, anomaly) in KNOWN {
         let findings = check_file(name);
         let found: Vec<_> = findings.violations.iter().map(|violation| violation.anomaly).collect();

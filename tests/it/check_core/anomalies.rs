@@ -190,7 +190,7 @@ fn the_witness_of_a_long_history_is_small() {
 }
 
 #[test]
-fn a_lost_update() {
+fn a_lost_update_is_detected() {
     let script = Script::new()
         .ok(1, (0, 1), write("x", "a"))
         .ok(1, (2, 5), cas("x", "a", "b"))
@@ -208,7 +208,7 @@ fn a_lost_update() {
 }
 
 #[test]
-fn dirty_phantom_and_future_reads() {
+fn dirty_phantom_and_future_reads_are_detected() {
     let script = Script::new().failed(1, (0, 1), write("x", "a")).ok(2, (2, 3), read("x", "a", 0));
     script.has("t0", "aborted-read", &[0, 1]);
     let script = Script::new().ok(1, (0, 1), write("x", "a")).ok(2, (2, 3), read("x", "z", 0));
@@ -228,7 +228,7 @@ fn an_unknown_write_may_take_effect_but_cannot_be_undone() {
 }
 
 #[test]
-fn a_deleted_value_reappears() {
+fn a_deleted_value_that_reappears_is_detected() {
     let script = Script::new()
         .ok(1, (0, 1), write("x", "a"))
         .ok(1, (2, 3), delete("x", true))
@@ -239,13 +239,13 @@ fn a_deleted_value_reappears() {
 }
 
 #[test]
-fn two_writes_with_the_same_revision() {
+fn two_writes_with_the_same_revision_are_detected() {
     let script = Script::new().ok(1, (0, 1), write("x", "a")).at(2).ok(2, (0, 1), write("y", "b")).at(2);
     script.has("t1", "duplicate-revision", &[0, 1]);
 }
 
 #[test]
-fn a_write_that_was_applied_twice() {
+fn a_write_applied_twice_is_detected() {
     let script = Script::new()
         .ok(1, (0, 1), write("x", "a"))
         .at(2)
@@ -257,7 +257,7 @@ fn a_write_that_was_applied_twice() {
 }
 
 #[test]
-fn an_acknowledged_write_that_no_read_finds() {
+fn an_acknowledged_write_that_no_read_finds_is_reported_as_lost() {
     let script = Script::new()
         .ok(1, (0, 1), write("s/1", "a"))
         .ok(1, (2, 3), write("s/2", "b"))
@@ -269,7 +269,7 @@ fn an_acknowledged_write_that_no_read_finds() {
 }
 
 #[test]
-fn a_range_that_mixes_two_revisions() {
+fn a_range_that_mixes_two_revisions_is_detected() {
     let script = Script::new()
         .ok(1, (0, 1), write("s/1", "a"))
         .at(2)
@@ -295,7 +295,7 @@ fn session(level: Level, revisions: [u64; 2]) -> Script {
 }
 
 #[test]
-fn a_session_with_non_monotonic_reads() {
+fn non_monotonic_reads_in_a_session_are_detected() {
     let script = session(Level::Session { min_revision: 3 }, [3, 2]);
     script.has("levels", "non-monotonic-read", &[2, 3]);
     // The eventual level does not promise monotonic reads, so the anomaly is counted but does not affect the
@@ -351,7 +351,7 @@ fn a_stale_lease_read_is_excused_while_a_clock_exceeds_its_bound() {
 }
 
 #[test]
-fn members_with_different_final_states() {
+fn members_with_different_final_states_are_detected() {
     let mut script = Script::new().ok(1, (0, 1), write("x", "a")).at(2);
     for (node, hash) in [(1, "aa"), (2, "bb")] {
         script.history.finals.push(FinalState { node, revision: 2, hash: hash.into() });
@@ -443,7 +443,7 @@ fn a_revocation_may_return_the_revision_of_an_unknown_write() {
 }
 
 #[test]
-fn an_ambiguous_deletion_created_its_revision_only_if_it_was_unknown_before() {
+fn an_ambiguous_deletion_is_not_credited_with_another_operations_revision() {
     let ambiguous = || Action::Delete { key: "y".into(), existed: None };
     // The deletion did not create revision 3, because a watch delivered the unknown write at that revision.
     read_version(watched(during_an_unknown_write(ambiguous())), 3).holds();
@@ -464,7 +464,7 @@ fn an_ambiguous_deletion_created_its_revision_only_if_it_was_unknown_before() {
 }
 
 #[test]
-fn overlapping_operations_of_one_process() {
+fn overlapping_operations_in_one_process_are_malformed() {
     let script = Script::new().ok(1, (0, 5), write("x", "a")).ok(1, (2, 3), write("x", "b"));
     script.has("t0", "malformed", &[0, 1]);
 }

@@ -76,8 +76,8 @@ fn values_agree_with_brute_force() {
         assert_eq!(violated, !expected, "{}", describe(seed, &history, &findings));
         *(if expected { &mut good } else { &mut bad }) += 1;
     }
-    assert!(good.min(bad) * 20 > histories(), "one-sided: {good} good, {bad} bad");
-    eprintln!("{good} good, {bad} bad");
+    assert!(good.min(bad) * 20 > histories(), "unbalanced sample: {good} valid, {bad} invalid");
+    eprintln!("{good} valid histories, {bad} invalid");
 }
 
 /// Without revisions, keys that appear in the same operation are checked jointly by value. The
@@ -95,8 +95,8 @@ fn values_of_several_keys_agree_with_brute_force() {
         assert_eq!(is_valid(&findings), expected, "{}", describe(seed, &history, &findings));
         *(if expected { &mut good } else { &mut bad }) += 1;
     }
-    assert!(good.min(bad) * 20 > histories(), "one-sided: {good} good, {bad} bad");
-    eprintln!("{good} good, {bad} bad");
+    assert!(good.min(bad) * 20 > histories(), "unbalanced sample: {good} valid, {bad} invalid");
+    eprintln!("{good} valid histories, {bad} invalid");
 }
 
 fn remove_revisions(operation: &mut Operation) {
@@ -130,8 +130,8 @@ fn revisions_agree_with_brute_force() {
         assert_eq!(is_valid(&findings), expected, "{}", describe(seed, &history, &findings));
         *(if expected { &mut good } else { &mut bad }) += 1;
     }
-    assert!(good.min(bad) * 20 > histories(), "one-sided: {good} good, {bad} bad");
-    eprintln!("{good} good, {bad} bad");
+    assert!(good.min(bad) * 20 > histories(), "unbalanced sample: {good} valid, {bad} invalid");
+    eprintln!("{good} valid histories, {bad} invalid");
 }
 
 /// A suffix of a valid history is valid if it is marked as incomplete and starts when no operation
@@ -156,7 +156,7 @@ fn a_suffix_of_a_valid_history_has_no_violations() {
         assert!(is_valid(&findings), "{}", describe(seed, &history, &findings));
         parts += 1;
     }
-    assert!(parts > histories() / 100, "only {parts} parts");
+    assert!(parts > histories() / 100, "only {parts} suffixes were checked");
 }
 
 /// Stale reads are counted, but they are not violations at levels that allow them. Nor is it a

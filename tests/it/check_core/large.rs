@@ -225,7 +225,7 @@ fn undecidable(n: u64) -> History {
 }
 
 #[test]
-fn an_unfinished_search_is_unknown_at_its_time_limit() {
+fn the_verdict_is_unknown_when_a_search_hits_its_time_limit() {
     let options = Options { deadline: Duration::from_secs(1), ..Options::default() };
     let began = Instant::now();
     let findings = check(&undecidable(40), &options);
@@ -234,7 +234,7 @@ fn an_unfinished_search_is_unknown_at_its_time_limit() {
 }
 
 #[test]
-fn a_search_is_unknown_at_its_memory_limit() {
+fn the_verdict_is_unknown_when_a_search_hits_its_memory_limit() {
     let options = Options { memory_bytes_max: 1 << 20, ..Options::default() };
     let began = Instant::now();
     let findings = check(&undecidable(40), &options);
@@ -295,7 +295,7 @@ fn contended_keys() {
     for (clients, keys, unknown) in
         [(16, 1, 0), (32, 1, 0), (64, 1, 0), (16, 4, 10), (16, 4, 30), (16, 4, 100)]
     {
-        println!("{clients} clients, {keys} keys, {unknown} of 1,000 unknown");
+        println!("{clients} clients, {keys} keys, {unknown} unknown outcomes per 1,000");
         let load = Load { operations: 20_000, clients, keys, unknown, revisions: false };
         let options = Options { threads: 2, deadline: Duration::from_secs(15), ..Options::default() };
         assert_ne!(measure(load, &options).verdict(), Verdict::Violated);

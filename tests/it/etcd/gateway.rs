@@ -41,7 +41,7 @@ async fn put_megabytes(member: &Member, count: usize) {
 async fn answer(member: &Member, request: &str, body: &str) -> (String, String) {
     let mut text = String::new();
     send(member, request, body).await.read_to_string(&mut text).await.expect("an answer");
-    let (head, body) = text.split_once("\r\n\r\n").expect("a head");
+    let (head, body) = text.split_once("\r\n\r\n").expect("HTTP headers");
     (head.split(' ').nth(1).expect("a status").to_owned(), body.to_owned())
 }
 
@@ -83,7 +83,7 @@ async fn fragments_stay_together_and_progress_follows_the_last_event() {
     loop {
         let line: Value = serde_json::from_str(&next(&mut lines).await).expect("JSON");
         let (response, id) = (&line["result"], &line["result"]["watch_id"]);
-        assert!(unfinished.is_none_or(|open: Value| open == *id), "watch {id} interrupts another");
+        assert!(unfinished.is_none_or(|open: Value| open == *id), "watch {id} split another's fragments");
         unfinished = (response["fragment"] == true).then(|| id.clone());
         events += response["events"].as_array().map_or(0, Vec::len);
         if id == "-1" {

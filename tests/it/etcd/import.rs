@@ -37,7 +37,7 @@ async fn wait_until_equal(source: &Client, target: &Client) {
     };
     eventually("both sides are equal", SOON, async || match (data(source).await, data(target).await) {
         (from, to) if from == to => Ok(()),
-        (from, to) => Err(format!("{} and {} keys", from.len(), to.len())),
+        (from, to) => Err(format!("the source has {} keys, the target has {}", from.len(), to.len())),
     })
     .await;
 }

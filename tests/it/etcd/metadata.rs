@@ -46,7 +46,7 @@ async fn a_read_says_how_fresh_it_is_and_can_ask_for_any_level() {
         assert!(text(read.metadata(), "quorate-staleness-ms").is_some(), "{request}");
     }
     let refused = send(&member, "KV.Range key='a'", &[("quorate-consistency", "fast")]).await;
-    assert_eq!(refused.expect_err("no level").code(), tonic::Code::InvalidArgument);
+    assert_eq!(refused.expect_err("an unknown level").code(), tonic::Code::InvalidArgument);
     let behind = [("quorate-consistency", "eventual; route=follower")];
     let refused = send(&member, "KV.Range key='a'", &behind).await.expect_err("no follower");
     assert_eq!(text(refused.metadata(), "quorate-reason"), Some("wrong_route"));

@@ -83,7 +83,7 @@ fn sort(text: &str) -> Result<SortBy, String> {
         "create" => Ok(SortBy::CreateRevision),
         "mod" => Ok(SortBy::ModRevision),
         "value" => Ok(SortBy::Value),
-        other => Err(format!("unknown order {other}")),
+        other => Err(format!("unknown sort order {other}")),
     }
 }
 
@@ -104,7 +104,7 @@ pub fn txn(tokens: &[&str], named: &Named) -> Result<Txn, String> {
 fn compare(text: &str) -> Result<Compare, String> {
     let words: Vec<&str> = text.split(' ').collect();
     let [target, range, operator, operand] = words[..] else {
-        return Err(format!("{text:?} is not a compare"));
+        return Err(format!("{text:?} is not a comparison"));
     };
     let operator = match operator {
         "=" => Operator::Equal,

@@ -288,7 +288,7 @@ fn bytes(bytes: &[u8]) -> String {
     }
 }
 
-/// Formats a pair as `key=value @create..mod vversion`.
+/// Formats a pair as `KEY=VALUE @CREATE..MOD vVERSION`.
 fn pair(kv: &KeyValue) -> String {
     let lease = if kv.lease == 0 { String::new() } else { format!(" lease {}", kv.lease) };
     let (key, value) = (bytes(&kv.key), bytes(&kv.value));

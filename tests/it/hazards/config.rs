@@ -18,7 +18,7 @@ fn refusal(change: impl FnOnce(&mut Config)) -> String {
 }
 
 #[test]
-fn h6_unworkable_timings_are_refused_with_field_and_value() {
+fn h6_the_error_for_unworkable_timings_names_the_field_and_value() {
     let refused = [
         (refusal(|c| c.heartbeat = 100 * MS), "election_timeout_min is 150ms"),
         (refusal(|c| c.election_timeout_min = 149 * MS), "heartbeat of 50ms"),

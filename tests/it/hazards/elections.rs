@@ -128,7 +128,7 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
         term => Err(format!("term {term}")),
     })
     .await;
-    assert_eq!(term(&protected), 3, "raised after the same number of election timeouts");
+    assert_eq!(term(&protected), 3, "the isolated member raised its term despite pre-vote");
     // An election that skips the pre-vote does raise the term. This shows that the member was able to
     // campaign, and that only its failed pre-votes held it back.
     protected.trigger().elect(false).await.expect("Raft is running");

@@ -53,7 +53,7 @@ impl Follower {
         };
         let raft = self.raft.clone();
         let mut appending = Box::pin(async move { raft.append_entries(request).await });
-        assert!(futures::poll!(appending.as_mut()).is_pending(), "Raft has the message");
+        assert!(futures::poll!(appending.as_mut()).is_pending(), "the append completed too early");
         tokio::spawn(appending);
         // Raft handles messages in order.
         self.raft.with_raft_state(|_| ()).await.expect("Raft is running");
@@ -77,7 +77,7 @@ async fn s3_a_second_snapshot_waits_until_the_entries_before_it_are_applied() {
     let first = tokio::spawn(async move { first.send(&image(TERM, FIRST), |_| ()).await });
     follower.append_during_the_first_installation().await;
     let mut second = tokio::spawn(async move { second.send(&image(TERM + 1, SECOND), |_| ()).await });
-    tokio::time::timeout(QUIET_PERIOD, &mut second).await.expect_err("the first one is being installed");
+    tokio::time::timeout(QUIET_PERIOD, &mut second).await.expect_err("the second snapshot must wait");
     let answers = while_syncing(&follower.disk, async { (first.await, second.await) }).await;
     answers.0.expect("no panic").expect("the first snapshot is installed");
     answers.1.expect("no panic").expect("the second snapshot is installed");
@@ -90,10 +90,10 @@ async fn s3_control_openraft_panics_when_a_snapshot_purges_entries_that_it_has_n
     let follower = Follower::start().await;
     let images = [image(TERM, FIRST), image(TERM + 1, SECOND)];
     let mut first = pin!(follower.install_unprotected(leader(TERM), &images[0]));
-    assert!(futures::poll!(first.as_mut()).is_pending(), "the disk has not synced yet");
+    assert!(futures::poll!(first.as_mut()).is_pending(), "the installation must wait for the disk");
     follower.append_during_the_first_installation().await;
     let mut second = pin!(follower.install_unprotected(leader(TERM + 1), &images[1]));
-    assert!(futures::poll!(second.as_mut()).is_pending(), "the first one is being installed");
+    assert!(futures::poll!(second.as_mut()).is_pending(), "the second snapshot must wait for the first");
     follower.wait_for_snapshot(SECOND).await;
     let installed = while_syncing(&follower.disk, second).await;
     let why = installed.expect_err("openraft has fixed issue 2116: review hazard S3");

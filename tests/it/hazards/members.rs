@@ -149,14 +149,14 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
     members.restart(3, long_vote_guard).await.expect("a restart");
     let caller = members.caller(3);
     for pre in [true, false] {
-        let refused = caller.ask_for_vote(pre, false).await.expect_err("a vote during the guard");
+        let refused = caller.ask_for_vote(pre, false).await.expect_err("the vote guard is active");
         assert_eq!(refused.code(), Code::Unavailable, "{refused:?}");
         assert!(refused.message().contains("cannot vote yet"), "{refused:?}");
     }
     let transferred = caller.ask_for_vote(false, true).await.expect("an answer");
     assert!(
         transferred.granted,
-        "a transfer is exempt, because the leader gave up its lease: {transferred:?}"
+        "a transfer must be exempt, because the leader gave up its lease: {transferred:?}"
     );
 }
 
@@ -164,7 +164,7 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
 async fn h2_a_voter_that_cannot_have_promised_a_lease_is_not_delayed() {
     let unused = Members::bootstrap(3, long_vote_guard).await;
     let vote = unused.caller(3).ask_for_vote(true, false).await;
-    vote.expect("control: a voter that never voted answers by the rules of Raft alone");
+    vote.expect("control: a member that has never voted has no vote guard");
 
     let mut single = Members::start_ready(1, |_| ()).await;
     single.stop(1).await;
@@ -192,7 +192,7 @@ impl Recorder {
 }
 
 fn silent<T>() -> Result<Response<T>, Status> {
-    Err(Status::unavailable("a recorder"))
+    Err(Status::unavailable("this peer only records calls"))
 }
 
 #[tonic::async_trait]
@@ -285,7 +285,7 @@ async fn h2_a_restarted_voter_does_not_campaign_during_its_vote_guard() {
     };
     members.restart(1, quick).await.expect("a restart");
     let first = tokio::time::timeout(SOON, heard.wait_for(Option::is_some)).await;
-    let first = first.expect("it campaigns eventually").expect("the recorder is alive").expect("a time");
+    let first = first.expect("a vote request in time").expect("the recorder is alive").expect("a time");
     let config = members.node(1).config();
     let guard = config.vote_guard(config.promise());
     assert!(first - began >= guard, "campaigned after {:?}, the guard is {guard:?}", first - began);
@@ -383,7 +383,7 @@ async fn h5_the_bootstrapping_member_does_not_bootstrap_again_after_losing_its_d
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn h5_a_directory_without_log_or_identity_is_refused() {
+async fn h5_a_directory_missing_its_log_or_identity_is_refused() {
     let mut members = Members::start_ready(1, |_| ()).await;
     members.stop(1).await;
     let dir = members.config(1).data_dir.clone();
@@ -422,7 +422,7 @@ async fn a_crash_before_the_bootstrap_is_recorded_is_not_mistaken_for_lost_data(
     fs::write(&path, &unrecorded).expect("a file");
     fs::remove_dir_all(members.config(1).data_dir.join("log")).expect("the log is removed");
     let emptied = members.start_error(1).await;
-    assert!(emptied.contains("log is empty"), "control: its log must be there: {emptied}");
+    assert!(emptied.contains("log is empty"), "control: a missing log must be detected: {emptied}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -435,7 +435,7 @@ async fn h7_a_leader_without_peers_shuts_down_within_its_timeout() {
     let node = members.node(leader).clone();
     let patient = async move { node.put("k", "v").timeout(Duration::from_secs(60)).await };
     let mut writing = Box::pin(patient);
-    assert!(futures::poll!(writing.as_mut()).is_pending(), "the write is in flight when the shutdown begins");
+    assert!(futures::poll!(writing.as_mut()).is_pending(), "the write finished before the shutdown began");
     let writing = tokio::spawn(writing);
     let took = members.stop(leader).await;
     assert!(took < Duration::from_secs(5), "took {took:?}, but the timeout is 4 s");

@@ -76,9 +76,9 @@ async fn each_read_index_request_gets_its_own_answer_and_a_refused_one_is_not_re
     assert_eq!(ask(&client, &mut stream, "1").await, Ok(1));
     let given_up = tokio::time::timeout(QUIET_PERIOD, ask(&client, &mut stream, "silence")).await;
     given_up.expect_err("it is never answered");
-    assert_eq!(ask(&client, &mut stream, "2").await, Ok(2), "its own answer, on a new stream");
+    assert_eq!(ask(&client, &mut stream, "2").await, Ok(2), "expected an answer on a new stream");
     assert_eq!(ask(&client, &mut stream, "refusal").await, Err(Error::NoLeader));
     assert_eq!(ask(&client, &mut stream, "3").await, Ok(3));
-    assert_eq!(ask(&client, &mut stream, "cut").await, Ok(2), "sent again because the stream broke");
+    assert_eq!(ask(&client, &mut stream, "cut").await, Ok(2), "expected a retry after the stream broke");
     assert_eq!(asked.all(), ["1", "silence", "2", "refusal", "3", "cut", "cut"]);
 }

@@ -58,7 +58,7 @@ async fn refuses_or_serves_nothing_older(cluster: &mut Cluster, id: u64, before:
         Ok(revision) => {
             assert!(
                 revision >= before,
-                "member {id} served {before} before the crash, and {revision} after it"
+                "member {id} served revision {before} before the crash, and {revision} after it"
             );
             false
         }

@@ -109,9 +109,9 @@ async fn a_snapshot_transfer_has_no_total_deadline() {
     let error = sender.send(&addr).await.expect_err("a refusal");
     assert!(
         error.to_string().contains("not now"),
-        "the receiver's answer is reported, not the broken stream: {error}"
+        "expected the receiver's error rather than a broken stream: {error}"
     );
-    assert_eq!(*deadlines.lock().expect("no panic"), [None], "one call, without a deadline");
+    assert_eq!(*deadlines.lock().expect("no panic"), [None], "expected one call, without a deadline");
 }
 
 #[tokio::test]
@@ -121,7 +121,7 @@ async fn a_snapshot_reported_as_damaged_is_set_aside_only_if_its_file_is_damaged
     sender.send(&addr).await.expect_err("a refusal");
     assert!(
         sender.file().is_some() && !sender.snapshots.needs_replacement(),
-        "damaged in transit, but the file is intact"
+        "an intact file must be kept if the snapshot was damaged in transit"
     );
 
     let mut bytes = sender.image.bytes.clone();
@@ -130,12 +130,12 @@ async fn a_snapshot_reported_as_damaged_is_set_aside_only_if_its_file_is_damaged
     sender.publish(&bytes);
     let (other, _) = serve_refusals(Status::unavailable("not now")).await;
     sender.send(&other).await.expect_err("a refusal");
-    assert!(sender.file().is_some(), "no receiver has reported damage");
+    assert!(sender.file().is_some(), "the file must be kept until a receiver reports damage");
     sender.send(&addr).await.expect_err("a refusal");
     assert!(
         sender.file().is_none() && sender.snapshots.needs_replacement(),
         "the damaged snapshot would be resent forever"
     );
     sender.publish(&sender.image.bytes);
-    assert!(!sender.snapshots.needs_replacement(), "a new snapshot replaces it");
+    assert!(!sender.snapshots.needs_replacement(), "the new snapshot must replace the damaged one");
 }

@@ -148,10 +148,10 @@ type Change = fn(&mut Vec<Part>);
 /// Ways to corrupt a snapshot stream. Each row has a description, the change to the stream, the expected
 /// status code, and a substring of the expected error message.
 const BAD: [(&str, Change, Code, &str); 11] = [
-    ("nothing", Vec::clear, Code::InvalidArgument, "head"),
+    ("an empty stream", Vec::clear, Code::InvalidArgument, "head"),
     ("no head", |parts| drop(parts.remove(0)), Code::InvalidArgument, "head"),
     ("two heads", |parts| parts.insert(1, parts[0].clone()), Code::InvalidArgument, "one head"),
-    ("no end", |parts| drop(parts.pop()), Code::DataLoss, "ended after"),
+    ("truncated", |parts| drop(parts.pop()), Code::DataLoss, "ended after"),
     ("too long", |parts| parts.push(Part::Data(vec![0; 10].into())), Code::InvalidArgument, "exceeds"),
     (
         "a flipped bit",
@@ -223,13 +223,13 @@ async fn h8_a_bad_snapshot_is_refused_with_a_reason_and_the_member_keeps_running
         let refused = peer.send(&image, change).await.expect_err(what);
         assert_eq!(refused.code(), code, "{what}: {refused:?}");
         assert!(refused.message().contains(word), "{what}: {refused:?}");
-        assert_eq!(local_value(&members).await, Err("nothing".to_owned()), "{what}: nothing was installed");
-        assert!(members.node(1).header("").term < term + 5, "{what}: it did not reach Raft");
+        assert_eq!(local_value(&members).await, Err("nothing".to_owned()), "{what}: snapshot installed");
+        assert!(members.node(1).header("").term < term + 5, "{what}: the snapshot reached Raft");
     }
     peer.send(&image, |_| ()).await.expect("control: the unmodified snapshot is installed");
     assert_eq!(local_value(&members).await.as_deref(), Ok("snapshot"));
     let leftovers = std::fs::read_dir(members.config(1).data_dir.join("snapshots")).expect("a directory");
-    assert_eq!(leftovers.count(), 1, "refused snapshots are deleted");
+    assert_eq!(leftovers.count(), 1, "refused snapshots must be deleted");
 }
 
 /// A leader that steps down closes the connection, possibly while its snapshot is being installed. The
@@ -261,8 +261,8 @@ async fn a_snapshot_shorter_than_the_log_only_commits_the_entries_it_covers() {
     let image = Image::of(members.config(1), later, last + 10);
     peer.send(&image, |_| ()).await.expect("the snapshot is accepted");
     let status = members.node(1).status().await;
-    assert_eq!(status.last_log_index, last + 20, "the log length is unchanged");
-    assert!(status.commit_index >= last + 10, "{} is committed", status.commit_index);
+    assert_eq!(status.last_log_index, last + 20, "the log length changed");
+    assert!(status.commit_index >= last + 10, "the commit index is only {}", status.commit_index);
     let next = peer.append(pb::LogId { term: later, index: last + 20 }, later, 1).await;
     next.expect("the member is running, and accepts more entries");
 }

@@ -75,7 +75,7 @@ impl UnsyncedWrite {
         let write = Proposal::new(Operation::Put(put).into()).expect("a write");
         let writer = raft.clone();
         let answer = tokio::spawn(async move { writer.client_write(write).await.is_ok() });
-        raft.wait(Some(SOON)).committed_index_at_least(Some(2), "by the others").await.expect("a commit");
+        raft.wait(Some(SOON)).committed_index_at_least(Some(2), "peers commit").await.expect("a commit");
         UnsyncedWrite { answer, disk, log }
     }
 
@@ -92,7 +92,7 @@ async fn h3_a_committed_write_is_neither_served_nor_answered_before_the_log_is_d
     let Machine { applier, state, dir: _dir, .. } = Machine::new(&log);
     let applied = || state.view().applied.map(|at| at.index);
     let mut write = UnsyncedWrite::on(log, disk, applier).await;
-    assert!(!write.is_durable(), "the disk has not synced");
+    assert!(!write.is_durable(), "the write must not be durable yet");
     tokio::time::timeout(QUIET_PERIOD, &mut write.answer).await.expect_err("answered before it was durable");
     assert_eq!(applied(), Some(1), "served before it was durable");
 
@@ -106,7 +106,7 @@ async fn h3_control_a_state_machine_that_does_not_wait_answers_before_the_log_is
     let (log, disk) = Disk::default().open();
     let mut write = UnsyncedWrite::on(log_store(log), disk, Toy::default()).await;
     let answered = tokio::time::timeout(SOON, &mut write.answer).await.expect("an answer").expect("no panic");
-    assert!(answered && !write.is_durable(), "answered without the leader's disk");
+    assert!(answered && !write.is_durable(), "expected an answer before the leader's disk synced");
 }
 
 /// openraft refuses to start on a snapshot that contradicts the log. A crash between publishing the
@@ -159,7 +159,7 @@ impl LeaderHandler for UnusedNode {
     }
 
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error {
-        panic!("{acknowledged} was never lost")
+        panic!("entry {acknowledged} was wrongly reported as lost")
     }
 
     async fn join(&self, _: JoinRequest) -> Result<JoinReply, Error> {
@@ -302,13 +302,13 @@ async fn s1_a_snapshot_is_acknowledged_only_when_the_log_is_durable() {
 }
 
 #[tokio::test]
-async fn s1_control_openraft_acknowledges_a_snapshot_covered_by_memory_alone() {
+async fn s1_control_openraft_acknowledges_a_snapshot_whose_entries_are_only_in_memory() {
     let follower = Follower::start_unsynced().await;
     let image = image();
     let installing = follower.install_unprotected(Vote::new_committed(TERM, 2), &image);
     tokio::time::timeout(Duration::from_secs(10), installing)
         .await
-        .expect("no delay")
+        .expect("an answer without a disk sync")
         .expect("Raft is running");
-    assert!(!follower.disk.queued_sizes().is_empty(), "the entries are not on the disk yet");
+    assert!(!follower.disk.queued_sizes().is_empty(), "the entries must not be on disk yet");
 }

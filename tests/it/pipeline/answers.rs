@@ -72,7 +72,7 @@ fn delete(key: &str) -> Request {
 
 /// A transaction that puts a key if its current value is `from`.
 fn swap(key: &str, from: &str, to: &str) -> Request {
-    let Request::Put(put) = put(key, to) else { unreachable!("it is a put") };
+    let Request::Put(put) = put(key, to) else { unreachable!("expected a put") };
     let compare = v1::Compare {
         keys: Some(KeyRange::key(key.to_owned()).into()),
         target: Some(v1::compare::Target::Value(from.to_owned().into())),
@@ -89,7 +89,7 @@ async fn a_pipelined_request_is_answered_like_a_unary_call() {
     let node = cluster.node(1);
     let mut pipe = Pipe::open(&node).await;
     node.put("k", "0").await.expect("written");
-    let Request::Put(with_prev) = put("k", "1") else { unreachable!("it is a put") };
+    let Request::Put(with_prev) = put("k", "1") else { unreachable!("expected a put") };
     let with_prev = Request::Put(v1::PutRequest { prev_kv: true, ..with_prev });
     let requests = [
         get("k", Level::Linearizable),
@@ -108,18 +108,18 @@ async fn a_pipelined_request_is_answered_like_a_unary_call() {
         let piped = pipe.call(request.clone()).await;
         assert_eq!(comparable(piped), comparable(unary), "{request:?}");
     }
-    let Answer::Delete(deleted) = pipe.call(delete("k")).await else { panic!("not deleted") };
+    let Answer::Delete(deleted) = pipe.call(delete("k")).await else { panic!("not a delete response") };
     assert_eq!((deleted.deleted, &*deleted.prev_kvs[0].value), (1, &b"1"[..]));
 }
 
 /// Invalid requests, each with the expected error reason.
 fn refused() -> Vec<(&'static str, Request)> {
-    let Request::Put(plain) = put("k", "v") else { unreachable!("it is a put") };
+    let Request::Put(plain) = put("k", "v") else { unreachable!("expected a put") };
     let with =
         |write_options| Request::Put(v1::PutRequest { write_options: Some(write_options), ..plain.clone() });
     let session = Some(v1::SessionSeq { session_id: 4711, seq: 1, ack_below: 1 });
     let guard = v1::Guard { owner_key: "owner".into(), fencing_token: 7 };
-    let Request::Range(old) = get("k", Level::Linearizable) else { unreachable!("it is a get") };
+    let Request::Range(old) = get("k", Level::Linearizable) else { unreachable!("expected a get") };
     let mut future = old.clone();
     future.query.as_mut().expect("a query").revision = 1 << 40;
     let mut elsewhere = old;
@@ -159,7 +159,7 @@ async fn a_pipelined_request_fails_with_the_same_error_as_a_unary_call() {
         assert_eq!(piped, to_failure(&expected, &id));
     }
     let answer = pipe.call(put("k", "v")).await;
-    assert!(written(&answer).header.is_some(), "the stream continues");
+    assert!(written(&answer).header.is_some(), "the stream must stay usable");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,7 +172,7 @@ async fn a_call_uses_its_own_request_id_and_session() {
     let session_id = session.into_inner().session_id;
     let session = Some(v1::SessionSeq { session_id, seq: 1, ack_below: 1 });
     let write_options = Some(v1::WriteOptions { session, guards: Vec::new() });
-    let Request::Put(once) = put("k", "v") else { unreachable!("it is a put") };
+    let Request::Put(once) = put("k", "v") else { unreachable!("expected a put") };
     let request = Some(Request::Put(v1::PutRequest { write_options, ..once }));
     let call = |id: u64, request_id: &str| v1::PipelineCall {
         id,
@@ -192,5 +192,5 @@ async fn a_call_uses_its_own_request_id_and_session() {
     let (first, again) = (written(&first).clone(), written(&again).clone());
     assert!(again.write.expect("evidence").deduplicated && !first.write.expect("evidence").deduplicated);
     let found = pipe.call(get("k", Level::Linearizable)).await;
-    assert_eq!(read(&found).kvs[0].version, 1, "applied once");
+    assert_eq!(read(&found).kvs[0].version, 1, "the write must be applied exactly once");
 }

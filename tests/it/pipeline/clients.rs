@@ -33,12 +33,12 @@ async fn every_client_request_works_in_a_pipeline() {
     let compare =
         Compare { keys: KeyRange::key("k"), operator: Operator::Equal, target: CompareTarget::Version(1) };
     let txn = client.txn().when(compare).then(Op::put("k", "v"));
-    assert!(txn.await.expect("decided").result.succeeded);
+    assert!(txn.await.expect("a transaction").result.succeeded);
     let deleted = client.delete("k").prev_kv().await.expect("deleted").result;
     assert_eq!((deleted.deleted, deleted.prev_kvs[0].version), (1, 2));
     let refused = client.put("", "v").await.expect_err("an empty key");
     assert_eq!(refused.reason(), "invalid", "{refused:?}");
-    client.put("large", vec![b'v'; 512 << 10]).await.expect("a unary call, because of its size");
+    client.put("large", vec![b'v'; 512 << 10]).await.expect("a large put, sent as a unary call");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -63,7 +63,7 @@ async fn each_call_has_its_own_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_above_the_limit_are_refused_one_by_one() {
+async fn calls_above_the_limit_are_refused_individually() {
     let cluster = one_member(&["--inflight-reads-max", "4"]).await;
     let node = cluster.node(1);
     let mut pipe = Pipe::open(&node).await;
@@ -73,7 +73,7 @@ async fn calls_above_the_limit_are_refused_one_by_one() {
     let shed = errors.iter().filter(|error| matches!(error, Error::Overloaded { limit: 4, .. })).count();
     let waited = errors.iter().filter(|error| matches!(error, Error::WaitTimeout { .. })).count();
     assert_eq!((waited, shed), (4, 16), "{errors:?}");
-    assert!(written(&pipe.call(put("k", "v")).await).header.is_some(), "the stream continues");
+    assert!(written(&pipe.call(put("k", "v")).await).header.is_some(), "the stream must stay usable");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -129,7 +129,7 @@ async fn malformed_calls_and_oversized_messages_are_refused() {
     let refused = failure(pipe.answers(1).await.remove(&5).expect("its answer"));
     assert!(matches!(&refused, Error::Invalid(why) if why.contains("request is missing")), "{refused}");
     pipe.send_calls(Vec::new()).await;
-    let Request::Put(large) = put("k", &"v".repeat(2 << 20)) else { unreachable!("it is a put") };
+    let Request::Put(large) = put("k", &"v".repeat(2 << 20)) else { unreachable!("expected a put") };
     pipe.send([(1, get("k", Level::Eventual)), (2, Request::Put(large))]).await;
     let (answered, status) = pipe.end().await;
     let refused = error(&status.expect("an error"));

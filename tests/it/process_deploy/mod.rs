@@ -127,7 +127,7 @@ async fn the_container_starts_a_member() {
     let _member = Process::start(command, &dir.path().join("log"));
     wait_for_probe(&host, "/readyz").await;
     client(&host, &["put", "greeting", "hello"]).expect(0);
-    assert!(dir.path().join("data/log").is_dir(), "the data is in the volume");
+    assert!(dir.path().join("data/log").is_dir(), "the data must be in the volume");
 }
 
 #[test]
@@ -144,5 +144,5 @@ fn the_debian_package_installs_what_the_service_starts() {
     let used =
         unit["ExecStart"].split(' ').filter(|word| word.starts_with("/usr/") || word.starts_with("/etc/"));
     let found: Vec<_> = used.map(|path| installed.contains(&path.to_owned())).collect();
-    assert_eq!(found, [true, true], "the program and its configuration, among {installed:?}");
+    assert_eq!(found, [true, true], "the binary or its configuration is missing from {installed:?}");
 }

@@ -89,7 +89,7 @@ async fn lock_runs_a_command_with_key_and_token_and_returns_its_exit_code() {
 async fn lock_works_without_a_process_group_id_or_session_id() {
     let isolated = ["--map-root-user", "--pid", "--fork", "--mount-proc"];
     if !Command::new("unshare").args(isolated).arg("true").status().is_ok_and(|status| status.success()) {
-        println!("not tested: this user cannot create a PID namespace");
+        println!("skipped: this user cannot create a PID namespace");
         return;
     }
     let cluster = Cluster::three().await;
@@ -287,7 +287,7 @@ async fn a_command_with_a_long_lease_may_clean_up_after_a_signal() {
     let mut holder = start(quorate(&cluster, &arguments));
     written_line(&output).await;
     signal(holder.0.id(), Signal::INT);
-    assert_eq!(holder.0.wait().expect("an exit status").code(), Some(5), "it was killed immediately");
+    assert_eq!(holder.0.wait().expect("an exit status").code(), Some(5), "no time was left to clean up");
 }
 
 /// Whether a process exists and is not a zombie.
@@ -328,7 +328,7 @@ async fn a_command_that_ignores_signals_is_killed_before_its_lock_expires() {
         (ended, running.await.expect("no panic").0.code)
     };
     println!("the command ended {ended_within:.2?} after the members were paused; the lease lasts {ttl:?}");
-    assert!(ended_within < ttl, "it outlived the lock: {ended_within:?}");
+    assert!(ended_within < ttl, "the command outlived the lock: {ended_within:?}");
     assert_eq!(code, Some(3));
 }
 

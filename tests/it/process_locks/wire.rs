@@ -39,20 +39,20 @@ async fn places(lock: &mut LockClient<Channel>) -> Vec<v1::lock_inspect_response
 }
 
 #[tokio::test]
-async fn a_lock_is_queued_for_granted_inspected_and_released() {
+async fn a_lock_can_be_awaited_acquired_inspected_and_released() {
     let cluster = Cluster::three().await;
     let channels = [1, 2, 3].map(|id| cluster.node(id).channel());
     let mut locks = channels.clone().map(LockClient::new);
     let first = acquire(session(&channels[0]).await);
     let mut stream = locks[0].acquire(first.clone()).await.expect("a stream").into_inner();
-    let Some(Progress::Granted(held)) = next(&mut stream).await.progress else { panic!("the lock is free") };
+    let Some(Progress::Granted(held)) = next(&mut stream).await.progress else { panic!("expected a grant") };
 
     let second = acquire(session(&channels[1]).await);
     let tried = locks[1].try_acquire(second.clone()).await.expect("an answer").into_inner();
     assert_eq!(tried.held, None);
     let mut waiting = locks[1].acquire(second).await.expect("a stream").into_inner();
     let Some(Progress::Queued(queued)) = next(&mut waiting).await.progress else {
-        panic!("the lock is held")
+        panic!("expected to be queued")
     };
     assert_eq!(queued.position, 1);
     let third = acquire(session(&channels[2]).await);
@@ -77,7 +77,9 @@ async fn a_lock_is_queued_for_granted_inspected_and_released() {
         write_options: None,
     };
     locks[2].release(release.clone()).await.expect("the lock is held");
-    let Some(Progress::Granted(next_held)) = next(&mut waiting).await.progress else { panic!("it is next") };
+    let Some(Progress::Granted(next_held)) = next(&mut waiting).await.progress else {
+        panic!("expected a grant")
+    };
     assert!(next_held.fencing_token > held.fencing_token);
     let lost = locks[2].release(release).await.expect_err("already released");
     let (owner_key, token) = (held.owner_key, held.fencing_token);
@@ -142,7 +144,7 @@ async fn a_lock_wait_is_limited_only_by_the_clients_deadline() {
     lock.release(v1::LockReleaseRequest { owner_key, fencing_token, write_options: None })
         .await
         .expect("held");
-    let Some(Progress::Granted(_)) = next(&mut long).await.progress else { panic!("it is free") };
+    let Some(Progress::Granted(_)) = next(&mut long).await.progress else { panic!("expected a grant") };
 }
 
 #[tokio::test]
@@ -170,7 +172,7 @@ async fn invalid_lock_requests_are_refused_with_a_reason() {
 }
 
 #[tokio::test]
-async fn an_election_is_won_proclaimed_observed_and_resigned() {
+async fn an_observer_sees_a_candidate_win_proclaim_and_resign() {
     let cluster = Cluster::three().await;
     let channels = [1, 2, 3].map(|id| cluster.node(id).channel());
     let mut elections = channels.clone().map(ElectionClient::new);

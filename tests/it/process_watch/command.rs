@@ -114,16 +114,16 @@ async fn a_command_that_ignores_signals_is_killed() {
         signal(watching.child.id(), Signal::TERM);
     }
     let [signalled_twice, signalled_once] = &mut both;
-    // The command treats signals less than half a second apart as one. Wait well beyond that, in case it was
+    // `quorate watch` treats signals less than half a second apart as one. Wait much longer, in case it was
     // slow to handle the first signal.
     tokio::time::sleep(Duration::from_secs(2)).await;
     let asked = Instant::now();
     signal(signalled_twice.child.id(), Signal::TERM);
     assert_eq!(exit_code(&mut signalled_twice.child).await, Some(0));
-    assert!(asked.elapsed() < Duration::from_secs(5), "the second signal took {:?}", asked.elapsed());
+    assert!(asked.elapsed() < Duration::from_secs(5), "exited {:?} after the second signal", asked.elapsed());
     assert!(
         signalled_once.child.try_wait().expect("its state").is_none(),
-        "it was killed before its ten-second grace period ended"
+        "the command was killed before its ten-second grace period ended"
     );
     assert_eq!(exit_code(&mut signalled_once.child).await, Some(0));
 }

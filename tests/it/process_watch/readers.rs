@@ -246,7 +246,7 @@ impl Readers {
         let stored: BTreeMap<&String, Revision> =
             history.0.iter().flat_map(|(revision, keys)| keys.iter().map(|key| (key, *revision))).collect();
         for (key, revision) in &written.keys {
-            assert_eq!(stored.get(key), Some(revision), "{key} was acknowledged");
+            assert_eq!(stored.get(key), Some(revision), "{key} is missing at its acknowledged revision");
         }
         let mut latencies = Latencies::new();
         let mut events = 0;

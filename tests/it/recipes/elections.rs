@@ -41,7 +41,7 @@ async fn next(leaders: &mut LeaderStream) -> (Option<(String, Revision)>, Revisi
 }
 
 #[tokio::test]
-async fn an_observer_gets_each_change_once_and_in_order_and_can_resume_after_any() {
+async fn an_observer_gets_each_change_once_in_order_and_can_resume_at_any_point() {
     let nodes = Nodes::three().await;
     let mut leaders = nodes.node(2).observe("election", 0).await.expect("observed");
     assert_eq!(next(&mut leaders).await.0, None);

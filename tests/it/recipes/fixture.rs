@@ -108,7 +108,7 @@ impl Contender {
     pub fn position(&self) -> u64 {
         match self.first {
             LockProgress::Queued { position, .. } => position,
-            LockProgress::Granted(_) => panic!("it was granted immediately"),
+            LockProgress::Granted(_) => panic!("the lock was granted immediately"),
         }
     }
 

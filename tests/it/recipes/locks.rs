@@ -134,7 +134,7 @@ async fn a_waiter_is_refused_as_soon_as_its_session_ends() {
 }
 
 #[tokio::test]
-async fn a_lock_passes_on_when_the_holders_session_ends_and_a_late_release_is_refused() {
+async fn a_lock_is_handed_over_when_the_holders_session_ends_and_a_late_release_is_refused() {
     let nodes = Nodes::three().await;
     let holder = nodes.contend(0, "late", LockMode::Exclusive).await;
     let next = nodes.contend(1, "late", LockMode::Exclusive).await;
@@ -216,7 +216,7 @@ async fn try_acquire_takes_a_free_lock_and_never_queues() {
 }
 
 #[tokio::test]
-async fn exactly_one_of_several_simultaneous_tries_gets_the_lock() {
+async fn exactly_one_of_several_concurrent_try_acquire_calls_gets_the_lock() {
     let nodes = Nodes::three().await;
     for round in 0..10 {
         let name = format!("race-{round}");
@@ -297,7 +297,7 @@ async fn a_waiter_in_a_long_queue_reads_only_the_end_of_it() {
         let progress = waiter.next().await.expect("a position");
         assert!(matches!(progress, LockProgress::Queued { position: QUEUE, .. }), "{progress:?}");
         let read = store.keys_read() - before;
-        assert!(read < 100, "{mode}: it read {read} keys");
+        assert!(read < 100, "{mode}: the waiter read {read} keys");
     }
 }
 
@@ -317,7 +317,9 @@ async fn a_waiter_whose_queue_entry_was_deleted_gets_an_error() {
     let nodes = Nodes::three().await;
     let _holder = nodes.contend(0, "hand", LockMode::Exclusive).await;
     let waiter = nodes.contend(1, "hand", LockMode::Exclusive).await;
-    let LockProgress::Queued { owner_key, .. } = waiter.first.clone() else { panic!("the lock is free") };
+    let LockProgress::Queued { owner_key, .. } = waiter.first.clone() else {
+        panic!("expected to be queued")
+    };
     nodes.node(0).delete(owner_key).await.expect("deleted");
     assert!(matches!(waiter.refused().await, Error::LockLost { .. }));
 }
@@ -330,7 +332,7 @@ async fn revoking_a_lease_releases_all_its_locks() {
         nodes
             .contend_as(0, session, acquire_of(name, session, LockMode::Exclusive))
             .await
-            .expect("free")
+            .expect("the lock is free")
             .held();
     }
     let waiters =

@@ -107,7 +107,7 @@ fn reads_stay_consistent_while_writes_and_compaction_run() {
         let _done = DoneWhenDropped(&done);
         write(&mut machine);
     });
-    let reopened = StateMachine::open(machine.engine()).expect("opens");
+    let reopened = StateMachine::open(machine.engine()).expect("the state opens");
     assert_eq!(super::everything(&reopened), super::everything(&machine));
 }
 
@@ -130,7 +130,7 @@ fn a_snapshot_has_one_revision_while_writes_and_compaction_run() {
             });
             write_some(&mut machine, round);
             let bytes = building.join().expect("no panic");
-            let loaded = StateMachine::load(memory(), &bytes[..]).expect("loads");
+            let loaded = StateMachine::load(memory(), &bytes[..]).expect("the snapshot loads");
             let found = loaded.reader().hash(0).expect("readable");
             assert_eq!((found.hash, found.revision), (hashed.hash, hashed.revision));
         }
@@ -158,7 +158,7 @@ fn readers_see_a_replaced_state_at_once() {
     assert_eq!(
         compactor.step(1).expect("a step"),
         Step::Idle,
-        "the pinned snapshot belongs to the old state"
+        "a snapshot pinned on the old state must not block compaction"
     );
     apply(&mut machine, &write_all(9));
     assert_eq!(reader.view().revision, 5);
@@ -215,11 +215,11 @@ impl Engine for HookedEngine {
 /// A reader whose first read is interrupted by a hook, which overwrites and compacts the state.
 fn reader_with_hook() -> StateReader {
     let engine = Arc::new(HookedEngine::default());
-    let mut machine = StateMachine::open(engine.clone()).expect("opens");
+    let mut machine = StateMachine::open(engine.clone()).expect("the state opens");
     apply(&mut machine, &write_all(0));
     // Reopen the state. Otherwise recent writes would be served from memory, and the read would never reach
     // the hook.
-    let mut machine = StateMachine::open(engine.clone()).expect("opens again");
+    let mut machine = StateMachine::open(engine.clone()).expect("the state reopens");
     let reader = machine.reader();
     let hook = move || {
         let revision = apply(&mut machine, &write_all(1)).revision;

@@ -121,7 +121,7 @@ fn a_snapshot_is_not_loaded_into_an_engine_with_data() {
 /// A crash while loading a snapshot leaves an engine that has key records but no head, the record that stores
 /// the current revision.
 #[test]
-fn records_without_a_head_do_not_open() {
+fn a_state_without_a_head_record_fails_to_open() {
     let pairs: Vec<_> = sample().engine().scan(&[0x10], &[0x11]).map(Result::unwrap).collect();
     let error = StateMachine::open(copy_of(&pairs)).err().expect("an error");
     assert!(error.to_string().contains("the head is at revision 1"), "{error}");

@@ -92,7 +92,7 @@ fn run_with(log: &[Operation], between: &[Between]) -> (StateMachine, Vec<Applie
             Between::Commit => drop(machine.commit(batch).expect("committed")),
             Between::Reopen => {
                 machine.commit(batch).expect("committed");
-                machine = StateMachine::open(machine.engine()).expect("opens");
+                machine = StateMachine::open(machine.engine()).expect("the state opens");
             }
             Between::Snapshot => {
                 machine.commit(batch).expect("committed");
@@ -113,7 +113,7 @@ fn snapshot_of(machine: &StateMachine) -> Vec<u8> {
 }
 
 fn reloaded(machine: &StateMachine) -> StateMachine {
-    StateMachine::load(memory(), &snapshot_of(machine)[..]).expect("loads")
+    StateMachine::load(memory(), &snapshot_of(machine)[..]).expect("the snapshot loads")
 }
 
 fn compact_fully(machine: &StateMachine) {
@@ -206,7 +206,7 @@ fn a_gap_in_the_log_is_refused() {
         let error = machine.apply_blank(&mut batch, LogId { term, index }).unwrap_err();
         assert!(error.to_string().starts_with("log gap"), "{error}");
     }
-    let mut first = StateMachine::open(memory()).expect("opens");
+    let mut first = StateMachine::open(memory()).expect("the state opens");
     let mut batch = first.begin();
     assert!(
         first.apply_blank(&mut batch, LogId { term: 1, index: 5 }).is_err(),
@@ -226,7 +226,7 @@ fn a_stale_batch_is_refused() {
 }
 
 #[test]
-fn an_answer_with_too_many_deleted_pairs_is_refused_and_changes_nothing() {
+fn a_delete_whose_answer_would_be_too_large_is_refused_and_changes_nothing() {
     let mut machine = machine();
     let value = vec![7; 1 << 20];
     for key in ["a", "b", "c", "d"] {
@@ -244,7 +244,7 @@ fn an_answer_with_too_many_deleted_pairs_is_refused_and_changes_nothing() {
     assert_eq!(
         shapes,
         [(2, 4, true), (0, 4, true)],
-        "all reads in a transaction share one limit, and truncated ones are marked"
+        "all reads in a transaction must share one limit, and truncated ones must be marked"
     );
     assert_eq!(apply(&mut machine, &delete(false)).revision, 6);
 }

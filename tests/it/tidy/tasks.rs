@@ -3,7 +3,7 @@
 
 /// The files that spawn tasks or threads, each with a note on how a panic or early exit is detected.
 const SUPERVISED: &[(&str, &str)] = &[
-    ("crates/store/src/log/queue.rs", "the log fails, which the node checks every second"),
+    ("crates/store/src/log/queue.rs", "the log fails, and the node checks it every second"),
     ("crates/store/src/log/wal.rs", "the writer joins the thread"),
     ("crates/store/src/storage/write_buffer.rs", "the next write or flush fails"),
     ("src/api/etcd/queue.rs", "the task logs its failure, and the entry expires with its lease"),
@@ -46,7 +46,7 @@ pub fn check(path: &str, text: &str) -> Option<String> {
     let is_listed = SUPERVISED.iter().any(|(listed, _)| *listed == path);
     match (spawns && !is_test, is_listed) {
         (true, false) => {
-            Some(format!("{path} starts tasks: use `Lifecycle::spawn`, or see tests/it/tidy/tasks.rs"))
+            Some(format!("{path} starts tasks: use `Lifecycle::spawn`, or list it in tests/it/tidy/tasks.rs"))
         }
         (false, true) => Some(format!("{path} starts no tasks: remove it from tests/it/tidy/tasks.rs")),
         _ => None,
@@ -59,7 +59,7 @@ fn only_listed_files_may_start_tasks() {
     assert!(check("src/node/new.rs", spawns).is_some());
     assert!(check("src/node/new/tests.rs", spawns).is_none());
     assert!(check("src/node/lifecycle.rs", spawns).is_none());
-    assert!(check("src/node/lifecycle.rs", "").is_some(), "a row that is no longer needed");
+    assert!(check("src/node/lifecycle.rs", "").is_some(), "an obsolete row must be reported");
     assert!(check("src/node/new.rs", "runtime.spawn(g());").is_some());
     assert!(check("src/node/new.rs", "lifecycle.spawn(name, g());").is_none());
 }
