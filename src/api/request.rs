@@ -179,13 +179,14 @@ impl RpcContext {
     }
 
     /// Streams items that may take arbitrarily long to arrive. Only the client's own deadline applies; `what`
-    /// names the awaited item in the deadline error. The producer runs one item ahead of the client.
-    pub(super) fn items<T: Send + 'static>(
+    /// names the awaited item in the deadline error. The producer runs one item ahead of the client, and
+    /// the queued items are charged to the memory budget.
+    pub(super) fn items<T: prost::Message + 'static>(
         self,
         what: &'static str,
         items: impl Stream<Item = Result<T, Error>> + Send + 'static,
     ) -> Messages<T> {
-        stream_from_task(|sender| async move {
+        let charged = stream_from_task(|sender| async move {
             let mut items = pin!(items);
             loop {
                 let next = match self.own_deadline {
@@ -195,13 +196,15 @@ impl RpcContext {
                     None => items.next().await,
                 };
                 let Some(item) = next else { return };
+                let item = item.map_err(|error| self.status(&error));
+                let item = item.and_then(|item| Ok((self.memory.charge(item.encoded_len())?, item)));
                 let failed = item.is_err();
-                let sent = sender.send(item.map_err(|error| self.status(&error))).await;
-                if failed || sent.is_err() {
+                if sender.send(item).await.is_err() || failed {
                     return;
                 }
             }
-        })
+        });
+        charged.map(|charged| charged.map(|(_, item)| item)).boxed()
     }
 
     /// Converts the result of a handler into a response or a status.

@@ -10,12 +10,13 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use h2::{Reason, SendStream, server::SendResponse};
-use http::Response;
+use http::{HeaderMap, Response, header::CONTENT_TYPE};
 use http_body::{Body as _, Frame};
 use tonic::{Status, body::Body};
 
 use super::{
-    memory::{CALL_BYTES, CallMemory},
+    buffers::{IdleTimer, SendBuffer},
+    memory::{CallMemory, Charge},
     patience::StallTimer,
 };
 
@@ -26,7 +27,7 @@ const PIECE_BYTES_MAX: usize = 256 << 10;
 /// A part of an answer. HTTP/2 drops it once it is written.
 pub struct Piece {
     bytes: Bytes,
-    _held: Option<Held>,
+    _charge: Option<Arc<Charge>>,
 }
 
 impl AsRef<[u8]> for Piece {
@@ -49,33 +50,9 @@ impl Buf for Piece {
     }
 }
 
-/// Keeps an answer's data and its call charged to the memory budget until the data is sent.
-struct Held {
-    memory: Arc<CallMemory>,
-    bytes: usize,
-}
-
-impl Held {
-    fn new(memory: &Arc<CallMemory>, data: &Bytes) -> Held {
-        let bytes = if data.len() > CALL_BYTES { data.len() } else { 0 };
-        if bytes > 0 {
-            memory.hold(bytes);
-        }
-        Held { memory: memory.clone(), bytes }
-    }
-}
-
-impl Drop for Held {
-    fn drop(&mut self) {
-        if self.bytes > 0 {
-            self.memory.release(self.bytes);
-        }
-    }
-}
-
-/// Wraps `bytes` so that they are charged to the call until they are dropped.
-pub fn counted(bytes: Bytes, memory: &Arc<CallMemory>) -> Bytes {
-    Bytes::from_owner(Piece { _held: Some(Held::new(memory, &bytes)), bytes })
+/// Wraps `bytes` so that they keep `charge` until they are dropped.
+pub fn counted(bytes: Bytes, charge: Arc<Charge>) -> Bytes {
+    Bytes::from_owner(Piece { bytes, _charge: Some(charge) })
 }
 
 /// The call ended early because the client cancelled it, disconnected, or was too slow.
@@ -88,95 +65,129 @@ pub async fn answer(
     mut reply: SendResponse<Piece>,
     memory: Arc<CallMemory>,
 ) {
-    let mut answering = pin!(answering);
-    let answered = poll_fn(|cx| match reply.poll_reset(cx) {
-        Poll::Ready(_) => Poll::Ready(None),
-        Poll::Pending => answering.as_mut().poll(cx).map(Some),
+    let (mut answering, mut idle) = (pin!(answering), IdleTimer::default());
+    let answered = poll_fn(|cx| {
+        if reply.poll_reset(cx).is_ready() {
+            return Poll::Ready(None);
+        }
+        match answering.as_mut().poll(cx) {
+            Poll::Ready(Ok(response)) => Poll::Ready(Some(response)),
+            Poll::Pending => idle.poll_abort(&memory, cx).map(|()| Some(aborted(&memory))),
+        }
     });
-    let Some(Ok(response)) = answered.await else { return };
+    let Some(response) = answered.await else { return };
     let (head, body) = response.into_parts();
-    let is_complete = body.is_end_stream();
+    let (is_complete, is_grpc) = (body.is_end_stream(), is_grpc(&head.headers));
     let Ok(stream) = reply.send_response(Response::from_parts(head, ()), is_complete) else { return };
     if !is_complete {
+        let mut sender = BodySender { stream, memory, is_grpc, idle, patience: StallTimer::default() };
         // An error means that the client is no longer waiting for the answer.
-        let _ = send_body(body, stream, &memory).await;
+        let _ = sender.send(body).await;
     }
 }
 
-async fn send_body(
-    mut body: Body,
-    mut stream: SendStream<Piece>,
-    memory: &Arc<CallMemory>,
-) -> Result<(), Ended> {
-    let mut patience = StallTimer::default();
-    while let Some(frame) = next_frame(&mut body, &mut stream).await? {
-        let frame = frame.map_err(|_| {
-            stream.send_reset(Reason::INTERNAL_ERROR);
-            Ended
-        })?;
-        match frame.into_data() {
-            Ok(data) => send_data(&mut stream, data, memory, &mut patience).await?,
-            Err(frame) => {
-                let trailers = frame.into_trailers().unwrap_or_default();
-                return stream.send_trailers(trailers).map_err(|_| Ended);
-            }
-        }
-    }
-    stream.send_data(Piece { bytes: Bytes::new(), _held: None }, true).map_err(|_| Ended)
+/// Returns a response that both gRPC and plain HTTP clients understand as "unavailable".
+fn aborted(memory: &CallMemory) -> Response<Body> {
+    let mut response = memory.aborted().into_http();
+    *response.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE;
+    response
 }
 
-async fn next_frame(
-    body: &mut Body,
-    stream: &mut SendStream<Piece>,
-) -> Result<Option<Result<Frame<Bytes>, Status>>, Ended> {
-    poll_fn(|cx| match Pin::new(&mut *body).poll_frame(cx) {
-        Poll::Ready(frame) => Poll::Ready(Ok(frame)),
-        Poll::Pending => stream.poll_reset(cx).map(|_| Err(Ended)),
-    })
-    .await
+fn is_grpc(headers: &HeaderMap) -> bool {
+    headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-async fn send_data(
-    stream: &mut SendStream<Piece>,
-    mut data: Bytes,
-    memory: &Arc<CallMemory>,
-    patience: &mut StallTimer,
-) -> Result<(), Ended> {
-    let mut held = Some(Held::new(memory, &data));
-    while !data.is_empty() {
-        stream.reserve_capacity(data.len().min(PIECE_BYTES_MAX));
-        let capacity = poll_fn(|cx| poll_capacity(stream, memory, patience, cx)).await?;
-        let bytes = data.split_to(capacity.min(data.len()));
-        patience.record(bytes.len());
-        // All pieces share one buffer, so the last piece carries the charge for all of them.
-        let held = if data.is_empty() { held.take() } else { None };
-        stream.send_data(Piece { bytes, _held: held }, false).map_err(|_| Ended)?;
-    }
-    patience.reset();
-    Ok(())
+struct BodySender {
+    stream: SendStream<Piece>,
+    memory: Arc<CallMemory>,
+    is_grpc: bool,
+    idle: IdleTimer,
+    patience: StallTimer,
 }
 
-/// Waits for send capacity. Resets the stream if the client has stalled and other calls need the memory.
-fn poll_capacity(
-    stream: &mut SendStream<Piece>,
-    memory: &CallMemory,
-    patience: &mut StallTimer,
-    cx: &mut Context<'_>,
-) -> Poll<Result<usize, Ended>> {
-    loop {
-        if stream.capacity() > 0 {
-            return Poll::Ready(Ok(stream.capacity()));
-        }
-        match stream.poll_capacity(cx) {
-            Poll::Ready(Some(Ok(_))) => {}
-            Poll::Ready(_) => return Poll::Ready(Err(Ended)),
-            Poll::Pending => {
-                let check = ready!(patience.poll_check(cx));
-                if check.is_stalled && memory.must_yield() {
-                    stream.send_reset(Reason::ENHANCE_YOUR_CALM);
-                    return Poll::Ready(Err(Ended));
+impl BodySender {
+    async fn send(&mut self, mut body: Body) -> Result<(), Ended> {
+        let mut buffer = SendBuffer::default();
+        while let Some(frame) = poll_fn(|cx| self.poll_frame(&mut body, cx)).await? {
+            match frame.into_data() {
+                Ok(data) => {
+                    let charge =
+                        buffer.charge(data.len(), &self.memory).map_err(|status| self.abort(&status))?;
+                    self.send_data(data, charge).await?;
+                }
+                Err(frame) => {
+                    let trailers = frame.into_trailers().unwrap_or_default();
+                    return self.stream.send_trailers(trailers).map_err(|_| Ended);
                 }
             }
         }
+        self.stream.send_data(Piece { bytes: Bytes::new(), _charge: None }, true).map_err(|_| Ended)
+    }
+
+    fn poll_frame(
+        &mut self,
+        body: &mut Body,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<Option<Frame<Bytes>>, Ended>> {
+        if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
+            return Poll::Ready(frame.transpose().map_err(|_| self.reset(Reason::INTERNAL_ERROR)));
+        }
+        if self.stream.poll_reset(cx).is_ready() {
+            return Poll::Ready(Err(Ended));
+        }
+        ready!(self.idle.poll_abort(&self.memory, cx));
+        Poll::Ready(Err(self.abort(&self.memory.aborted())))
+    }
+
+    async fn send_data(&mut self, mut data: Bytes, charge: Arc<Charge>) -> Result<(), Ended> {
+        let mut charge = Some(charge);
+        while !data.is_empty() {
+            self.stream.reserve_capacity(data.len().min(PIECE_BYTES_MAX));
+            let capacity = poll_fn(|cx| self.poll_capacity(cx)).await?;
+            let bytes = data.split_to(capacity.min(data.len()));
+            self.patience.record(bytes.len());
+            self.memory.buffers.record_transfer(bytes.len());
+            // All pieces share one buffer, so the last piece carries the charge for all of them.
+            let piece = Piece { bytes, _charge: charge.take_if(|_| data.is_empty()) };
+            self.stream.send_data(piece, false).map_err(|_| Ended)?;
+        }
+        self.patience.reset();
+        Ok(())
+    }
+
+    /// Waits for send capacity. Resets the stream if the client is too slow and other calls need the memory.
+    fn poll_capacity(&mut self, cx: &mut Context<'_>) -> Poll<Result<usize, Ended>> {
+        while self.stream.capacity() == 0 {
+            match self.stream.poll_capacity(cx) {
+                Poll::Ready(Some(Ok(_))) => {}
+                Poll::Ready(_) => return Poll::Ready(Err(Ended)),
+                Poll::Pending => {
+                    let is_idle = self.idle.poll_abort(&self.memory, cx).is_ready();
+                    if is_idle
+                        || (ready!(self.patience.poll_check(cx)).is_stalled && self.memory.must_yield())
+                    {
+                        return Poll::Ready(Err(self.reset(Reason::ENHANCE_YOUR_CALM)));
+                    }
+                }
+            }
+        }
+        Poll::Ready(Ok(self.stream.capacity()))
+    }
+
+    /// Ends the call between two messages. Plain HTTP clients ignore trailers, so their stream is reset.
+    fn abort(&mut self, status: &Status) -> Ended {
+        let mut trailers = HeaderMap::new();
+        if self.is_grpc
+            && status.add_header(&mut trailers).is_ok()
+            && self.stream.send_trailers(trailers).is_ok()
+        {
+            return Ended;
+        }
+        self.reset(Reason::ENHANCE_YOUR_CALM)
+    }
+
+    fn reset(&mut self, reason: Reason) -> Ended {
+        self.stream.send_reset(reason);
+        Ended
     }
 }

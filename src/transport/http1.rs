@@ -10,9 +10,10 @@ use std::{
     time::Duration,
 };
 
+use futures::StreamExt;
 use http::{Request, Response, header::CONTENT_LENGTH};
 use http_body::Body as _;
-use http_body_util::BodyExt;
+use http_body_util::{BodyExt, BodyStream, StreamBody};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use parking_lot::Mutex;
@@ -21,11 +22,12 @@ use tokio::{
     time::sleep,
 };
 use tokio_util::sync::CancellationToken;
-use tonic::body::Body;
+use tonic::{Status, body::Body};
 use tower::Service;
 
 use super::{
     answer::counted,
+    buffers::SendBuffer,
     connections::{Admitted, Connection},
     memory::CallMemory,
     patience,
@@ -61,12 +63,11 @@ where
         async move {
             let (mut head, body) = answer.await?.into_parts();
             is_working.store(false, Relaxed);
-            // Set the length explicitly, because `map_frame` hides it from hyper.
+            // Set the length explicitly, because `charged` hides it from hyper.
             if let Some(length) = body.size_hint().exact() {
                 head.headers.insert(CONTENT_LENGTH, length.into());
             }
-            let body = body.map_frame(move |frame| frame.map_data(|data| counted(data, &memory)));
-            Ok::<_, Infallible>(Response::from_parts(head, Body::new(body)))
+            Ok::<_, Infallible>(Response::from_parts(head, charged(body, memory)))
         }
     });
     let mut http = http1::Builder::new();
@@ -82,6 +83,16 @@ where
     }
     // Fails if the client closes the connection first.
     let _ = serving.await;
+}
+
+/// Charges each frame of a response to the memory budget. A frame that does not fit closes the connection.
+fn charged(body: Body, memory: Arc<CallMemory>) -> Body {
+    let mut buffer = SendBuffer::default();
+    Body::new(StreamBody::new(BodyStream::new(body).map(move |frame| {
+        let frame = frame?;
+        let charge = buffer.charge(frame.data_ref().map_or(0, |data| data.len()), &memory)?;
+        Ok::<_, Status>(frame.map_data(|data| counted(data, charge)))
+    })))
 }
 
 /// Resolves when the client has stalled while other connections need the memory that it holds.

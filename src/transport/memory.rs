@@ -3,6 +3,8 @@
 //! The limit applies to all connections on a port together. Three quarters of it form a shared pool, but no
 //! single connection may hold more than half of the limit. The last quarter is divided evenly among the
 //! connections, so a client with small requests is served even if others hold all the rest.
+//!
+//! A response that has already been produced may exceed these shares, but is dropped if the whole limit is used.
 
 use std::{
     sync::{
@@ -12,9 +14,12 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_types::Error;
+use tokio::time::Instant;
+use tonic::Status;
 
-use super::connections::Connection;
+use super::{buffers::Buffers, connections::Connection, patience};
 
 /// The fixed charge for each open call, covering its task, buffers and headers. Messages up to this
 /// size are not charged separately.
@@ -28,6 +33,21 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// then, but aborting stalled ones takes longer.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// The time at which a call was last refused for lack of memory.
+#[derive(Debug, Default)]
+struct LastRefusal(Mutex<Option<Instant>>);
+
+impl LastRefusal {
+    fn record(&self) {
+        *self.0.lock() = Some(Instant::now());
+    }
+
+    /// A refusal stays recent until every waiting call has been checked for a full interval.
+    fn is_recent(&self) -> bool {
+        self.0.lock().is_some_and(|at| at.elapsed() <= 2 * patience::INTERVAL)
+    }
+}
+
 /// The memory budget for the calls on one port.
 #[derive(Debug)]
 pub struct Memory {
@@ -38,11 +58,19 @@ pub struct Memory {
     /// any order, so the total can briefly be negative.
     blocks: AtomicIsize,
     connections: AtomicUsize,
+    /// The last refusal that was due to the shared pool.
+    refusal: LastRefusal,
 }
 
 impl Memory {
     pub fn new(limit_name: &'static str, bytes_max: usize) -> Memory {
-        Memory { limit_name, bytes_max, blocks: AtomicIsize::new(0), connections: AtomicUsize::new(0) }
+        Memory {
+            limit_name,
+            bytes_max,
+            blocks: AtomicIsize::new(0),
+            connections: AtomicUsize::new(0),
+            refusal: LastRefusal::default(),
+        }
     }
 
     pub fn bytes_max(&self) -> usize {
@@ -54,9 +82,9 @@ impl Memory {
         self.blocks.load(Relaxed).max(0) as usize * BLOCK_BYTES
     }
 
-    /// Whether the shared pool is used up.
+    /// Whether the shared pool is used up, or recently had no room for a call.
     fn is_short(&self) -> bool {
-        self.held() > self.shared_bytes_max()
+        self.held() > self.shared_bytes_max() || self.refusal.is_recent()
     }
 
     fn shared_bytes_max(&self) -> usize {
@@ -81,12 +109,14 @@ impl Memory {
 pub struct Share {
     memory: Arc<Memory>,
     held: AtomicUsize,
+    /// The last refusal that was due to this connection's own limit.
+    refusal: LastRefusal,
 }
 
 impl Share {
     pub fn new(memory: Arc<Memory>) -> Share {
         memory.connections.fetch_add(1, Relaxed);
-        Share { memory, held: AtomicUsize::new(0) }
+        Share { memory, held: AtomicUsize::new(0), refusal: LastRefusal::default() }
     }
 
     /// The bytes that the connection's calls hold. 0 means that no call is open.
@@ -104,15 +134,27 @@ impl Share {
         self.memory.record(before, before - bytes);
     }
 
-    fn has_room(&self, bytes: usize) -> bool {
-        let (memory, own) = (&*self.memory, self.held() + bytes);
-        let shared = memory.held() + bytes <= memory.shared_bytes_max() && own <= memory.bytes_max / 2;
-        shared || own <= memory.bytes_max / 4 / memory.connections()
+    /// Returns whether another `bytes` fit, and records the refusal if they do not.
+    fn admits(&self, bytes: usize) -> bool {
+        let memory = &*self.memory;
+        let fits_pool = memory.held() + bytes <= memory.shared_bytes_max();
+        if (fits_pool && self.held() + bytes <= memory.bytes_max / 2) || self.fits_reserve(bytes) {
+            return true;
+        }
+        let refusal = if fits_pool { &self.refusal } else { &memory.refusal };
+        refusal.record();
+        false
+    }
+
+    /// Whether another `bytes` fit in the part of the budget that is reserved for this connection.
+    fn fits_reserve(&self, bytes: usize) -> bool {
+        self.held() + bytes <= self.memory.bytes_max / 4 / self.memory.connections()
     }
 
     /// Whether memory is short, and this connection holds at least an average share.
     pub fn is_greedy(&self) -> bool {
-        self.memory.is_short() && self.held() >= self.memory.held() / self.memory.connections()
+        let is_short = self.memory.is_short() || self.refusal.is_recent();
+        is_short && self.held() >= self.memory.held() / self.memory.connections()
     }
 }
 
@@ -127,13 +169,14 @@ impl Drop for Share {
 pub struct CallMemory {
     connection: Arc<Connection>,
     held: AtomicUsize,
+    pub(super) buffers: Buffers,
 }
 
 impl CallMemory {
     /// Charges a new call to the budget, even if the budget is exhausted. It is up to the service to check
     /// the budget and refuse the call.
     pub fn new(connection: Arc<Connection>) -> Arc<CallMemory> {
-        let memory = CallMemory { connection, held: AtomicUsize::new(0) };
+        let memory = CallMemory { connection, held: AtomicUsize::new(0), buffers: Buffers::default() };
         memory.hold(CALL_BYTES);
         Arc::new(memory)
     }
@@ -167,7 +210,7 @@ impl CallMemory {
     /// # Errors
     /// `Overloaded`, with the name and the value of the limit.
     pub fn check(&self, bytes: usize) -> Result<(), Error> {
-        match self.connection.share.has_room(bytes) {
+        match self.connection.share.admits(bytes) {
             true => Ok(()),
             false => Err(self.exhausted()),
         }
@@ -181,6 +224,39 @@ impl CallMemory {
         self.check(bytes)?;
         self.hold(bytes);
         Ok(())
+    }
+
+    /// Reserves `bytes` for a buffer that the call keeps until it ends.
+    ///
+    /// # Errors
+    /// `Overloaded`, with the name and the value of the limit.
+    pub fn try_hold_buffer(&self, bytes: usize) -> Result<(), Error> {
+        self.try_hold(bytes)?;
+        self.buffers.grow(bytes);
+        Ok(())
+    }
+
+    /// Charges a response until the returned guard is dropped. A small response is covered by the call's fixed
+    /// charge. The last response that is admitted may overshoot the limit, so none is too large to be sent.
+    ///
+    /// # Errors
+    /// [`CallMemory::aborted`] if the whole budget is used.
+    pub fn charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
+        if bytes <= CALL_BYTES {
+            return Ok(Charge { memory: self.clone(), bytes: 0 });
+        }
+        let share = &self.connection.share;
+        if share.memory.held() >= share.memory.bytes_max && !share.fits_reserve(bytes) {
+            return Err(self.aborted());
+        }
+        self.hold(bytes);
+        Ok(Charge { memory: self.clone(), bytes })
+    }
+
+    /// Returns the status for a call that is aborted to free memory. Clients treat it like a lost connection:
+    /// they resume watches, and the outcome of a write is unknown.
+    pub fn aborted(&self) -> Status {
+        Status::unavailable(format!("the call was aborted: {}", self.exhausted()))
     }
 
     /// Charges `bytes` unconditionally, for data that is already in memory.
@@ -211,6 +287,20 @@ impl CallMemory {
 impl Drop for CallMemory {
     fn drop(&mut self) {
         self.connection.share.release(*self.held.get_mut());
+    }
+}
+
+/// Keeps a response and its call charged to the budget until it is dropped.
+pub struct Charge {
+    memory: Arc<CallMemory>,
+    bytes: usize,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            self.memory.release(self.bytes);
+        }
     }
 }
 

@@ -5,7 +5,7 @@
 //!   connection must complete its handshake within seconds and, over HTTP/2, answer pings from then on.
 //! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they
 //!   are sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
-//!   connections that hold the most memory.
+//!   connections that hold the most memory. So are idle calls with large buffers (`buffers`).
 //! - *TLS.* The handshake runs in the connection's own task (`tls`).
 //! - *Cancelled calls and small messages* never close a connection.
 //!
@@ -13,6 +13,7 @@
 //! of this (docs/adr/0015-http2.md).
 
 mod answer;
+mod buffers;
 mod connection;
 mod connections;
 mod http1;

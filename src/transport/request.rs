@@ -100,6 +100,7 @@ impl Body for RequestBody {
                 if let Err(error) = this.messages.follow(&data, &this.memory) {
                     return refused(&error);
                 }
+                this.memory.buffers.record_transfer(data.len());
                 if this.messages.count > 1 {
                     this.frames.register(&this.memory);
                 }
@@ -172,7 +173,7 @@ impl Messages {
         (self.header_bytes, self.missing) = (0, length);
         self.count += 1;
         if length > CALL_BYTES.max(self.held) && length <= self.bytes_max {
-            memory.try_hold(length - self.held)?;
+            memory.try_hold_buffer(length - self.held)?;
             self.held = length;
         }
         Ok(())

@@ -60,6 +60,11 @@ fn post() -> Request<()> {
     Request::post("http://member/quorate.test").body(()).expect("a request")
 }
 
+/// Starts a call and leaves its request open.
+async fn open(requests: &SendRequest<Bytes>) -> (h2::client::ResponseFuture, h2::SendStream<Bytes>) {
+    requests.clone().ready().await.expect("open").send_request(post(), false).expect("sent")
+}
+
 /// A gRPC message of zeros.
 fn message(length: usize) -> Bytes {
     let mut message = vec![0; 5 + length];
@@ -170,8 +175,7 @@ async fn small_messages_wait_until_they_are_read() {
     let mut answers = Vec::new();
     let mut streams = Vec::new();
     for _ in 0..STREAMS {
-        let (answer, stream) =
-            requests.clone().ready().await.expect("open").send_request(post(), false).expect("sent");
+        let (answer, stream) = open(&requests).await;
         answers.push(answer);
         streams.push(stream);
     }
@@ -207,27 +211,27 @@ async fn partial_messages_are_refused_over_the_limit_and_otherwise_time_out() {
     let requests = connect(client, 65_535).await;
     let mut halves = Vec::new();
     for _ in 0..12 {
-        let (answer, mut stream) =
-            requests.clone().ready().await.expect("open").send_request(post(), false).expect("sent");
+        let (answer, mut stream) = open(&requests).await;
         stream.send_data(message(MIB).slice(..1000), false).expect("sent");
         halves.push((answer, stream));
     }
-    let (mut refused, mut late) = (0, 0);
-    let began = Instant::now();
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(connections.memory().held() / MIB, 7, "one connection gets half of the memory");
     for (answer, _stream) in halves {
         let answer = answer.await.expect("an answer");
-        match answer.headers()["why"].to_str().expect("text") {
-            "overloaded: limits.test is at its limit of 16777216" => refused += 1,
-            "deadline exceeded while waiting for the rest of a message" => late += 1,
-            other => panic!("{other}"),
-        }
+        assert_eq!(answer.headers()["why"], "overloaded: limits.test is at its limit of 16777216");
     }
-    assert_eq!((refused, late), (5, 7), "one connection gets half of the memory");
-    assert!(began.elapsed() < Duration::from_secs(62), "{:?}", began.elapsed());
+    sleep(Duration::from_secs(10)).await;
+    let (answer, mut stream) = open(&requests).await;
+    stream.send_data(message(MIB).slice(..1000), false).expect("sent");
+    let began = Instant::now();
+    let answer = answer.await.expect("an answer");
+    assert_eq!(answer.headers()["why"], "deadline exceeded while waiting for the rest of a message");
+    assert_eq!(began.elapsed().as_secs(), 60);
     assert_eq!(connections.memory().held(), 0);
 }
 
-/// Leaves nine 1 MiB answers unread. They count against the budget until their calls are aborted.
+/// Leaves eight 1 MiB answers unread. They count against the budget until their calls are aborted.
 #[tokio::test(start_paused = true)]
 async fn calls_with_unread_responses_are_aborted_under_memory_pressure() {
     let (client, connections) = served(8 * MIB, |_| async {
@@ -236,7 +240,7 @@ async fn calls_with_unread_responses_are_aborted_under_memory_pressure() {
     });
     let requests = connect(client, 0).await;
     let mut unread = Vec::new();
-    for count in 1..=9 {
+    for count in 1..=8 {
         let (answer, _) =
             requests.clone().ready().await.expect("open").send_request(post(), true).expect("sent");
         unread.push(answer.await.expect("the headers").into_body());
@@ -246,6 +250,48 @@ async fn calls_with_unread_responses_are_aborted_under_memory_pressure() {
     let ended = unread[0].data().await.expect("a stream error").expect_err("reset");
     assert_eq!(ended.reason(), Some(h2::Reason::ENHANCE_YOUR_CALM));
     assert!(connections.memory().held() <= 6 * MIB, "{} bytes", connections.memory().held());
+}
+
+/// Responds with one large message, and then keeps the stream open like a watch.
+fn one_large_event() -> Ready<Answer> {
+    let data = stream::iter([Ok(http_body::Frame::data(message(MIB)))]).chain(stream::pending());
+    let response = Response::builder().header("content-type", "application/grpc");
+    ready(Ok(response.body(Body::new(Frames(data.boxed()))).expect("a response")))
+}
+
+#[tokio::test(start_paused = true)]
+async fn responses_beyond_the_budget_are_dropped() {
+    let (client, connections) = served(8 * MIB, |_| one_large_event());
+    let requests = connect(client, 0).await;
+    let mut unread = Vec::new();
+    for _ in 0..50 {
+        unread.push(open(&requests).await.0.await.expect("the headers").into_body());
+    }
+    assert_eq!(connections.memory().held() / MIB, 8);
+    let trailers = unread[49].trailers().await.expect("no reset").expect("trailers");
+    assert_eq!(trailers["grpc-status"], "14");
+}
+
+#[tokio::test(start_paused = true)]
+async fn idle_streams_keep_their_buffers_until_another_call_is_refused() {
+    let (client, connections) = served(16 * MIB, |request: Request<Body>| async {
+        match read(request.into_body()).await {
+            Ok(_) => one_large_event().await,
+            Err(status) => Ok(status.into_http()),
+        }
+    });
+    let requests = connect(client, 1 << 30).await;
+    let call = async |bytes| {
+        let (answer, mut stream) = open(&requests).await;
+        stream.send_data(message(bytes), true).expect("sent");
+        answer.await.expect("the headers")
+    };
+    let _idle = [call(MIB).await, call(MIB).await, call(MIB).await];
+    sleep(Duration::from_secs(60)).await;
+    assert_eq!(connections.memory().held() / MIB, 6);
+    assert_eq!(call(3 * MIB).await.headers()["grpc-status"], "8");
+    sleep(Duration::from_secs(3)).await;
+    assert_eq!(connections.memory().held(), 0);
 }
 
 /// A body made of arbitrary frames.

@@ -66,6 +66,10 @@ where
     let Some(memory) = head.extensions.get::<Arc<CallMemory>>().cloned() else {
         return failure(&Status::internal("the request has no memory budget"));
     };
+    let header_bytes = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+    if let Err(error) = memory.try_hold_buffer(header_bytes) {
+        return failure(&refused(error));
+    }
     let answered = match timeout(REQUEST_TIME_MAX, read(&memory, body)).await {
         Ok(Ok(body)) => call(services, memory, head, body, method).await,
         Ok(Err(status)) => Err(status),
@@ -113,10 +117,10 @@ async fn translate<T: Send + 'static>(
     bytes: usize,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
-    memory.hold(bytes);
+    let charge = memory.charge(bytes)?;
     let work = move || {
         let translated = work();
-        memory.release(bytes);
+        drop(charge);
         translated
     };
     if bytes <= INLINE_BYTES_MAX {
@@ -163,7 +167,7 @@ async fn read(memory: &CallMemory, mut body: Body) -> Result<Bytes, Status> {
         if read.len() + data.len() > REQUEST_BYTES_MAX {
             return Err(Status::invalid_argument("etcdserver: request is too large"));
         }
-        memory.try_hold(data.len()).map_err(refused)?;
+        memory.try_hold_buffer(data.len()).map_err(refused)?;
         read.extend_from_slice(&data);
     }
     Ok(read.freeze())

@@ -117,6 +117,31 @@ async fn unread_answers_do_not_exhaust_memory() {
     assert!(status.client_bytes > 1 << 20 && status.client_connections >= 2, "{status:?}");
 }
 
+/// Regression: every stream encoded its own copy of an event, regardless of the budget.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_event_on_many_streams_does_not_exhaust_memory() {
+    let cluster = member(&["--client-bytes-max", "16MiB"]).await;
+    let greedy = RawClient::connect(cluster.client_addr(1), 1000).await.expect("a connection");
+    let create = v1::WatchCreate { keys: blobs(), ..Default::default() };
+    let create = v1::WatchRequest { request: Some(v1::watch_request::Request::Create(create)) };
+    let mut streams = Vec::new();
+    for _ in 0..400 {
+        let answer = greedy.ask("Watch/Watch", &create).await.expect("sent").await.expect("the headers");
+        let mut stream = answer.into_body();
+        let created = stream.data().await.expect("a response").expect("the watch is created");
+        stream.flow_control().release_capacity(created.len()).expect("capacity");
+        streams.push(stream);
+    }
+    let before = cluster.peak_mib(1);
+    write_blobs(&cluster, 1).await;
+    for stream in &mut streams {
+        timeout(SOON, stream.data()).await.expect("the event or the end of the stream");
+    }
+    let after = cluster.peak_mib(1);
+    assert!(after < before + 120, "{before} MiB before, {after} MiB with 400 MB of unread events");
+    assert_serving(&cluster).await;
+}
+
 /// Regression: a scan held its read permit until it finished, even if the client never read the results.
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_scans_hold_no_permits() {
