@@ -1,7 +1,7 @@
 //! Reads and writes of keys. [`Inner::permit`] implements the consistency levels, which
 //! docs/consistency.md defines.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use quorate_client::api::KvApi;
 use quorate_store::state::{self, Operation, Outcome, View};
@@ -72,7 +72,10 @@ impl Node {
         } else {
             let (state, limits) = (node.state.clone(), limits.clone());
             let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
-            let read = move || state.range(&range, &limits);
+            // `waiting` is dropped when the call is cancelled or times out, which stops the read.
+            let waiting = Arc::new(());
+            let caller = Arc::downgrade(&waiting);
+            let read = move || state.cancellable_range(&range, &limits, || caller.strong_count() == 0);
             let reading = node.admission.start_read(queue, admitted.clone(), call.deadline, read).await?;
             call.within("the data to be read", reading).await??
         };

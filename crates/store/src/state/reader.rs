@@ -145,14 +145,30 @@ impl StateReader {
     /// Reads a range. Pairs beyond `limits` are counted but not returned. The view reflects the instant at
     /// which the revision was picked. Check the request with [`super::validate_range`] first.
     pub fn range(&self, range: &Range, limits: &Limits) -> Result<(RangeResult, View), ReadError> {
+        self.cancellable_range(range, limits, || false)
+    }
+
+    /// Reads a range like [`StateReader::range`], but stops with [`ReadError::Cancelled`] once `is_cancelled`
+    /// returns true. It is checked for each key and each value, unless the range is a single key.
+    pub fn cancellable_range(
+        &self,
+        range: &Range,
+        limits: &Limits,
+        is_cancelled: impl Fn() -> bool,
+    ) -> Result<(RangeResult, View), ReadError> {
+        let check = || if is_cancelled() { Err(ReadError::Cancelled) } else { Ok(()) };
         let limits = AnswerLimits { pairs: limits.range_pairs_max, bytes: limits.range_bytes_max };
         self.at(range.revision, |core, revision, view| {
             let result = match range.keys.single() {
                 Some(key) => select_one(core, range, key, revision)?,
                 None => {
                     let mut reader = RecordReader::new(&*core.engine);
-                    let keys = Walk::new(core, &range.keys, revision, None);
-                    range::select(range, limits, keys, |found| core.record(&mut reader, found, revision))?
+                    let keys = Walk::new(core, &range.keys, revision, None)
+                        .map(|found| found.and_then(|found| check().map(|()| found)));
+                    range::select(range, limits, keys, |found| {
+                        check()?;
+                        core.record(&mut reader, found, revision)
+                    })?
                 }
             };
             Ok((result, view))
@@ -363,4 +379,34 @@ fn digest(Record { meta, key, value }: &Record) -> u128 {
         hasher.update(&number.to_le_bytes());
     }
     hasher.digest128()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+
+    use super::*;
+    use crate::{
+        state::{StateMachine, testing},
+        storage::MemoryEngine,
+    };
+
+    #[test]
+    fn a_cancelled_range_stops_at_the_next_key_or_value() {
+        let mut machine = StateMachine::open(Arc::new(MemoryEngine::default())).unwrap();
+        for key in ["a", "b", "c"] {
+            testing::put(&mut machine, key);
+        }
+        let all = Range::new(KeyRange::all());
+        // The range visits three keys, and then reads three values.
+        for cancel_at in 1..=6 {
+            let checks = Cell::new(0);
+            let read = machine.reader().cancellable_range(&all, &Limits::default(), || {
+                checks.set(checks.get() + 1);
+                checks.get() >= cancel_at
+            });
+            assert!(matches!(read, Err(ReadError::Cancelled)));
+            assert_eq!(checks.get(), cancel_at);
+        }
+    }
 }

@@ -70,6 +70,8 @@ pub enum ReadError {
     Compacted { requested: Revision, compacted: Revision },
     #[error("revision {requested} is in the future: the newest is {current}")]
     FutureRevision { requested: Revision, current: Revision },
+    #[error("the caller stopped waiting for the read")]
+    Cancelled,
     /// The state is corrupt: stop the member.
     #[error(transparent)]
     Broken(#[from] Corruption),
@@ -80,6 +82,7 @@ impl From<ReadError> for Error {
         match error {
             ReadError::Compacted { requested, compacted } => Error::Compacted { requested, compacted },
             ReadError::FutureRevision { requested, current } => Error::FutureRevision { requested, current },
+            ReadError::Cancelled => Error::deadline("the data to be read"),
             ReadError::Broken(corruption) => Error::Stopped(corruption.to_string()),
         }
     }
