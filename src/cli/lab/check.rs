@@ -57,6 +57,9 @@ pub struct CheckArgs {
 }
 
 pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
+    if matches!(args.export, Some(Format::Jsonl)) && args.key.is_some() {
+        return Err(Failure::usage("--key needs --export edn"));
+    }
     let history = with_progress("reading", || read(args))?;
     if let (Some(format), Some(path)) = (args.export, &args.out) {
         export(&history, format, args.key.as_deref(), path)?;
@@ -106,8 +109,7 @@ fn export(history: &History, format: Format, key: Option<&str>, path: &Path) -> 
     let file = File::create(path).map_err(|error| file_error(path, &error))?;
     let mut file = BufWriter::with_capacity(BUFFER_BYTES, file);
     let written = match (format, key) {
-        (Format::Jsonl, Some(_)) => return Err(Failure::usage("--key needs --export edn")),
-        (Format::Jsonl, None) => format::jsonl::write(history, &mut file).map_err(Into::into),
+        (Format::Jsonl, _) => format::jsonl::write(history, &mut file).map_err(Into::into),
         (Format::Edn, Some(key)) => jepsen::write_register(history, key, &mut file),
         (Format::Edn, None) => jepsen::write_lists(history, &mut file),
     };

@@ -64,6 +64,8 @@ fn a_report_and_exports_are_written() {
     let rows = file("rows.jsonl");
     check("write-skew.edn", &["--export", "jsonl", "--out", &rows]).expect(0);
     cli::run(&["check", &rows]).expect(1);
+    check("write-skew.edn", &["--export", "jsonl", "--key", "1", "--out", &rows]).expect(2);
+    assert!(!fs::read(&rows).expect("the export").is_empty(), "a usage error truncated the file");
     check("stale-token-write.jsonl", &["--export", "edn", "--out", &lists]).expect(0);
     check("write-skew.edn", &["--export", "edn", "--key", "1", "--out", &lists]).expect(3);
 }
