@@ -48,10 +48,16 @@ fn options(name: OsString, mode: LockMode, value: OsString, hold: &HoldArgs) -> 
 /// Acquires the lock and holds it until the command exits or, without a command, until a signal arrives.
 async fn hold(context: &mut Context<'_>, options: LockOptions, args: HoldArgs) -> Result<ExitCode, Failure> {
     let mut signals = Signals::all()?;
-    let outcome = match acquire(&context.client, options, &mut signals).await {
+    let mut interrupted_by = None;
+    let stop = async { interrupted_by = Some(signals.next().await) };
+    let acquired = acquire(&context.client, options, stop).await;
+    let outcome = match acquired {
         Ok(guard) => run_locked(context, guard, &args.command, &mut signals).await,
         Err(Error::Deadline { waiting_for, .. }) if waiting_for == lock::THE_LOCK => {
-            note("timed out waiting for the lock");
+            match interrupted_by {
+                Some(signal) => note(format_args!("interrupted by {signal} while waiting for the lock")),
+                None => note("timed out waiting for the lock"),
+            }
             Ok(ExitCode::FAILURE)
         }
         Err(error) => Err(error.into()),
@@ -65,18 +71,15 @@ async fn hold(context: &mut Context<'_>, options: LockOptions, args: HoldArgs) -
     outcome
 }
 
-/// Waits for the lock, and gives up if a signal arrives. With a wait of zero, makes a single attempt.
+/// Waits for the lock, and gives up when `stop` completes. With a wait of zero, makes a single attempt.
 async fn acquire(
     client: &Client,
     options: LockOptions,
-    signals: &mut Signals,
+    stop: impl Future<Output = ()> + Send,
 ) -> Result<LockGuard<Client>, Error> {
     if options.wait == Some(Duration::ZERO) {
         return client.try_lock(options).await?.ok_or_else(|| Error::deadline(lock::THE_LOCK));
     }
-    let stop = async {
-        signals.next().await;
-    };
     client.lock_until(options, stop, print_position).await
 }
 

@@ -133,6 +133,20 @@ async fn waiters_are_listed_and_served_in_order_or_time_out() {
 }
 
 #[tokio::test]
+async fn an_interrupted_wait_is_not_reported_as_a_timeout() {
+    let cluster = Cluster::three().await;
+    let mut holder = start(quorate(&cluster, &["lock", "job", "--ttl", "60s"]));
+    let _held = line(&mut holder);
+    let waiter = quorate(&cluster, &["lock", "job", "--ttl", "60s"]).stderr(Stdio::piped()).spawn();
+    let mut waiter = Started(waiter.expect("the program starts"));
+    let mut notes = BufReader::new(waiter.0.stderr.take().expect("piped")).lines().map_while(Result::ok);
+    assert!(notes.any(|note| note.contains("1 ahead")));
+    signal(waiter.0.id(), Signal::TERM);
+    assert!(notes.any(|note| note.contains("interrupted by SIGTERM")));
+    assert_eq!(waiter.0.wait().expect("an exit status").code(), Some(1));
+}
+
+#[tokio::test]
 async fn a_signal_terminates_the_command_and_all_its_descendants() {
     let cluster = Cluster::three().await;
     let dir = tempfile::tempdir().expect("a directory");
