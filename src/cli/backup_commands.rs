@@ -4,6 +4,7 @@ use std::{
     io::{self, Write},
     path::PathBuf,
     process::ExitCode,
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -62,7 +63,10 @@ async fn save_to(context: &mut Context<'_>, location: &Location) -> Result<(), F
     };
     let BackupAnswer { evidence, parts, .. } = answer;
     let stop = async { signals.next().await.to_string() };
-    let summary = save(with_progress(parts), location, backup::inspect, stop).await?.summary;
+    let progress = Arc::new(Progress::new(PROGRESS_INTERVAL));
+    let saved = save(with_progress(parts, progress.clone()), location, backup::inspect, stop).await;
+    progress.clear();
+    let summary = saved?.summary;
     print(context.out, context.global.output, &summary)?;
     if context.global.output != OutputForm::Json {
         context.print_evidence(&evidence::describe_read(&evidence))?;
@@ -71,8 +75,8 @@ async fn save_to(context: &mut Context<'_>, location: &Location) -> Result<(), F
 }
 
 /// Prints how many bytes have been received, until the stream ends.
-fn with_progress(parts: BackupStream) -> BackupStream {
-    let (progress, mut bytes) = (Progress::new(PROGRESS_INTERVAL), 0);
+fn with_progress(parts: BackupStream, progress: Arc<Progress>) -> BackupStream {
+    let mut bytes = 0;
     Box::pin(parts.inspect(move |part| {
         bytes += part.as_ref().map_or(0, |part| part.len() as u64);
         let line = match bytes {
