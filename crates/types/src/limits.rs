@@ -148,7 +148,7 @@ impl Limits {
         if let Some(bytes) = self.client_bytes_max.filter(|bytes| *bytes < minimum) {
             return Err(format!(
                 "limits.client_bytes_max is {bytes}: it must be at least {minimum}, because one connection \
-                 gets half of it, which must hold the largest request and the largest range"
+                 gets half of it, which must hold two of the largest requests or ranges"
             ));
         }
         let (min, max) = (self.lease_ttl_min, self.lease_ttl_max);
@@ -162,7 +162,8 @@ impl Limits {
     }
 
     /// Returns the smallest valid [`client_bytes_max`](Limits::client_bytes_max). A connection can use half
-    /// of that budget, and that half must be able to hold the largest request and the largest range.
+    /// of that budget, and that half must be able to hold two of the largest requests or ranges at once. The
+    /// minimum is therefore four times the larger of `request_bytes_max` and `range_bytes_max`.
     ///
     /// ```
     /// # use quorate_types as quorate;
