@@ -255,6 +255,8 @@ fn is_refusal(error: &Error) -> bool {
             | Error::TooLarge { .. }
             | Error::Compacted { .. }
             | Error::FutureRevision { .. }
+            | Error::KeyNotFound(_)
+            | Error::MemberNotFound(_)
             | Error::LeaseNotFound(_)
             | Error::LeaseExists(_)
             | Error::SessionExpired(_)
