@@ -15,10 +15,18 @@ use crate::support::{
     eventually,
 };
 
-/// A running `quorate watch` command.
+/// A running `quorate watch` command. Dropping it kills the process.
 struct Watching {
     child: Child,
-    lines: BufReader<std::process::ChildStdout>,
+    /// The command's output, or `None` once the test has closed it.
+    lines: Option<BufReader<std::process::ChildStdout>>,
+}
+
+impl Drop for Watching {
+    fn drop(&mut self) {
+        let _ = self.child.kill();
+        let _ = self.child.wait();
+    }
 }
 
 impl Watching {
@@ -31,13 +39,13 @@ impl Watching {
     fn spawn(mut command: Command) -> Watching {
         let mut child =
             command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
-        let lines = BufReader::new(child.stdout.take().expect("its output"));
+        let lines = child.stdout.take().map(BufReader::new);
         Watching { child, lines }
     }
 
     fn line(&mut self) -> String {
         let mut line = String::new();
-        self.lines.read_line(&mut line).expect("a line");
+        self.lines.as_mut().expect("an open pipe").read_line(&mut line).expect("a line");
         line
     }
 
@@ -148,9 +156,7 @@ async fn watch_exits_when_its_output_is_closed() {
         }
     });
     assert_eq!(watching.line(), "put\tk\tv\n");
-    let Watching { mut child, lines } = watching;
-    drop(lines);
-    let ended = tokio::task::spawn_blocking(move || child.wait()).await.expect("no panic");
-    assert_eq!(ended.expect("an exit status").code(), Some(0));
+    drop(watching.lines.take());
+    assert_eq!(exit_code(&mut watching.child).await, Some(0));
     writing.abort();
 }
