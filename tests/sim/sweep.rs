@@ -113,12 +113,14 @@ pub struct Sweep {
 
 struct RunResult {
     held: bool,
+    /// Whether the simulator rejected its arguments, so that nothing ran.
+    is_usage_error: bool,
     output: String,
 }
 
 impl Sweep {
-    /// Runs one seed in a new process. Any exit code but 0 is a failure: 1 means a violation, and
-    /// any other code means that the simulator crashed.
+    /// Runs one seed in a new process. Any exit code but 0 is a failure: 1 means a violation,
+    /// 2 a usage error, and any other code means that the simulator crashed.
     fn one(&self, seed: u64, more: &[String]) -> RunResult {
         let mut command = Command::new(std::env::current_exe().expect("the path of this executable"));
         command
@@ -131,6 +133,7 @@ impl Sweep {
         let output = command.stdin(Stdio::null()).output().expect("the simulator starts");
         RunResult {
             held: output.status.success(),
+            is_usage_error: output.status.code() == Some(2),
             output: String::from_utf8_lossy(&output.stdout).into_owned(),
         }
     }
@@ -190,7 +193,8 @@ impl Sweep {
         let mut kept: Vec<String> = Vec::new();
         let mut try_more = |more: Vec<String>| {
             let tried: Vec<String> = kept.iter().cloned().chain(more).collect();
-            let fails = !self.one(seed, &tried).held;
+            let ran = self.one(seed, &tried);
+            let fails = !ran.held && !ran.is_usage_error;
             if fails {
                 kept = tried;
             }
@@ -202,8 +206,10 @@ impl Sweep {
         for fault in FAULTS {
             try_more(vec!["--without".to_owned(), fault.to_owned()]);
         }
+        // The option cannot be repeated, so a duration given to the sweep is kept.
+        let has_seconds = self.arguments.iter().any(|argument| argument.starts_with("--seconds"));
         for seconds in [5, 10, 15, 20, 25] {
-            if try_more(vec!["--seconds".to_owned(), seconds.to_string()]) {
+            if has_seconds || try_more(vec!["--seconds".to_owned(), seconds.to_string()]) {
                 break;
             }
         }
