@@ -9,6 +9,8 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Nemesis {
     faults: Vec<Fault>,
+    /// The kind of fault that the previous row ended. The next row may be that operation's completion.
+    ending: Option<FaultKind>,
 }
 
 impl Nemesis {
@@ -19,10 +21,14 @@ impl Nemesis {
         // Jepsen's classic nemesis.
         let restarts = f == "start" && self.faults.last().is_some_and(|fault| fault.kind == FaultKind::Kill);
         let kind = if restarts { FaultKind::Kill } else { kind(f) };
+        let completes = self.ending.take() == Some(kind);
         if restarts || ENDS.iter().any(|word| f.starts_with(word)) {
             // This runs for both the start and the completion of the operation, so the fault ends at
-            // the time of completion.
-            if let Some(fault) = self.faults.iter_mut().rfind(|fault| fault.kind == kind) {
+            // the time of completion. A repeated operation does not extend the fault.
+            if let Some(fault) = self.faults.iter_mut().rfind(|fault| fault.kind == kind)
+                && (completes || fault.to.is_none())
+            {
+                self.ending = (!completes).then_some(kind);
                 fault.to = Some(at);
             }
         } else if !self.faults.iter().any(|fault| fault.kind == kind && fault.to.is_none()) {
@@ -54,4 +60,20 @@ fn kind(f: &str) -> FaultKind {
         ("truncate", FaultKind::Corrupt),
     ];
     kinds.iter().find(|(part, _)| f.contains(part)).map_or(FaultKind::Partition, |(_, kind)| *kind)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_repeated_stop_does_not_extend_a_fault() {
+        let mut nemesis = Nemesis::default();
+        for (f, at) in [("start", 10), ("stop", 20), ("stop", 30), ("start", 40), ("heal", 50)] {
+            nemesis.add(f, &Edn::Nil, at);
+            nemesis.add(f, &Edn::Nil, at + 1);
+        }
+        let spans: Vec<_> = nemesis.end().iter().map(|fault| (fault.from, fault.to)).collect();
+        assert_eq!(spans, [(10, Some(21)), (40, Some(51))]);
+    }
 }
