@@ -107,6 +107,12 @@ pub enum TortureError {
         /// The reason why the last readiness check failed.
         why: String,
     },
+    /// A member's process exited during startup.
+    #[error("member {id} exited before it was ready; see node-{id}/log")]
+    Exited {
+        /// The member's id.
+        id: u64,
+    },
     /// The options are invalid.
     #[error("{0}")]
     Invalid(String),

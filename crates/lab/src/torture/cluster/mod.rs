@@ -240,9 +240,10 @@ impl Cluster {
                 Ok(_) => "it responds but is not ready".to_owned(),
                 Err(error) => error.to_string(),
             };
-            let has_ended = !self.is_alive(id);
-            if has_ended || Instant::now() >= deadline {
-                let why = if has_ended { "its process has exited".to_owned() } else { why };
+            if !self.is_alive(id) {
+                return Err(TortureError::Exited { id });
+            }
+            if Instant::now() >= deadline {
                 return Err(TortureError::NotReady { id, within: READY_TIMEOUT, why });
             }
             sleep(Duration::from_millis(50)).await;
