@@ -118,7 +118,9 @@ impl Node {
         let file = files.backup(self.inner.since_1970(), revision);
         save(parts, &file, backup::verify, std::future::pending()).await?;
         info!(%file, revision, "saved a backup");
-        files.delete_old(turn, self.inner.config.backup_keep).await?;
+        if let Err(error) = files.delete_old(turn, self.inner.config.backup_keep).await {
+            warn!(%error, "cannot delete old backups: the next backup will try again");
+        }
         Ok(Attempt::Made)
     }
 
