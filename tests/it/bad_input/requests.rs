@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::pb::v1::{self, compare, keys, op, range_query, route};
-use quorate_types::{Error, Level};
+use quorate_types::{Error, Level, MESSAGE_PARTS_MAX};
 use tonic::{Request, codegen::http::uri::PathAndQuery};
 use tonic_prost::ProstCodec;
 
@@ -113,6 +113,19 @@ async fn invalid_transactions_are_refused_as_a_whole() {
         check(name, &node.refusal(node.kv().txn(request)).await, expected);
     }
     node.txn(then(many(128))).await.expect("128 operations are allowed");
+    assert_serving(&cluster).await;
+}
+
+/// Regression: a member decoded all operations before it refused them, which delayed other clients. Only the
+/// check that precedes decoding reports the limit on parts.
+#[tokio::test(flavor = "multi_thread")]
+async fn too_many_empty_operations_are_refused_before_they_are_decoded() {
+    let cluster = one_member().await;
+    let node = cluster.node(1);
+    let txn = then(vec![v1::Op { op: None }; MESSAGE_PARTS_MAX + 1]);
+    let request = v1::TxnRequest { txn: Some(txn), ..Default::default() };
+    let error = node.refusal(node.kv().txn(request)).await;
+    check("empty operations", &error, ("too_large", MESSAGE_PARTS_MAX.to_string().as_str()));
     assert_serving(&cluster).await;
 }
 
