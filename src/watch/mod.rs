@@ -61,6 +61,10 @@ const RING_REVISIONS_MAX: u64 = 4096;
 /// Maximum number of revisions in an inbox. On overflow, the subscription becomes unsynced.
 const INBOX_REVISIONS_MAX: usize = 256;
 
+/// The capacity that a drained queue of revisions keeps, so that a watch whose reader keeps up does not
+/// allocate for each revision.
+const IDLE_QUEUE_SLOTS: usize = 4;
+
 /// Maximum size of an inbox. An empty inbox accepts one revision of any size.
 const INBOX_BYTES_MAX: usize = 256 << 10;
 

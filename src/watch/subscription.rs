@@ -9,7 +9,7 @@ use quorate_types::{KeyValue, Revision, Watch};
 use tokio::sync::Notify;
 
 use super::{
-    INBOX_BYTES_MAX, INBOX_REVISIONS_MAX,
+    IDLE_QUEUE_SLOTS, INBOX_BYTES_MAX, INBOX_REVISIONS_MAX,
     budget::{Budget, Charge, Held},
     ring::{Commit, size},
 };
@@ -43,6 +43,15 @@ impl Group {
     fn charged(self, budget: &Arc<Budget>) -> Group {
         Group { _charge: Some(budget.charge(size_of::<Group>())), ..self }
     }
+}
+
+/// Removes the oldest group, and shrinks a mostly empty queue: the budget does not count unused capacity.
+pub fn pop_and_shrink(groups: &mut VecDeque<Group>) -> Option<Group> {
+    let group = groups.pop_front()?;
+    if groups.len() <= groups.capacity() / 4 {
+        groups.shrink_to(IDLE_QUEUE_SLOTS.max(2 * groups.len()));
+    }
+    Some(group)
 }
 
 /// The result of one catch-up step.
@@ -90,7 +99,7 @@ pub struct Inbox {
 impl Inbox {
     /// Removes the oldest group.
     pub fn pop(&mut self) -> Option<Group> {
-        let group = self.groups.pop_front()?;
+        let group = pop_and_shrink(&mut self.groups)?;
         self.bytes -= group.bytes;
         Some(group)
     }
@@ -197,5 +206,25 @@ impl ProgressRequest {
     pub fn send(&self) {
         self.subscription.inbox.lock().progress_requested = true;
         self.subscription.changed.notify_one();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_types::KeyRange;
+
+    use super::*;
+
+    #[test]
+    fn an_inbox_shrinks_as_it_is_drained() {
+        let budget = Arc::<Budget>::default();
+        let events = Arc::new(budget.hold::<Event>(Vec::new().into(), 0));
+        let group = Group { revision: 1, events, count: 0, bytes: 0, _charge: None };
+        let subscription = Subscription::new(1, Watch::new(KeyRange::all()), 1, budget);
+        let mut inbox = subscription.inbox.lock();
+        inbox.groups.extend((0..INBOX_REVISIONS_MAX).map(|_| group.share()));
+        while inbox.pop().is_some() {
+            assert!(inbox.groups.capacity() <= IDLE_QUEUE_SLOTS.max(4 * inbox.groups.len()));
+        }
     }
 }

@@ -14,7 +14,7 @@ use super::{
     INLINE_READS_MAX, PAIR_BYTES, PART_BYTES,
     hub::{Shared, read_with_permit},
     ring::Recent,
-    subscription::{Found, Group, ProgressRequest, Subscription, SyncState, copy_pair},
+    subscription::{Found, Group, ProgressRequest, Subscription, SyncState, copy_pair, pop_and_shrink},
 };
 
 /// One output of a watch. The node turns it into a [`WatchUpdate`](quorate_types::WatchUpdate) by
@@ -156,7 +156,7 @@ impl Watcher {
     }
 
     fn next_step(&mut self) -> Step {
-        if let Some(group) = self.found.pop_front() {
+        if let Some(group) = pop_and_shrink(&mut self.found) {
             return Step::Send(group);
         }
         // Read `dispatched` first. If the inbox of a synced subscription is empty afterwards, every event up
