@@ -37,7 +37,7 @@ impl v1::watch_server::Watch for Handlers {
 
     async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Reply<Self::WatchStream> {
         let (call, requests) = RpcContext::split(request)?;
-        let watches = Multiplexer::new(self.node.clone(), call, requests);
+        let watches = Multiplexer::new(self.node(&call), call, requests);
         let responses = stream::try_unfold(watches, |mut watches| async {
             Ok(watches.next().await?.map(|response| (response, watches)))
         });

@@ -9,7 +9,7 @@ use quorate_store::state;
 use quorate_types::{Error, Header, Range, Watch, WatchUpdate};
 use tokio::time::sleep;
 
-use super::Node;
+use super::{Node, Origin};
 use crate::watch::{Output, ProgressRequest, wire_bytes};
 
 /// A member counts as out of touch after this many election timeouts (or staleness intervals, if those are
@@ -94,7 +94,8 @@ impl Node {
         if !node.is_recovered() {
             return Err(Error::NotReady("it has not applied its log yet".to_owned()));
         }
-        let mut watcher = node.watches.watch(watch)?;
+        let connection = (self.origin != Origin::Program).then_some(self.origin.client());
+        let mut watcher = node.watches.watch(watch, connection)?;
         if let Some(limit) = limit {
             watcher.split_only_above(limit.bytes);
         }

@@ -27,6 +27,7 @@ use super::{
     budget::Budget,
     index::Index,
     ring::{Commit, Recent, Ring},
+    slots::Slots,
     subscription::{Found, Group, Subscription, SyncState, copy_event},
     watcher::Watcher,
 };
@@ -50,9 +51,7 @@ pub struct Shared {
     dispatched: AtomicU64,
     /// Set when the hub is closed, with the reason.
     closed: SetOnce<Error>,
-    /// Each open watch holds one of `watches_max` permits.
-    watch_permits: Arc<Semaphore>,
-    watches_max: usize,
+    slots: Arc<Slots>,
     /// One permit per byte of [`LONG_KEYS_BYTES_MAX`].
     key_permits: Arc<Semaphore>,
     next_id: AtomicU64,
@@ -83,8 +82,7 @@ impl Hub {
             synced: Mutex::new(Synced { next: revision + 1, index: Index::default() }),
             dispatched: AtomicU64::new(revision),
             closed: SetOnce::new(),
-            watch_permits: Arc::new(Semaphore::new(watches_max.min(Semaphore::MAX_PERMITS))),
-            watches_max,
+            slots: Arc::new(Slots::new(watches_max)),
             key_permits: Arc::new(Semaphore::new(LONG_KEYS_BYTES_MAX)),
             next_id: AtomicU64::new(1),
             budget: Arc::default(),
@@ -123,27 +121,30 @@ impl Hub {
         Ok(())
     }
 
-    /// Starts a watch. The caller has validated its keys.
+    /// Starts a watch for a client's `connection`, or for the embedding program if that is `None`. The caller
+    /// has validated its keys.
     ///
     /// # Errors
     /// `Invalid` if the progress interval is too short, `Overloaded` if the member has too many
     /// watches or no room for long keys, or the reason why the hub was closed.
-    pub fn watch(&self, watch: Watch) -> Result<Watcher, Error> {
+    pub fn watch(&self, watch: Watch, connection: Option<u64>) -> Result<Watcher, Error> {
         if let Some(interval) = watch.progress_interval.filter(|interval| *interval < PROGRESS_INTERVAL_MIN) {
             return Err(Error::Invalid(format!(
                 "the progress interval is {interval:?}: it must be at least {PROGRESS_INTERVAL_MIN:?}"
             )));
         }
         self.shared.check_open()?;
-        let limit = self.shared.watches_max as u64;
-        let permit = self.shared.watch_permits.clone().try_acquire_owned().map_err(|_| {
-            Error::Overloaded { what: "limits.watches_max".to_owned(), limit, retry_after: RETRY_AFTER }
-        })?;
-        let permits = [permit, self.reserve_keys(&watch.keys)?];
+        let slot = self.shared.slots.acquire(connection)?;
+        let key_permit = self.reserve_keys(&watch.keys)?;
         // Copy the keys. They are slices of the request's buffer, and would keep the whole buffer alive.
         let start = Bytes::copy_from_slice(&watch.keys.start);
         let end = watch.keys.end.as_deref().map(Bytes::copy_from_slice);
-        Ok(Watcher::new(self.shared.clone(), permits, Watch { keys: KeyRange { start, end }, ..watch }))
+        Ok(Watcher::new(
+            self.shared.clone(),
+            slot,
+            key_permit,
+            Watch { keys: KeyRange { start, end }, ..watch },
+        ))
     }
 
     /// Reserves memory for the keys of a watch. Always succeeds for short keys.
@@ -174,12 +175,6 @@ impl Hub {
         }
     }
 
-    /// Returns the number of open watches.
-    #[cfg(test)]
-    pub(super) fn watches(&self) -> usize {
-        self.shared.watches_max - self.shared.watch_permits.available_permits()
-    }
-
     #[cfg(test)]
     pub(super) fn subscription(&self, watch: &Watch) -> Arc<Subscription> {
         self.shared.subscription(watch.clone(), 1)
@@ -192,7 +187,7 @@ impl Hub {
 
     /// The number of open watches.
     pub fn count(&self) -> usize {
-        self.shared.watches_max.min(Semaphore::MAX_PERMITS) - self.shared.watch_permits.available_permits()
+        self.shared.slots.count()
     }
 
     /// The total size of the events that watches have not sent yet.

@@ -38,6 +38,7 @@ mod hub;
 mod index;
 mod overdraft;
 mod ring;
+mod slots;
 mod subscription;
 #[cfg(test)]
 mod tests;
@@ -72,6 +73,9 @@ const INBOX_BYTES_MAX: usize = 256 << 10;
 /// subscription with a non-empty inbox becomes unsynced when it is offered more, and an unsynced watch reads
 /// one revision at a time. This keeps many watches with stalled readers from exhausting memory.
 const WATCHES_BYTES_MAX: usize = 64 << 20;
+
+/// A connection with this many open watches has no access to the last quarter of `limits.watches_max`.
+const RESERVE_WATCHES: usize = 16;
 
 /// The bytes that each watch may use for its start and end keys without counting against
 /// [`LONG_KEYS_BYTES_MAX`]. This allowance keeps watches with long keys from locking out ordinary ones. Its

@@ -59,7 +59,7 @@ impl Store {
     }
 
     fn watch(&self, watch: Watch) -> Watcher {
-        self.hub.watch(watch).expect("a watch")
+        self.hub.watch(watch, None).expect("a watch")
     }
 
     /// Writes enough revisions to push all earlier ones out of the ring.
@@ -233,7 +233,7 @@ async fn a_watch_with_a_full_inbox_becomes_unsynced_and_loses_no_events() {
     store.put("a/2", "");
     assert_eq!(output(&mut slow).await, "2002: a/2=");
     drop((slow, quick));
-    assert_eq!((store.hub.buffered_bytes(), store.hub.watches()), (0, 0));
+    assert_eq!((store.hub.buffered_bytes(), store.hub.count()), (0, 0));
 }
 
 /// Starts a watch with `prev_kv`, then deletes 30 values of 100 KiB in one revision.
@@ -433,18 +433,31 @@ async fn an_installed_snapshot_leaves_no_gap() {
 async fn too_many_watches_are_refused_and_closing_the_hub_ends_them() {
     let store = Store::with_watches(1).dispatching();
     let mut watcher = store.watch(Watch::new(KeyRange::all()));
-    let refused = store.hub.watch(Watch::new(KeyRange::all())).map(|_| ()).expect_err("one too many");
+    let refused = store.hub.watch(Watch::new(KeyRange::all()), None).map(|_| ()).expect_err("one too many");
     assert!(matches!(&refused, Error::Overloaded { what, limit: 1, .. } if what == "limits.watches_max"));
     let too_frequent =
         Watch { progress_interval: Some(Duration::from_millis(99)), ..Watch::new(KeyRange::all()) };
-    assert!(matches!(store.hub.watch(too_frequent), Err(Error::Invalid(_))));
+    assert!(matches!(store.hub.watch(too_frequent, None), Err(Error::Invalid(_))));
     assert_eq!(output(&mut watcher).await, "created 1");
     let hub = store.hub.clone();
     let waits = tokio::spawn(async move { output(&mut watcher).await });
     tokio::time::sleep(Duration::from_millis(1)).await;
     hub.close(Error::ShuttingDown);
     assert_eq!(waits.await.expect("no panic"), "member is shutting down");
-    assert!(matches!(store.hub.watch(Watch::new(KeyRange::all())), Err(Error::ShuttingDown)));
+    assert!(matches!(store.hub.watch(Watch::new(KeyRange::all()), None), Err(Error::ShuttingDown)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_connection_cannot_take_every_watch() {
+    let store = Store::with_watches(100);
+    let take_all = |connection: Option<u64>| -> Vec<Watcher> {
+        std::iter::from_fn(|| store.hub.watch(Watch::new(KeyRange::all()), connection).ok()).collect()
+    };
+    let (greedy, modest, program) = (take_all(Some(1)), take_all(Some(2)), take_all(None));
+    assert_eq!([greedy.len(), modest.len(), program.len()], [75, RESERVE_WATCHES, 25 - RESERVE_WATCHES]);
+    drop((modest, program));
+    assert_eq!(take_all(Some(2)).len(), RESERVE_WATCHES, "only open watches count");
+    assert_eq!(take_all(None).len(), 25, "the program may use the whole reserve");
 }
 
 #[test]
@@ -491,10 +504,10 @@ async fn long_keys_are_bounded_and_do_not_lock_out_short_ones() {
     let long =
         || Watch::new(KeyRange::interval(vec![b'k'; SHORT_KEYS_BYTES + LONG_KEYS_BYTES_MAX / 64], None));
     let mut open: Vec<_> = (0..64).map(|_| store.watch(long())).collect();
-    assert!(matches!(store.hub.watch(long()), Err(Error::Overloaded { .. })));
-    assert!(store.hub.watch(Watch::new(KeyRange::key("short"))).is_ok());
+    assert!(matches!(store.hub.watch(long(), None), Err(Error::Overloaded { .. })));
+    assert!(store.hub.watch(Watch::new(KeyRange::key("short")), None).is_ok());
     drop(open.pop());
-    assert!(store.hub.watch(long()).is_ok());
+    assert!(store.hub.watch(long(), None).is_ok());
 }
 
 #[tokio::test(start_paused = true)]

@@ -14,6 +14,7 @@ use super::{
     INLINE_READS_MAX, PAIR_BYTES, PART_BYTES,
     hub::{Shared, read_with_permit},
     ring::Recent,
+    slots::Slot,
     subscription::{Found, Group, ProgressRequest, Subscription, SyncState, copy_pair, pop_and_shrink},
 };
 
@@ -52,8 +53,9 @@ pub struct Watcher {
     last_sent: Instant,
     /// Whether the watch has taken a catch-up step since the last output.
     tried_to_catch_up: bool,
-    /// These permits count the watch and its keys against the member's limits.
-    _permits: [OwnedSemaphorePermit; 2],
+    _slot: Slot,
+    /// Counts the watch's keys against the member's limit.
+    _key_permit: OwnedSemaphorePermit,
 }
 
 /// A revision that may have been partially sent.
@@ -70,7 +72,12 @@ enum Step {
 }
 
 impl Watcher {
-    pub(super) fn new(hub: Arc<Shared>, permits: [OwnedSemaphorePermit; 2], watch: Watch) -> Watcher {
+    pub(super) fn new(
+        hub: Arc<Shared>,
+        slot: Slot,
+        key_permit: OwnedSemaphorePermit,
+        watch: Watch,
+    ) -> Watcher {
         let present = hub.state.view().revision;
         let next = if watch.start_revision == 0 { present + 1 } else { watch.start_revision };
         let subscription = hub.subscription(watch, next);
@@ -84,7 +91,8 @@ impl Watcher {
             sent_revision: present.min(next - 1),
             last_sent: Instant::now(),
             tried_to_catch_up: false,
-            _permits: permits,
+            _slot: slot,
+            _key_permit: key_permit,
         }
     }
 

@@ -271,7 +271,7 @@ impl Multiplexer {
             ..Watch::new(keys)
         };
         let revision_limit = (!create.fragment).then_some(REVISION_LIMIT);
-        let (outputs, progress) = self.etcd.node.open_watch(watch, revision_limit)?;
+        let (outputs, progress) = self.etcd.node(&self.call).open_watch(watch, revision_limit)?;
         let (batches, abort) = abortable(batches(outputs, create.fragment));
         self.outputs.push(batches.map(move |batch| (id, batch)).boxed().into_future());
         self.watches.insert(id, OpenWatch { progress, abort });
