@@ -19,6 +19,10 @@ use super::{
     memory::{Memory, Share},
 };
 
+/// For this long after its last use, an idle connection is not evicted for an address with far more
+/// connections. Otherwise that address could take back a slot before the new client has made its first call.
+const RECENT_USE_MS: u64 = 5000;
+
 /// Limits of one port.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
@@ -142,7 +146,7 @@ impl Connections {
     pub fn admit(self: &Arc<Self>, address: Option<IpAddr>) -> Option<Admitted> {
         let mut open = self.open.lock();
         if open.by_id.len() - open.closing >= self.max {
-            open.make_room(self.max);
+            open.make_room(self.max, address, self.now_ms());
         }
         if open.by_id.len() - open.closing >= self.max || open.by_id.len() > self.max + self.max / 8 {
             return None;
@@ -155,12 +159,16 @@ impl Connections {
         admitted.record_use();
         Some(admitted)
     }
+
+    fn now_ms(&self) -> u64 {
+        self.opened.elapsed().as_millis() as u64
+    }
 }
 
 impl Open {
     /// Evicts several connections at a time, because choosing them requires a full scan.
-    fn make_room(&mut self, max: usize) {
-        for connection in self.eviction_candidates(max).into_iter().take(max / 64 + 1) {
+    fn make_room(&mut self, max: usize, newcomer: Option<IpAddr>, now_ms: u64) {
+        for connection in self.eviction_candidates(max, newcomer, now_ms).into_iter().take(batch_size(max)) {
             connection.close.cancel();
             self.closing += 1;
         }
@@ -168,8 +176,9 @@ impl Open {
 
     /// Returns the eviction candidates, best first. Idle connections rank first; ties go to the
     /// address with the most connections, then to the least recently used connection. A busy
-    /// connection is a candidate only if its address holds more than half of all slots.
-    fn eviction_candidates(&self, max: usize) -> Vec<Arc<Connection>> {
+    /// connection is a candidate only if its address holds far more slots than the newcomer's. An address
+    /// with more than half of all slots also replaces its own, because it may be a proxy for all clients.
+    fn eviction_candidates(&self, max: usize, newcomer: Option<IpAddr>, now_ms: u64) -> Vec<Arc<Connection>> {
         let staying = || self.by_id.values().filter(|connection| !connection.close.is_cancelled());
         let mut by_address: HashMap<_, usize> = HashMap::new();
         for connection in staying() {
@@ -179,14 +188,31 @@ impl Open {
             let neighbours = by_address[&connection.address];
             (connection.is_busy(), Reverse(neighbours), connection.used_at_ms.load(Relaxed))
         };
-        let may_close = |(is_busy, Reverse(neighbours), _): &(bool, Reverse<usize>, u64)| {
-            !is_busy || *neighbours > max / 2
-        };
+        let own = by_address.get(&newcomer).copied().unwrap_or(0);
+        let may_close =
+            |&(is_busy, Reverse(neighbours), used_at_ms): &(bool, Reverse<usize>, u64)| match is_busy {
+                true => is_far_more(neighbours, own) || neighbours.min(own) > max / 2,
+                false => !is_far_more(own, neighbours) || now_ms >= used_at_ms + RECENT_USE_MS,
+            };
         let mut ranked: Vec<_> = staying().map(|connection| (rank(connection), connection)).collect();
         ranked.retain(|(rank, _)| may_close(rank));
         ranked.sort_by_key(|(rank, _)| *rank);
+        // Evicting a busy connection aborts its calls, so small addresses lose only one at a time.
+        let idle = ranked.partition_point(|((is_busy, ..), _)| !is_busy);
+        ranked.truncate(idle + batch_size(by_address.values().copied().max().unwrap_or(0)));
         ranked.into_iter().map(|(_, connection)| connection.clone()).collect()
     }
+}
+
+/// Returns how many of `connections` are evicted at a time.
+fn batch_size(connections: usize) -> usize {
+    connections / 64 + 1
+}
+
+/// Compares the connection counts of two addresses. The margin keeps similar addresses from evicting each
+/// other in turn.
+fn is_far_more(connections: usize, other: usize) -> bool {
+    connections > 2 * (other + 1)
 }
 
 /// A guard that counts a connection as open until it is dropped.
@@ -199,8 +225,7 @@ pub struct Admitted {
 impl Admitted {
     /// Marks the connection as just used.
     pub fn record_use(&self) {
-        let used_at_ms = self.connections.opened.elapsed().as_millis() as u64;
-        self.connection.used_at_ms.store(used_at_ms, Relaxed);
+        self.connection.used_at_ms.store(self.connections.now_ms(), Relaxed);
     }
 }
 
@@ -251,7 +276,21 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn busy_connections_are_kept_unless_their_address_holds_most_slots() {
+    async fn two_busy_addresses_neither_lock_out_a_third_nor_evict_each_other() {
+        let connections = full(16);
+        let old: Vec<_> = (0..16).map(|n| connections.admit(address(n % 2)).expect("a free slot")).collect();
+        let _calls: Vec<_> = old.iter().map(|one| CallMemory::new(one.connection.clone())).collect();
+        let both_are_refused = || (0..2).all(|last| connections.admit(address(last)).is_none());
+        assert!(both_are_refused());
+        let new = admit(&connections, 2).await;
+        assert!(both_are_refused() && !is_closing(&new), "the newcomer has time for its first call");
+        assert_eq!(old.iter().filter(|one| is_closing(one)).count(), 1);
+        tokio::time::advance(Duration::from_millis(RECENT_USE_MS)).await;
+        assert!(connections.admit(address(0)).is_some() && is_closing(&new));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn busy_connections_are_kept_unless_their_address_holds_far_more_slots() {
         let connections = full(4);
         let admitted = [1, 1, 2, 2].map(|last| connections.admit(address(last)).expect("a free slot"));
         let calls = admitted.each_ref().map(|one| CallMemory::new(one.connection.clone()));
