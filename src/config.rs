@@ -163,6 +163,9 @@ pub struct Config {
     /// with [`Error::NoSpace`]. Deletes and compaction may use part of the reserve (docs/runbook.md,
     /// "Full disk"). Default: 128 MiB.
     pub free_bytes_min: u64,
+    /// Memory for the index of keys and their histories, in bytes. A leader whose index is larger rejects
+    /// writes that put keys with [`Error::TooLarge`] (docs/runbook.md, "Full index"). Default: 1 GiB.
+    pub index_bytes_max: u64,
 
     /// Directory or URL for periodic backups. Leave empty to disable them. Members take turns making the
     /// backups, so they should share this location. With the `cloud` feature, it can be in S3, Google
@@ -214,6 +217,7 @@ impl Default for Config {
             entry_cache_bytes: 4 << 20,
             engine_cache_bytes: 8 << 20,
             free_bytes_min: 128 << 20,
+            index_bytes_max: 1 << 30,
             backup_to: String::new(),
             backup_every: Duration::from_secs(3600),
             backup_keep: 24,
@@ -373,6 +377,7 @@ impl Config {
             at_least("history_kept", self.history_kept, ms(1000))?;
         }
         at_least("snapshot_log_bytes", self.snapshot_log_bytes, 1 << 10)?;
+        at_least("index_bytes_max", self.index_bytes_max, 1 << 10)?;
         at_least("engine_cache_bytes", self.engine_cache_bytes, 1 << 20)
     }
 

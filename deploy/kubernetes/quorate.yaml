@@ -80,6 +80,8 @@ spec:
             - name: QUORATE_ID
               valueFrom:
                 fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
+            - name: QUORATE_INDEX_BYTES_MAX
+              value: 512MiB
             - name: QUORATE_MEMBERS
               value: >-
                 1=quorate-1.quorate:7501,quorate-1.quorate:7401;

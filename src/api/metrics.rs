@@ -60,7 +60,7 @@ pub async fn page(node: &Node, connections: &Connections) -> Result<String, fmt:
     let usage = usage().await;
     let status = node.status().await;
     let samples = Samples {
-        gauges: gauges(&status, connections, usage),
+        gauges: gauges(node, &status, connections, usage),
         counters: counters(&status),
         lag: status.lag.iter().map(|lag| (lag.id, lag.entries)).collect(),
         load: node.load(),
@@ -74,10 +74,11 @@ pub async fn page(node: &Node, connections: &Connections) -> Result<String, fmt:
     Ok(page)
 }
 
-fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Sample> {
+fn gauges(node: &Node, status: &Status, connections: &Connections, usage: Usage) -> Vec<Sample> {
     let (bytes, seconds) = (Some(Unit::Bytes), Some(Unit::Seconds));
     let flag = |is: bool| f64::from(u8::from(is));
     let memory = connections.memory();
+    let (index_bytes, index_bytes_max) = (node.index_bytes(), node.config().index_bytes_max);
     let descriptors_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let pending = status.last_log_index.saturating_sub(status.commit_index);
     let mut gauges: Vec<Sample> = vec![
@@ -88,6 +89,8 @@ fn gauges(status: &Status, connections: &Connections, usage: Usage) -> Vec<Sampl
         ("quorate_revision", "The current revision of the store", None, status.header.revision as f64),
         ("quorate_compact_revision", "The oldest readable revision", None, status.compact_revision as f64),
         ("quorate_keys", "The number of keys", None, status.keys as f64),
+        ("quorate_index_memory", "The estimated memory used by keys", bytes.clone(), index_bytes as f64),
+        ("quorate_index_memory_max", "The memory limit for keys", bytes.clone(), index_bytes_max as f64),
         ("quorate_log_first_index", "The first index in the log", None, status.first_log_index as f64),
         ("quorate_log_last_index", "The last index in the log", None, status.last_log_index as f64),
         ("quorate_log_size", "The size of the log on disk", bytes.clone(), status.log_bytes as f64),

@@ -208,6 +208,9 @@ struct StorageFlags {
     /// Disk space to keep free. Writes that add data are refused below this threshold [default: 128MiB]
     #[arg(long, env = "QUORATE_FREE_BYTES_MIN", value_parser = byte_size::<u64>, value_name = "SIZE")]
     free_bytes_min: Option<u64>,
+    /// Memory for the index of keys. Above it, puts are refused [default: 1GiB]
+    #[arg(long, env = "QUORATE_INDEX_BYTES_MAX", value_parser = byte_size::<u64>, value_name = "SIZE")]
+    index_bytes_max: Option<u64>,
 }
 
 /// Options for periodic backups.

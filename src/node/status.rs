@@ -152,6 +152,11 @@ impl Node {
         }
     }
 
+    /// Returns the estimated memory of the index of keys.
+    pub(crate) fn index_bytes(&self) -> u64 {
+        self.inner.state.index_bytes()
+    }
+
     /// Returns the read load and the write load, in that order.
     pub(crate) fn load(&self) -> [Load; 2] {
         self.inner.admission.load()

@@ -22,6 +22,7 @@ use tempfile::TempDir;
 use tracing_subscriber::filter::LevelFilter;
 
 mod disk;
+mod index;
 mod liveness;
 
 use super::*;

@@ -194,11 +194,25 @@ impl Inner {
         Ok(checked.map_err(|panic| Error::Stopped(panic.to_string()))??)
     }
 
-    /// Refuses a command that an older member cannot read, or that does not fit on the disks of both this
-    /// leader and a quorum.
+    /// Refuses puts while the index exceeds its limit. The state machine cannot make this check, because the
+    /// size and the limit differ between members.
+    fn check_index(&self, op: &Operation) -> Result<(), Error> {
+        if !op.puts_keys() {
+            return Ok(());
+        }
+        let (limit, actual) = (self.config.index_bytes_max, self.state.index_bytes());
+        if actual > limit {
+            return Err(Error::TooLarge { what: "index_bytes_max".to_owned(), limit, actual });
+        }
+        Ok(())
+    }
+
+    /// Refuses a command that an older member cannot read, that adds to a full index, or for which this leader
+    /// or a quorum has no disk space.
     fn accept(&self, proposal: &Proposal) -> Result<InFlight, Error> {
         let op = &proposal.command().op;
         self.members.check_format(op)?;
+        self.check_index(op)?;
         let purpose = Purpose::of(proposal, || self.state.view());
         self.followers.check(purpose, || self.voters())?;
         // Entries that are still in flight may change the values that this command copies, so assume that

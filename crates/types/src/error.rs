@@ -339,6 +339,7 @@ fn excess(what: &str, limit: u64, actual: u64) -> String {
         "limits.request_bytes_max" => ("the request is", " bytes"),
         "limits.txn_ops_max" => ("the transaction has", " operations"),
         "limits.txn_depth_max" => ("the transaction is nested", " deep"),
+        "index_bytes_max" => ("the stored keys take", " bytes of memory (delete keys and compact)"),
         work::KEYS_VISITED => ("the write visits at least", " keys"),
         work::KEYS_DELETED => ("the write deletes at least", " keys and must be split up"),
         work::BYTES_READ => ("the write reads at least", " bytes"),

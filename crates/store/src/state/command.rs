@@ -51,8 +51,13 @@ pub enum Operation {
 impl Operation {
     /// Whether the operation can store a pair or a lease.
     pub fn adds_data(&self) -> bool {
+        self.puts_keys() || matches!(self, Operation::Grant(_))
+    }
+
+    /// Whether the operation contains a put, in any branch.
+    pub fn puts_keys(&self) -> bool {
         match self {
-            Operation::Put(_) | Operation::Grant(_) => true,
+            Operation::Put(_) => true,
             Operation::Txn(txn) => txn_puts(txn),
             Operation::EtcdTxn(txn) => txn.any(&|op| matches!(op, EtcdOp::Put(_))),
             _ => false,

@@ -24,6 +24,9 @@ use super::{
     tombstones::Tombstones,
 };
 
+/// The estimated overhead of a key in a tree, including unused room in the nodes and in its allocation.
+const ENTRY_BYTES: usize = 48;
+
 /// The slot of a history in the slab.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Slot(pub u32);
@@ -89,6 +92,8 @@ impl HistorySlab {
 #[derive(Default)]
 pub(super) struct LeasedKeys {
     by_lease: BTreeMap<LeaseId, BTreeSet<Box<[u8]>>>,
+    /// The estimated memory of these copies of the keys.
+    bytes: usize,
 }
 
 impl LeasedKeys {
@@ -98,13 +103,15 @@ impl LeasedKeys {
             return;
         }
         if let Some(keys) = self.by_lease.get_mut(&from) {
-            keys.remove(key);
+            if keys.remove(key) {
+                self.bytes -= ENTRY_BYTES + key.len();
+            }
             if keys.is_empty() {
                 self.by_lease.remove(&from);
             }
         }
-        if to != 0 {
-            self.by_lease.entry(to).or_default().insert(key.into());
+        if to != 0 && self.by_lease.entry(to).or_default().insert(key.into()) {
+            self.bytes += ENTRY_BYTES + key.len();
         }
     }
 
@@ -143,6 +150,8 @@ pub(super) struct Index {
     deleted: Tombstones,
     histories: HistorySlab,
     pub leased: LeasedKeys,
+    /// The sum of [`Index::key_bytes`] over all keys.
+    bytes: usize,
 }
 
 /// Which deleted keys an iterator over the index visits. Reads of earlier revisions need them.
@@ -159,14 +168,32 @@ impl Index {
         self.keys.len() as u64
     }
 
-    /// Appends a change to a key's history, and returns the history's slot.
+    /// Returns an estimate of the memory that the index uses.
+    pub fn bytes(&self) -> u64 {
+        (self.bytes + self.leased.bytes) as u64
+    }
+
+    /// Estimates the memory of a key and its history.
+    ///
+    /// Keys that were deleted at the compacted revision count as free. Only a compaction to a later revision
+    /// removes them, and there may never be one if they keep the leader from accepting puts.
+    fn key_bytes(&self, key: &[u8], slot: Slot) -> usize {
+        match self.histories.get(slot) {
+            None | Some(KeyHistory::One(RecordMeta { tombstone: true, .. })) => 0,
+            Some(history) => ENTRY_BYTES + key.len() + size_of::<KeyHistory>() + history.heap_bytes(),
+        }
+    }
+
+    /// Adds the newest change to a key. Returns the slot of its history.
     pub fn insert(&mut self, key: &[u8], change: RecordMeta, hint: Option<Hint>) -> Slot {
         let known = hint.filter(|hint| self.is_valid(hint)).map(|hint| hint.slot);
         let known = known.or_else(|| self.slot(key));
+        self.bytes -= known.map_or(0, |slot| self.key_bytes(key, slot));
         let (slot, replaced) = match known {
             Some(slot) => (slot, self.push(slot, change)),
             None => (self.histories.add(KeyHistory::One(change)), None),
         };
+        self.bytes += self.key_bytes(key, slot);
         if change.tombstone {
             let owned = self.keys.remove_entry(key).map_or_else(|| key.into(), |(owned, _)| owned);
             self.deleted.insert(owned, slot, change.main);
@@ -254,12 +281,14 @@ impl Index {
     /// Compacts the history of one key to `revision`.
     pub fn compact(&mut self, key: &[u8], revision: Revision) {
         let Some(slot) = self.slot(key) else { return };
+        self.bytes -= self.key_bytes(key, slot);
         let history = self.histories.get_mut(slot).and_then(Option::take);
         let compacted = history.and_then(|history| history.compacted(revision));
         if compacted.is_none() {
             self.deleted.remove(key);
         }
         self.histories.set(slot, compacted);
+        self.bytes += self.key_bytes(key, slot);
     }
 }
 
@@ -342,6 +371,20 @@ mod tests {
         assert_eq!(visit(7, Deleted::Skip), [(b, Some(7)), (c, Some(4))]);
         assert_eq!(visit(3, Deleted::Since(0)), [(a, Some(2)), (b, Some(3)), (c, None)]);
         assert_eq!(visit(5, Deleted::Since(6)), [(b, Some(3)), (c, Some(4))]);
+    }
+
+    #[test]
+    fn the_size_counts_leased_keys_twice_and_deleted_keys_until_compaction() {
+        let (mut index, key) = (Index::default(), [b'k'; 1000]);
+        index.insert(&key, RecordMeta { lease: 7, ..put(2) }, None);
+        assert_eq!(index.bytes(), 1088 + 1048);
+        index.insert(&key, tombstone(3), None);
+        assert_eq!(index.bytes(), 1088 + 2 * 64);
+        index.compact(&key, 3);
+        assert_eq!(index.bytes(), 0);
+        index.insert(&key, put(4), None);
+        index.compact(&key, 4);
+        assert_eq!(index.bytes(), 1088);
     }
 
     #[test]

@@ -58,6 +58,14 @@ impl KeyHistory {
         one.into_iter().chain(runs.iter().flat_map(Run::changes))
     }
 
+    /// Returns the size of the history's own allocation.
+    pub fn heap_bytes(&self) -> usize {
+        match self {
+            KeyHistory::One(_) => 0,
+            KeyHistory::Many(runs) => runs.capacity() * size_of::<Run>(),
+        }
+    }
+
     pub fn newest(&self) -> Option<RecordMeta> {
         match self {
             KeyHistory::One(change) => Some(*change),

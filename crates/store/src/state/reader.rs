@@ -97,6 +97,12 @@ impl StateReader {
         self.shared.core().published.read().view()
     }
 
+    /// Returns an estimate of the memory that the index of keys uses. It can differ between members, because
+    /// each compacts at its own pace.
+    pub fn index_bytes(&self) -> u64 {
+        self.shared.core().published.read().index.bytes()
+    }
+
     /// Returns the recorded times of revisions.
     pub fn times(&self) -> RevisionTimes {
         self.shared.core().published.read().times.clone()
