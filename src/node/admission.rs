@@ -52,6 +52,9 @@ const POINT_READS_MAX: usize = 2;
 /// delays all other writes and lease renewals.
 const RANGE_WRITES_MAX: usize = 32;
 
+/// Maximum number of range writes that a leader proposes at once for one origin.
+const RANGE_WRITES_PER_ORIGIN_MAX: usize = 8;
+
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Origin {
@@ -156,7 +159,7 @@ impl Admission {
             large_reads: Turns::new(LARGE_READS_MAX),
             point_reads: Turns::new(POINT_READS_MAX),
             hashes: Turns::new(1),
-            range_writes: Turns::new(RANGE_WRITES_MAX),
+            range_writes: Turns::with_origin_limit(RANGE_WRITES_MAX, RANGE_WRITES_PER_ORIGIN_MAX),
             compactions: Turns::new(1),
             grants: Grants::default(),
         }

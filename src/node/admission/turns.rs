@@ -14,7 +14,10 @@ pub struct Turns(Mutex<Waiting>);
 
 #[derive(Debug)]
 struct Waiting {
-    free: usize,
+    turns_max: usize,
+    turns_per_origin_max: usize,
+    /// The origin of each turn in use.
+    holders: Vec<Origin>,
     /// The clients with waiting requests, in the order they will be served. Bounded, because each
     /// request has a permit.
     clients: VecDeque<(Origin, VecDeque<oneshot::Sender<Turn>>)>,
@@ -22,20 +25,30 @@ struct Waiting {
 
 /// Permission to run a large request. Dropping it starts the next one.
 #[derive(Debug)]
-pub struct Turn(Arc<Turns>);
+pub struct Turn {
+    turns: Arc<Turns>,
+    origin: Origin,
+}
 
 impl Turns {
     pub fn new(count: usize) -> Arc<Turns> {
-        Arc::new(Turns(Mutex::new(Waiting { free: count, clients: VecDeque::new() })))
+        Turns::with_origin_limit(count, count)
+    }
+
+    /// Creates turns of which one origin can hold only some, even if the rest are free.
+    pub fn with_origin_limit(turns_max: usize, turns_per_origin_max: usize) -> Arc<Turns> {
+        let waiting =
+            Waiting { turns_max, turns_per_origin_max, holders: Vec::new(), clients: VecDeque::new() };
+        Arc::new(Turns(Mutex::new(waiting)))
     }
 
     /// Waits for a turn. If the caller stops waiting, the next request gets the turn.
     pub async fn next(self: &Arc<Self>, origin: Origin) -> Turn {
         let turn = {
             let mut waiting = self.0.lock();
-            if waiting.free > 0 {
-                waiting.free -= 1;
-                return Turn(self.clone());
+            if waiting.has_turn_for(origin) {
+                waiting.holders.push(origin);
+                return Turn { turns: self.clone(), origin };
             }
             waiting.join(origin)
         };
@@ -44,6 +57,11 @@ impl Turns {
 }
 
 impl Waiting {
+    fn has_turn_for(&self, origin: Origin) -> bool {
+        self.holders.len() < self.turns_max
+            && self.holders.iter().filter(|holder| **holder == origin).count() < self.turns_per_origin_max
+    }
+
     fn join(&mut self, origin: Origin) -> oneshot::Receiver<Turn> {
         let (sender, turn) = oneshot::channel();
         match self.clients.iter_mut().find(|(client, _)| *client == origin) {
@@ -53,15 +71,20 @@ impl Waiting {
         turn
     }
 
-    /// Removes the next request that is still waiting. Its client goes to the end of the queue.
-    fn leave(&mut self) -> Option<oneshot::Sender<Turn>> {
-        while let Some((origin, mut reads)) = self.clients.pop_front() {
+    /// Passes a turn of `from` to the next waiting request, whose client goes to the end of the queue.
+    /// Clients at their limit are skipped and keep their position.
+    fn pass_on(&mut self, from: Origin) -> Option<(Origin, oneshot::Sender<Turn>)> {
+        let held = self.holders.iter().position(|holder| *holder == from).expect("every turn has a holder");
+        self.holders.swap_remove(held);
+        while let Some(at) = self.clients.iter().position(|(client, _)| self.has_turn_for(*client)) {
+            let (origin, mut reads) = self.clients.remove(at)?;
             let next = std::iter::from_fn(|| reads.pop_front()).find(|read| !read.is_closed());
             if !reads.is_empty() {
                 self.clients.push_back((origin, reads));
             }
-            if next.is_some() {
-                return next;
+            if let Some(next) = next {
+                self.holders.push(origin);
+                return Some((origin, next));
             }
         }
         None
@@ -70,16 +93,10 @@ impl Waiting {
 
 impl Drop for Turn {
     fn drop(&mut self) {
-        let Turn(turns) = self;
-        let next = {
-            let mut waiting = turns.0.lock();
-            let next = waiting.leave();
-            waiting.free += usize::from(next.is_none());
-            next
-        };
-        if let Some(read) = next {
+        let next = self.turns.0.lock().pass_on(self.origin);
+        if let Some((origin, read)) = next {
             // If the request was cancelled in the meantime, the turn is dropped here, which passes it on.
-            let _ = read.send(Turn(turns.clone()));
+            let _ = read.send(Turn { turns: self.turns.clone(), origin });
         }
     }
 }
@@ -113,5 +130,24 @@ mod tests {
         assert!((&mut two).now_or_never().is_none());
         drop(turn);
         drop(two.now_or_never().expect("client 1 again"));
+    }
+
+    #[tokio::test]
+    async fn an_origin_at_its_limit_waits_and_leaves_the_free_turns_to_others() {
+        let turns = Turns::with_origin_limit(3, 2);
+        let next = |client| Box::pin(turns.next(Origin::Client(client)));
+        let (first, _second) = (next(1).await, next(1).await);
+        let (mut greedy, mut polite) = (next(1), next(3));
+        assert!((&mut greedy).now_or_never().is_none());
+        let last = next(2).now_or_never().expect("a turn is free");
+        assert!((&mut polite).now_or_never().is_none());
+        drop(last);
+        drop(polite.now_or_never().expect("client 1 is skipped"));
+        assert!((&mut greedy).now_or_never().is_none());
+        drop(first);
+        let third = greedy.now_or_never().expect("client 1 is below its limit");
+        assert!(next(1).now_or_never().is_none());
+        drop(third);
+        assert!(next(1).now_or_never().is_some(), "the cancelled request holds no turn");
     }
 }
