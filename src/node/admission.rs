@@ -48,12 +48,13 @@ const LARGE_READS_MAX: usize = 2;
 /// Maximum number of slow reads of a single key that run at once. Each can load a page of many megabytes.
 const POINT_READS_MAX: usize = 2;
 
-/// Maximum number of range writes that a leader proposes at once. Each can take about 25 ms to apply, which
-/// delays all other writes and lease renewals.
-const RANGE_WRITES_MAX: usize = 32;
+/// Maximum number of slow writes that a leader proposes at once. Each can take about 25 ms to apply, which
+/// delays all other writes and lease renewals. A write is slow if it has ranges, copies values, or may
+/// read a value slowly.
+const SLOW_WRITES_MAX: usize = 32;
 
-/// Maximum number of range writes that a leader proposes at once for one origin.
-const RANGE_WRITES_PER_ORIGIN_MAX: usize = 8;
+/// Maximum number of slow writes that a leader proposes at once for one origin.
+const SLOW_WRITES_PER_ORIGIN_MAX: usize = 8;
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -85,7 +86,7 @@ pub struct Admission {
     large_reads: Arc<Turns>,
     point_reads: Arc<Turns>,
     hashes: Arc<Turns>,
-    range_writes: Arc<Turns>,
+    slow_writes: Arc<Turns>,
     compactions: Arc<Turns>,
     pub grants: Grants,
 }
@@ -159,7 +160,7 @@ impl Admission {
             large_reads: Turns::new(LARGE_READS_MAX),
             point_reads: Turns::new(POINT_READS_MAX),
             hashes: Turns::new(1),
-            range_writes: Turns::with_origin_limit(RANGE_WRITES_MAX, RANGE_WRITES_PER_ORIGIN_MAX),
+            slow_writes: Turns::with_origin_limit(SLOW_WRITES_MAX, SLOW_WRITES_PER_ORIGIN_MAX),
             compactions: Turns::new(1),
             grants: Grants::default(),
         }
@@ -192,12 +193,12 @@ impl Admission {
         self.reads.admit(call, true)
     }
 
-    /// Waits for the client's turn to run a range write. Hold the returned turn until the write is applied.
+    /// Waits for the client's turn to run a slow write. Hold the returned turn until the write is applied.
     ///
     /// # Errors
     /// `Deadline` if the call times out in the queue. Nothing was written.
-    pub async fn range_write(&self, call: &Call) -> Result<Turn, Error> {
-        call.within("other range writes to finish", self.range_writes.next(call.origin)).await
+    pub async fn slow_write(&self, call: &Call) -> Result<Turn, Error> {
+        call.within("other slow writes to finish", self.slow_writes.next(call.origin)).await
     }
 
     /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so

@@ -15,6 +15,7 @@ use quorate_client::api::KvApi;
 use quorate_lab::torture::cluster::ports;
 use quorate_store::{
     log::{OpenError, Owner, RaftLog},
+    state::Operation,
     storage::Generations,
 };
 use quorate_types::{Consistency, KeyRange, Level, Put, Range, Scan};
@@ -386,6 +387,27 @@ fn a_slow_read_of_one_key_does_not_queue_behind_ranges() {
         let read = node.range_with(get("k"), Consistency::from(Level::Eventual), within(SHORT)).await;
         assert!(!format!("{read:?}").contains("other large reads"), "{read:?}");
     });
+}
+
+#[tokio::test]
+async fn a_write_waits_for_a_turn_only_if_it_reads_an_uncached_value() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    let uncached = Put { value: vec![0; 600 << 10].into(), ..put("k") };
+    node.put_with(uncached, within(SOON)).await.expect("a write");
+    eventually("the read is slow", || (!node.inner.state.is_cheap(&get("k"))).then_some(())).await;
+    let call = node.begin(within(SOON));
+    let turns = futures::future::try_join_all((0..8).map(|_| node.inner.admission.slow_write(&call)));
+    let _turns = turns.await.expect("all turns of this origin");
+
+    let swap = |key| Put { prev_kv: true, ..put(key) };
+    let short = node.begin(within(SHORT));
+    let slow =
+        node.inner.propose_internal(Operation::Put(swap("k")).into(), &short).await.map_err(Error::from);
+    assert!(format!("{slow:?}").contains("other slow writes"), "{slow:?}");
+    node.put_with(swap("new"), within(SOON)).await.expect("the key does not exist");
+    node.put_with(swap("new"), within(SOON)).await.expect("the value is cached");
+    node.put_with(put("k"), within(SOON)).await.expect("the value is not read");
 }
 
 #[test]

@@ -125,11 +125,15 @@ impl Inner {
     /// Proposes a command if this member is the leader.
     pub async fn propose_here(&self, proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
         let mut held = call.permit.as_ref().map(Permit::held);
-        if proposal.command().op.is_expensive() {
-            let turn = self.admission.range_write(call).await.map_err(Attempt::Final)?;
+        let op = &proposal.command().op;
+        let is_expensive = op.is_expensive();
+        if is_expensive || self.state.may_read_slowly(op) {
+            let turn = self.admission.slow_write(call).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
-            self.check_work(&proposal).await.map_err(Attempt::Final)?;
-        } else if matches!(proposal.command().op, Operation::Compact(_)) {
+            if is_expensive {
+                self.check_work(&proposal).await.map_err(Attempt::Final)?;
+            }
+        } else if matches!(op, Operation::Compact(_)) {
             let turn = self.admission.compaction(call).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
         }

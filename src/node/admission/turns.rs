@@ -1,4 +1,4 @@
-//! Fair queueing for large reads and range writes.
+//! Fair queueing for large reads and slow writes.
 
 use std::{collections::VecDeque, sync::Arc};
 

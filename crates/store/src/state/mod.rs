@@ -86,6 +86,7 @@ mod times;
 mod tombstones;
 mod txn;
 mod validate;
+mod value_reads;
 mod view;
 
 pub use self::{

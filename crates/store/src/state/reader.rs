@@ -18,6 +18,7 @@ use super::{
     range::{self, AnswerLimits},
     snapshot::{PinnedSnapshot, SnapshotError},
     times::RevisionTimes,
+    value_reads::ValueReads,
 };
 
 /// How many times a read of the newest revision is retried when that revision is compacted during the read.
@@ -141,11 +142,15 @@ impl StateReader {
     pub fn is_cheap(&self, range: &Range) -> bool {
         let Some(key) = range.keys.single() else { return false };
         let core = self.shared.core();
-        if !core.engine.has_slow_reads() {
-            return true;
-        }
-        let published = core.published.read();
-        range.revision == 0 && (published.cache.get(key).is_some() || published.index.newest(key).is_none())
+        !core.engine.has_slow_reads() || !may_need_engine(&core, key, range.revision)
+    }
+
+    /// Returns whether applying an operation to the current state may read the value of a single key slowly.
+    /// Ranges and copied values are left to [`Operation::is_expensive`].
+    pub fn may_read_slowly(&self, op: &Operation) -> bool {
+        let core = self.shared.core();
+        core.engine.has_slow_reads()
+            && ValueReads(&|key, revision| may_need_engine(&core, key, revision)).any_in(op)
     }
 
     /// Reads a range. Pairs beyond `limits` are counted but not returned. The view reflects the instant at
@@ -306,6 +311,12 @@ impl StateReader {
             }
         }
     }
+}
+
+/// Returns whether a key's value at a revision (0 means the newest) may have to be read from the engine.
+fn may_need_engine(core: &Core, key: &[u8], revision: Revision) -> bool {
+    let published = core.published.read();
+    revision != 0 || (published.cache.get(key).is_none() && published.index.newest(key).is_some())
 }
 
 fn page(core: &Core, query: &PageQuery, revision: Revision, view: View) -> Result<Page, ReadError> {
