@@ -51,6 +51,9 @@ use super::{
 /// SIGTERM earlier, when a quarter of the time to live is left.
 const TERM_FRACTION: u32 = 8;
 
+/// The prefix of the environment variables that identify a command's descendants.
+const MARKER_PREFIX: &str = "QUORATE_HOLDER_";
+
 /// The lock holder's handle to a command and its supervisor.
 pub(super) struct Supervised {
     /// The command's process id, which is also its process group id.
@@ -69,7 +72,7 @@ impl Supervised {
         let (start_rx, mut gate) = inherited_pipe()?;
         let form = form.to_possible_value().map_or_else(String::new, |form| form.get_name().to_owned());
         // The name is unique, so that a nested lock does not overwrite the variable.
-        let marker = format!("QUORATE_HOLDER_{}_{}", std::process::id(), guard.token());
+        let marker = format!("{MARKER_PREFIX}{}_{}", std::process::id(), guard.token());
         let command = this_program("run-locked")
             .args(["--output", &form, "--start", &start_rx.as_raw_fd().to_string(), "--"])
             .args(command)
@@ -85,6 +88,12 @@ impl Supervised {
             .args(["--ttl", &format!("{}ms", guard.ttl().as_millis())])
             .args(["--group", &group.as_raw_nonzero().to_string()])
             .args(["--marker", &marker])
+            // The supervisor of an enclosing lock must not kill this one.
+            .env_clear()
+            .envs(
+                std::env::vars_os()
+                    .filter(|(name, _)| !name.as_bytes().starts_with(MARKER_PREFIX.as_bytes())),
+            )
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
