@@ -33,18 +33,20 @@ const BLOCK_BYTES: usize = 16 << 10;
 /// then, but aborting stalled ones takes longer.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// The time at which a call was last refused for lack of memory.
+/// Remembers how much memory recently refused calls needed, so that it can be freed before they retry.
 #[derive(Debug, Default)]
-struct LastRefusal(Mutex<Option<Instant>>);
+struct Demand(Mutex<Option<(Instant, usize)>>);
 
-impl LastRefusal {
-    fn record(&self) {
-        *self.0.lock() = Some(Instant::now());
+impl Demand {
+    fn record(&self, bytes: usize) {
+        if bytes >= self.bytes() {
+            *self.0.lock() = Some((Instant::now(), bytes));
+        }
     }
 
-    /// A refusal stays recent until every waiting call has been checked for a full interval.
-    fn is_recent(&self) -> bool {
-        self.0.lock().is_some_and(|at| at.elapsed() <= 2 * patience::INTERVAL)
+    /// Returns the largest recent demand. It lasts until every waiting call has been observed for an interval.
+    fn bytes(&self) -> usize {
+        self.0.lock().filter(|(at, _)| at.elapsed() <= 2 * patience::INTERVAL).map_or(0, |(_, bytes)| bytes)
     }
 }
 
@@ -58,8 +60,8 @@ pub struct Memory {
     /// any order, so the total can briefly be negative.
     blocks: AtomicIsize,
     connections: AtomicUsize,
-    /// The last refusal that was due to the shared pool.
-    refusal: LastRefusal,
+    /// What did not fit in the shared pool.
+    demand: Demand,
 }
 
 impl Memory {
@@ -69,7 +71,7 @@ impl Memory {
             bytes_max,
             blocks: AtomicIsize::new(0),
             connections: AtomicUsize::new(0),
-            refusal: LastRefusal::default(),
+            demand: Demand::default(),
         }
     }
 
@@ -82,9 +84,9 @@ impl Memory {
         self.blocks.load(Relaxed).max(0) as usize * BLOCK_BYTES
     }
 
-    /// Whether the shared pool is used up, or recently had no room for a call.
+    /// Whether the shared pool is used up, or still has no room for a call that it refused.
     fn is_short(&self) -> bool {
-        self.held() > self.shared_bytes_max() || self.refusal.is_recent()
+        self.held() + self.demand.bytes() > self.shared_bytes_max()
     }
 
     fn shared_bytes_max(&self) -> usize {
@@ -109,14 +111,14 @@ impl Memory {
 pub struct Share {
     memory: Arc<Memory>,
     held: AtomicUsize,
-    /// The last refusal that was due to this connection's own limit.
-    refusal: LastRefusal,
+    /// What did not fit within this connection's own limit.
+    demand: Demand,
 }
 
 impl Share {
     pub fn new(memory: Arc<Memory>) -> Share {
         memory.connections.fetch_add(1, Relaxed);
-        Share { memory, held: AtomicUsize::new(0), refusal: LastRefusal::default() }
+        Share { memory, held: AtomicUsize::new(0), demand: Demand::default() }
     }
 
     /// The bytes that the connection's calls hold. 0 means that no call is open.
@@ -134,15 +136,18 @@ impl Share {
         self.memory.record(before, before - bytes);
     }
 
-    /// Returns whether another `bytes` fit, and records the refusal if they do not.
+    /// Returns whether another `bytes` fit, and records the demand if they do not.
     fn admits(&self, bytes: usize) -> bool {
         let memory = &*self.memory;
         let fits_pool = memory.held() + bytes <= memory.shared_bytes_max();
         if (fits_pool && self.held() + bytes <= memory.bytes_max / 2) || self.fits_reserve(bytes) {
             return true;
         }
-        let refusal = if fits_pool { &self.refusal } else { &memory.refusal };
-        refusal.record();
+        // Freeing memory cannot help a call that would not even fit alone.
+        if bytes + CALL_BYTES <= memory.bytes_max / 2 {
+            let demand = if fits_pool { &self.demand } else { &memory.demand };
+            demand.record(bytes);
+        }
         false
     }
 
@@ -153,7 +158,8 @@ impl Share {
 
     /// Whether memory is short, and this connection holds at least an average share.
     pub fn is_greedy(&self) -> bool {
-        let is_short = self.memory.is_short() || self.refusal.is_recent();
+        let is_short =
+            self.memory.is_short() || self.held() + self.demand.bytes() > self.memory.bytes_max / 2;
         is_short && self.held() >= self.memory.held() / self.memory.connections()
     }
 }
@@ -329,6 +335,16 @@ mod tests {
         assert!(calls[0].must_yield() && !calls[2].must_yield());
         drop(calls);
         assert_eq!(memory.held(), 0);
+    }
+
+    #[test]
+    fn calls_yield_only_while_that_helps_a_refused_call() {
+        let call = CallMemory::limited(16 * MIB);
+        call.hold(6 * MIB);
+        assert!(call.check(9 * MIB).is_err() && !call.must_yield());
+        assert!(call.check(3 * MIB).is_err() && call.must_yield());
+        call.release(2 * MIB);
+        assert!(!call.must_yield());
     }
 
     #[test]

@@ -217,17 +217,18 @@ async fn partial_messages_are_refused_over_the_limit_and_otherwise_time_out() {
     }
     sleep(Duration::from_secs(1)).await;
     assert_eq!(connections.memory().held() / MIB, 7, "one connection gets half of the memory");
+    let (mut refused, mut late) = (0, 0);
+    let began = Instant::now();
     for (answer, _stream) in halves {
         let answer = answer.await.expect("an answer");
-        assert_eq!(answer.headers()["why"], "overloaded: limits.test is at its limit of 16777216");
+        match answer.headers()["why"].to_str().expect("text") {
+            "overloaded: limits.test is at its limit of 16777216" => refused += 1,
+            "deadline exceeded while waiting for the rest of a message" => late += 1,
+            other => panic!("{other}"),
+        }
     }
-    sleep(Duration::from_secs(10)).await;
-    let (answer, mut stream) = open(&requests).await;
-    stream.send_data(message(MIB).slice(..1000), false).expect("sent");
-    let began = Instant::now();
-    let answer = answer.await.expect("an answer");
-    assert_eq!(answer.headers()["why"], "deadline exceeded while waiting for the rest of a message");
-    assert_eq!(began.elapsed().as_secs(), 60);
+    assert_eq!((refused, late), (6, 6), "one stalled call must make room for the refused ones");
+    assert_eq!(began.elapsed().as_secs(), 59);
     assert_eq!(connections.memory().held(), 0);
 }
 
@@ -291,7 +292,7 @@ async fn idle_streams_keep_their_buffers_until_another_call_is_refused() {
     assert_eq!(connections.memory().held() / MIB, 6);
     assert_eq!(call(3 * MIB).await.headers()["grpc-status"], "8");
     sleep(Duration::from_secs(3)).await;
-    assert_eq!(connections.memory().held(), 0);
+    assert_eq!(connections.memory().held() / MIB, 4, "exactly one stream must be aborted");
 }
 
 /// A body made of arbitrary frames.
