@@ -153,8 +153,8 @@ async fn inspect(context: &mut Context<'_>, name: OsString) -> Result<ExitCode, 
     let code = success_if(!state.entries.is_empty());
     if context.global.output == OutputForm::Json {
         let LockState { header, entries, more } = state;
-        let places = entries.into_iter().map(LockEntryObject::from).collect();
-        output::json(context.out, &AnswerObject::new(header, LockQueueObject { places, more }))?;
+        let entries = entries.into_iter().map(LockEntryObject::from).collect();
+        output::json(context.out, &AnswerObject::new(header, LockQueueObject { entries, more }))?;
     } else {
         let head = ["STATE", "TOKEN", "MODE", "LEASE", "VALUE", "KEY"];
         context.print_rows(&head, state.entries.iter().map(row))?;

@@ -17,12 +17,12 @@ pub(in crate::cli) struct HeldObject {
 /// The result of `lock inspect`.
 #[derive(Serialize)]
 pub(in crate::cli) struct LockQueueObject {
-    pub places: Vec<LockEntryObject>,
+    pub entries: Vec<LockEntryObject>,
     /// Whether more waiters follow the last one.
     pub more: bool,
 }
 
-/// A holder or waiter: an element of the `places` list in `lock inspect`, in queue order.
+/// A holder or waiter: an element of the `entries` list in `lock inspect`, in queue order.
 #[derive(Serialize)]
 pub(in crate::cli) struct LockEntryObject {
     holds: bool,

@@ -113,15 +113,15 @@ async fn waiters_are_listed_and_served_in_order_or_time_out() {
         "{late:?}"
     );
     let mut waiter = start(quorate(&cluster, &["lock", "seat", "--shared", "--value", "second"]));
-    let places = eventually("two clients are in the queue", SOON, async || {
+    let entries = eventually("two clients are in the queue", SOON, async || {
         let state = cluster.cli(&["lock", "inspect", "seat", "-o", "json"]).json();
-        let places = state["places"].as_array().cloned().unwrap_or_default();
-        if places.len() == 2 { Ok(places) } else { Err(state.to_string()) }
+        let entries = state["entries"].as_array().cloned().unwrap_or_default();
+        if entries.len() == 2 { Ok(entries) } else { Err(state.to_string()) }
     })
     .await;
-    assert_eq!(places[0]["fencing_token"], held["fencing_token"]);
-    assert_eq!((&places[0]["holds"], &places[1]["holds"]), (&Value::Bool(true), &Value::Bool(false)));
-    assert_eq!((&places[1]["mode"], &places[1]["value"]), (&"shared".into(), &"second".into()));
+    assert_eq!(entries[0]["fencing_token"], held["fencing_token"]);
+    assert_eq!((&entries[0]["holds"], &entries[1]["holds"]), (&Value::Bool(true), &Value::Bool(false)));
+    assert_eq!((&entries[1]["mode"], &entries[1]["value"]), (&"shared".into(), &"second".into()));
     let table = cluster.cli(&["lock", "inspect", "seat", "-o", "table"]).expect(0).stdout;
     assert!(table.contains("holds") && table.contains("waits"), "{table}");
 

@@ -33,9 +33,9 @@ fn error(status: &Status) -> Error {
     from_status(status, "member", RequestKind::Read)
 }
 
-async fn places(lock: &mut LockClient<Channel>) -> Vec<v1::lock_inspect_response::Place> {
+async fn entries(lock: &mut LockClient<Channel>) -> Vec<v1::lock_inspect_response::Entry> {
     let inspect = v1::LockInspectRequest { name: "wire".into() };
-    lock.inspect(inspect).await.expect("an answer").into_inner().places
+    lock.inspect(inspect).await.expect("an answer").into_inner().entries
 }
 
 #[tokio::test]
@@ -58,16 +58,16 @@ async fn a_lock_can_be_awaited_acquired_inspected_and_released() {
     let third = acquire(session(&channels[2]).await);
     let mut cancelled = locks[2].acquire(third).await.expect("a stream").into_inner();
     next(&mut cancelled).await;
-    let seen = places(&mut locks[2]).await;
+    let seen = entries(&mut locks[2]).await;
     assert_eq!(seen.iter().map(|place| place.holds).collect::<Vec<_>>(), [true, false, false]);
     assert_eq!(seen[0].fencing_token, held.fencing_token);
 
     // Closing a waiter's stream removes the waiter from the queue.
     drop(cancelled);
     eventually("the waiter has left the queue", SOON, async || {
-        match places(&mut locks[0].clone()).await.len() {
+        match entries(&mut locks[0].clone()).await.len() {
             2 => Ok(()),
-            places => Err(format!("{places} entries")),
+            count => Err(format!("{count} entries")),
         }
     })
     .await;

@@ -77,14 +77,14 @@ impl From<WriteAnswer<()>> for v1::ProclaimResponse {
 impl From<LockState> for v1::LockInspectResponse {
     fn from(state: LockState) -> Self {
         let LockState { header, entries, more } = state;
-        v1::LockInspectResponse { header: Some(header.into()), places: each(entries), more }
+        v1::LockInspectResponse { header: Some(header.into()), entries: each(entries), more }
     }
 }
 
-impl From<LockEntry> for v1::lock_inspect_response::Place {
+impl From<LockEntry> for v1::lock_inspect_response::Entry {
     fn from(entry: LockEntry) -> Self {
         let LockEntry { kv, mode, holds } = entry;
-        v1::lock_inspect_response::Place {
+        v1::lock_inspect_response::Entry {
             owner_key: kv.key,
             fencing_token: kv.create_revision,
             session_id: kv.lease,

@@ -3794,7 +3794,7 @@ pub struct LockInspectResponse {
     pub header: ::core::option::Option<Header>,
     /// The queue in order of arrival. Holders come before waiters.
     #[prost(message, repeated, tag = "2")]
-    pub places: ::prost::alloc::vec::Vec<lock_inspect_response::Place>,
+    pub entries: ::prost::alloc::vec::Vec<lock_inspect_response::Entry>,
     /// Whether more waiters follow the last one. At most 10,000 entries, or about 2 MiB, are returned.
     #[prost(bool, tag = "3")]
     pub more: bool,
@@ -3803,7 +3803,7 @@ pub struct LockInspectResponse {
 pub mod lock_inspect_response {
     /// An entry in the queue: a session that holds the lock or waits for it.
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-    pub struct Place {
+    pub struct Entry {
         #[prost(bytes = "bytes", tag = "1")]
         pub owner_key: ::prost::bytes::Bytes,
         #[prost(uint64, tag = "2")]
