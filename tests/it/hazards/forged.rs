@@ -83,7 +83,7 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
         (Forged::Snapshot(head), "no valid membership"),
         (Forged::Transfer(pb::TransferRequest { last: far, ..transfer }), "the maximum index"),
         (Forged::Transfer(pb::TransferRequest { from: of_another(true), ..transfer }), "for member 3"),
-        (Forged::Found(pb::FoundRequest { cluster_id: 1, members: vec![] }), "founds the cluster"),
+        (Forged::Found(pb::FoundRequest { cluster_id: 1, members: vec![] }), "cannot found the cluster"),
     ]
 }
 
