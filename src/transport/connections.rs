@@ -199,7 +199,8 @@ impl Open {
         ranked.sort_by_key(|(rank, _)| *rank);
         // Evicting a busy connection aborts its calls, so small addresses lose only one at a time.
         let idle = ranked.partition_point(|((is_busy, ..), _)| !is_busy);
-        ranked.truncate(idle + batch_size(by_address.values().copied().max().unwrap_or(0)));
+        let largest = by_address.values().copied().max().unwrap_or(0);
+        ranked.truncate(if idle > 0 { idle } else { batch_size(largest) });
         ranked.into_iter().map(|(_, connection)| connection.clone()).collect()
     }
 }
