@@ -134,11 +134,11 @@ async fn a_large_event_on_many_streams_does_not_exhaust_memory() {
     }
     let before = cluster.peak_mib(1);
     write_blobs(&cluster, 1).await;
-    for stream in &mut streams {
-        timeout(SOON, stream.data()).await.expect("the event or the end of the stream");
-    }
+    let ended =
+        timeout(SOON, futures::future::join_all(streams.iter_mut().map(|stream| stream.data()))).await;
     let after = cluster.peak_mib(1);
     assert!(after < before + 120, "{before} MiB before, {after} MiB with 400 MB of unread events");
+    assert!(ended.is_ok(), "a stream neither received the event nor ended");
     assert_serving(&cluster).await;
 }
 
