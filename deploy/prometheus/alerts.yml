@@ -23,6 +23,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} lacks disk space for writes"
           runbook: docs/runbook.md#full-disk
+      - alert: QuorateIndexNearlyFull
+        expr: quorate_index_memory_bytes > 0.8 * quorate_index_memory_max_bytes
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has used 80 % of its memory for keys"
+          runbook: docs/runbook.md#full-index
       - alert: QuorateDiskSlow
         expr: histogram_quantile(0.99, rate(quorate_stage_seconds_bucket{stage="log_sync"}[5m])) > 0.1
         for: 5m
