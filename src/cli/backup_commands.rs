@@ -1,4 +1,4 @@
-//! The commands `backup`, `restore` and `recover`.
+//! The `backup`, `restore` and `recover` commands.
 
 use std::{
     io::{self, Write},
@@ -170,8 +170,8 @@ fn describe_point(restored: &RestoredCluster) -> String {
     let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));
     let ttl = Duration::from_millis(ENDED_LEASE_TTL_MS);
     format!(
-        "restored the keys as of revision {restored_revision}{time}. Leases have no history: \
-         {leases_granted_again} that have since ended were granted again, for {ttl:?}"
+        "restored the keys as of revision {restored_revision}{time}. Lease history is not kept, so \
+         {leases_granted_again} leases that have since ended were granted again with a TTL of {ttl:?}"
     )
 }
 

@@ -28,7 +28,7 @@ pub(super) const KILL_FRACTION: u32 = 16;
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often to report to the supervisor.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
-/// Time between SIGTERM and SIGKILL after a signal to this process.
+/// Time between SIGTERM and SIGKILL when this process receives a signal.
 pub(super) const GRACE: Duration = Duration::from_secs(10);
 
 /// Sends SIGTERM to a child, and SIGKILL if it is still running when `give_up` resolves. Returns
@@ -55,7 +55,7 @@ pub(super) enum Exit {
     LockLost,
 }
 
-/// Runs a command while a lock is held, in its own process group, with the lock's key and fencing token in
+/// Runs a command in its own process group while holding a lock, with the lock's key and fencing token in
 /// its environment. Terminates the command if the lock is about to expire, or on a signal. When this function
 /// returns, all processes started by the command have exited, except those that created their own session.
 pub(super) async fn run_locked(

@@ -1,4 +1,4 @@
-//! Reports usage errors, by default with clap's message. With `-o json`, it prints one line on standard error
+//! Reports usage errors, using clap's message by default. With `-o json`, it prints one line on standard error
 //! and a JSON object on standard output, as for any other failure.
 
 use std::{

@@ -33,7 +33,7 @@ const COMPACTION_INTERVAL: Duration = Duration::from_millis(200);
 const COMPACTION_PAUSE_MIN: Duration = Duration::from_millis(2);
 /// The pause after a step, as a multiple of the step's duration. It leaves CPU time for reads and writes.
 const COMPACTION_PAUSE_FACTOR: u32 = 4;
-/// How many bytes of blocks to read per step. This takes about a millisecond.
+/// Bytes of block data to read per step. This takes about a millisecond.
 const COMPACTION_BYTES: usize = 32 << 10;
 /// How many bytes to read per step while compaction is falling behind. The larger step lets compaction
 /// reclaim space as fast as clients consume it.
@@ -106,7 +106,7 @@ async fn flush_state(node: Arc<Inner>) -> String {
     }
 }
 
-/// Removes the data that compactions have made unreadable, in small steps. Pauses while the disk is
+/// Incrementally removes data made obsolete by compaction. Pauses while the disk is
 /// full, because the engine rewrites the remaining data before it frees any space.
 async fn compact(node: Arc<Inner>, compactor: Compactor) -> String {
     let (mut bytes, mut held_since) = (COMPACTION_BYTES, None);

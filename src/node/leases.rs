@@ -22,7 +22,7 @@ use crate::raft::{
 /// The maximum number of leases returned by one call to [`LeaseApi::leases`].
 const LIST_MAX: u64 = 10_000;
 
-/// How often a keep-alive checks a lease whose expiry is being proposed.
+/// How often a keep-alive rechecks a lease while an expiry proposal is pending.
 const EXPIRING_POLL: Duration = Duration::from_millis(10);
 
 impl LeaseApi for Node {

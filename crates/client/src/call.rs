@@ -1,4 +1,4 @@
-//! The retry loop of a call. It tries members until one gives a definite answer or the deadline passes.
+//! The per-call retry loop. It tries members until one gives a definite answer or the deadline passes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -229,7 +229,7 @@ impl Plan {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Adds the metadata: the request id of the call, and the timeout of this attempt.
+    /// Adds the metadata: the call's request id and this attempt's timeout.
     fn request<M>(&self, message: M, deadline: Instant) -> Request<M> {
         let mut request = Request::new(message);
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));

@@ -18,7 +18,7 @@ use tokio::{
 
 use crate::node::Node;
 
-/// The time to live of the lease that the member grants if the client does not supply one.
+/// The TTL of the lease granted to a client that has no lease of its own.
 const LEASE_TTL: Duration = Duration::from_secs(60);
 
 /// How often a waiter polls the entry ahead of it. A watch alone is not enough, because a partitioned member
@@ -28,7 +28,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay after a failed attempt. The usual cause is a leader change.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The number of attempts to delete the entry of a client that has given up. The pauses grow, and add up to
+/// How many times to try deleting an abandoned entry. The pauses grow, and add up to
 /// about 16 minutes. If all attempts fail, the entry is deleted with its lease.
 const DELETE_ATTEMPTS: u32 = 100;
 
@@ -74,7 +74,7 @@ pub struct Entry {
 }
 
 impl Entry {
-    /// Enters the queue `name`, or finds the entry that the lease already has.
+    /// Joins the queue `name`, or returns the lease's existing entry.
     pub async fn enter(
         node: Node,
         name: &[u8],
@@ -115,7 +115,7 @@ impl Entry {
         })
     }
 
-    /// Waits until no older entry is left, even through leader changes.
+    /// Waits until this entry is the oldest, across leader changes.
     ///
     /// # Errors
     /// [`Error::LeaseNotFound`] if the entry was deleted, usually because its lease expired.

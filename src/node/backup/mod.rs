@@ -49,7 +49,7 @@ const KEEPALIVE: Duration = Duration::from_millis(500);
 /// backups from starting.
 const UNREAD_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// The lowest rate at which a client must read. The client may fall up to [`UNREAD_TIME_MAX`] behind this
+/// The read rate that a client must sustain. The client may fall up to [`UNREAD_TIME_MAX`] behind this
 /// pace.
 const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
 

@@ -59,7 +59,7 @@ impl SmallDisk {
     }
 
     fn grow_to(&self, size: &str) {
-        assert!(mount(&["-o", &format!("remount,size={size}")], self.0.path()), "a remount");
+        assert!(mount(&["-o", &format!("remount,size={size}")], self.0.path()), "the remount failed");
     }
 }
 

@@ -1,4 +1,4 @@
-//! Requests that touch so many keys that they could block all other requests. Such a request is refused,
+//! Tests requests that touch enough keys to block all other traffic. Such a request is refused,
 //! truncated or executed in steps, and the response says which.
 
 use quorate_types::{KeyRange, LeaseId, Level, Op, Put, Range, Txn};

@@ -20,7 +20,7 @@ pub use self::history::{Call, History, Leased, Op, Outcome, Token, Watched};
 pub use self::locks::{COUNTER, parse_count};
 use crate::world::{World, client_addr, ms, now};
 
-/// How long a healed cluster has to recover fully.
+/// The time allowed for a healed cluster to recover.
 pub const LIVENESS: Duration = Duration::from_secs(40);
 
 /// How long to wait for all abandoned leases to expire. The TTL is at most two seconds. A leader
@@ -74,7 +74,7 @@ impl Clients {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether clients still send new requests.
+    /// Whether clients are still sending new requests.
     pub fn is_running(&self) -> bool {
         now() < self.plan.length
     }

@@ -7,7 +7,7 @@ use crate::{
     promises::{Broken, Promises, TIER},
 };
 
-/// Returns whether none of a lock's calls carries a token or a lease deadline.
+/// Returns true if no call on the lock carries a token or a lease deadline.
 pub fn is_mutex(calls: &[&Operation]) -> bool {
     calls.iter().all(|call| {
         matches!(

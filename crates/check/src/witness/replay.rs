@@ -66,7 +66,7 @@ impl<'a> Replayer<'a, '_> {
         self.check_and_apply(Current { at: entry.at, operation, creates, sees });
     }
 
-    /// Applies the changes without a known writer, up to a revision.
+    /// Applies changes whose writer is unknown, up to `until`.
     fn apply_unattributed(&mut self, until: Revision) {
         while let Some((revision, key, value)) = self.order.unattributed.get(self.unattributed).copied()
             && revision <= until
@@ -301,7 +301,7 @@ impl<'a> Replayer<'a, '_> {
         };
     }
 
-    /// Returns whether an unobserved write or a lease expiry or revocation can explain the claim.
+    /// Returns whether an unobserved write or the end of a lease can explain the claim.
     fn is_explained(&self, key: Key, claim: Claim<'_>, sees: Revision) -> bool {
         let state = &self.states[key as usize];
         let is_absence = matches!(claim, Claim::Absent | Claim::List([]));

@@ -90,7 +90,7 @@ fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState
     }
     if state.purged.is_some() {
         // Finish removing purged segments, in case a crash interrupted the removal. A log that was never
-        // purged must keep its first segment even if that holds no entries: recovery uses it as proof that no
+        // purged must keep its first segment even if it has no entries: recovery uses it as proof that no
         // segment is missing.
         writer.segments.remove_purged(&index);
     }
@@ -157,7 +157,7 @@ struct Writer {
 /// The frame that is being filled.
 struct OpenFrame {
     body: Vec<u8>,
-    /// The first and the last index of its entries.
+    /// The indexes of the frame's first and last entries.
     entries: Option<(u64, u64)>,
     /// The state of the log after this frame.
     state: LogState,

@@ -1,13 +1,13 @@
-//! The frame, the unit of writing: operations under one checksum, padded to whole sectors.
+//! The log is written in frames: batches of operations that share a checksum, padded to whole sectors.
 //!
 //! ```text
 //! number:u64 group:u64 length:u32 crc(body):u32 crc(header):u32 │ body │ padding to the sector's end
 //! ```
 //!
-//! All integers are big endian. Frames are numbered consecutively through all segments. `group` is
+//! All integers are big endian. Frames are numbered consecutively across segments. `group` is
 //! the number of the first frame that is synced together with this one.
 //!
-//! No two frames share a sector, so a write never touches data that was acknowledged before. No
+//! No two frames share a sector, so a write never touches previously acknowledged data. No
 //! byte of the padding is zero, so a sector that was never written can be recognized (see
 //! `recover`).
 
