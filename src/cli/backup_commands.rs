@@ -169,10 +169,12 @@ fn describe_point(restored: &RestoredCluster) -> String {
     let RestoredCluster { restored_revision, restored_time_ms, leases_granted_again, .. } = restored;
     let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));
     let ttl = Duration::from_millis(ENDED_LEASE_TTL_MS);
-    format!(
-        "restored the keys as of revision {restored_revision}{time}. Lease history is not kept, so \
-         {leases_granted_again} leases that have since ended were granted again with a TTL of {ttl:?}"
-    )
+    let leases = match leases_granted_again {
+        0 => String::new(),
+        1 => format!("; 1 lease had ended since then, and was granted again for {ttl:?}"),
+        count => format!("; {count} leases had ended since then, and were granted again for {ttl:?}"),
+    };
+    format!("restored the keys as of revision {restored_revision}{time}{leases}")
 }
 
 fn time(unix_ms: u64) -> String {

@@ -171,7 +171,7 @@ async fn an_earlier_state_can_be_restored_by_revision_and_by_time() {
         let mut new = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
         let restored = new.restore_with(1, &file, &[option, &value]).expect(0);
         assert_eq!(restored.json()["restored_revision"], 3, "{option}");
-        assert!(restored.stderr.contains("1 that have since ended were granted again"), "{restored:?}");
+        assert!(restored.stderr.contains("1 lease had ended since then"), "{restored:?}");
         new.launch_all(&[]);
         new.wait_all_ready().await;
         assert_eq!(new.cli(&["get", "key"]).expect(0).stdout, "good\n", "{option}");
