@@ -5,6 +5,7 @@ use std::future;
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use quorate_client::{
+    ScanAnswer,
     api::KvApi,
     pb::{convert, v1},
 };
@@ -74,7 +75,8 @@ impl Handlers {
         let keys = convert::required("keys", request.keys)?.try_into()?;
         let scan = Scan { keys, revision: request.revision, keys_only: request.keys_only };
         let consistency = convert::consistency(request.consistency)?;
-        let (header, evidence, mut pairs) = self.node(&call).scan(scan, consistency, call.options()?).await?;
+        let ScanAnswer { header, evidence, chunks: mut pairs } =
+            self.node(&call).scan(scan, consistency, call.options()?).await?;
         // The node has already read the first chunk, which is held here until the client takes it.
         let first = pairs.try_next().await?.unwrap_or_default();
         let waiting = bytes(&first);

@@ -1,7 +1,10 @@
 //! `quorate.v1.Maintenance`.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_client::pb::{convert, v1};
+use quorate_client::{
+    BackupAnswer,
+    pb::{convert, v1},
+};
 use quorate_types::{Error, Header};
 use tonic::Request;
 
@@ -15,7 +18,8 @@ impl Handlers {
         call: RpcContext,
     ) -> Result<Messages<v1::BackupResponse>, Error> {
         let consistency = convert::consistency(request.consistency)?;
-        let (header, evidence, parts) = self.node(&call).backup(consistency, call.options()?).await?;
+        let BackupAnswer { header, evidence, parts } =
+            self.node(&call).backup(consistency, call.options()?).await?;
         let head = v1::BackupResponse {
             header: Some(header.into()),
             evidence: Some(evidence.into()),

@@ -67,10 +67,9 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tracing::error;
 
 pub use self::admission::{Load, Origin};
-pub use self::backup::{BackupStream, ScheduledBackups};
+pub use self::backup::ScheduledBackups;
 pub use self::disaster_recovery::Survivor;
 pub use self::restore::{RestorePoint, RestoredCluster, inspect_backup, restore};
-pub use self::scan::ScanStream;
 pub use self::status::{StateHash, Status};
 pub use self::stores::{Disks, FreeSpace, Stores};
 pub use self::watches::{RevisionLimit, WatchOutputs};

@@ -1,11 +1,12 @@
 //! Scans: reads of a range of any size, page by page, at one revision.
 
-use std::{pin::Pin, time::Duration};
+use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt, stream};
+use futures::{StreamExt, stream};
+use quorate_client::ScanAnswer;
 use quorate_store::state::{self, Hold, Page, PageQuery};
-use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, KeyValue, Range, Scan};
+use quorate_types::{CallOptions, Consistency, Error, Header, KeyValue, Range, Scan};
 use tokio::time::Instant;
 
 use super::{
@@ -17,14 +18,11 @@ use super::{
 /// The approximate size of a page, in bytes of keys and values.
 const PAGE_BYTES: usize = 1 << 20;
 
-/// The pages of a scan, each with about 1 MiB of keys and values.
-pub type ScanStream = Pin<Box<dyn Stream<Item = Result<Vec<KeyValue>, Error>> + Send>>;
-
 impl Node {
     /// Reads a range of any size at one revision: the requested one, or the newest. The header reports
     /// which revision was read.
     ///
-    /// The timeout applies to each page, not to the whole scan.
+    /// The timeout applies to each chunk, not to the whole scan.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -32,9 +30,9 @@ impl Node {
     /// use quorate::{CallOptions, Consistency, KeyRange, Scan};
     ///
     /// let users = Scan { keys: KeyRange::prefix("users/"), revision: 0, keys_only: false };
-    /// let (header, _, mut pages) = node.scan(users, Consistency::default(), CallOptions::default()).await?;
-    /// while let Some(page) = pages.try_next().await? {
-    ///     println!("{} more users at revision {}", page.len(), header.revision);
+    /// let mut scan = node.scan(users, Consistency::default(), CallOptions::default()).await?;
+    /// while let Some(chunk) = scan.chunks.try_next().await? {
+    ///     println!("{} more users at revision {}", chunk.len(), scan.header.revision);
     /// }
     /// # Ok(()) }
     /// ```
@@ -47,7 +45,7 @@ impl Node {
         scan: Scan,
         consistency: Consistency,
         options: CallOptions,
-    ) -> Result<(Header, Evidence, ScanStream), Error> {
+    ) -> Result<ScanAnswer, Error> {
         let node = &self.inner;
         let call = self.begin(options);
         let page_timeout = call.left();
@@ -69,7 +67,7 @@ impl Node {
                 None => Ok(None),
             }
         });
-        Ok((header, evidence, Box::pin(stream::once(async { Ok(first) }).chain(rest))))
+        Ok(ScanAnswer { header, evidence, chunks: Box::pin(stream::once(async { Ok(first) }).chain(rest)) })
     }
 }
 

@@ -132,7 +132,7 @@ impl Etcd {
             return Ok(stream::iter([Ok(message(last))]).boxed());
         }
         let scan = Scan { keys: range.keys, revision, keys_only: range.keys_only };
-        let (_, _, pages) = self.node(&call).scan(scan, Level::Eventual.into(), call.options()?).await?;
+        let pages = self.node(&call).scan(scan, Level::Eventual.into(), call.options()?).await?.chunks;
         let parts = stream::try_unfold((pages, call, wanted), |(mut pages, call, wanted)| async move {
             if wanted == 0 {
                 return Ok(None);

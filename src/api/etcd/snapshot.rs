@@ -5,12 +5,12 @@
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
+use quorate_client::BackupStream;
 use quorate_types::Error;
 use ring::digest::{Context, SHA256};
 use tonic::Status;
 
 use super::{super::Messages, Etcd, VERSION, call::Call, error::EtcdError, pb};
-use crate::node::BackupStream;
 
 /// The approximate size of a part.
 const PART_BYTES: usize = 1 << 20;
@@ -41,7 +41,7 @@ impl Etcd {
     /// Streams a snapshot until it is complete or the deadline passes.
     pub(super) async fn snapshot(&self, call: Call) -> Result<Messages<pb::SnapshotResponse>, EtcdError> {
         let consistency = call.consistency(false);
-        let (_, _, parts) = self.node(&call).backup(consistency, call.options()?).await?;
+        let parts = self.node(&call).backup(consistency, call.options()?).await?.parts;
         let total_bytes = self.node.status().await.state_bytes;
         let (sha256, state) = (Context::new(&SHA256), State::Data);
         let snapshot = Snapshot { parts, call, sha256, sent_bytes: 0, total_bytes, state };

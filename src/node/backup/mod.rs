@@ -9,7 +9,7 @@ mod schedule;
 use std::{
     fs::File,
     io::{self, Read},
-    pin::{Pin, pin},
+    pin::pin,
     sync::Arc,
     time::Duration,
 };
@@ -21,8 +21,9 @@ use futures::{
     stream,
 };
 use parking_lot::Mutex;
+use quorate_client::{BackupAnswer, BackupStream};
 use quorate_store::state::snapshot::backup;
-use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, Revision};
+use quorate_types::{CallOptions, Consistency, Error, Revision};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
     time::{Instant, sleep, timeout},
@@ -55,9 +56,6 @@ const BYTES_PER_SECOND_MIN: u64 = 128 << 10;
 
 /// The retry delay suggested to a rejected client.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
-
-/// The parts of a backup file.
-pub type BackupStream = Pin<Box<dyn Stream<Item = Result<Bytes, Error>> + Send>>;
 
 /// Limits concurrent backups and records the results of periodic ones.
 pub struct Backups {
@@ -94,8 +92,8 @@ impl Node {
     /// use futures::TryStreamExt;
     /// use quorate::{CallOptions, Consistency};
     ///
-    /// let (_, _, mut parts) = node.backup(Consistency::default(), CallOptions::default()).await?;
-    /// while let Some(part) = parts.try_next().await? {
+    /// let mut backup = node.backup(Consistency::default(), CallOptions::default()).await?;
+    /// while let Some(part) = backup.parts.try_next().await? {
     ///     file.write_all(&part)?;
     /// }
     /// file.sync_all()?;
@@ -109,7 +107,7 @@ impl Node {
         &self,
         consistency: Consistency,
         options: CallOptions,
-    ) -> Result<(Header, Evidence, BackupStream), Error> {
+    ) -> Result<BackupAnswer, Error> {
         let turn = self.inner.backups.turn.clone().try_acquire_owned().map_err(|_| Error::Overloaded {
             what: "concurrent backups per member".to_owned(),
             limit: 1,
@@ -124,7 +122,7 @@ impl Node {
         consistency: Consistency,
         options: CallOptions,
         turn: Option<OwnedSemaphorePermit>,
-    ) -> Result<(Header, Evidence, BackupStream), Error> {
+    ) -> Result<BackupAnswer, Error> {
         let node = &self.inner;
         let call = self.begin(options);
         let part_timeout = call.left();
@@ -141,7 +139,7 @@ impl Node {
         let source = Source::Pending(snapshot);
         let last_write = (view.revision, Instant::now());
         let backup = Backup { node: self.clone(), call, part_timeout, source, last_write, _turn: turn };
-        Ok((header, evidence, read_ahead(stream::try_unfold(backup, Backup::next))))
+        Ok(BackupAnswer { header, evidence, parts: read_ahead(stream::try_unfold(backup, Backup::next)) })
     }
 }
 

@@ -113,7 +113,7 @@ impl Node {
         if !files.reserve(turn, self.inner.config.id).await? {
             return Ok(Attempt::Reserved);
         }
-        let (_, _, parts) = self.start_backup(Consistency::default(), CallOptions::default(), None).await?;
+        let parts = self.start_backup(Consistency::default(), CallOptions::default(), None).await?.parts;
         let (revision, parts) = read_revision(parts).await?;
         let file = files.backup(self.inner.since_1970(), revision);
         save(parts, &file, backup::verify, std::future::pending()).await?;
