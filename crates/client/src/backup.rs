@@ -12,7 +12,7 @@ use super::{
     pipeline::Transport,
     retry::Kind,
     routing::route_of_read,
-    scan::{Rest, without_deadline},
+    scan::{read_first, without_deadline},
 };
 use crate::pb::v1::{self, maintenance_client::MaintenanceClient};
 
@@ -79,18 +79,13 @@ impl Client {
             let chunk_timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
             let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
             let send = |to: Transport, request| async move {
-                let mut service = MaintenanceClient::new(to.channel);
-                let mut stream = service.backup(without_deadline(request)).await?.into_inner();
-                let first = stream.message().await?;
-                Ok(tonic::Response::new((first, stream)))
+                read_first(MaintenanceClient::new(to.channel).backup(without_deadline(request)).await?).await
             };
             let request = || v1::BackupRequest { consistency: Some(consistency.into()) };
             let answered = self.call(&plan, request, send).await?;
-            let (first, stream) = answered.message;
-            let first = first.ok_or_else(|| Error::Protocol("the backup stream is empty".into()))?;
-            let proof = (first.header, first.evidence);
-            let (header, evidence) = self.begin_stream(&answered.endpoint, proof, consistency.level)?;
-            let rest = Rest { stream, endpoint: answered.endpoint, chunk_timeout };
+            let (first, rest) = answered.split_first("backup", chunk_timeout)?;
+            let (header, evidence) =
+                self.begin_stream(&rest.endpoint, first.header, first.evidence, consistency.level)?;
             let parts = rest.into_chunks().map_ok(|part| part.data);
             Ok(BackupAnswer { header, evidence, parts: Box::pin(parts) })
         })

@@ -8,9 +8,16 @@ use std::{pin::Pin, time::Duration};
 use futures::{Stream, StreamExt, TryStreamExt, future::BoxFuture, stream};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, KeyValue, Level, Scan};
 use tokio::time::timeout;
-use tonic::{Request, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
-use super::{Client, call::boxed, kv::service, pipeline::Transport, retry::Kind, routing::route_of_read};
+use super::{
+    Client,
+    call::{Answered, boxed},
+    kv::service,
+    pipeline::Transport,
+    retry::Kind,
+    routing::route_of_read,
+};
 use crate::pb::{
     convert::{self, RequestKind, answer},
     v1,
@@ -83,21 +90,15 @@ impl Client {
                 keys_only,
                 consistency: Some(consistency.into()),
             };
-            // The first chunk is part of the attempt, because the member sends an error in its place if it
-            // cannot meet the consistency level.
             let send = |to: Transport, request| async move {
-                let mut stream = service(to.channel).scan(without_deadline(request)).await?.into_inner();
-                let first = stream.message().await?;
-                Ok(tonic::Response::new((first, stream)))
+                read_first(service(to.channel).scan(without_deadline(request)).await?).await
             };
             let answered = self.call(&plan, || request.clone(), send).await?;
-            let (first, stream) = answered.message;
-            let first = first.ok_or_else(|| Error::Protocol("the scan stream is empty".into()))?;
-            let proof = (first.header, first.evidence);
-            let (header, evidence) = self.begin_stream(&answered.endpoint, proof, consistency.level)?;
-            let rest = Rest { stream, endpoint: answered.endpoint, chunk_timeout }.into_chunks();
+            let (first, rest) = answered.split_first("scan", chunk_timeout)?;
+            let (header, evidence) =
+                self.begin_stream(&rest.endpoint, first.header, first.evidence, consistency.level)?;
             let chunks = stream::once(async { Ok(pairs(first.kvs)) });
-            let chunks = chunks.chain(rest.map_ok(|chunk| pairs(chunk.kvs)));
+            let chunks = chunks.chain(rest.into_chunks().map_ok(|chunk| pairs(chunk.kvs)));
             Ok(ScanAnswer { header, evidence, chunks: Box::pin(chunks) })
         })
     }
@@ -106,7 +107,8 @@ impl Client {
     pub(super) fn begin_stream(
         &self,
         endpoint: &str,
-        (header, evidence): (Option<v1::Header>, Option<v1::Evidence>),
+        header: Option<v1::Header>,
+        evidence: Option<v1::Evidence>,
         level: Level,
     ) -> Result<(Header, Evidence), Error> {
         let protocol = |error: Error| Error::Protocol(error.to_string());
@@ -124,11 +126,36 @@ pub(super) fn without_deadline<T>(mut request: Request<T>) -> Request<T> {
     request
 }
 
+/// A stream whose first message has been read.
+pub(super) struct Opened<T> {
+    /// `None` if the stream was empty.
+    first: Option<T>,
+    stream: Streaming<T>,
+}
+
+/// Waits for the first message of a stream. That message is part of the attempt, because the member sends an
+/// error in its place if it cannot meet the consistency level.
+pub(super) async fn read_first<T>(response: Response<Streaming<T>>) -> Result<Response<Opened<T>>, Status> {
+    let mut stream = response.into_inner();
+    let first = stream.message().await?;
+    Ok(Response::new(Opened { first, stream }))
+}
+
+impl<T> Answered<Opened<T>> {
+    /// Returns the first message and the rest of the stream. `what` names the stream in the error if it is
+    /// empty.
+    pub fn split_first(self, what: &str, chunk_timeout: Duration) -> Result<(T, Rest<T>), Error> {
+        let Opened { first, stream } = self.message;
+        let first = first.ok_or_else(|| Error::Protocol(format!("the {what} stream is empty")))?;
+        Ok((first, Rest { stream, endpoint: self.endpoint, chunk_timeout }))
+    }
+}
+
 /// The remainder of a stream after its first chunk.
 pub(super) struct Rest<T> {
-    pub stream: Streaming<T>,
+    stream: Streaming<T>,
     pub endpoint: String,
-    pub chunk_timeout: Duration,
+    chunk_timeout: Duration,
 }
 
 impl<T> Rest<T> {
