@@ -101,7 +101,7 @@ impl Handlers {
 }
 
 /// Returns the total size of the keys and values.
-fn bytes(kvs: &[KeyValue]) -> usize {
+pub(super) fn bytes(kvs: &[KeyValue]) -> usize {
     kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
 }
 
@@ -112,7 +112,7 @@ pub(super) fn check_answer(call: &RpcContext, bytes: usize) -> Result<(), Error>
 
 /// Checks that the response to a write fits in the memory budget. If it does not, the client gets
 /// an unknown-outcome error.
-fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
+pub(super) fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
     let lost = |error| Error::UnknownOutcome(format!("the {bytes}-byte response was dropped: {error}"));
     check_answer(call, bytes).map_err(lost)
 }

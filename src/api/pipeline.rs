@@ -331,10 +331,10 @@ impl<M> Calls<M> {
 
     fn accept(&mut self, message: v1::PipelineRequest) {
         self.arrived = Instant::now();
-        let (limit, actual) = (MESSAGE_CALLS_MAX as u64, message.calls.len() as u64);
-        if actual > limit {
-            let what = "the calls of a pipeline message".to_owned();
-            return self.end_with(self.stream.status(&Error::TooLarge { what, limit, actual }));
+        if message.calls.len() > MESSAGE_CALLS_MAX {
+            let error =
+                Error::too_large("the calls of a pipeline message", MESSAGE_CALLS_MAX, message.calls.len());
+            return self.end_with(self.stream.status(&error));
         }
         let bytes = allocated_bytes(&message.calls) + message.calls.iter().map(parts_bytes).sum::<usize>();
         let others = self.stream.memory().connection().share.held().saturating_sub(self.reported_bytes);

@@ -309,8 +309,7 @@ fn request_id(metadata: &HeaderMap) -> Result<String, Error> {
 /// Validates a request id. `name` is the field or metadata key that the error mentions.
 fn checked_id(name: &str, bytes: &[u8]) -> Result<String, Error> {
     if bytes.len() > REQUEST_ID_BYTES_MAX {
-        let (limit, actual) = (REQUEST_ID_BYTES_MAX as u64, bytes.len() as u64);
-        return Err(Error::TooLarge { what: name.to_owned(), limit, actual });
+        return Err(Error::too_large(name, REQUEST_ID_BYTES_MAX, bytes.len()));
     }
     match str::from_utf8(bytes) {
         Ok(id) if !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(id.to_owned()),

@@ -24,6 +24,7 @@ use super::{
     serve_args::{ConfigArgs, ServeArgs, hide_while_offline},
 };
 use crate::backup::Location;
+use crate::config::tls_files;
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
@@ -147,8 +148,7 @@ impl GlobalArgs {
     pub fn tls(&self) -> Option<TlsFiles> {
         let [ca, cert, key] =
             [&self.tls_ca, &self.tls_cert, &self.tls_key].map(|path| path.clone().unwrap_or_default());
-        let files = TlsFiles { ca, cert, key };
-        (files != TlsFiles::default()).then_some(files)
+        tls_files(&ca, &cert, &key)
     }
 }
 

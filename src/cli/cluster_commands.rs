@@ -179,16 +179,26 @@ fn status_row(endpoint: &str, status: &v1::StatusResponse, lag: Option<&u64>) ->
 pub(super) async fn members(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     let answer = context.client.members(context.options()).await?;
     require_one_cluster(context).await?;
-    if context.global.output == OutputForm::Json {
-        let header = Header::from(answer.header.unwrap_or_default());
-        output::json(context.out, &list_object::<MemberObject, _>(header, "members", answer.members))?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    writeln!(context.out, "{}", members_table(&answer.members))?;
+    print_members(context, answer.header, answer.members)?;
     Ok(ExitCode::SUCCESS)
 }
 
-pub(super) fn members_table(members: &[v1::Member]) -> String {
+/// Prints a list of members, as JSON or as a table.
+pub(super) fn print_members(
+    context: &mut Context<'_>,
+    header: Option<v1::Header>,
+    members: Vec<v1::Member>,
+) -> Result<(), Failure> {
+    if context.global.output == OutputForm::Json {
+        let header = Header::from(header.unwrap_or_default());
+        output::json(context.out, &list_object::<MemberObject, _>(header, "members", members))?;
+    } else {
+        writeln!(context.out, "{}", members_table(&members))?;
+    }
+    Ok(())
+}
+
+fn members_table(members: &[v1::Member]) -> String {
     let row = |member: &v1::Member| {
         let leads = if member.is_leader { "leader" } else { "-" };
         let [id, kind, leads] = [member.id.to_string(), kind(member), leads.to_owned()];

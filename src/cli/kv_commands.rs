@@ -27,7 +27,7 @@ use super::{
 
 /// The maximum number of bytes read from standard input. It bounds memory use, and is more than
 /// members accept by default.
-const STDIN_BYTES_MAX: u64 = 64 << 20;
+const STDIN_BYTES_MAX: usize = 64 << 20;
 
 impl KeyArgs {
     pub(super) fn range(&self) -> KeyRange {
@@ -283,12 +283,10 @@ fn print_chunk(context: &mut Context<'_>, kvs: Vec<KeyValue>, keys_only: bool) -
 /// Reads all of standard input.
 fn read_stdin() -> Result<Vec<u8>, Failure> {
     let mut bytes = Vec::new();
-    let read = io::stdin().lock().take(STDIN_BYTES_MAX + 1).read_to_end(&mut bytes);
+    let read = io::stdin().lock().take(STDIN_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Failure::usage(format!("cannot read standard input: {error}")))?;
-    let actual = bytes.len() as u64;
-    if actual > STDIN_BYTES_MAX {
-        let what = "standard input".to_owned();
-        return Err(Error::TooLarge { what, limit: STDIN_BYTES_MAX, actual }.into());
+    if bytes.len() > STDIN_BYTES_MAX {
+        return Err(Error::too_large("standard input", STDIN_BYTES_MAX, bytes.len()).into());
     }
     Ok(bytes)
 }

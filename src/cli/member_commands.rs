@@ -2,13 +2,12 @@
 
 use std::process::ExitCode;
 
-use quorate_types::{Header, MemberChange, NewMember};
+use quorate_types::{MemberChange, NewMember};
 
 use super::{
     Context, Failure,
     args::{MemberAddrArg, MemberCommand, OutputForm},
     cluster_commands, note,
-    output::{self, MemberObject, list_object},
 };
 
 pub(super) async fn run(context: &mut Context<'_>, command: MemberCommand) -> Result<ExitCode, Failure> {
@@ -42,13 +41,10 @@ pub(super) async fn change(
     force: bool,
 ) -> Result<ExitCode, Failure> {
     let answer = context.client.change_members(change.clone(), force, context.options()).await?;
-    if context.global.output == OutputForm::Json {
-        let header = Header::from(answer.header.unwrap_or_default());
-        output::json(context.out, &list_object::<MemberObject, _>(header, "members", answer.members))?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    writeln!(context.out, "{}", cluster_commands::members_table(&answer.members))?;
-    if let MemberChange::Add(member) = change {
+    cluster_commands::print_members(context, answer.header, answer.members)?;
+    if let MemberChange::Add(member) = change
+        && context.global.output != OutputForm::Json
+    {
         note(format_args!(
             "start member {} now: quorate serve --join HOST:PEER_PORT --advertise-peer {} …",
             answer.id, member.peer_addr

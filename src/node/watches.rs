@@ -52,8 +52,7 @@ impl RevisionLimit {
         let Output::Events { events, .. } = output else { return Ok(()) };
         let bytes: usize = events.iter().map(wire_bytes).sum();
         if bytes > self.bytes {
-            let (what, limit, actual) = (self.name.to_owned(), self.bytes as u64, bytes as u64);
-            return Err(Error::TooLarge { what, limit, actual });
+            return Err(Error::too_large(self.name, self.bytes, bytes));
         }
         Ok(())
     }

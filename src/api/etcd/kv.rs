@@ -5,13 +5,16 @@ use prost::Message;
 use quorate_client::api::{KvApi, LeaseApi};
 use quorate_store::state::{EtcdOp, EtcdTxn};
 use quorate_types::{
-    Consistency, DeleteResult, Error, KeyRange, KeyValue, Level, Limits, OpResult, Range, RangeAnswer,
-    RangeResult, Scan, SortBy, WriteAnswer,
+    Consistency, DeleteResult, Error, KeyRange, Level, Limits, OpResult, Range, RangeAnswer, RangeResult,
+    Scan, SortBy, WriteAnswer,
 };
 use tonic::{Request, Response};
 
 use super::{
-    super::{Messages, Reply, kv::check_answer},
+    super::{
+        Messages, Reply,
+        kv::{bytes, check_answer, check_written},
+    },
     Etcd,
     call::{Call, with_deduplication, with_evidence},
     convert,
@@ -183,7 +186,7 @@ impl Etcd {
         } else {
             self.node(call).put_with(convert::put(put), call.write_options()?).await?
         };
-        check_written(call, bytes(prev_kv.as_slice()))?;
+        check_written(&call.context, bytes(prev_kv.as_slice()))?;
         let response = pb::PutResponse { header: Some(header(&at)), prev_kv: prev_kv.map(Into::into) };
         Ok(with_deduplication(response, &write))
     }
@@ -215,7 +218,7 @@ impl Etcd {
             self.node(call).delete_with(delete, call.write_options()?).await?
         };
         let DeleteResult { deleted, prev_kvs } = result;
-        check_written(call, bytes(&prev_kvs))?;
+        check_written(&call.context, bytes(&prev_kvs))?;
         let prev_kvs = convert::pairs(prev_kvs);
         let response =
             pb::DeleteRangeResponse { header: Some(header(&at)), deleted: deleted as i64, prev_kvs };
@@ -239,7 +242,7 @@ impl Etcd {
         let txn = txn::txn(request, self.node.limits().txn_ops_max)?;
         let answer = self.node(call).etcd_txn(txn, call.write_options()?).await?;
         let response = txn::response(answer.result, header(&answer.header), answer.header.revision);
-        check_written(call, response.encoded_len())?;
+        check_written(&call.context, response.encoded_len())?;
         Ok(with_deduplication(response, &answer.write))
     }
 
@@ -274,18 +277,6 @@ fn only_result<T>(
 
 fn check_size(request: &impl Message) -> Result<(), EtcdError> {
     if request.encoded_len() > REQUEST_BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
-}
-
-/// Returns the total size of keys and values.
-fn bytes(kvs: &[KeyValue]) -> usize {
-    kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
-}
-
-/// Checks that the response to a write fits in the memory budget. If it does not, the client gets
-/// an unknown-outcome error.
-fn check_written(call: &Call, bytes: usize) -> Result<(), Error> {
-    let lost = |error| Error::UnknownOutcome(format!("the {bytes}-byte response was dropped: {error}"));
-    check_answer(&call.context, bytes).map_err(lost)
 }
 
 #[tonic::async_trait]

@@ -16,6 +16,7 @@ mod rpc;
 #[cfg(test)]
 mod tests;
 
+use quorate_client::pb::convert::{all, each};
 use quorate_types::Error;
 
 pub use self::command::{COMMAND, TXN_DEPTH_MAX, decode_command, encode_command};
@@ -67,14 +68,4 @@ impl From<CodecError> for Error {
 /// Decodes one protobuf message.
 fn parse<M: prost::Message + Default>(what: &'static str, bytes: bytes::Bytes) -> Result<M, CodecError> {
     M::decode(bytes).map_err(|error| CodecError::Malformed { what, why: error.to_string() })
-}
-
-/// Converts every element, stopping at the first error.
-fn all<A, B: TryFrom<A, Error = CodecError>>(items: Vec<A>) -> Result<Vec<B>, CodecError> {
-    items.into_iter().map(B::try_from).collect()
-}
-
-/// Converts every element.
-fn each<A, B: From<A>>(items: Vec<A>) -> Vec<B> {
-    items.into_iter().map(B::from).collect()
 }

@@ -61,11 +61,11 @@ fn micros(time: Duration) -> u64 {
 }
 
 /// Converts every element. Fails with the first error.
-fn all<A, B: TryFrom<A, Error = Error>>(items: Vec<A>) -> Result<Vec<B>, Error> {
+pub fn all<A, B: TryFrom<A>>(items: Vec<A>) -> Result<Vec<B>, B::Error> {
     items.into_iter().map(B::try_from).collect()
 }
 
 /// Converts every element.
-fn each<A, B: From<A>>(items: Vec<A>) -> Vec<B> {
+pub fn each<A, B: From<A>>(items: Vec<A>) -> Vec<B> {
     items.into_iter().map(B::from).collect()
 }
