@@ -222,7 +222,7 @@ impl Node {
         };
         let hashing = node.admission.start_read(ReadQueue::Large, permit, call.deadline, hash).await?;
         let (hashed, (leases_hash, view)) = hashing.await?;
-        let RevisionHash { hash, revision, keys, .. } = hashed.map_err(|e| node.unreadable(e))?;
+        let RevisionHash { hash, revision, keys } = hashed.map_err(|e| node.unreadable(e))?;
         let header = node.header(String::new(), &view);
         Ok(StateHash { header, hash, revision, keys, leases_hash })
     }

@@ -85,7 +85,6 @@ fn counterpart(error: &Error) -> EtcdError {
         Error::FutureRevision { .. } => FUTURE_REVISION,
         Error::TooLarge { what, .. } => match &**what {
             "limits.txn_ops_max" | "limits.txn_depth_max" | "of a message" => TOO_MANY_OPS,
-            "limits.lease_ttl_max" => TTL_TOO_LARGE,
             "index_bytes_max" => NO_SPACE,
             work::KEYS_VISITED | work::KEYS_DELETED | work::BYTES_READ => own(ResourceExhausted, error),
             what if what.starts_with("limits.") => TOO_LARGE,

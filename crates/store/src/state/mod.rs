@@ -103,6 +103,6 @@ pub use self::{
     reader::{LeaseKeys, Page, PageQuery, RevisionHash, StateReader},
     snapshot::PinnedSnapshot,
     times::{RevisionTime, RevisionTimes},
-    validate::{validate, validate_command, validate_range},
+    validate::{validate_command, validate_range},
     view::{Corruption, Event, Membership, ReadError, View},
 };

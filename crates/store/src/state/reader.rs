@@ -76,8 +76,6 @@ pub struct Page {
     pub revision: Revision,
     /// The key after which the next page starts; `None` on the last page.
     pub next: Option<Bytes>,
-    /// The state's position when the read began.
-    pub view: View,
 }
 
 /// A hash of all pairs that exist at a revision.
@@ -88,8 +86,6 @@ pub struct RevisionHash {
     pub revision: Revision,
     /// The number of keys that exist at that revision.
     pub keys: u64,
-    /// The state's position when hashing began.
-    pub view: View,
 }
 
 impl StateReader {
@@ -200,17 +196,17 @@ impl StateReader {
     pub fn scan_page(&self, query: &PageQuery) -> Result<Page, ReadError> {
         let core = self.shared.core();
         if core.published.read().holds.contains(query.revision) {
-            return page(&core, query, query.revision, self.view());
+            return page(&core, query, query.revision);
         }
-        self.at(query.revision, |core, revision, view| page(core, query, revision, view))
+        self.at(query.revision, |core, revision, _| page(core, query, revision))
     }
 
     /// Hashes all pairs that exist at a revision (0 means the newest). The hash is the same on all members
     /// that have applied the revision, regardless of their compaction progress.
     pub fn hash(&self, revision: Revision) -> Result<RevisionHash, ReadError> {
-        self.at(revision, |core, revision, view| {
+        self.at(revision, |core, revision, _| {
             let (hash, keys) = hash(core, revision)?;
-            Ok(RevisionHash { hash, revision, keys, view })
+            Ok(RevisionHash { hash, revision, keys })
         })
     }
 
@@ -319,7 +315,7 @@ fn may_need_engine(core: &Core, key: &[u8], revision: Revision) -> bool {
     revision != 0 || (published.cache.get(key).is_none() && published.index.newest(key).is_some())
 }
 
-fn page(core: &Core, query: &PageQuery, revision: Revision, view: View) -> Result<Page, ReadError> {
+fn page(core: &Core, query: &PageQuery, revision: Revision) -> Result<Page, ReadError> {
     let mut reader = RecordReader::new(&*core.engine);
     let (mut kvs, mut bytes) = (Vec::<KeyValue>::new(), 0);
     for found in Walk::new(core, query.keys, revision, query.after.clone()).while_held() {
@@ -333,11 +329,11 @@ fn page(core: &Core, query: &PageQuery, revision: Revision, view: View) -> Resul
             && let Some(last) = kvs.last()
         {
             let next = Some(last.key.clone());
-            return Ok(Page { kvs, revision, next, view });
+            return Ok(Page { kvs, revision, next });
         }
         kvs.push(pair);
     }
-    Ok(Page { kvs, revision, next: None, view })
+    Ok(Page { kvs, revision, next: None })
 }
 
 /// A faster [`range::select`] for the most common request: a single key.

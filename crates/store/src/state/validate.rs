@@ -62,7 +62,7 @@ fn validate_grant(grant: &GrantLease, limits: &Limits) -> Result<(), Error> {
 ///
 /// # Errors
 /// Returns [`Error::Invalid`] or [`Error::TooLarge`].
-pub fn validate(op: &Operation, limits: &Limits) -> Result<(), Error> {
+fn validate(op: &Operation, limits: &Limits) -> Result<(), Error> {
     match op {
         Operation::Put(put) => self::put(put, limits),
         Operation::Delete(delete) => validate_keys(&delete.keys, limits),
