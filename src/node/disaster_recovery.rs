@@ -128,7 +128,7 @@ fn save(
         let mut batch = machine.begin();
         for record in log.read(next(machine.applied())..end, CHUNK_BYTES)? {
             let entry = from_record(record).map_err(io::Error::other)?;
-            apply_entry(&mut machine, &members, &mut batch, entry)?;
+            apply_entry(&members, &mut batch, entry)?;
         }
         machine.commit(batch).map_err(io::Error::other)?;
     }

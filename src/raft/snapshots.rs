@@ -417,7 +417,7 @@ mod tests {
     fn machine_on(engine: Arc<dyn Engine>) -> StateMachine {
         let mut machine = StateMachine::open(engine).expect("an empty state");
         let mut batch = machine.begin();
-        machine.apply_blank(&mut batch, at(1, 0)).expect("a blank entry");
+        batch.apply_blank(at(1, 0)).expect("a blank entry");
         machine.commit(batch).expect("a commit");
         machine
     }

@@ -211,7 +211,7 @@ impl Writer {
                 debug!(request_id = %proposal.command().request_id, index, "applying");
                 command_bytes += proposal.size();
             }
-            let response = apply_entry(&mut self.machine, &self.members, &mut batch, entry)?;
+            let response = apply_entry(&self.members, &mut batch, entry)?;
             responses.extend(responder.map(|responder| (responder, response)));
             if began.elapsed() >= BATCH_TIME {
                 break;
@@ -230,20 +230,15 @@ impl Writer {
 }
 
 /// Applies one entry.
-pub fn apply_entry(
-    machine: &mut StateMachine,
-    members: &Members,
-    batch: &mut ApplyBatch,
-    entry: Entry,
-) -> io::Result<Response> {
+pub fn apply_entry(members: &Members, batch: &mut ApplyBatch, entry: Entry) -> io::Result<Response> {
     let at = log_id(entry.log_id);
     let applied = match entry.payload {
-        EntryPayload::Blank => machine.apply_blank(batch, at).map(|()| Response::Internal),
+        EntryPayload::Blank => batch.apply_blank(at).map(|()| Response::Internal),
         EntryPayload::Membership(membership) => {
             let bytes = codec::encode_membership(&membership, members.update(&membership));
-            machine.apply_membership(batch, at, bytes).map(|()| Response::Internal)
+            batch.apply_membership(at, bytes).map(|()| Response::Internal)
         }
-        EntryPayload::Normal(proposal) => machine.apply(batch, at, proposal.command()).map(Response::Applied),
+        EntryPayload::Normal(proposal) => batch.apply(at, proposal.command()).map(Response::Applied),
     };
     applied.map_err(io::Error::other)
 }

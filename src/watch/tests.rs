@@ -41,7 +41,7 @@ impl Store {
         for op in ops {
             let at = LogId { term: 1, index: self.index };
             self.index += 1;
-            self.machine.apply(&mut batch, at, &Command::from(op)).expect("applied");
+            batch.apply(at, &Command::from(op)).expect("applied");
         }
         let committed = self.machine.commit(batch).expect("committed");
         let revision = self.machine.reader().view().revision;

@@ -54,7 +54,7 @@ fn load(machine: &mut StateMachine, keys: u64, batch_size: u64) {
         let put = Put { key: key(number).into(), value: value.clone(), ..Put::default() };
         let command = Command::from(Operation::Put(put));
         let index = machine_index(batch.applied());
-        machine.apply(&mut batch, LogId { term: 1, index }, &command).expect("applied");
+        batch.apply(LogId { term: 1, index }, &command).expect("applied");
         if number % batch_size == batch_size - 1 {
             machine.commit(batch).expect("committed");
             batch = machine.begin();
@@ -101,7 +101,7 @@ fn measure_a_million_keys() {
     let compact = Operation::Compact(machine.reader().view().revision);
     let mut batch = machine.begin();
     let at = LogId { term: 1, index: machine_index(machine.applied()) };
-    machine.apply(&mut batch, at, &compact.into()).expect("applied");
+    batch.apply(at, &compact.into()).expect("applied");
     machine.commit(batch).expect("committed");
     let compactor = machine.compactor();
     timed("compact", || while compactor.step(1 << 20).expect("a step") == Step::More {});

@@ -24,7 +24,7 @@ fn state_at(last: u64) -> MemoryGenerations {
     let mut machine = StateMachine::open(engine).expect("an empty state");
     let mut batch = machine.begin();
     for index in 0..=last {
-        machine.apply_blank(&mut batch, at(1, index)).expect("a blank entry");
+        batch.apply_blank(at(1, index)).expect("a blank entry");
     }
     machine.commit(batch).expect("a commit");
     generations
@@ -121,7 +121,7 @@ fn damaged_state() -> MemoryGenerations {
         let mut batch = machine.begin();
         let put = Put { key: format!("k{index}").into(), ..Put::default() };
         let command = Command::from(Operation::Put(put));
-        machine.apply(&mut batch, at(1, index), &command).expect("a put");
+        batch.apply(at(1, index), &command).expect("a put");
         machine.commit(batch).expect("a commit");
     }
     let blocks: Vec<_> = engine.scan(&[], &Key::blocks_end()).map(|pair| pair.expect("a block").0).collect();

@@ -96,7 +96,7 @@ impl Store {
         let begun = self.batch.take();
         let open = begun.is_some();
         let mut batch = begun.unwrap_or_else(|| self.machine.begin());
-        let applied = self.machine.apply(&mut batch, at, &command).map_err(text)?;
+        let applied = batch.apply(at, &command).map_err(text)?;
         let mut out = describe(&applied);
         if open {
             self.batch = Some(batch);
@@ -111,7 +111,7 @@ impl Store {
     fn begin(&mut self) -> Result<String, String> {
         let at = self.position();
         let mut batch = self.machine.begin();
-        self.machine.apply_blank(&mut batch, at).map_err(text)?;
+        batch.apply_blank(at).map_err(text)?;
         self.batch = Some(batch);
         Ok(String::new())
     }
@@ -247,7 +247,7 @@ impl Store {
         let at = self.position();
         let mut batch = self.machine.begin();
         let members = tokens.join(" ").into();
-        self.machine.apply_membership(&mut batch, at, members).map_err(text)?;
+        batch.apply_membership(at, members).map_err(text)?;
         self.machine.commit(batch).map_err(text)?;
         Ok(String::new())
     }

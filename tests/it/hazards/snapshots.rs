@@ -42,12 +42,12 @@ impl Image {
         let EntryPayload::Membership(membership) = bootstrap(config).payload else { unreachable!() };
         let mut batch = machine.begin();
         let first = LogId { term: 0, index: 0 };
-        machine.apply_membership(&mut batch, first, encode_membership(&membership, 3)).expect("a membership");
+        batch.apply_membership(first, encode_membership(&membership, 3)).expect("a membership");
         let put = Put { key: "from".into(), value: "snapshot".into(), ..Put::default() };
         let command = Command::from(Operation::Put(put));
-        machine.apply(&mut batch, LogId { term, index: 1 }, &command).expect("a put");
+        batch.apply(LogId { term, index: 1 }, &command).expect("a put");
         for index in 2..=index {
-            machine.apply_blank(&mut batch, LogId { term, index }).expect("a blank entry");
+            batch.apply_blank(LogId { term, index }).expect("a blank entry");
         }
         machine.commit(batch).expect("a commit");
         let mut bytes = Vec::new();

@@ -18,7 +18,7 @@ fn sample() -> StateMachine {
     let mut machine = machine();
     let mut batch = machine.begin();
     let at = super::next(&machine);
-    machine.apply_membership(&mut batch, at, "members".into()).expect("applied");
+    batch.apply_membership(at, "members".into()).expect("applied");
     machine.commit(batch).expect("committed");
     for (key, length) in [("a", 5), ("b", 20_000), ("a", 9), ("c", 1)] {
         let put = Put { key: key.into(), value: vec![b'v'; length].into(), ..Put::default() };

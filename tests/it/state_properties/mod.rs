@@ -36,7 +36,7 @@ fn next(machine: &StateMachine) -> LogId {
 fn apply(machine: &mut StateMachine, op: &Operation) -> Applied {
     let mut batch = machine.begin();
     let at = next(machine);
-    let applied = machine.apply(&mut batch, at, &command(op.clone())).expect("applied");
+    let applied = batch.apply(at, &command(op.clone())).expect("applied");
     machine.commit(batch).expect("committed");
     applied
 }
@@ -82,7 +82,7 @@ fn run_with(log: &[Operation], between: &[Between]) -> (StateMachine, Vec<Applie
     let mut answers = Vec::new();
     for (index, (op, between)) in log.iter().zip(between.iter().cycle()).enumerate() {
         let at = LogId { term: 1, index: index as u64 };
-        answers.push(machine.apply(&mut batch, at, &command(op.clone())).expect("applied"));
+        answers.push(batch.apply(at, &command(op.clone())).expect("applied"));
         match between {
             Between::Nothing => continue,
             Between::Step(bytes) => {
@@ -203,15 +203,12 @@ fn a_gap_in_the_log_is_refused() {
     apply(&mut machine, &Operation::Marker);
     for (term, index) in [(1, 0), (1, 2), (0, 1)] {
         let mut batch = machine.begin();
-        let error = machine.apply_blank(&mut batch, LogId { term, index }).unwrap_err();
+        let error = batch.apply_blank(LogId { term, index }).unwrap_err();
         assert!(error.to_string().starts_with("log gap"), "{error}");
     }
-    let mut first = StateMachine::open(memory()).expect("the state opens");
+    let first = StateMachine::open(memory()).expect("the state opens");
     let mut batch = first.begin();
-    assert!(
-        first.apply_blank(&mut batch, LogId { term: 1, index: 5 }).is_err(),
-        "the log must begin at index 0"
-    );
+    assert!(batch.apply_blank(LogId { term: 1, index: 5 }).is_err(), "the log must begin at index 0");
 }
 
 #[test]
@@ -219,7 +216,7 @@ fn a_stale_batch_is_refused() {
     let mut machine = machine();
     let mut stale = machine.begin();
     let at = next(&machine);
-    machine.apply_blank(&mut stale, at).expect("applied");
+    stale.apply_blank(at).expect("applied");
     apply(&mut machine, &Operation::Marker);
     let error = machine.commit(stale).unwrap_err();
     assert!(error.to_string().contains("a batch that began at None"), "{error}");

@@ -49,16 +49,14 @@ pub fn replay(entries: &[LedgerEntry]) -> Result<Replayed, String> {
         let record = Record { at: entry.at, payload: entry.payload.clone() };
         let mut batch = machine.begin();
         match codec::from_record(record).map_err(|e| e.to_string())?.payload {
-            EntryPayload::Blank => machine.apply_blank(&mut batch, at).map_err(|e| e.to_string())?,
+            EntryPayload::Blank => batch.apply_blank(at).map_err(|e| e.to_string())?,
             EntryPayload::Membership(membership) => {
                 let bytes = codec::encode_membership(&membership, members.update(&membership));
-                machine.apply_membership(&mut batch, at, bytes).map_err(|e| e.to_string())?;
+                batch.apply_membership(at, bytes).map_err(|e| e.to_string())?;
             }
             EntryPayload::Normal(proposal) => {
                 let command = proposal.command().clone();
-                let applied = machine
-                    .apply(&mut batch, at, &without_compaction(&command))
-                    .map_err(|e| e.to_string())?;
+                let applied = batch.apply(at, &without_compaction(&command)).map_err(|e| e.to_string())?;
                 commands.insert(at.index, Replay { command, applied });
             }
         }

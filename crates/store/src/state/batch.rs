@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_types::{KeyRange, LeaseId, LogId, Revision};
 
 use super::{
-    Corruption, Membership, ReadError,
+    Applied, Command, Corruption, Membership, ReadError, apply,
     block::{Record, RecordMeta, RecordReader},
     budget::deletable_and_next,
     core::{Core, FoundKey, Walk},
@@ -73,9 +73,29 @@ impl ApplyBatch {
         self.head.applied
     }
 
+    /// Applies a command. `at` is its log entry, which must directly follow the last one applied.
+    /// Deterministic: the answer depends only on the log up to `at`.
+    pub fn apply(&mut self, at: LogId, command: &Command) -> Result<Applied, Corruption> {
+        self.advance(at)?;
+        apply::apply(self, at, command)
+    }
+
+    /// Applies an entry without a command, such as the blank one that begins a leader's term.
+    pub fn apply_blank(&mut self, at: LogId) -> Result<(), Corruption> {
+        self.advance(at)
+    }
+
+    /// Applies an entry that changes the membership. The state stores the bytes without decoding
+    /// them.
+    pub fn apply_membership(&mut self, at: LogId, membership: Bytes) -> Result<(), Corruption> {
+        self.advance(at)?;
+        self.membership = Some((at, membership));
+        Ok(())
+    }
+
     /// Sets the applied position to the next log entry. Fails if the entry does not follow the last
     /// one.
-    pub(super) fn advance(&mut self, at: LogId) -> Result<(), Corruption> {
+    fn advance(&mut self, at: LogId) -> Result<(), Corruption> {
         let applied = self.head.applied;
         let follows = match applied {
             None => at.index == 0,

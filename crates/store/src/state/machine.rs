@@ -2,13 +2,11 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
 use parking_lot::RwLock;
 use quorate_types::{LeaseId, LogId, mutant::Mutant};
 
 use super::{
-    Applied, ApplyBatch, Command, Compactor, Corruption, Event, Membership, PinnedSnapshot, StateReader,
-    apply,
+    ApplyBatch, Compactor, Corruption, Event, Membership, PinnedSnapshot, StateReader,
     block::{BLOCK_BYTES, Packer},
     cache::RecordCache,
     core::{Core, Published},
@@ -116,36 +114,6 @@ impl StateMachine {
     /// Starts a batch. Commit or drop it before you start the next one.
     pub fn begin(&self) -> ApplyBatch {
         ApplyBatch::new(self.shared.core())
-    }
-
-    /// Applies a command. `at` is its log entry, which must directly follow the last one applied.
-    /// Deterministic: the answer depends only on the log up to `at`.
-    pub fn apply(
-        &mut self,
-        batch: &mut ApplyBatch,
-        at: LogId,
-        command: &Command,
-    ) -> Result<Applied, Corruption> {
-        batch.advance(at)?;
-        apply::apply(batch, at, command)
-    }
-
-    /// Applies an entry without a command, such as the blank one that begins a leader's term.
-    pub fn apply_blank(&mut self, batch: &mut ApplyBatch, at: LogId) -> Result<(), Corruption> {
-        batch.advance(at)
-    }
-
-    /// Applies an entry that changes the membership. The state stores the bytes without decoding
-    /// them.
-    pub fn apply_membership(
-        &mut self,
-        batch: &mut ApplyBatch,
-        at: LogId,
-        membership: Bytes,
-    ) -> Result<(), Corruption> {
-        batch.advance(at)?;
-        batch.membership = Some((at, membership));
-        Ok(())
     }
 
     /// Writes a batch to the engine atomically, then makes all of it visible to readers at once. Do not use

@@ -21,7 +21,7 @@
 //! # Writes
 //!
 //! [`StateMachine::begin`] starts an [`ApplyBatch`], which overlays the committed state.
-//! [`StateMachine::apply`] executes one command on the batch and reads only through it. A retry within a
+//! [`ApplyBatch::apply`] executes one command on the batch and reads only through it. A retry within a
 //! session returns the stored response. Otherwise the command's fencing guards are checked and its operation
 //! is executed. [`StateMachine::commit`] writes all changes in **one** engine batch and then makes them
 //! visible to readers at **one** instant. How the log is divided into batches affects neither answers nor

@@ -8,7 +8,7 @@ use super::{Compactor, Operation, StateMachine, Step};
 fn run(machine: &mut StateMachine, operation: Operation) {
     let mut batch = machine.begin();
     let at = LogId { term: 1, index: machine.applied().map_or(0, |at| at.index + 1) };
-    machine.apply(&mut batch, at, &operation.into()).unwrap();
+    batch.apply(at, &operation.into()).unwrap();
     machine.commit(batch).unwrap();
 }
 

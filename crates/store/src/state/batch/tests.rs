@@ -63,7 +63,7 @@ impl Store {
             for op in ops {
                 let at = LogId { term: 1, index: self.index };
                 self.index += 1;
-                let applied = self.machine.apply(&mut batch, at, &Command::from(op.clone()));
+                let applied = batch.apply(at, &Command::from(op.clone()));
                 answers.push(applied.expect("applied"));
             }
             self.machine.commit(batch).expect("committed");
@@ -103,7 +103,7 @@ fn refused_with_token(store: &mut Store) -> Option<Revision> {
     let at = LogId { term: 1, index: store.index };
     store.index += 1;
     let mut batch = store.machine.begin();
-    let applied = store.machine.apply(&mut batch, at, &command).expect("applied");
+    let applied = batch.apply(at, &command).expect("applied");
     store.machine.commit(batch).expect("committed");
     match applied.outcome {
         Outcome::Refused(Refusal::LockLost { current_token, .. }) => Some(current_token),

@@ -40,7 +40,7 @@ impl Store {
         for op in ops {
             let at = LogId { term: 1, index: self.index };
             self.index += 1;
-            last = self.machine.apply(&mut batch, at, &op.into()).expect("applied").outcome;
+            last = batch.apply(at, &op.into()).expect("applied").outcome;
         }
         self.machine.commit(batch).expect("committed");
         last

@@ -136,7 +136,7 @@ mod tests {
     fn apply(machine: &mut StateMachine, command: impl Into<Command>) {
         let mut batch = machine.begin();
         let at = LogId { term: 1, index: machine.applied().map_or(0, |at| at.index + 1) };
-        machine.apply(&mut batch, at, &command.into()).unwrap();
+        batch.apply(at, &command.into()).unwrap();
         machine.commit(batch).unwrap();
     }
 
@@ -263,7 +263,7 @@ mod tests {
             let mut batch = restored.begin();
             let at = LogId { term: 1, index: 900 + seq };
             let command = Command { session: request(seq), ..write("repeated").into() };
-            let applied = restored.apply(&mut batch, at, &command).unwrap();
+            let applied = batch.apply(at, &command).unwrap();
             restored.commit(batch).unwrap();
             applied.deduplicated
         };
