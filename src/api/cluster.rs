@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use quorate_client::pb::{convert, v1};
+use quorate_client::pb::{
+    convert,
+    metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX},
+    v1,
+};
 use quorate_types::{Header, Limits};
 use tonic::{Request, Response};
 
-use super::{
-    Handlers, Reply,
-    request::{REQUEST_ID_BYTES_MAX, RpcContext},
-};
+use super::{Handlers, Reply, request::RpcContext};
 use crate::{
     node::{ScheduledBackups, Status},
     transport::Connections,
@@ -81,7 +82,7 @@ fn named(limits: &Limits, connections: &Connections) -> BTreeMap<String, u64> {
         ("limits.watches_max", limits.watches_max),
         ("limits.lock_permits_max", limits.lock_permits_max as usize),
         ("client connections", connections.max()),
-        ("x-request-id", REQUEST_ID_BYTES_MAX),
+        (REQUEST_ID, REQUEST_ID_BYTES_MAX),
     ];
     named.into_iter().map(|(name, limit)| (name.into(), limit as u64)).collect()
 }

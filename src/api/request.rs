@@ -16,7 +16,11 @@ use futures::{Stream, StreamExt, future::BoxFuture, stream};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Response};
 use quorate_client::{
     env::random,
-    pb::{convert, v1},
+    pb::{
+        convert,
+        metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX, is_printable_id},
+        v1,
+    },
 };
 use quorate_types::{CallOptions, Error};
 use tokio::{
@@ -37,11 +41,8 @@ const BACKSTOP: Duration = Duration::from_secs(1);
 /// The timeout for a call that waits for other clients, if the caller set no deadline.
 const WAITING_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
-/// The metadata key of the request id, in requests and responses.
-pub const REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");
-
-/// Maximum length of a request id in bytes. Every log entry stores one.
-pub const REQUEST_ID_BYTES_MAX: usize = 64;
+/// [`REQUEST_ID`] as a header name, so that it is not parsed again for every call.
+const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(REQUEST_ID);
 
 /// The maximum length of the stream's id within the id of a pipelined call. It leaves room for a `/` and a
 /// call number of up to 20 digits.
@@ -302,8 +303,8 @@ fn requested_timeout(metadata: &HeaderMap) -> Result<Option<Duration>, Error> {
 
 /// Returns the id that the client chose, or a random one.
 fn request_id(metadata: &HeaderMap) -> Result<String, Error> {
-    let Some(value) = metadata.get(REQUEST_ID) else { return Ok(random_id()) };
-    checked_id(REQUEST_ID.as_str(), value.as_bytes())
+    let Some(value) = metadata.get(REQUEST_ID_HEADER) else { return Ok(random_id()) };
+    checked_id(REQUEST_ID, value.as_bytes())
 }
 
 /// Validates a request id. `name` is the field or metadata key that the error mentions.
@@ -312,7 +313,7 @@ fn checked_id(name: &str, bytes: &[u8]) -> Result<String, Error> {
         return Err(Error::too_large(name, REQUEST_ID_BYTES_MAX, bytes.len()));
     }
     match str::from_utf8(bytes) {
-        Ok(id) if !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(id.to_owned()),
+        Ok(id) if is_printable_id(id) => Ok(id.to_owned()),
         _ => Err(Error::Invalid(format!(
             "{name} must be 1 to {REQUEST_ID_BYTES_MAX} printable ASCII characters without spaces"
         ))),
@@ -412,7 +413,7 @@ fn is_ok(response: &Response<Body>) -> bool {
 fn with_request_id(mut response: Response<Body>, id: &str) -> Response<Body> {
     if let Ok(mut value) = HeaderValue::from_str(id) {
         value.set_sensitive(true);
-        response.headers_mut().insert(REQUEST_ID, value);
+        response.headers_mut().insert(REQUEST_ID_HEADER, value);
     }
     response
 }

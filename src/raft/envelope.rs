@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_client::pb::metadata::REQUEST_ID;
 use quorate_types::{ClusterId, NodeId};
 use tonic::{
     Request,
@@ -12,7 +13,6 @@ use tonic::{
 const CLUSTER: &str = "quorate-cluster-id";
 const FROM: &str = "quorate-from";
 const TO: &str = "quorate-to";
-const REQUEST_ID: &str = "x-request-id";
 const TIMEOUT_MS: &str = "quorate-timeout-ms";
 
 /// The sender and recipient of a message.

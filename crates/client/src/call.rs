@@ -17,13 +17,10 @@ use super::{
     pipeline::Transport,
     retry::{self, Kind, Retry},
 };
-use crate::pb::convert::{self, error::ANSWER_FROM};
-
-/// The gRPC metadata key of the request id.
-pub(super) const REQUEST_ID: &str = "x-request-id";
-
-/// The longest request id that members accept, in characters.
-const REQUEST_ID_MAX: usize = 64;
+use crate::pb::{
+    convert::{self, error::ANSWER_FROM},
+    metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX, is_printable_id},
+};
 
 /// Longer timeouts are clamped to this, so that they cannot overflow an `Instant`.
 pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -249,14 +246,13 @@ pub(super) fn boxed<'a, T>(
 }
 
 fn parse_request_id(id: &str) -> Result<AsciiMetadataValue, Error> {
-    let printable = !id.is_empty() && id.bytes().all(|byte| byte.is_ascii_graphic());
-    if !printable {
+    if !is_printable_id(id) {
         return Err(Error::Invalid(format!(
             "request id {id:?} must be non-empty printable ASCII without spaces"
         )));
     }
-    if id.len() > REQUEST_ID_MAX {
-        return Err(Error::too_large("request id", REQUEST_ID_MAX, id.len()));
+    if id.len() > REQUEST_ID_BYTES_MAX {
+        return Err(Error::too_large("request id", REQUEST_ID_BYTES_MAX, id.len()));
     }
     let value = id.parse::<AsciiMetadataValue>();
     let mut value = value.map_err(|_| Error::Invalid(format!("request id {id:?} cannot be sent")))?;

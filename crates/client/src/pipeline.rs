@@ -30,9 +30,10 @@ use tokio::{
 };
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
-use super::{Client, call::REQUEST_ID, kv::service};
+use super::{Client, kv::service};
 use crate::pb::{
     convert::{error::status_of_failure, to_status},
+    metadata::REQUEST_ID,
     v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
 };
 

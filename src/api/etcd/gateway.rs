@@ -17,6 +17,7 @@ use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use prost_reflect::{MessageDescriptor, MethodDescriptor};
 use quorate_client::env::blocking;
+use quorate_client::pb::metadata::REQUEST_ID;
 use quorate_types::Error;
 use tokio::time::timeout;
 use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc, metadata::MetadataMap};
@@ -44,7 +45,7 @@ const FORMAT_FACTOR: usize = 4;
 const RENAMED: [(&str, &str); 1] = [("authorization", "token")];
 
 /// Headers that are forwarded unchanged, in addition to those that start with [`OWN`].
-const FORWARDED: [&str; 2] = ["grpc-timeout", "x-request-id"];
+const FORWARDED: [&str; 2] = ["grpc-timeout", REQUEST_ID];
 
 /// The prefix of Quorate's own metadata, which is forwarded in both directions.
 const OWN: &str = "quorate-";

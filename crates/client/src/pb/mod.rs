@@ -3,6 +3,7 @@
 
 pub mod codec;
 pub mod convert;
+pub mod metadata;
 
 /// The generated types, clients and servers of the public API.
 #[allow(missing_docs, clippy::all)]
