@@ -484,6 +484,7 @@ impl Op {
 ///     then_ops: vec![Op::put("seat", "ann")],
 ///     else_ops: vec![Op::get("seat")],
 /// };
+/// assert_eq!(claim.ops().count(), 2);
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
@@ -493,6 +494,13 @@ pub struct Txn {
     pub then_ops: Vec<Op>,
     /// The operations to run if a condition fails.
     pub else_ops: Vec<Op>,
+}
+
+impl Txn {
+    /// The operations of both branches. A nested transaction counts as one operation.
+    pub fn ops(&self) -> impl Iterator<Item = &Op> {
+        self.then_ops.iter().chain(&self.else_ops)
+    }
 }
 
 /// The result of a delete.

@@ -49,8 +49,7 @@ pub fn decode_command(encoded: Bytes) -> Result<Command, CodecError> {
 }
 
 fn depth(txn: &Txn) -> usize {
-    let nested = txn.then_ops.iter().chain(&txn.else_ops);
-    let deepest = nested.map(|op| if let Op::Txn(txn) = op { depth(txn) } else { 0 }).max();
+    let deepest = txn.ops().map(|op| if let Op::Txn(txn) = op { depth(txn) } else { 0 }).max();
     1 + deepest.unwrap_or(0)
 }
 

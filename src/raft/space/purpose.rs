@@ -115,7 +115,7 @@ fn copies_values(entry: &Entry) -> bool {
 
 /// Whether a transaction adds data: it puts a key, or its response is stored and can contain key-value pairs.
 fn adds(txn: &Txn, stores_answer: bool) -> bool {
-    txn.then_ops.iter().chain(&txn.else_ops).any(|op| match op {
+    txn.ops().any(|op| match op {
         Op::Put(_) => true,
         Op::Txn(nested) => adds(nested, stores_answer),
         Op::Delete(delete) => stores_answer && delete.prev_kv,

@@ -92,7 +92,7 @@ pub(super) fn is_range(keys: &KeyRange) -> bool {
 }
 
 fn txn_puts(txn: &Txn) -> bool {
-    txn.then_ops.iter().chain(&txn.else_ops).any(|op| match op {
+    txn.ops().any(|op| match op {
         Op::Put(_) => true,
         Op::Txn(nested) => txn_puts(nested),
         Op::Delete(_) | Op::Range(_) => false,
@@ -101,7 +101,7 @@ fn txn_puts(txn: &Txn) -> bool {
 
 fn txn_has_ranges(txn: &Txn) -> bool {
     txn.compares.iter().any(|compare| is_range(&compare.keys))
-        || txn.then_ops.iter().chain(&txn.else_ops).any(|op| match op {
+        || txn.ops().any(|op| match op {
             Op::Put(_) => false,
             Op::Delete(delete) => is_range(&delete.keys),
             Op::Range(range) => is_range(&range.keys),

@@ -92,9 +92,14 @@ impl EtcdRange {
 }
 
 impl EtcdTxn {
+    /// The operations of both branches. A nested transaction counts as one operation.
+    pub fn ops(&self) -> impl Iterator<Item = &EtcdOp> {
+        self.then_ops.iter().chain(&self.else_ops)
+    }
+
     /// Whether any operation satisfies the predicate, in either branch and at any depth.
     pub fn any(&self, is: &impl Fn(&EtcdOp) -> bool) -> bool {
-        self.then_ops.iter().chain(&self.else_ops).any(|op| match op {
+        self.ops().any(|op| match op {
             EtcdOp::Txn(nested) => nested.any(is),
             op => is(op),
         })
@@ -104,7 +109,7 @@ impl EtcdTxn {
     pub(super) fn has_ranges(&self) -> bool {
         let in_compares = self.compares.iter().any(|compare| is_range(&compare.keys));
         in_compares
-            || self.then_ops.iter().chain(&self.else_ops).any(|op| match op {
+            || self.ops().any(|op| match op {
                 EtcdOp::Put(_) => false,
                 EtcdOp::Delete(delete) => is_range(&delete.keys),
                 EtcdOp::Range(range) => is_range(&range.range.keys),
@@ -119,7 +124,7 @@ impl EtcdTxn {
             EtcdOp::Txn(nested) => nested.copied_values(),
             EtcdOp::Delete(_) | EtcdOp::Range(_) => 0,
         };
-        self.then_ops.iter().chain(&self.else_ops).map(copied).sum()
+        self.ops().map(copied).sum()
     }
 
     fn branch(&self, succeeded: bool) -> &[EtcdOp] {
@@ -130,7 +135,7 @@ impl EtcdTxn {
     fn count(&self, depth: usize, limits: &Limits) -> Result<usize, Error> {
         validate::within("limits.txn_depth_max", limits.txn_depth_max, depth)?;
         let mut total = self.compares.len();
-        for op in self.then_ops.iter().chain(&self.else_ops) {
+        for op in self.ops() {
             total += 1;
             if let EtcdOp::Txn(nested) = op {
                 total += nested.count(depth + 1, limits)?;
@@ -141,7 +146,7 @@ impl EtcdTxn {
 
     fn validate_sizes(&self, limits: &Limits) -> Result<(), Error> {
         self.compares.iter().try_for_each(|compare| validate::compare_sizes(compare, limits))?;
-        self.then_ops.iter().chain(&self.else_ops).try_for_each(|op| match op {
+        self.ops().try_for_each(|op| match op {
             EtcdOp::Put(put) => validate::put(&put.put, limits),
             EtcdOp::Delete(delete) => validate::key_sizes(&delete.keys, limits),
             EtcdOp::Range(range) => validate::key_sizes(&range.range.keys, limits),

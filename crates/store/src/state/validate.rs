@@ -134,7 +134,7 @@ pub(super) fn key_sizes(keys: &KeyRange, limits: &Limits) -> Result<(), Error> {
 fn count_ops(txn: &Txn, depth: usize, limits: &Limits) -> Result<usize, Error> {
     within("limits.txn_depth_max", limits.txn_depth_max, depth)?;
     let mut total = txn.compares.len();
-    for op in txn.then_ops.iter().chain(&txn.else_ops) {
+    for op in txn.ops() {
         total += 1;
         if let Op::Txn(nested) = op {
             total += count_ops(nested, depth + 1, limits)?;
@@ -145,7 +145,7 @@ fn count_ops(txn: &Txn, depth: usize, limits: &Limits) -> Result<usize, Error> {
 
 fn validate_txn(txn: &Txn, limits: &Limits) -> Result<(), Error> {
     txn.compares.iter().try_for_each(|compare| validate_compare(compare, limits))?;
-    txn.then_ops.iter().chain(&txn.else_ops).try_for_each(|op| validate_op(op, limits))
+    txn.ops().try_for_each(|op| validate_op(op, limits))
 }
 
 fn validate_compare(compare: &Compare, limits: &Limits) -> Result<(), Error> {

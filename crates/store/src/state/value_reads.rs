@@ -21,7 +21,7 @@ impl ValueReads<'_> {
 
     fn in_txn(&self, txn: &Txn) -> bool {
         txn.compares.iter().any(|compare| self.in_compare(compare))
-            || txn.then_ops.iter().chain(&txn.else_ops).any(|op| match op {
+            || txn.ops().any(|op| match op {
                 Op::Put(put) => self.in_put(put),
                 Op::Delete(delete) => self.in_delete(delete),
                 Op::Range(range) => self.in_range(range),
@@ -31,7 +31,7 @@ impl ValueReads<'_> {
 
     fn in_etcd_txn(&self, txn: &EtcdTxn) -> bool {
         txn.compares.iter().any(|compare| self.in_compare(compare))
-            || txn.then_ops.iter().chain(&txn.else_ops).any(|op| match op {
+            || txn.ops().any(|op| match op {
                 EtcdOp::Put(put) => self.in_put(&put.put),
                 EtcdOp::Delete(delete) => self.in_delete(delete),
                 EtcdOp::Range(range) => self.in_range(&range.range),

@@ -8,8 +8,7 @@ use crate::raft::wire::{self as pb, etcd_op::Op as PbOp};
 
 /// The nesting depth of a transaction. A flat transaction has depth 1.
 pub fn depth(txn: &EtcdTxn) -> usize {
-    let nested = txn.then_ops.iter().chain(&txn.else_ops);
-    let deepest = nested.map(|op| if let EtcdOp::Txn(txn) = op { depth(txn) } else { 0 }).max();
+    let deepest = txn.ops().map(|op| if let EtcdOp::Txn(txn) = op { depth(txn) } else { 0 }).max();
     1 + deepest.unwrap_or(0)
 }
 
