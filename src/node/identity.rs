@@ -15,7 +15,10 @@ use std::{
 };
 
 use quorate_client::env::Env;
-use quorate_store::{atomic_file, log};
+use quorate_store::{
+    atomic_file::{self, ignore_not_found},
+    log,
+};
 use quorate_types::{ClusterId, Error, LogId, NodeId};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
@@ -202,10 +205,7 @@ impl DataDir {
 
     /// Removes the data of a member that has never run, starting with the identity file.
     pub fn remove_incomplete(&self) -> io::Result<()> {
-        match fs::remove_file(self.join(IDENTITY)) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
+        ignore_not_found(fs::remove_file(self.join(IDENTITY)))?;
         DATA.iter().try_for_each(|name| remove_dir(&self.join(name)))
     }
 
@@ -283,10 +283,7 @@ fn move_all(mut names: impl Iterator<Item = &'static str>, from: &Path, to: &Pat
 
 /// Removes a directory and its contents, if it exists.
 pub fn remove_dir(path: &Path) -> io::Result<()> {
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
-    }
+    ignore_not_found(fs::remove_dir_all(path))
 }
 
 /// Fails if the directory contains files but no member data, because it may belong to another program.

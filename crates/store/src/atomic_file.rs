@@ -1,4 +1,4 @@
-//! Atomic, durable replacement of small files.
+//! Atomic, durable replacement of small files, and related helpers for the file system.
 
 use std::{
     fs::{self, File},
@@ -32,4 +32,12 @@ pub fn sync_parent(path: &Path) -> io::Result<()> {
 /// Syncs a directory, so that changes to its entries survive a power failure.
 pub fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
+}
+
+/// Treats the removal of a file or directory that does not exist as a success.
+pub fn ignore_not_found(removed: io::Result<()>) -> io::Result<()> {
+    match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    }
 }

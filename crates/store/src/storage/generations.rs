@@ -18,14 +18,14 @@
 use std::{
     collections::BTreeSet,
     fs, io, mem,
-    path::{Path, PathBuf},
+    path::PathBuf,
     sync::{Arc, Weak},
 };
 
 use parking_lot::Mutex;
 
 use super::{Engine, EngineError, MemoryEngine, SledEngine, WriteBuffer, failed};
-use crate::atomic_file::{self, sync_dir};
+use crate::atomic_file::{self, ignore_not_found, sync_dir};
 
 /// The number of damaged generations to keep. The limit protects the disk of a member whose state
 /// is damaged repeatedly.
@@ -189,17 +189,10 @@ impl Generations for DiskGenerations {
             fs::rename(self.path(generation), &to).map_err(error)?;
             moved = Some(to);
         }
-        remove_if_exists(&self.directory.join(CURRENT)).map_err(error)?;
+        ignore_not_found(fs::remove_file(self.directory.join(CURRENT))).map_err(error)?;
         open.current = Weak::new();
         self.prune_damaged().and_then(|()| sync_dir(&self.directory)).map_err(error)?;
         Ok(moved)
-    }
-}
-
-fn remove_if_exists(path: &Path) -> io::Result<()> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-        _ => Ok(()),
     }
 }
 

@@ -12,7 +12,10 @@ use std::{
 };
 
 use super::frame::SECTOR;
-use crate::{atomic_file::sync_parent, log::damaged};
+use crate::{
+    atomic_file::{ignore_not_found, sync_parent},
+    log::damaged,
+};
 
 /// The number of zero bytes written and synced at a time. Small steps avoid stalling other writes for long.
 const FILL_BYTES: usize = 1 << 20;
@@ -87,10 +90,8 @@ impl Segment {
     /// The directory is synced, because a power failure could otherwise bring back this segment
     /// without its successor, which would look like a missing segment.
     pub fn remove(&self) -> io::Result<()> {
-        match fs::remove_file(&self.path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => sync_parent(&self.path),
-        }
+        ignore_not_found(fs::remove_file(&self.path))?;
+        sync_parent(&self.path)
     }
 
     /// The name of the file, for messages.
