@@ -47,8 +47,6 @@ pub struct MemberAddr {
 /// let config = Config { id: 2, data_dir: "data".into(), members, ..Config::default() };
 /// assert_eq!(config.validate(), Ok(()));
 /// assert_eq!(config.advertised().client, "db2:7401");
-/// assert!(config.client_tls().is_none() && config.peer_tls().is_none());
-/// assert!(config.backup_location().is_none());
 /// ```
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -340,12 +338,12 @@ impl Config {
     }
 
     /// Returns the TLS files for the client port, or `None` if TLS is disabled.
-    pub fn client_tls(&self) -> Option<TlsFiles> {
+    pub(crate) fn client_tls(&self) -> Option<TlsFiles> {
         tls_files(&self.tls_client_ca, &self.tls_cert, &self.tls_key)
     }
 
     /// Returns the TLS files for the peer port, or `None` if TLS is disabled.
-    pub fn peer_tls(&self) -> Option<TlsFiles> {
+    pub(crate) fn peer_tls(&self) -> Option<TlsFiles> {
         tls_files(&self.peer_tls_ca, &self.peer_tls_cert, &self.peer_tls_key)
     }
 
@@ -360,7 +358,7 @@ impl Config {
     }
 
     /// Returns where periodic backups are stored, or `None` if they are disabled.
-    pub fn backup_location(&self) -> Option<Location> {
+    pub(crate) fn backup_location(&self) -> Option<Location> {
         // `validate` reports an invalid location.
         Some(&self.backup_to).filter(|to| !to.is_empty()).and_then(|to| Location::parse(to).ok())
     }

@@ -7,9 +7,9 @@ use std::fmt;
 /// # use quorate_types as quorate;
 /// use quorate::Alarm;
 ///
-/// fn needs_cleanup(alarm: Alarm) -> bool {
-///     matches!(alarm, Alarm::NoSpace)
-/// }
+/// let alarm = Alarm::NoSpace;
+/// assert_eq!(alarm.name(), "no-space");
+/// assert_eq!(Alarm::from_number(alarm.number().into()), Some(alarm));
 /// ```
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Alarm {

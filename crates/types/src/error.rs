@@ -7,6 +7,18 @@ use bytes::Bytes;
 use crate::{Alarm, NodeId, Revision, work};
 
 /// The current leader, as reported by a member that refuses a request.
+///
+/// ```
+/// # use quorate_types as quorate;
+/// use quorate::{Error, LeaderHint};
+///
+/// fn redirect(error: &Error) -> Option<&LeaderHint> {
+///     match error {
+///         Error::NotLeader { leader, .. } => leader.as_ref(),
+///         _ => None,
+///     }
+/// }
+/// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeaderHint {
     /// The leader's id.

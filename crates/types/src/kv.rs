@@ -218,6 +218,8 @@ pub enum SortBy {
 /// use quorate::{KeyRange, Range};
 ///
 /// let first_ten = Range { limit: 10, ..Range::new(KeyRange::prefix("users/")) };
+/// let changed_recently = Range { min_mod_revision: 42, ..first_ten };
+/// assert!(changed_recently.has_revision_bounds());
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Range {

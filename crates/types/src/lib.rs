@@ -20,7 +20,7 @@ mod watch;
 
 pub use self::alarm::Alarm;
 pub use self::call::CallOptions;
-pub use self::error::Error;
+pub use self::error::{Error, LeaderHint};
 pub use self::kv::{
     Compare, CompareTarget, Delete, DeleteResult, KeyRange, KeyValue, Op, OpResult, Operator, Put, Range,
     RangeResult, Scan, SortBy, Txn, TxnResult,
