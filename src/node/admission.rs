@@ -35,7 +35,7 @@ use self::{
 };
 use super::call::Call;
 use crate::{
-    raft::types::Held,
+    raft::types::Retained,
     stages::{Buckets, Histogram},
 };
 
@@ -135,7 +135,7 @@ pub struct Permit(Arc<Admitted>);
 
 impl Permit {
     /// Returns a guard that holds the permit until it is dropped.
-    pub fn held(&self) -> Held {
+    pub fn held(&self) -> Retained {
         self.0.clone()
     }
 }

@@ -31,7 +31,7 @@ impl CommitSink for Publisher {
 }
 
 /// This member's progress in applying the log.
-pub struct Applied {
+pub struct ApplyProgress {
     /// The state's position after the last applied entry.
     pub progress: watch::Receiver<View>,
     /// The last index in the log when the member started. Before the restart, clients may have seen
@@ -39,7 +39,7 @@ pub struct Applied {
     pub recovered_to: Option<u64>,
 }
 
-impl Applied {
+impl ApplyProgress {
     /// Whether everything that was in the log at startup has been replayed.
     pub fn is_recovered(&self) -> bool {
         self.progress.borrow().applied.map(|at| at.index) >= self.recovered_to

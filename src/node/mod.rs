@@ -74,7 +74,7 @@ pub use self::status::{StateHash, Status};
 pub use self::stores::{Disks, FreeSpace, Stores};
 pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
-    admission::Admission, applied::Applied, backup::Backups, bootstrap::Bootstrap, call::Call,
+    admission::Admission, applied::ApplyProgress, backup::Backups, bootstrap::Bootstrap, call::Call,
     deadlines::Deadlines, identity::DataDir, lifecycle::Lifecycle, read_index::ReadIndex,
 };
 use crate::{
@@ -125,7 +125,7 @@ struct Inner {
     /// Held while a membership change is in progress.
     changing: AsyncMutex<()>,
     state: StateReader,
-    applied: Applied,
+    applied: ApplyProgress,
     read_index: ReadIndex,
     admission: Admission,
     /// Client lease deadlines, tracked while this member is the leader.

@@ -25,7 +25,7 @@ use tracing::{info, warn};
 use super::{
     Inner, Node,
     admission::{Admission, Origin},
-    applied::{Applied, Publisher},
+    applied::{ApplyProgress, Publisher},
     backup::Backups,
     bootstrap::Bootstrap,
     deadlines::Deadlines,
@@ -214,7 +214,7 @@ impl Starting {
             backups: Backups::default(),
             contact: AtomicU64::new(0),
             committed: AtomicU64::new(0),
-            applied: Applied { progress, recovered_to },
+            applied: ApplyProgress { progress, recovered_to },
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: StalenessBounds::default() },
             space: self.disk_space(),
             followers,

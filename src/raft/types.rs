@@ -166,19 +166,19 @@ impl fmt::Display for Proposal {
 }
 
 /// A value that is kept alive until a write completes.
-pub type Held = Arc<dyn Any + Send + Sync>;
+pub type Retained = Arc<dyn Any + Send + Sync>;
 
 /// Receives the result of a write from openraft.
 pub struct Responder<T> {
     result: oneshot::Sender<T>,
-    _held: Option<Held>,
+    _held: Option<Retained>,
     space: InFlight,
 }
 
 impl<T> Responder<T> {
     /// Creates a responder and its receiver. `held` and `space` are dropped when openraft is done with the
     /// write, even if the caller stops waiting earlier.
-    pub fn new(held: Option<Held>, space: InFlight) -> (Responder<T>, oneshot::Receiver<T>) {
+    pub fn new(held: Option<Retained>, space: InFlight) -> (Responder<T>, oneshot::Receiver<T>) {
         let (result, receiver) = oneshot::channel();
         (Responder { result, _held: held, space }, receiver)
     }

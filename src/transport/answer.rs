@@ -17,7 +17,7 @@ use tonic::{Status, body::Body};
 use super::{
     buffers::{IdleTimer, SendBuffer},
     memory::{CallMemory, Charge},
-    patience::StallTimer,
+    stall::StallTimer,
 };
 
 /// The maximum size of the data that is passed to HTTP/2 at a time. The rest of an answer waits
@@ -80,7 +80,7 @@ pub async fn answer(
     let (is_complete, is_grpc) = (body.is_end_stream(), is_grpc(&head.headers));
     let Ok(stream) = reply.send_response(Response::from_parts(head, ()), is_complete) else { return };
     if !is_complete {
-        let mut sender = BodySender { stream, memory, is_grpc, idle, patience: StallTimer::default() };
+        let mut sender = BodySender { stream, memory, is_grpc, idle, stall: StallTimer::default() };
         // An error means that the client is no longer waiting for the answer.
         let _ = sender.send(body).await;
     }
@@ -102,7 +102,7 @@ struct BodySender {
     memory: Arc<CallMemory>,
     is_grpc: bool,
     idle: IdleTimer,
-    patience: StallTimer,
+    stall: StallTimer,
 }
 
 impl BodySender {
@@ -145,13 +145,13 @@ impl BodySender {
             self.stream.reserve_capacity(data.len().min(PIECE_BYTES_MAX));
             let capacity = poll_fn(|cx| self.poll_capacity(cx)).await?;
             let bytes = data.split_to(capacity.min(data.len()));
-            self.patience.record(bytes.len());
+            self.stall.record(bytes.len());
             self.memory.buffers.record_transfer(bytes.len());
             // All pieces share one buffer, so the last piece carries the charge for all of them.
             let piece = Piece { bytes, _charge: charge.take_if(|_| data.is_empty()) };
             self.stream.send_data(piece, false).map_err(|_| Ended)?;
         }
-        self.patience.reset();
+        self.stall.reset();
         Ok(())
     }
 
@@ -163,9 +163,7 @@ impl BodySender {
                 Poll::Ready(_) => return Poll::Ready(Err(Ended)),
                 Poll::Pending => {
                     let is_idle = self.idle.poll_abort(&self.memory, cx).is_ready();
-                    if is_idle
-                        || (ready!(self.patience.poll_check(cx)).is_stalled && self.memory.must_yield())
-                    {
+                    if is_idle || (ready!(self.stall.poll_check(cx)).is_stalled && self.memory.must_yield()) {
                         return Poll::Ready(Err(self.reset(Reason::ENHANCE_YOUR_CALM)));
                     }
                 }

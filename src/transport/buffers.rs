@@ -16,7 +16,7 @@ use tonic::Status;
 
 use super::{
     memory::{CALL_BYTES, CallMemory, Charge},
-    patience::StallTimer,
+    stall::StallTimer,
 };
 
 /// A call is idle if it transfers less than `1 / IDLE_FRACTION` of its buffers' size between two checks.

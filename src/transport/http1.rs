@@ -30,7 +30,7 @@ use super::{
     buffers::SendBuffer,
     connections::{Admitted, Connection},
     memory::CallMemory,
-    patience,
+    stall,
 };
 
 /// The timeout for receiving request headers. It also serves as the idle timeout.
@@ -99,8 +99,8 @@ fn charged(body: Body, memory: Arc<CallMemory>) -> Body {
 async fn hoards_memory(connection: &Connection, is_working: &AtomicBool) {
     loop {
         let before = connection.moved();
-        sleep(patience::INTERVAL).await;
-        let is_stalled = connection.moved() - before < patience::BYTES_MIN as u64;
+        sleep(stall::INTERVAL).await;
+        let is_stalled = connection.moved() - before < stall::BYTES_MIN as u64;
         if is_stalled && !is_working.load(Relaxed) && connection.share.is_greedy() {
             return;
         }

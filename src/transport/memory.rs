@@ -19,7 +19,7 @@ use quorate_types::Error;
 use tokio::time::Instant;
 use tonic::Status;
 
-use super::{buffers::Buffers, connections::Connection, patience};
+use super::{buffers::Buffers, connections::Connection, stall};
 
 /// The fixed charge for each open call, covering its task, buffers and headers. Messages up to this
 /// size are not charged separately.
@@ -46,7 +46,7 @@ impl Demand {
 
     /// Returns the largest recent demand. It lasts until every waiting call has been observed for an interval.
     fn bytes(&self) -> usize {
-        self.0.lock().filter(|(at, _)| at.elapsed() <= 2 * patience::INTERVAL).map_or(0, |(_, bytes)| bytes)
+        self.0.lock().filter(|(at, _)| at.elapsed() <= 2 * stall::INTERVAL).map_or(0, |(_, bytes)| bytes)
     }
 }
 

@@ -19,8 +19,8 @@ mod connections;
 mod http1;
 mod inbox;
 mod memory;
-mod patience;
 mod request;
+mod stall;
 #[cfg(test)]
 mod tests;
 mod tls;

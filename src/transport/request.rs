@@ -19,7 +19,7 @@ use tonic::codegen::StdError;
 use super::{
     inbox::{Inbox, poll_data},
     memory::{CALL_BYTES, CallMemory},
-    patience::StallTimer,
+    stall::StallTimer,
 };
 
 /// The time allowed between the first and the last byte of a message. This matters mainly for streams, which
@@ -30,7 +30,7 @@ pub struct RequestBody {
     frames: Frames,
     messages: Messages,
     memory: Arc<CallMemory>,
-    patience: StallTimer,
+    stall: StallTimer,
 }
 
 /// The source of a request's frames. Most requests arrive in one piece and are read directly. The
@@ -68,13 +68,13 @@ impl RequestBody {
     /// them as soon as it reads their header.
     pub fn new(stream: RecvStream, memory: Arc<CallMemory>, message_bytes_max: usize) -> RequestBody {
         let messages = Messages { bytes_max: message_bytes_max, ..Messages::default() };
-        RequestBody { frames: Frames::Direct(stream), messages, memory, patience: StallTimer::default() }
+        RequestBody { frames: Frames::Direct(stream), messages, memory, stall: StallTimer::default() }
     }
 
     /// Waits for the rest of a message. Fails on timeout, or if the client stalls while memory is short.
     fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<Error> {
         loop {
-            let check = ready!(self.patience.poll_check(cx));
+            let check = ready!(self.stall.poll_check(cx));
             if check.is_stalled && self.memory.must_yield() {
                 return Poll::Ready(self.memory.exhausted());
             }
@@ -105,8 +105,8 @@ impl Body for RequestBody {
                     this.frames.register(&this.memory);
                 }
                 match this.messages.is_partial() {
-                    true => this.patience.record(data.len()),
-                    false => this.patience.reset(),
+                    true => this.stall.record(data.len()),
+                    false => this.stall.reset(),
                 }
                 Poll::Ready(Some(Ok(Frame::data(data))))
             }

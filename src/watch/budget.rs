@@ -39,16 +39,16 @@ impl Budget {
     }
 
     /// Holds `events` of size `bytes`: within the budget if they fit, and otherwise in the overdraft.
-    pub fn hold<T: Send + Sync + 'static>(self: &Arc<Self>, events: Arc<[T]>, bytes: usize) -> Held<T> {
+    pub fn hold<T: Send + Sync + 'static>(self: &Arc<Self>, events: Arc<[T]>, bytes: usize) -> Buffered<T> {
         if self.has_room(bytes) {
-            return Held::Charged { events, _charge: self.charge(bytes) };
+            return Buffered::Charged { events, _charge: self.charge(bytes) };
         }
         // Wrap the slice in a second `Arc`. A weak reference to the slice itself would keep its memory
         // allocated after the events are discarded.
         let events = Arc::new(events);
         let weak = Arc::downgrade(&events);
         let id = self.overdraft.lock().push(Box::new(events), bytes);
-        Held::Overdrawn { events: weak, budget: self.clone(), id }
+        Buffered::Overdrawn { events: weak, budget: self.clone(), id }
     }
 
     /// Returns the number of bytes held, the overdraft included.
@@ -58,27 +58,27 @@ impl Budget {
 }
 
 /// Events waiting to be read. Dropping this value releases them.
-pub enum Held<T> {
+pub enum Buffered<T> {
     /// The events fit in the budget.
     Charged { events: Arc<[T]>, _charge: Charge },
     /// The [`Overdraft`] owns the events, and may discard them at any time.
     Overdrawn { events: Weak<Arc<[T]>>, budget: Arc<Budget>, id: u64 },
 }
 
-impl<T> Held<T> {
+impl<T> Buffered<T> {
     /// Returns the events, or `None` if they were discarded. The caller must not keep them across an `await`,
     /// because a watch whose client has stopped reading may never be polled again.
     pub fn get(&self) -> Option<Arc<[T]>> {
         match self {
-            Held::Charged { events, .. } => Some(events.clone()),
-            Held::Overdrawn { events, .. } => events.upgrade().map(Arc::unwrap_or_clone),
+            Buffered::Charged { events, .. } => Some(events.clone()),
+            Buffered::Overdrawn { events, .. } => events.upgrade().map(Arc::unwrap_or_clone),
         }
     }
 }
 
-impl<T> Drop for Held<T> {
+impl<T> Drop for Buffered<T> {
     fn drop(&mut self) {
-        if let Held::Overdrawn { budget, id, .. } = self {
+        if let Buffered::Overdrawn { budget, id, .. } = self {
             budget.overdraft.lock().remove(*id);
         }
     }

@@ -10,7 +10,7 @@ use tokio::sync::Notify;
 
 use super::{
     IDLE_QUEUE_SLOTS, INBOX_BYTES_MAX, INBOX_REVISIONS_MAX,
-    budget::{Budget, Charge, Held},
+    budget::{Budget, Buffered, Charge},
     ring::{Commit, size},
 };
 
@@ -18,7 +18,7 @@ use super::{
 pub struct Group {
     pub revision: Revision,
     /// Shared by all watches that send the same events.
-    pub events: Arc<Held<Event>>,
+    pub events: Arc<Buffered<Event>>,
     /// The number of events.
     pub count: usize,
     pub bytes: usize,

@@ -5,9 +5,9 @@ mod disk;
 mod greedy;
 mod heavy;
 mod lost_log;
+mod non_members;
 mod requests;
 mod start;
-mod strangers;
 
 use quorate_types::Level;
 

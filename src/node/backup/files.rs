@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! quorate-CLUSTER-TIME-REVISION.backup   a backup
-//! quorate-CLUSTER-TIME.reserved          a member has reserved the turn that began at TIME
+//! quorate-CLUSTER-TIME.reserved          a member has reserved the time slot that began at TIME
 //! ```
 //! All parts before the revision have a fixed length, so a cluster's file names sort by time.
 
@@ -12,29 +12,29 @@ use quorate_types::{ClusterId, NodeId, Revision};
 
 use crate::backup::{Location, StorageError};
 
-/// The number of turns in an interval.
-const TURNS: u64 = 4;
+/// The number of time slots in an interval.
+const SLOTS: u64 = 4;
 
 const BACKUP: &str = ".backup";
 const RESERVED: &str = ".reserved";
 
-/// A time slot in which one member may attempt a backup. Each backup interval is divided into [`TURNS`] such
-/// slots. Times are relative to the Unix epoch.
+/// A time slot in which one member may attempt a backup. Each backup interval is divided into
+/// [`SLOTS`] such slots. Times are relative to the Unix epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Turn {
+pub struct TimeSlot {
     pub start: Duration,
     pub length: Duration,
-    /// The start of the backup interval that contains this turn.
+    /// The start of the backup interval that contains this slot.
     interval: Duration,
 }
 
-impl Turn {
-    /// Returns the first turn that begins after `now`. Members whose clocks agree compute the same turn.
-    pub fn after(now: Duration, interval: Duration) -> Turn {
-        let length_ms = (interval.as_millis() as u64 / TURNS).max(1);
+impl TimeSlot {
+    /// Returns the first slot that begins after `now`. Members whose clocks agree compute the same slot.
+    pub fn after(now: Duration, interval: Duration) -> TimeSlot {
+        let length_ms = (interval.as_millis() as u64 / SLOTS).max(1);
         let number = now.as_millis() as u64 / length_ms + 1;
         let begin = |number: u64| Duration::from_millis(number * length_ms);
-        Turn { start: begin(number), length: begin(1), interval: begin(number - number % TURNS) }
+        TimeSlot { start: begin(number), length: begin(1), interval: begin(number - number % SLOTS) }
     }
 }
 
@@ -67,30 +67,30 @@ impl Files {
         self.directory.file(&format!("{}-{revision}{BACKUP}", self.name(now)))
     }
 
-    /// Returns whether the interval that contains `turn` already has a backup.
-    pub async fn has_backup(&self, turn: &Turn) -> Result<bool, StorageError> {
+    /// Returns whether the interval that contains `slot` already has a backup.
+    pub async fn has_backup(&self, slot: &TimeSlot) -> Result<bool, StorageError> {
         // The upper bound excludes backups with future timestamps, made by a member whose clock is far ahead.
-        let (start, end) = (self.name(turn.interval), self.name(turn.start + turn.length * TURNS as u32));
+        let (start, end) = (self.name(slot.interval), self.name(slot.start + slot.length * SLOTS as u32));
         Ok(self.names(BACKUP).await?.iter().any(|name| (&start..&end).contains(&name)))
     }
 
-    /// Reserves a turn for `member`. Returns false if another member has reserved it.
-    pub async fn reserve(&self, turn: &Turn, member: NodeId) -> Result<bool, StorageError> {
-        let file = self.directory.file(&format!("{}{RESERVED}", self.name(turn.start)));
+    /// Reserves a slot for `member`. Returns false if another member has reserved it.
+    pub async fn reserve(&self, slot: &TimeSlot, member: NodeId) -> Result<bool, StorageError> {
+        let file = self.directory.file(&format!("{}{RESERVED}", self.name(slot.start)));
         file.create(format!("member {member}\n")).await
     }
 
-    /// Deletes all but the newest `keep` backups, the reservations up to `turn`, and any partial backups
+    /// Deletes all but the newest `keep` backups, the reservations up to `slot`, and any partial backups
     /// left behind by killed members.
-    pub async fn delete_old(&self, turn: &Turn, keep: usize) -> Result<(), StorageError> {
+    pub async fn delete_old(&self, slot: &TimeSlot, keep: usize) -> Result<(), StorageError> {
         let mut old = self.names(BACKUP).await?;
         old.truncate(old.len().saturating_sub(keep));
-        let end = format!("{}{RESERVED}", self.name(turn.start));
+        let end = format!("{}{RESERVED}", self.name(slot.start));
         old.extend(self.names(RESERVED).await?.into_iter().filter(|name| *name <= end));
         for name in old {
             self.directory.file(&name).delete().await?;
         }
-        self.directory.delete_unfinished(self.prefix(), turn.length * TURNS as u32).await;
+        self.directory.delete_unfinished(self.prefix(), slot.length * SLOTS as u32).await;
         Ok(())
     }
 }
@@ -107,9 +107,9 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_has_four_turns() {
-        let at = |minutes: u64| Turn::after(Duration::from_secs(60 * minutes), HOUR);
-        let minutes = |turn: Turn| (turn.start.as_secs() / 60, turn.interval.as_secs() / 60);
+    fn an_interval_has_four_slots() {
+        let at = |minutes: u64| TimeSlot::after(Duration::from_secs(60 * minutes), HOUR);
+        let minutes = |slot: TimeSlot| (slot.start.as_secs() / 60, slot.interval.as_secs() / 60);
         assert_eq!(
             [0, 14, 15, 59, 60].map(|now| minutes(at(now))),
             [(15, 0), (15, 0), (30, 0), (60, 60), (75, 60)]
@@ -117,19 +117,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn only_one_member_gets_a_turn_and_old_backups_are_deleted() {
+    async fn only_one_member_gets_a_slot_and_old_backups_are_deleted() {
         let dir = tempfile::tempdir().unwrap();
         let (own, other) = (files(&dir, 1), files(&dir, 2));
         other.backup(HOUR, 7).create("another cluster's backup".into()).await.unwrap();
         for hour in 1..=4 {
-            let turn = Turn::after(HOUR * hour - Duration::from_secs(1), HOUR);
-            assert!(!own.has_backup(&turn).await.unwrap());
-            assert!(own.reserve(&turn, 1).await.unwrap());
-            assert!(!own.reserve(&turn, 2).await.unwrap());
-            let now = turn.start + Duration::from_secs(5);
+            let slot = TimeSlot::after(HOUR * hour - Duration::from_secs(1), HOUR);
+            assert!(!own.has_backup(&slot).await.unwrap());
+            assert!(own.reserve(&slot, 1).await.unwrap());
+            assert!(!own.reserve(&slot, 2).await.unwrap());
+            let now = slot.start + Duration::from_secs(5);
             own.backup(now, hour.into()).create(String::new()).await.unwrap();
-            assert!(own.has_backup(&turn).await.unwrap());
-            own.delete_old(&turn, 2).await.unwrap();
+            assert!(own.has_backup(&slot).await.unwrap());
+            own.delete_old(&slot, 2).await.unwrap();
         }
         let kept = ["1970-01-01T030005Z-3", "1970-01-01T040005Z-4"];
         let kept = kept.map(|name| format!("quorate-0000000000000001-{name}.backup"));

@@ -1,12 +1,12 @@
 //! Periodic backups to [`Config::backup_to`](crate::Config::backup_to).
 //!
 //! The members coordinate only through the backup directory. Each backup interval is divided into four time
-//! slots, called turns. At the start of a turn, the members check one at a time whether the interval already
-//! has a backup: learners first, then followers, and the leader last. The first member that finds none
-//! creates a file that reserves the turn, and makes the backup. If it fails or stops, another member takes
-//! over in the next turn, within a quarter of the interval.
+//! slots. At the start of a slot, the members check one at a time whether the interval already has a backup:
+//! learners first, then followers, and the leader last. The first member that finds none creates a file that
+//! reserves the slot, and makes the backup. If it fails or stops, another member takes over in the next slot,
+//! within a quarter of the interval.
 //!
-//! Two members may make a backup at the same time, for example if one takes longer than a turn. This is
+//! Two members may make a backup at the same time, for example if one takes longer than a slot. This is
 //! harmless, because each writes its own file. If the members do not share the directory, each makes its own
 //! backups.
 
@@ -20,13 +20,13 @@ use quorate_types::{CallOptions, Consistency, Error, Revision, error::panic_text
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::files::{Files, Turn};
+use super::files::{Files, TimeSlot};
 use crate::{
     backup::{Location, SaveError, StorageError, save},
     node::{Inner, Node, Origin},
 };
 
-/// The maximum stagger between consecutive members within a turn.
+/// The maximum stagger between consecutive members within a slot.
 const STEP_MAX: Duration = Duration::from_secs(30);
 
 /// The results of this member's periodic backups since it started.
@@ -54,7 +54,7 @@ pub struct ScheduledBackups {
 enum Attempt {
     /// The interval already has a backup.
     NotDue,
-    /// Another member has reserved the turn.
+    /// Another member has reserved the slot.
     Reserved,
     /// This member has made a backup.
     Made,
@@ -83,34 +83,34 @@ pub async fn run(node: Arc<Inner>, directory: Location) -> Infallible {
     let files = Files { directory, cluster_id: node.inner.cluster_id };
     loop {
         let now = node.inner.since_1970();
-        let turn = Turn::after(now, node.inner.config.backup_every);
-        sleep(turn.start.saturating_sub(now) + node.delay(turn.length)).await;
-        let attempt = AssertUnwindSafe(node.back_up_if_due(&files, &turn)).catch_unwind().await;
+        let slot = TimeSlot::after(now, node.inner.config.backup_every);
+        sleep(slot.start.saturating_sub(now) + node.delay(slot.length)).await;
+        let attempt = AssertUnwindSafe(node.back_up_if_due(&files, &slot)).catch_unwind().await;
         let result = attempt.unwrap_or_else(|panic| Err(BackupError::Panicked(panic_text(&*panic).into())));
         node.record(result);
     }
 }
 
 impl Node {
-    /// Returns how long this member waits after the start of a turn. If its last attempt failed, it waits
+    /// Returns how long this member waits after the start of a slot. If its last attempt failed, it waits
     /// until all other members have had a chance to start.
-    fn delay(&self, turn: Duration) -> Duration {
+    fn delay(&self, slot: Duration) -> Duration {
         let mut members = self.members();
         members.sort_by_key(|member| (member.is_leader, member.voter, member.id));
         let count = members.len().max(1) as u32;
         let position = members.iter().position(|member| member.id == self.inner.config.id);
         let position = position.unwrap_or(members.len()) as u32;
         let has_failed = self.inner.backups.scheduled.lock().error.is_some();
-        let step = STEP_MAX.min(turn / (2 * count + 1));
+        let step = STEP_MAX.min(slot / (2 * count + 1));
         step * if has_failed { position + count } else { position }
     }
 
-    /// Makes a backup, unless the interval has one or another member has reserved the turn.
-    async fn back_up_if_due(&self, files: &Files, turn: &Turn) -> Result<Attempt, BackupError> {
-        if files.has_backup(turn).await? {
+    /// Makes a backup, unless the interval has one or another member has reserved the slot.
+    async fn back_up_if_due(&self, files: &Files, slot: &TimeSlot) -> Result<Attempt, BackupError> {
+        if files.has_backup(slot).await? {
             return Ok(Attempt::NotDue);
         }
-        if !files.reserve(turn, self.inner.config.id).await? {
+        if !files.reserve(slot, self.inner.config.id).await? {
             return Ok(Attempt::Reserved);
         }
         let parts = self.start_backup(Consistency::default(), CallOptions::default(), None).await?.parts;
@@ -118,7 +118,7 @@ impl Node {
         let file = files.backup(self.inner.since_1970(), revision);
         save(parts, &file, backup::verify, std::future::pending()).await?;
         info!(%file, revision, "saved a backup");
-        if let Err(error) = files.delete_old(turn, self.inner.config.backup_keep).await {
+        if let Err(error) = files.delete_old(slot, self.inner.config.backup_keep).await {
             warn!(%error, "cannot delete old backups: the next backup will try again");
         }
         Ok(Attempt::Made)

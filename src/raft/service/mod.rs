@@ -4,9 +4,9 @@
 //! is running, it answers Raft calls with `UNAVAILABLE`. Calls from another cluster, or for another member,
 //! never reach Raft. `validate` also rejects messages that a correct member would never send.
 
+mod non_members;
 mod refusals;
 mod snapshot;
-mod strangers;
 mod validate;
 
 use std::{
@@ -190,8 +190,8 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         let members = peer_server::PeerServer::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let limited = members.clone().max_decoding_message_size(strangers::MESSAGE_BYTES_MAX);
-        let service = strangers::Router { cluster_id, members, strangers: limited };
+        let limited = members.clone().max_decoding_message_size(non_members::MESSAGE_BYTES_MAX);
+        let service = non_members::Router { cluster_id, members, non_members: limited };
         transport::serve(Connections::new(&LIMITS), settings, service, incoming, stop).await;
     }
 

@@ -107,11 +107,11 @@ async fn a_forged_message_is_refused_and_changes_nothing() {
         assert_eq!(members.node(to).header("").term, term, "a refused message raised the term");
         members.put(to, "k").await.expect("the member serves writes");
     }
-    let stranger =
+    let non_member =
         PeerCaller { envelope: Envelope { from: 9, ..members.caller(1).envelope }, ..members.caller(1) };
     let vote = pb::Vote { term: 100, node_id: 9, committed: false };
     let campaign = pb::VoteRequest { vote: Some(vote), last: None, leadership_transfer: true };
-    let refused = stranger.forge(Forged::Vote(campaign)).await.expect_err("the sender is not a member");
+    let refused = non_member.forge(Forged::Vote(campaign)).await.expect_err("the sender is not a member");
     assert_eq!(refused.code(), Code::FailedPrecondition, "{refused:?}");
 
     // Votes are persisted, so check that no forged vote resurfaces after a restart.

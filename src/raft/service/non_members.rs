@@ -1,8 +1,8 @@
-//! Limits the memory used by strangers: callers that do not send this cluster's id.
+//! Limits the memory used by non-members: callers that do not send this cluster's id.
 //!
-//! tonic reads a unary request before its handler can refuse the caller. Strangers cannot all be refused
+//! tonic reads a unary request before its handler can refuse the caller. Non-members cannot all be refused
 //! earlier, because a member that founds or joins a cluster does not know the id yet. With these limits,
-//! strangers hold less than a quarter of the peer port's memory even if they occupy every connection.
+//! non-members hold less than a quarter of the peer port's memory even if they occupy every connection.
 
 use std::{
     convert::Infallible,
@@ -24,13 +24,13 @@ use tower::Service;
 use super::refuse;
 use crate::{raft::envelope::Envelope, transport::CallMemory};
 
-/// The maximum size of a stranger's message. The largest legitimate one lists the founding members.
+/// The maximum size of a non-member's message. The largest legitimate one lists the founding members.
 pub const MESSAGE_BYTES_MAX: usize = 16 << 10;
 
-/// A stranger's call is refused if its connection holds more memory than this.
+/// A non-member's call is refused if its connection holds more memory than this.
 const CONNECTION_BYTES_MAX: usize = 128 << 10;
 
-/// A stranger's request is cut off after this long.
+/// A non-member's request is cut off after this long.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Routes each call by its metadata, before its request is read.
@@ -39,7 +39,7 @@ pub struct Router<S> {
     pub cluster_id: Arc<OnceLock<ClusterId>>,
     pub members: S,
     /// The same service as `members`, but limited to messages of [`MESSAGE_BYTES_MAX`].
-    pub strangers: S,
+    pub non_members: S,
 }
 
 impl<S> Router<S> {
@@ -72,7 +72,7 @@ where
         {
             return Either::Right(ready(Ok(refuse(memory.exhausted()).into_http())));
         }
-        Either::Left(self.strangers.call(request.map(with_deadline)))
+        Either::Left(self.non_members.call(request.map(with_deadline)))
     }
 }
 
@@ -109,13 +109,13 @@ mod tests {
         request.extensions_mut().insert(memory);
         let service = tower::service_fn(read);
         let mut router =
-            Router { cluster_id: Arc::new(OnceLock::from(CLUSTER)), members: service, strangers: service };
+            Router { cluster_id: Arc::new(OnceLock::from(CLUSTER)), members: service, non_members: service };
         let began = Instant::now();
         timeout(10 * REQUEST_TIME_MAX, router.call(request)).await.ok().map(|_| began.elapsed())
     }
 
     #[tokio::test(start_paused = true)]
-    async fn silent_calls_are_limited_for_strangers_but_not_for_members() {
+    async fn silent_calls_are_limited_for_non_members_but_not_for_members() {
         assert_eq!(silent_call(0, 0).await, Some(REQUEST_TIME_MAX));
         assert_eq!(silent_call(0, CONNECTION_BYTES_MAX).await, Some(Duration::ZERO));
         assert_eq!(silent_call(CLUSTER, CONNECTION_BYTES_MAX).await, None);
