@@ -40,7 +40,7 @@ impl Promises<'_> {
     /// Records a violation. If a fault broke the assumption about clock rates during the span in
     /// [`Broken::clock`], the violation is excused: it is counted, but does not affect the verdict.
     pub fn broken(&mut self, guarantee: &'static str, broken: Broken) {
-        let excuse = broken.clock.and_then(|span| excuse(self.faults, span));
+        let excuse = broken.clock.and_then(|(from, to)| excuse(self.faults, from, to));
         let Broken { anomaly, why, operations, .. } = broken;
         let counts = self.findings.counts(self.subject, guarantee);
         counts.promised = true;
@@ -58,8 +58,8 @@ impl Promises<'_> {
     }
 }
 
-/// Returns the assumption, if any, that was broken by a fault during the span.
-fn excuse(faults: &[Fault], (from, to): (Nanos, Nanos)) -> Option<&str> {
+/// Returns the assumption, if any, that was broken by a fault between `from` and `to`.
+fn excuse(faults: &[Fault], from: Nanos, to: Nanos) -> Option<&str> {
     let meanwhile = |fault: &&Fault| fault.from <= to && fault.to.is_none_or(|end| end >= from);
     faults.iter().filter(meanwhile).find_map(|fault| fault.breaks.as_deref())
 }

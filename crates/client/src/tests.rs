@@ -81,7 +81,8 @@ impl Member {
     async fn act<M>(
         &self,
         request: &Request<M>,
-        (level, session): (i32, Option<v1::SessionSeq>),
+        level: i32,
+        session: Option<v1::SessionSeq>,
     ) -> Result<Header, Status> {
         let text = |name: &str| {
             let value = request.metadata().get(name).and_then(|value| value.to_str().ok());
@@ -123,7 +124,7 @@ impl Kv for Member {
 
     async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<v1::RangeResponse>, Status> {
         let level = request.get_ref().consistency.as_ref().map_or(0, |consistency| consistency.level);
-        let header = self.act(&request, (level, None)).await?;
+        let header = self.act(&request, level, None).await?;
         let evidence = evidence(self.id, Level::Linearizable);
         Ok(Response::new(RangeAnswer { header, result: RangeResult::default(), evidence }.into()))
     }
@@ -131,7 +132,7 @@ impl Kv for Member {
     async fn put(&self, request: Request<v1::PutRequest>) -> Result<Response<v1::PutResponse>, Status> {
         let session =
             request.get_ref().write_options.as_ref().and_then(|write_options| write_options.session);
-        let header = self.act(&request, (0, session)).await?;
+        let header = self.act(&request, 0, session).await?;
         Ok(Response::new(WriteAnswer { header, result: None, write: Default::default() }.into()))
     }
 
@@ -153,7 +154,7 @@ impl Kv for Member {
     ) -> Result<Response<v1::CompactResponse>, Status> {
         let session =
             request.get_ref().write_options.as_ref().and_then(|write_options| write_options.session);
-        let header = self.act(&request, (0, session)).await?;
+        let header = self.act(&request, 0, session).await?;
         Ok(Response::new(WriteAnswer { header, result: (), write: Default::default() }.into()))
     }
 

@@ -137,7 +137,7 @@ impl Inner {
         let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id } = request;
         let known = self.members.peer_addr(member_id).or_else(|| self.peer_addrs().remove(&member_id));
         if known.is_some_and(|known| known != peer_addr) {
-            check_syntax([&peer_addr, &client_addr])?;
+            check_syntax(&peer_addr, &client_addr)?;
             self.check_reachable(member_id, &peer_addr).await?;
             self.members.use_announced(member_id, peer_addr.clone());
         }

@@ -74,7 +74,7 @@ impl Current<'_> {
     pub fn announce(&self, id: NodeId, addresses: [&String; 2]) -> Result<Plan, Error> {
         let [peer_addr, client_addr] = addresses.map(String::clone);
         let peer = Peer { peer_addr, client_addr, ..self.member(id)?.clone() };
-        check_syntax([&peer.peer_addr, &peer.client_addr])?;
+        check_syntax(&peer.peer_addr, &peer.client_addr)?;
         Ok(self.set(id, peer))
     }
 
@@ -103,7 +103,7 @@ impl Current<'_> {
                  (quorate member remove {id})"
             )));
         }
-        check_syntax([&member.peer_addr, &member.client_addr])?;
+        check_syntax(&member.peer_addr, &member.client_addr)?;
         Ok(self.set(*id, Peer { joined, format, client_addr: member.client_addr.clone(), ..peer.clone() }))
     }
 
@@ -128,7 +128,7 @@ impl Current<'_> {
         if count >= MEMBERS_MAX {
             return Err(Error::too_large("members", MEMBERS_MAX, count + 1));
         }
-        check_syntax([&peer_addr, &client_addr])?;
+        check_syntax(&peer_addr, &client_addr)?;
         self.check_unused(replaces, [&peer_addr, &client_addr])?;
         let peer = Peer { peer_addr, client_addr, is_replica, replaces, joined, format };
         let id = self.highest_id + 1;
@@ -226,7 +226,7 @@ impl Current<'_> {
 }
 
 /// Checks the syntax of a member's peer and client addresses. Only the client address may be empty.
-pub fn check_syntax([peer_addr, client_addr]: [&String; 2]) -> Result<(), Error> {
+pub fn check_syntax(peer_addr: &str, client_addr: &str) -> Result<(), Error> {
     let longest = peer_addr.len().max(client_addr.len());
     if longest > ADDRESS_BYTES_MAX {
         return Err(Error::too_large("member address", ADDRESS_BYTES_MAX, longest));

@@ -41,7 +41,7 @@ fn read_keys(keys: Option<v1::Keys>) -> v1::RangeRequest {
 }
 
 /// Checks an error's reason and part of its message.
-fn check(name: &str, error: &Error, (reason, words): (&str, &str)) {
+fn check(name: &str, error: &Error, reason: &str, words: &str) {
     assert_eq!(error.reason(), reason, "{name}: {error:?}");
     assert!(error.to_string().contains(words), "{name}: {words:?} is not in the message: {error}");
 }
@@ -60,13 +60,13 @@ async fn invalid_writes_are_refused_with_a_detailed_error() {
         ("a big value", put("k", vec![0; (1536 << 10) + 1]), ("too_large", "is 1572865 bytes; limits.")),
         ("an unknown lease", v1::PutRequest { lease: 77, ..put("k", "v") }, ("lease_not_found", "77")),
     ];
-    for (name, request, expected) in cases {
-        check(name, &node.refusal(node.kv().put(request)).await, expected);
+    for (name, request, (reason, words)) in cases {
+        check(name, &node.refusal(node.kv().put(request)).await, reason, words);
     }
     let empty = v1::DeleteRequest { keys: interval("b", "a"), prev_kv: false, ..Default::default() };
-    check("an inverted range", &node.refusal(node.kv().delete(empty)).await, ("invalid", ""));
+    check("an inverted range", &node.refusal(node.kv().delete(empty)).await, "invalid", "");
     let none = v1::DeleteRequest { keys: None, prev_kv: false, ..Default::default() };
-    check("no keys", &node.refusal(node.kv().delete(none)).await, ("invalid", "keys"));
+    check("no keys", &node.refusal(node.kv().delete(none)).await, "invalid", "keys");
     let huge = node.refusal(node.kv().put(put("k", vec![0; 8 << 20]))).await;
     assert!(!matches!(huge, Error::Connection { .. }), "a request over the message limit: {huge:?}");
     assert_serving(&cluster).await;
@@ -108,9 +108,9 @@ async fn invalid_transactions_are_refused_as_a_whole() {
         ("an empty operation", then(vec![v1::Op { op: None }]), ("invalid", "")),
         ("a comparison without a target", without_target, ("invalid", "target")),
     ];
-    for (name, txn, expected) in cases {
+    for (name, txn, (reason, words)) in cases {
         let request = v1::TxnRequest { txn: Some(txn), ..Default::default() };
-        check(name, &node.refusal(node.kv().txn(request)).await, expected);
+        check(name, &node.refusal(node.kv().txn(request)).await, reason, words);
     }
     node.txn(then(many(128))).await.expect("128 operations are allowed");
     assert_serving(&cluster).await;
@@ -125,7 +125,7 @@ async fn too_many_empty_operations_are_refused_before_they_are_decoded() {
     let txn = then(vec![v1::Op { op: None }; MESSAGE_PARTS_MAX + 1]);
     let request = v1::TxnRequest { txn: Some(txn), ..Default::default() };
     let error = node.refusal(node.kv().txn(request)).await;
-    check("empty operations", &error, ("too_large", MESSAGE_PARTS_MAX.to_string().as_str()));
+    check("empty operations", &error, "too_large", MESSAGE_PARTS_MAX.to_string().as_str());
     assert_serving(&cluster).await;
 }
 
@@ -152,11 +152,11 @@ async fn invalid_reads_are_refused_with_a_reason() {
         ("an unknown member", read(at(0), unrouted), ("wrong_route", "99")),
         ("an unknown sort order", read(unsorted, any()), ("invalid", "sort_by")),
     ];
-    for (name, request, expected) in cases {
-        check(name, &node.refusal(node.kv().range(request)).await, expected);
+    for (name, request, (reason, words)) in cases {
+        check(name, &node.refusal(node.kv().range(request)).await, reason, words);
     }
     let future = v1::CompactRequest { revision: 1000, ..Default::default() };
-    check("a future compaction", &node.refusal(node.kv().compact(future)).await, ("future_revision", "1000"));
+    check("a future compaction", &node.refusal(node.kv().compact(future)).await, "future_revision", "1000");
     let impatient = node.within(Duration::from_millis(300));
     let error = impatient
         .get("k", Level::Session { min_revision: 1000 })
@@ -175,7 +175,7 @@ async fn invalid_metadata_is_refused() {
     for (name, value, reason) in cases {
         let mut request = Request::new(read_keys(key("k")));
         request.metadata_mut().insert(name, value.parse().expect("printable"));
-        check(name, &node.refusal(node.kv().range(request)).await, (reason, name));
+        check(name, &node.refusal(node.kv().range(request)).await, reason, name);
     }
     assert_serving(&cluster).await;
 }

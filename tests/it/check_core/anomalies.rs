@@ -1,5 +1,7 @@
 //! Tests that the checker names each known anomaly and reports the operations that prove it.
 
+use std::ops::Range;
+
 use quorate_check::{
     Findings, History, Options, Verdict, check,
     history::{
@@ -22,30 +24,30 @@ impl Script {
     }
 
     /// Adds a successful operation. The process id doubles as the session id.
-    fn ok(mut self, process: u64, (call, ret): (u64, u64), action: Action) -> Self {
-        self.push(process, (call, ret), action, Outcome::Ok);
+    fn ok(mut self, process: u64, ms: Range<u64>, action: Action) -> Self {
+        self.push(process, ms, action, Outcome::Ok);
         self
     }
 
-    fn unknown(mut self, process: u64, (call, ret): (u64, u64), action: Action) -> Self {
-        self.push(process, (call, ret), action, Outcome::Unknown("time-out".into()));
+    fn unknown(mut self, process: u64, ms: Range<u64>, action: Action) -> Self {
+        self.push(process, ms, action, Outcome::Unknown("time-out".into()));
         self
     }
 
-    fn failed(mut self, process: u64, (call, ret): (u64, u64), action: Action) -> Self {
-        self.push(process, (call, ret), action, Outcome::Fail("no_leader".into()));
+    fn failed(mut self, process: u64, ms: Range<u64>, action: Action) -> Self {
+        self.push(process, ms, action, Outcome::Fail("no_leader".into()));
         self
     }
 
-    fn push(&mut self, process: u64, (call, ret): (u64, u64), action: Action, outcome: Outcome) {
+    fn push(&mut self, process: u64, ms: Range<u64>, action: Action, outcome: Outcome) {
         let index = self.history.operations.len() as u64;
         self.history.operations.push(Operation {
             index,
             process,
             session: process,
             part: None,
-            call: call * 1_000_000,
-            ret: ret * 1_000_000,
+            call: ms.start * 1_000_000,
+            ret: ms.end * 1_000_000,
             action,
             outcome,
             level: None,
@@ -136,11 +138,11 @@ fn range(prefix: &str, keys: &[(&str, &str)]) -> Action {
 #[test]
 fn a_stale_read_is_detected_from_values() {
     let script = Script::new()
-        .ok(1, (0, 1), write("x", "a"))
-        .ok(1, (2, 3), write("x", "b"))
-        .ok(2, (4, 5), read("x", "b", 0))
-        .ok(2, (6, 7), read("x", "a", 0))
-        .ok(2, (8, 9), read("x", "b", 0));
+        .ok(1, 0..1, write("x", "a"))
+        .ok(1, 2..3, write("x", "b"))
+        .ok(2, 4..5, read("x", "b", 0))
+        .ok(2, 6..7, read("x", "a", 0))
+        .ok(2, 8..9, read("x", "b", 0));
     script.has("t2", "stale-read", &[0, 1, 3]);
     let findings = script.check();
     let why = &findings.witness().expect("a violation").why;
@@ -153,11 +155,11 @@ fn a_stale_read_is_detected_from_values() {
 #[test]
 fn a_stale_read_is_detected_from_revisions() {
     let script = Script::new()
-        .ok(1, (0, 1), write("x", "a"))
+        .ok(1, 0..1, write("x", "a"))
         .at(2)
-        .ok(1, (2, 3), write("x", "b"))
+        .ok(1, 2..3, write("x", "b"))
         .at(3)
-        .ok(2, (6, 7), read("x", "a", 2))
+        .ok(2, 6..7, read("x", "a", 2))
         .at(2)
         .level(Level::Linearizable);
     script.has("t1", "stale-read", &[1, 2]);
@@ -179,10 +181,10 @@ fn the_witness_of_a_long_history_is_small() {
     let mut script = Script::new();
     for at in 0..200 {
         let value = format!("v{at}");
-        script = script.ok(1, (at * 4, at * 4 + 1), write("x", &value));
-        script = script.ok(2, (at * 4 + 2, at * 4 + 3), read("x", &value, 0));
+        script = script.ok(1, at * 4..at * 4 + 1, write("x", &value));
+        script = script.ok(2, at * 4 + 2..at * 4 + 3, read("x", &value, 0));
     }
-    let script = script.ok(3, (900, 901), read("x", "v150", 0)).ok(3, (902, 903), read("x", "v199", 0));
+    let script = script.ok(3, 900..901, read("x", "v150", 0)).ok(3, 902..903, read("x", "v199", 0));
     let findings = script.check();
     let witness = findings.witness().expect("a violation");
     assert_eq!(witness.anomaly, "stale-read");
@@ -192,66 +194,66 @@ fn the_witness_of_a_long_history_is_small() {
 #[test]
 fn a_lost_update_is_detected() {
     let script = Script::new()
-        .ok(1, (0, 1), write("x", "a"))
-        .ok(1, (2, 5), cas("x", "a", "b"))
-        .ok(2, (2, 5), cas("x", "a", "c"))
-        .ok(3, (6, 7), read("x", "c", 0));
+        .ok(1, 0..1, write("x", "a"))
+        .ok(1, 2..5, cas("x", "a", "b"))
+        .ok(2, 2..5, cas("x", "a", "c"))
+        .ok(3, 6..7, read("x", "c", 0));
     script.has("t2", "lost-update", &[0, 1, 2]);
     let script = Script::new()
-        .ok(1, (0, 1), write("x", "a"))
+        .ok(1, 0..1, write("x", "a"))
         .at(2)
-        .ok(1, (2, 5), cas("x", "a", "b"))
+        .ok(1, 2..5, cas("x", "a", "b"))
         .at(3)
-        .ok(2, (2, 5), cas("x", "a", "c"))
+        .ok(2, 2..5, cas("x", "a", "c"))
         .at(4);
     script.has("t1", "lost-update", &[1, 2]);
 }
 
 #[test]
 fn dirty_phantom_and_future_reads_are_detected() {
-    let script = Script::new().failed(1, (0, 1), write("x", "a")).ok(2, (2, 3), read("x", "a", 0));
+    let script = Script::new().failed(1, 0..1, write("x", "a")).ok(2, 2..3, read("x", "a", 0));
     script.has("t0", "aborted-read", &[0, 1]);
-    let script = Script::new().ok(1, (0, 1), write("x", "a")).ok(2, (2, 3), read("x", "z", 0));
+    let script = Script::new().ok(1, 0..1, write("x", "a")).ok(2, 2..3, read("x", "z", 0));
     script.has("t0", "phantom-read", &[1]);
-    let script = Script::new().ok(1, (4, 5), write("x", "a")).ok(2, (2, 3), read("x", "a", 0));
+    let script = Script::new().ok(1, 4..5, write("x", "a")).ok(2, 2..3, read("x", "a", 0));
     script.has("t0", "future-read", &[0, 1]);
     script.has("t2", "future-read", &[0, 1]);
 }
 
 #[test]
 fn an_unknown_write_may_take_effect_but_cannot_be_undone() {
-    let start = || Script::new().ok(1, (0, 1), write("x", "a")).unknown(2, (2, 3), write("x", "b"));
-    start().ok(1, (4, 5), read("x", "a", 0)).ok(1, (6, 7), read("x", "b", 0)).holds();
-    start().ok(1, (4, 5), read("x", "a", 0)).ok(1, (6, 7), read("x", "a", 0)).holds();
-    let script = start().ok(1, (4, 5), read("x", "b", 0)).ok(1, (6, 7), read("x", "a", 0));
+    let start = || Script::new().ok(1, 0..1, write("x", "a")).unknown(2, 2..3, write("x", "b"));
+    start().ok(1, 4..5, read("x", "a", 0)).ok(1, 6..7, read("x", "b", 0)).holds();
+    start().ok(1, 4..5, read("x", "a", 0)).ok(1, 6..7, read("x", "a", 0)).holds();
+    let script = start().ok(1, 4..5, read("x", "b", 0)).ok(1, 6..7, read("x", "a", 0));
     script.has("t2", "stale-read", &[0, 1, 2, 3]);
 }
 
 #[test]
 fn a_deleted_value_that_reappears_is_detected() {
     let script = Script::new()
-        .ok(1, (0, 1), write("x", "a"))
-        .ok(1, (2, 3), delete("x", true))
-        .ok(1, (4, 5), write("x", "b"))
-        .ok(1, (6, 7), delete("x", true))
-        .ok(2, (8, 9), read("x", "a", 0));
+        .ok(1, 0..1, write("x", "a"))
+        .ok(1, 2..3, delete("x", true))
+        .ok(1, 4..5, write("x", "b"))
+        .ok(1, 6..7, delete("x", true))
+        .ok(2, 8..9, read("x", "a", 0));
     script.has("t2", "stale-read", &[0, 1, 4]);
 }
 
 #[test]
 fn two_writes_with_the_same_revision_are_detected() {
-    let script = Script::new().ok(1, (0, 1), write("x", "a")).at(2).ok(2, (0, 1), write("y", "b")).at(2);
+    let script = Script::new().ok(1, 0..1, write("x", "a")).at(2).ok(2, 0..1, write("y", "b")).at(2);
     script.has("t1", "duplicate-revision", &[0, 1]);
 }
 
 #[test]
 fn a_write_applied_twice_is_detected() {
     let script = Script::new()
-        .ok(1, (0, 1), write("x", "a"))
+        .ok(1, 0..1, write("x", "a"))
         .at(2)
-        .ok(1, (2, 3), write("x", "b"))
+        .ok(1, 2..3, write("x", "b"))
         .at(3)
-        .ok(2, (4, 5), read("x", "a", 4))
+        .ok(2, 4..5, read("x", "a", 4))
         .at(4);
     script.has("t1", "applied-twice", &[0, 2]);
 }
@@ -259,23 +261,23 @@ fn a_write_applied_twice_is_detected() {
 #[test]
 fn an_acknowledged_write_that_no_read_finds_is_reported_as_lost() {
     let script = Script::new()
-        .ok(1, (0, 1), write("s/1", "a"))
-        .ok(1, (2, 3), write("s/2", "b"))
-        .ok(2, (4, 5), range("s/", &[("s/2", "b")]))
-        .ok(2, (6, 7), range("s/", &[("s/2", "b")]));
+        .ok(1, 0..1, write("s/1", "a"))
+        .ok(1, 2..3, write("s/2", "b"))
+        .ok(2, 4..5, range("s/", &[("s/2", "b")]))
+        .ok(2, 6..7, range("s/", &[("s/2", "b")]));
     script.has("t2", "lost-write", &[0, 2]);
-    let back = script.ok(2, (8, 9), range("s/", &[("s/1", "a"), ("s/2", "b")]));
+    let back = script.ok(2, 8..9, range("s/", &[("s/1", "a"), ("s/2", "b")]));
     back.has("t2", "stale-read", &[0, 2]);
 }
 
 #[test]
 fn a_range_that_mixes_two_revisions_is_detected() {
     let script = Script::new()
-        .ok(1, (0, 1), write("s/1", "a"))
+        .ok(1, 0..1, write("s/1", "a"))
         .at(2)
-        .ok(1, (2, 3), write("s/2", "b"))
+        .ok(1, 2..3, write("s/2", "b"))
         .at(3)
-        .ok(2, (2, 5), range("s/", &[("s/2", "b")]))
+        .ok(2, 2..5, range("s/", &[("s/2", "b")]))
         .at(3)
         .level(Level::Eventual);
     script.has("t1", "inconsistent-read", &[0, 2]);
@@ -285,10 +287,10 @@ fn a_range_that_mixes_two_revisions_is_detected() {
 
 /// Creates two writes, followed by two reads in one session.
 fn session(level: Level, revisions: [u64; 2]) -> Script {
-    let mut script = Script::new().ok(1, (0, 1), write("x", "a")).at(2).ok(1, (2, 3), write("x", "b")).at(3);
+    let mut script = Script::new().ok(1, 0..1, write("x", "a")).at(2).ok(1, 2..3, write("x", "b")).at(3);
     for (at, revision) in (0..).zip(revisions) {
         let value = if revision == 2 { "a" } else { "b" };
-        script = script.ok(2, (10 + 2 * at, 11 + 2 * at), read("x", value, revision)).level(level);
+        script = script.ok(2, 10 + 2 * at..11 + 2 * at, read("x", value, revision)).level(level);
         script = script.seen(Seen { node: 1 + at, term: 1, revision, ..Seen::default() });
     }
     script
@@ -352,7 +354,7 @@ fn a_stale_lease_read_is_excused_while_a_clock_exceeds_its_bound() {
 
 #[test]
 fn members_with_different_final_states_are_detected() {
-    let mut script = Script::new().ok(1, (0, 1), write("x", "a")).at(2);
+    let mut script = Script::new().ok(1, 0..1, write("x", "a")).at(2);
     for (node, hash) in [(1, "aa"), (2, "bb")] {
         script.history.finals.push(FinalState { node, revision: 2, hash: hash.into() });
     }
@@ -363,11 +365,11 @@ fn members_with_different_final_states_are_detected() {
 fn values_older_than_the_history_are_not_phantoms() {
     let script = |complete| {
         let mut script = Script::new()
-            .ok(1, (0, 1), read("x", "old", 5))
+            .ok(1, 0..1, read("x", "old", 5))
             .at(9)
-            .ok(1, (2, 3), cas("x", "old", "new"))
+            .ok(1, 2..3, cas("x", "old", "new"))
             .at(10)
-            .ok(1, (4, 5), read("y", "foreign", 11))
+            .ok(1, 4..5, read("y", "foreign", 11))
             .at(12);
         script.history.about.complete = complete;
         script
@@ -380,13 +382,13 @@ fn values_older_than_the_history_are_not_phantoms() {
 fn a_key_may_vanish_with_its_lease() {
     let attach = Action::Attach { lease: 7, key: "x".into(), value: "a".into() };
     let script = Script::new()
-        .ok(1, (0, 1), attach)
+        .ok(1, 0..1, attach)
         .at(2)
-        .ok(2, (2, 3), read("x", "a", 2))
+        .ok(2, 2..3, read("x", "a", 2))
         .at(2)
-        .ok(2, (4, 5), read_nothing("x"))
+        .ok(2, 4..5, read_nothing("x"))
         .at(3)
-        .ok(2, (6, 7), delete("x", false))
+        .ok(2, 6..7, delete("x", false))
         .at(3);
     script.holds();
 }
@@ -395,19 +397,19 @@ fn a_key_may_vanish_with_its_lease() {
 /// write is in flight, and returns revision 3.
 fn during_an_unknown_write(operation: Action) -> Script {
     Script::new()
-        .ok(1, (0, 1), write("k", "a"))
+        .ok(1, 0..1, write("k", "a"))
         .at(2)
-        .unknown(2, (2, 9), write("k", "b"))
-        .ok(3, (3, 4), operation)
+        .unknown(2, 2..9, write("k", "b"))
+        .ok(3, 3..4, operation)
         .at(3)
-        .ok(1, (5, 6), write("k", "c"))
+        .ok(1, 5..6, write("k", "c"))
         .at(4)
 }
 
 /// Adds a read that returns `c` at the given key version.
 fn read_version(script: Script, version: u64) -> Script {
     let found = Found { value: "c".into(), mod_revision: 4, create_revision: 2, version };
-    script.ok(1, (7, 8), Action::Read { key: "k".into(), found: Some(Some(found)) }).at(4)
+    script.ok(1, 7..8, Action::Read { key: "k".into(), found: Some(Some(found)) }).at(4)
 }
 
 /// Delivers `b` on a watch, at revision 3.
@@ -432,8 +434,8 @@ fn a_revocation_may_return_the_revision_of_an_unknown_write() {
     read_version(watched(during_an_unknown_write(revoke())), 3).holds();
     read_version(watched(during_an_unknown_write(revoke())), 2).has("t1", "wrong-version", &[0, 3, 4]);
     // Without the unknown write, nothing can explain the third version.
-    let script = Script::new().ok(1, (0, 1), write("k", "a")).at(2);
-    let script = script.ok(3, (3, 4), revoke()).at(3).ok(1, (5, 6), write("k", "c")).at(4);
+    let script = Script::new().ok(1, 0..1, write("k", "a")).at(2);
+    let script = script.ok(3, 3..4, revoke()).at(3).ok(1, 5..6, write("k", "c")).at(4);
     read_version(script, 3).has("t1", "wrong-version", &[0, 2, 3]);
     // Unlike a revocation, a release always deletes a key. It must therefore have created revision 3 itself,
     // which contradicts the watch event for `b` at that revision.
@@ -450,21 +452,21 @@ fn an_ambiguous_deletion_is_not_credited_with_another_operations_revision() {
     // The deletion did not create revision 4, because the revocation had already returned that revision
     // before the deletion was called.
     Script::new()
-        .ok(1, (0, 1), write("k", "a"))
+        .ok(1, 0..1, write("k", "a"))
         .at(2)
-        .ok(1, (2, 3), Action::Attach { lease: 7, key: "k".into(), value: "b".into() })
+        .ok(1, 2..3, Action::Attach { lease: 7, key: "k".into(), value: "b".into() })
         .at(3)
-        .ok(1, (4, 5), Action::Revoke { lease: 7 })
+        .ok(1, 4..5, Action::Revoke { lease: 7 })
         .at(4)
-        .ok(1, (6, 7), read_nothing("k"))
+        .ok(1, 6..7, read_nothing("k"))
         .at(4)
-        .ok(2, (8, 9), ambiguous())
+        .ok(2, 8..9, ambiguous())
         .at(4)
         .holds();
 }
 
 #[test]
 fn overlapping_operations_in_one_process_are_malformed() {
-    let script = Script::new().ok(1, (0, 5), write("x", "a")).ok(1, (2, 3), write("x", "b"));
+    let script = Script::new().ok(1, 0..5, write("x", "a")).ok(1, 2..3, write("x", "b"));
     script.has("t0", "malformed", &[0, 1]);
 }

@@ -149,14 +149,14 @@ impl Attempt<'_> {
                 return is;
             }
             Action::Txn { when, steps, applied } => {
-                return self.transaction(when, (steps, *applied));
+                return self.transaction(when, steps, *applied);
             }
             _ => {}
         }
         false
     }
 
-    fn transaction(&mut self, when: &[Condition], (steps, applied): (&[Step], Option<bool>)) -> bool {
+    fn transaction(&mut self, when: &[Condition], steps: &[Step], applied: Option<bool>) -> bool {
         let holds = when.iter().all(|condition| self.holds(condition));
         self.fits &= applied.is_none_or(|applied| applied == holds);
         let mut changed = false;

@@ -74,7 +74,7 @@ impl Store {
 
 /// Generates transactions for `clients` clients. One in 20 has an unknown outcome. With `skew`, two
 /// transactions in the middle do not see each other's writes.
-fn generate((transactions, clients): (u64, u64), skew: bool) -> History {
+fn generate(transactions: u64, clients: u64, skew: bool) -> History {
     let mut store = Store { random: StdRng::seed_from_u64(3), state: State::new(), writes: 0 };
     let mut all: Vec<Vec<Step>> = (0..transactions / 2).map(|_| store.transaction()).collect();
     all.extend(skew.then(|| store.write_skew()).into_iter().flatten());
@@ -113,9 +113,9 @@ fn forget(action: &mut Action) {
 
 #[test]
 fn thousands_of_transactions_are_checked_across_keys() {
-    let findings = check(&generate((2_000, 10), false), &Options::default());
+    let findings = check(&generate(2_000, 10, false), &Options::default());
     assert_eq!(findings.verdict(), Verdict::Ok, "{:?}", findings.violations);
-    let findings = check(&generate((2_000, 10), true), &Options::default());
+    let findings = check(&generate(2_000, 10, true), &Options::default());
     let found: Vec<_> = findings.violations.iter().map(|one| (one.anomaly, &one.operations[..])).collect();
     assert_eq!(found, [("non-serializable", &[1_000, 1_001][..])]);
 }

@@ -55,7 +55,7 @@ pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String
     let mut violations: Vec<String> = history
         .ops
         .iter()
-        .filter_map(|op| prefix(op, replayed).or_else(|| fresh(op, (&writes, &all), clocks)))
+        .filter_map(|op| prefix(op, replayed).or_else(|| fresh(op, &writes, &all, clocks)))
         .collect();
     violations.extend(monotonic(history));
     violations
@@ -84,7 +84,7 @@ fn prefix(op: &Op, replayed: &Replayed) -> Option<String> {
 }
 
 /// Checks that an answer is recent enough for its level.
-fn fresh(op: &Op, (writes, all): (&Floor, &Floor), clocks: bool) -> Option<String> {
+fn fresh(op: &Op, writes: &Floor, all: &Floor, clocks: bool) -> Option<String> {
     let too_old = |what: &str, revision: Revision, floor: Revision| {
         (revision < floor).then(|| {
             format!(

@@ -44,7 +44,7 @@ async fn read_shortcut(stage: Arc<Stage>) {
     stage.member(leader).change(MemberChange::Promote(NEW), true);
     expect_joint(&stage, &[leader]).await;
     rest.iter().for_each(|id| stage.member(*id).leap(ms(1500)));
-    contend(&stage, (NEW, Level::Linearizable), (&old, &new)).await;
+    contend(&stage, NEW, Level::Linearizable, &old, &new).await;
 }
 
 /// The leader is configured with a much longer promise (the time for which a follower refuses to vote
@@ -132,7 +132,7 @@ async fn isolate_in_joint_consensus(stage: &Stage, leader: u64) {
 
 async fn read_from_lease(stage: &Stage, leader: u64) {
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&stage.others(leader)));
-    contend(stage, (leader, Level::Lease), (&old, &new)).await;
+    contend(stage, leader, Level::Lease, &old, &new).await;
 }
 
 fn is_joint(stage: &Stage, id: u64) -> bool {

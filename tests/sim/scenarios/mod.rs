@@ -323,11 +323,11 @@ impl Stage {
 
     /// Reads from one member. Returns whether the read succeeded.
     pub async fn read(&self, client: &Client, level: Level, id: u64) -> bool {
-        self.read_at(client, level, (id, 0)).await
+        self.read_at(client, level, id, 0).await
     }
 
     /// Reads from one member at a revision, where 0 is the newest.
-    pub async fn read_at(&self, client: &Client, level: Level, (id, revision): (u64, Revision)) -> bool {
+    pub async fn read_at(&self, client: &Client, level: Level, id: u64, revision: Revision) -> bool {
         let range = Range { revision, ..Range::new(KeyRange::prefix("k")) };
         let consistency = Consistency { level, route: Route::Member(id) };
         let began = now();

@@ -131,7 +131,7 @@ async fn apart(stage: Arc<Stage>) {
             tokio::time::sleep(ms(20)).await;
         }
     };
-    tokio::join!(campaign, contend(&stage, (leader, Level::Lease), (&old, &new)));
+    tokio::join!(campaign, contend(&stage, leader, Level::Lease, &old, &new));
 }
 
 /// The followers of an isolated leader restart immediately and elect a new leader while the old
@@ -145,7 +145,7 @@ async fn voters_forget(stage: Arc<Stage>) {
     for id in &others {
         stage.crash(*id, Loss::Some, true).await;
     }
-    contend(&stage, (leader, Level::Lease), (&old, &new)).await;
+    contend(&stage, leader, Level::Lease, &old, &new).await;
 }
 
 /// A leader is isolated, and another is elected. Clients use both.
@@ -154,7 +154,7 @@ async fn old_leader(stage: Arc<Stage>, level: Level) {
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&stage.others(leader)));
     stage.put_until_acked(&old, "k").await;
     stage.isolate(leader).await;
-    contend(&stage, (leader, level), (&old, &new)).await;
+    contend(&stage, leader, level, &old, &new).await;
 }
 
 /// A leader and one follower are isolated from the other three members. The timers of those three
@@ -170,14 +170,16 @@ async fn minority(stage: Arc<Stage>) {
         stage.cut(follower, *other).await;
     }
     rest.iter().for_each(|id| stage.member(*id).leap(Duration::from_millis(1500)));
-    contend(&stage, (follower, LINEARIZABLE), (&old, &new)).await;
+    contend(&stage, follower, LINEARIZABLE, &old, &new).await;
 }
 
 /// Writes to the new leader's side of the partition while reading from a member on the old leader's side.
 pub async fn contend(
     stage: &Stage,
-    (member, level): (u64, Level),
-    (old, new): (&quorate_client::Client, &quorate_client::Client),
+    member: u64,
+    level: Level,
+    old: &quorate_client::Client,
+    new: &quorate_client::Client,
 ) {
     let until = now() + Duration::from_secs(4);
     let write = async {
@@ -232,7 +234,7 @@ async fn held(stage: Arc<Stage>) {
     let (old, new) = (stage.client_of(&[leader]), stage.client_of(&others));
     stage.put_until_acked(&old, "k").await;
     stage.hold(leader).await;
-    contend(&stage, (leader, Level::Linearizable), (&old, &new)).await;
+    contend(&stage, leader, Level::Linearizable, &old, &new).await;
     stage.heal().await;
     for _ in 0..20 {
         stage.read(&old, Level::Linearizable, leader).await;

@@ -210,6 +210,6 @@ async fn at_the_compact_revision(stage: Arc<Stage>) {
     }
     tokio::time::sleep(Duration::from_secs(3)).await;
     for id in [1, 2, 3] {
-        stage.read_at(&stage.client_of(&[id]), Level::Linearizable, (id, compact)).await;
+        stage.read_at(&stage.client_of(&[id]), Level::Linearizable, id, compact).await;
     }
 }

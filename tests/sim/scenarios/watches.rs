@@ -51,7 +51,7 @@ impl Watcher {
         let task = tokio::spawn(async move {
             let name = "watch of the scripts' keys".to_owned();
             let mut watched = Watched { name, watch, from: 1, events: Vec::new(), until: 0 };
-            if let Err(why) = receive(&client, &mut watched, (wanted, reading)).await {
+            if let Err(why) = receive(&client, &mut watched, wanted, reading).await {
                 let until = watched.until;
                 stage
                     .world()
@@ -79,7 +79,8 @@ impl Watcher {
 async fn receive(
     client: &Client,
     watched: &mut Watched,
-    (until, mut reading): (watch::Receiver<Revision>, watch::Receiver<bool>),
+    until: watch::Receiver<Revision>,
+    mut reading: watch::Receiver<bool>,
 ) -> Result<(), String> {
     let mut updates = client.watch_with(watched.watch.clone()).await.map_err(|error| error.to_string())?;
     let mut deadline = None;

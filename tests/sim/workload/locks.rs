@@ -40,7 +40,7 @@ pub async fn work(clients: Arc<Clients>, number: u64) {
         let stale = guard.guard();
         for _ in 0..rng.random_range(1..4) {
             serial += 1;
-            if !add(&clients, &client, (&guard, number, serial)).await {
+            if !add(&clients, &client, &guard, number, serial).await {
                 break;
             }
         }
@@ -72,7 +72,9 @@ pub fn parse_count(value: &[u8]) -> u64 {
 async fn add(
     clients: &Clients,
     client: &Client,
-    (guard, number, serial): (&LockGuard<Client>, u64, u64),
+    guard: &LockGuard<Client>,
+    number: u64,
+    serial: u64,
 ) -> bool {
     let options = CallOptions { timeout: Some(ms(1500)), ..CallOptions::default() };
     let read =

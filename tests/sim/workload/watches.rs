@@ -30,7 +30,7 @@ pub async fn work(clients: Arc<Clients>, prefix: &'static str, slow: bool) {
         };
         let mut watched =
             Watched { name: format!("watch of {prefix:?}"), watch, from: 0, events: Vec::new(), until: 0 };
-        let followed = follow(&clients, &client, &mut rng, (&mut watched, &mut until)).await;
+        let followed = follow(&clients, &client, &mut rng, &mut watched, &mut until).await;
         clients.world.trace.event(
             &format!("c{worker}"),
             format!("has received events up to revision {}: {followed:?}", watched.until),
@@ -63,7 +63,8 @@ async fn follow(
     clients: &Clients,
     client: &Client,
     rng: &mut SmallRng,
-    (watched, until): (&mut Watched, &mut Option<Revision>),
+    watched: &mut Watched,
+    until: &mut Option<Revision>,
 ) -> Result<(), Error> {
     let mut updates = client.watch_with(watched.watch.clone()).await?;
     let deadline = clients.plan.length + LIVENESS;

@@ -74,7 +74,7 @@ impl Ledger {
 
     /// Records that member `id` has committed everything up to `upto`. `known` is the last index
     /// that it reported before.
-    pub fn committed(&self, world: &World, (id, log): (u64, &dyn RaftLog), known: Option<u64>, upto: LogId) {
+    pub fn committed(&self, world: &World, id: u64, log: &dyn RaftLog, known: Option<u64>, upto: LogId) {
         let first = known.map_or(0, |known| known + 1);
         let first = first.max(log.state().purged.map_or(0, |purged| purged.index + 1));
         if first > upto.index {
@@ -87,7 +87,7 @@ impl Ledger {
             Err(error) => return self.trace.violation(format!("n{id} cannot read committed data: {error}")),
         };
         for record in records {
-            self.commit(world, (id, log), record);
+            self.commit(world, id, log, record);
         }
     }
 
@@ -101,7 +101,7 @@ impl Ledger {
         own.or_else(before).into_iter().chain(after.iter().filter_map(voters_of)).collect()
     }
 
-    fn commit(&self, world: &World, (id, log): (u64, &dyn RaftLog), record: Record) {
+    fn commit(&self, world: &World, id: u64, log: &dyn RaftLog, record: Record) {
         let index = record.at.index;
         let known = self.inner().entries.get(&index).cloned();
         if let Some(known) = known {

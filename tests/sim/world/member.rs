@@ -255,7 +255,7 @@ impl Member {
             state.reported = known.max(Some(upto.index));
             known
         };
-        world.ledger.committed(&world, (self.id, log), known, upto);
+        world.ledger.committed(&world, self.id, log, known, upto);
     }
 }
 

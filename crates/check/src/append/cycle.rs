@@ -109,7 +109,8 @@ impl Search<'_> {
 /// nodes in `within`.
 pub(super) fn shortest_path(
     graph: &Graph,
-    (from, to): (usize, usize),
+    from: usize,
+    to: usize,
     kinds: Kinds,
     within: &HashSet<usize>,
 ) -> Option<Vec<Edge>> {
@@ -163,8 +164,7 @@ pub(super) fn shortest_cycle(
         if tried >= TRIES && best.is_some() || tried >= tries_max {
             break;
         }
-        let Some(mut rest) = shortest_path(graph, (edge.to as usize, edge.from as usize), kinds, within)
-        else {
+        let Some(mut rest) = shortest_path(graph, edge.to as usize, edge.from as usize, kinds, within) else {
             continue;
         };
         if best.as_ref().is_none_or(|best| rest.len() + 1 < best.len()) {

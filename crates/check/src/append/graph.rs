@@ -86,7 +86,7 @@ impl Build<'_, '_> {
         self.lists.txns[txn].state == State::Committed
     }
 
-    fn edge(&mut self, (from, to): (usize, usize), kind: Kinds, key: usize) {
+    fn edge(&mut self, from: usize, to: usize, kind: Kinds, key: usize) {
         if from != to {
             // The casts do not truncate: indices are bounded by the size of a history that fits in
             // memory.
@@ -108,28 +108,28 @@ impl Build<'_, '_> {
         }
         let known: Vec<usize> = writers.iter().flatten().copied().collect();
         for pair in known.windows(2) {
-            self.edge((pair[0], pair[1]), WW, at);
+            self.edge(pair[0], pair[1], WW, at);
         }
         let unobserved = self.unobserved(key, &known);
         let end = self.end(at, &unobserved);
         if let (Some(end), Some(last)) = (end, known.last()) {
-            self.edge((*last, end), WW, at);
+            self.edge(*last, end, WW, at);
         }
         for read in key.reads.iter().filter(|read| key.agrees(read)) {
             let length = read.external().len();
             if let Some(writer) = writers[..length].iter().rev().find_map(|writer| *writer) {
-                self.edge((writer, read.txn), WR, at);
+                self.edge(writer, read.txn, WR, at);
             }
             match writers[length..].iter().find_map(|writer| *writer) {
-                Some(next) => self.edge((read.txn, next), RW, at),
+                Some(next) => self.edge(read.txn, next, RW, at),
                 None if unobserved.binary_search(&read.txn).is_ok() => {
                     for other in unobserved.iter().take(DIRECT_MAX) {
-                        self.edge((read.txn, *other), RW, at);
+                        self.edge(read.txn, *other, RW, at);
                     }
                 }
                 None => {
                     if let Some(end) = end {
-                        self.edge((read.txn, end), RW, at);
+                        self.edge(read.txn, end, RW, at);
                     }
                 }
             }
@@ -160,7 +160,7 @@ impl Build<'_, '_> {
         let end = self.nodes;
         self.nodes += 1;
         for txn in unobserved {
-            self.edge((end, *txn), LIST_END, key);
+            self.edge(end, *txn, LIST_END, key);
         }
         Some(end)
     }
@@ -176,7 +176,7 @@ impl Build<'_, '_> {
             let before = last.get(&txn.operation.session).copied();
             let before = before.filter(|before| self.lists.txns[*before].operation.ret <= txn.operation.call);
             if let Some(before) = before {
-                self.edge((before, at), SESSION, 0);
+                self.edge(before, at, SESSION, 0);
             }
             if txn.operation.is_ok() {
                 last.insert(txn.operation.session, at);
@@ -206,7 +206,7 @@ impl Build<'_, '_> {
                 latest.push(txn);
             } else {
                 for before in &latest {
-                    self.edge((*before, txn), REALTIME, 0);
+                    self.edge(*before, txn, REALTIME, 0);
                 }
             }
         }

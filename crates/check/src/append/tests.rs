@@ -38,7 +38,7 @@ fn history(lines: &str) -> History {
             _ => Outcome::Unknown(text("x")),
         };
         let steps = words[4..].iter().map(|word| step(word)).collect();
-        history.operations.push(transaction((index, process), (call, ret), (steps, outcome)));
+        history.operations.push(transaction(index, process, call, ret, steps, outcome));
     }
     history.operations.sort_by_key(|operation| operation.call);
     history
@@ -46,9 +46,12 @@ fn history(lines: &str) -> History {
 
 /// Creates a transaction. Each process is one session.
 fn transaction(
-    (index, process): (u64, u64),
-    (call, ret): (u64, u64),
-    (steps, outcome): (Vec<Step>, Outcome),
+    index: u64,
+    process: u64,
+    call: u64,
+    ret: u64,
+    steps: Vec<Step>,
+    outcome: Outcome,
 ) -> Operation {
     let applied = Some(true).filter(|_| outcome == Outcome::Ok);
     Operation {
@@ -164,7 +167,7 @@ fn serial(rng: &mut StdRng, txns: u64) -> History {
                 steps.push(Step::List(key, Some(lists[list].clone()).filter(|_| outcome == Outcome::Ok)));
             }
         }
-        history.operations.push(transaction((index, index % 4), (call, ret), (steps, outcome)));
+        history.operations.push(transaction(index, index % 4, call, ret, steps, outcome));
     }
     history.operations.sort_by_key(|operation| operation.call);
     history

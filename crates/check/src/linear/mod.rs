@@ -62,11 +62,11 @@ pub fn check(index: &Index<'_>, options: &Options, findings: &mut Findings) {
     }
     let deadline = Instant::now() + options.deadline;
     let keys = (0..index.len() as Key).filter(|key| index.is_known(*key) && !elements.has(*key));
-    check_groups(index, keys.map(|key| vec![key]).collect(), (options, deadline), findings);
+    check_groups(index, keys.map(|key| vec![key]).collect(), options, deadline, findings);
     // Groups are checked only if no single key shows a violation, because single-key violations are
     // easier to explain.
     if findings.tier(TIER).violations == 0 {
-        check_groups(index, group::groups(index, &elements), (options, deadline), findings);
+        check_groups(index, group::groups(index, &elements), options, deadline, findings);
     }
 }
 
@@ -74,7 +74,8 @@ pub fn check(index: &Index<'_>, options: &Options, findings: &mut Findings) {
 fn check_groups(
     index: &Index<'_>,
     groups: Vec<Vec<Key>>,
-    (options, deadline): (&Options, Instant),
+    options: &Options,
+    deadline: Instant,
     findings: &mut Findings,
 ) {
     let mut projections = project::project(index, groups);
@@ -82,7 +83,7 @@ fn check_groups(
     projections.sort_by_key(|projection| std::cmp::Reverse(projection.ops.len()));
     findings.tier(TIER).checked += projections.len() as u64;
     let mut unknown = Vec::new();
-    for (keys, answer) in Pool::new(index, (options, deadline), projections).run() {
+    for (keys, answer) in Pool::new(index, options, deadline, projections).run() {
         match answer {
             KeyVerdict::Linearizable => {}
             KeyVerdict::Violated(violation) => findings.violated(violation),
@@ -123,7 +124,8 @@ struct Pool<'a, 'b> {
 impl<'a, 'b> Pool<'a, 'b> {
     fn new(
         index: &'b Index<'a>,
-        (options, deadline): (&Options, Instant),
+        options: &Options,
+        deadline: Instant,
         projections: Vec<Projection<'a>>,
     ) -> Self {
         let threads = options.threads.clamp(1, projections.len().max(1));

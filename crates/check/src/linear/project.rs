@@ -158,7 +158,9 @@ impl<'a> Projector<'a, '_> {
                     all.and(condition_precondition(values, slot, &condition.expected))
                 });
                 let steps = steps.iter().filter(|step| own(step_key(step)));
-                steps.fold((start, Update::Keep), |done, step| then(values, slot, done, step))
+                steps.fold((start, Update::Keep), |(precondition, update), step| {
+                    then(values, slot, precondition, update, step)
+                })
             });
         }
     }
@@ -209,7 +211,8 @@ fn condition_precondition<'a>(values: &mut Values<'a>, slot: Slot, expected: &'a
 fn then<'a>(
     values: &mut Values<'a>,
     slot: Slot,
-    (precondition, update): (Precondition, Update<'a>),
+    precondition: Precondition,
+    update: Update<'a>,
     step: &'a Step,
 ) -> (Precondition, Update<'a>) {
     match step {

@@ -57,15 +57,15 @@ impl States {
 
     /// Returns the state after one key has changed.
     pub fn set(&mut self, state: StateId, key: u32, value: u32) -> StateId {
-        self.replace((self.depth, state), key, value)
+        self.replace(self.depth, state, key, value)
     }
 
-    fn replace(&mut self, (depth, tree): (u32, u32), key: u32, value: u32) -> u32 {
+    fn replace(&mut self, depth: u32, tree: u32, key: u32, value: u32) -> u32 {
         let Some(below) = depth.checked_sub(1) else { return value };
         let (left, right) = self.trees[tree as usize];
         let children = match key >> below & 1 {
-            0 => (self.replace((below, left), key, value), right),
-            _ => (left, self.replace((below, right), key, value)),
+            0 => (self.replace(below, left, key, value), right),
+            _ => (left, self.replace(below, right, key, value)),
         };
         self.tree(children)
     }

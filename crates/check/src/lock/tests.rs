@@ -1,5 +1,7 @@
 //! Tests simultaneous holders, tokens out of order, and guarded writes after the lock was lost.
 
+use std::ops::Range;
+
 use super::*;
 use crate::{
     format::{self, Format},
@@ -11,22 +13,23 @@ fn history(rows: &str) -> History {
     format::read(file.as_bytes(), Format::Jsonl).expect("the rows are valid")
 }
 
-fn row(index: u64, (call, ret): (u64, u64), rest: &str) -> String {
+fn row(index: u64, times: Range<u64>, rest: &str) -> String {
+    let (call, ret) = (times.start, times.end);
     format!(
         "{{\"index\":{index},\"process\":{index},\"call\":{call},\"ret\":{ret},\"outcome\":\"ok\",\
          \"lock\":\"l\",{rest}}}\n"
     )
 }
 
-fn acquire(index: u64, times: (u64, u64), (token, sure_until): (u64, u64)) -> String {
+fn acquire(index: u64, times: Range<u64>, token: u64, sure_until: u64) -> String {
     row(index, times, &format!("\"f\":\"acquire\",\"token\":{token},\"sure_until\":{sure_until}"))
 }
 
-fn release(index: u64, times: (u64, u64), token: u64) -> String {
+fn release(index: u64, times: Range<u64>, token: u64) -> String {
     row(index, times, &format!("\"f\":\"release\",\"token\":{token}"))
 }
 
-fn guarded(index: u64, times: (u64, u64), (token, revision, done): (u64, u64, bool)) -> String {
+fn guarded(index: u64, times: Range<u64>, token: u64, revision: u64, done: bool) -> String {
     let rest = format!(
         "\"f\":\"guarded\",\"token\":{token},\"key\":\"k\",\"value\":\"{index}\",\
          \"done\":{done},\"revision\":{revision}"
@@ -42,20 +45,20 @@ fn names(history: &History) -> Vec<&'static str> {
 
 #[test]
 fn two_simultaneous_holders_are_reported() {
-    let one_after_the_other = acquire(1, (0, 10), (5, 100)) + &acquire(2, (0, 100), (6, 200));
+    let one_after_the_other = acquire(1, 0..10, 5, 100) + &acquire(2, 0..100, 6, 200);
     assert_eq!(names(&history(&one_after_the_other)), [""; 0]);
-    let both = acquire(1, (0, 10), (5, 101)) + &acquire(2, (0, 100), (6, 200));
+    let both = acquire(1, 0..10, 5, 101) + &acquire(2, 0..100, 6, 200);
     assert_eq!(names(&history(&both)), ["split-brain-lock"]);
-    let released = both.clone() + &release(3, (90, 150), 5);
+    let released = both.clone() + &release(3, 90..150, 5);
     assert_eq!(names(&history(&released)), [""; 0]);
-    let renewal = row(3, (50, 60), "\"f\":\"renew\",\"token\":5,\"sure_until\":170");
+    let renewal = row(3, 50..60, "\"f\":\"renew\",\"token\":5,\"sure_until\":170");
     let renewed = one_after_the_other + &renewal;
     assert_eq!(names(&history(&renewed)), ["split-brain-lock"]);
 }
 
 #[test]
 fn excessive_clock_drift_excuses_a_violation() {
-    let mut history = history(&(acquire(1, (0, 10), (5, 101)) + &acquire(2, (0, 100), (6, 200))));
+    let mut history = history(&(acquire(1, 0..10, 5, 101) + &acquire(2, 0..100, 6, 200)));
     history.faults.push(Fault {
         kind: FaultKind::Clock,
         what: String::new(),
@@ -75,27 +78,27 @@ fn excessive_clock_drift_excuses_a_violation() {
 
 #[test]
 fn tokens_are_unique_and_increase() {
-    let reuse = acquire(1, (0, 10), (5, 20)) + &acquire(2, (30, 40), (5, 50));
+    let reuse = acquire(1, 0..10, 5, 20) + &acquire(2, 30..40, 5, 50);
     assert_eq!(names(&history(&reuse)), ["token-reuse"]);
-    let falls = acquire(1, (0, 10), (5, 20)) + &acquire(2, (30, 40), (4, 50));
+    let falls = acquire(1, 0..10, 5, 20) + &acquire(2, 30..40, 4, 50);
     assert_eq!(names(&history(&falls)), ["token-order"]);
-    let concurrent = acquire(1, (0, 40), (5, 20)) + &acquire(2, (30, 35), (4, 40));
+    let concurrent = acquire(1, 0..40, 5, 20) + &acquire(2, 30..35, 4, 40);
     assert_eq!(names(&history(&concurrent)), [""; 0]);
 }
 
 #[test]
 fn guarded_writes_are_applied_only_with_the_current_token() {
-    let good = guarded(1, (0, 10), (5, 7, true)) + &guarded(2, (0, 10), (6, 8, true));
+    let good = guarded(1, 0..10, 5, 7, true) + &guarded(2, 0..10, 6, 8, true);
     assert_eq!(names(&history(&good)), [""; 0]);
-    let late = guarded(1, (0, 10), (5, 8, true)) + &guarded(2, (0, 10), (6, 7, true));
+    let late = guarded(1, 0..10, 5, 8, true) + &guarded(2, 0..10, 6, 7, true);
     assert_eq!(names(&history(&late)), ["stale-token-write"]);
-    let refused = guarded(1, (0, 10), (5, 8, false)) + &guarded(2, (0, 10), (6, 7, true));
+    let refused = guarded(1, 0..10, 5, 8, false) + &guarded(2, 0..10, 6, 7, true);
     assert_eq!(names(&history(&refused)), [""; 0]);
-    let after = acquire(1, (0, 10), (5, 99)) + &release(2, (20, 30), 5) + &guarded(3, (31, 40), (5, 9, true));
+    let after = acquire(1, 0..10, 5, 99) + &release(2, 20..30, 5) + &guarded(3, 31..40, 5, 9, true);
     assert_eq!(names(&history(&after)), ["guard-after-release"]);
-    let lost = acquire(1, (0, 10), (5, 99)) + &guarded(3, (31, 40), (5, 9, false));
+    let lost = acquire(1, 0..10, 5, 99) + &guarded(3, 31..40, 5, 9, false);
     assert_eq!(names(&history(&lost)), ["lock-lost-early"]);
-    let over = acquire(1, (0, 10), (5, 39)) + &guarded(3, (31, 40), (5, 9, false));
+    let over = acquire(1, 0..10, 5, 39) + &guarded(3, 31..40, 5, 9, false);
     assert_eq!(names(&history(&over)), [""; 0]);
 }
 
@@ -140,7 +143,7 @@ fn a_lock_without_tokens_is_held_until_a_release_succeeds() {
 
 #[test]
 fn a_client_that_releases_a_lock_stops_relying_on_its_lease() {
-    let both = acquire(1, (0, 10), (5, 101)) + &acquire(2, (0, 100), (6, 200));
-    let failed = release(3, (90, 150), 5).replace("\"ok\"", "\"fail\"");
+    let both = acquire(1, 0..10, 5, 101) + &acquire(2, 0..100, 6, 200);
+    let failed = release(3, 90..150, 5).replace("\"ok\"", "\"fail\"");
     assert_eq!(names(&history(&(both + &failed))), [""; 0]);
 }

@@ -1,5 +1,6 @@
 mod sample;
 
+use std::ops::Range;
 use std::{fs, time::Duration};
 
 use quorate_types::Level;
@@ -37,15 +38,15 @@ fn data(page: &str) -> Value {
     serde_json::from_str(begin.split_once("</script").unwrap().0).unwrap()
 }
 
-fn read(index: u64, (call, ret): (u64, u64), outcome: Outcome) -> Operation {
+fn read(index: u64, ms: Range<u64>, outcome: Outcome) -> Operation {
     let found = Found { value: "vé→</script><script>alert(1)</script><!--".into(), ..Found::default() };
     Operation {
         index,
         process: 1,
         session: 1,
         part: None,
-        call: call * MS,
-        ret: ret * MS,
+        call: ms.start * MS,
+        ret: ms.end * MS,
         action: Action::Read { key: "k".into(), found: Some(Some(found)) },
         outcome,
         level: Some(Level::Eventual),
@@ -53,9 +54,9 @@ fn read(index: u64, (call, ret): (u64, u64), outcome: Outcome) -> Operation {
     }
 }
 
-fn fault(kind: FaultKind, (from, to): (u64, u64)) -> Fault {
-    let to = Some(to * MS);
-    Fault { kind, what: String::new(), nodes: vec![], from: from * MS, to, landed: true, breaks: None }
+fn fault(kind: FaultKind, ms: Range<u64>) -> Fault {
+    let to = Some(ms.end * MS);
+    Fault { kind, what: String::new(), nodes: vec![], from: ms.start * MS, to, landed: true, breaks: None }
 }
 
 /// Writes sample pages for manual inspection:
@@ -94,7 +95,7 @@ fn the_page_contains_the_whole_run() {
 
 #[test]
 fn a_value_cannot_close_the_element_that_contains_the_data() {
-    let history = History { operations: vec![read(0, (1, 2), Outcome::Ok)], ..History::default() };
+    let history = History { operations: vec![read(0, 1..2, Outcome::Ok)], ..History::default() };
     let empty = page(&History::default(), &Findings::default());
     let page = page(&history, &Findings::default());
     let tags = |page: &str| page.to_lowercase().matches("<script").count();
@@ -137,15 +138,15 @@ fn an_operation_counts_in_each_phase_that_it_overlaps() {
     let failed = || Outcome::Fail("no_leader".into());
     let history = History {
         operations: vec![
-            read(0, (100, 200), Outcome::Ok),
+            read(0, 100..200, Outcome::Ok),
             // Overlaps the start of both faults.
-            read(1, (9_990, 10_000), failed()),
-            read(2, (10_500, 10_600), Outcome::Unknown("deadline".into())),
+            read(1, 9_990..10_000, failed()),
+            read(2, 10_500..10_600, Outcome::Unknown("deadline".into())),
             // The kill's one-second window has passed, so only the partition is still active.
-            read(3, (11_500, 11_600), Outcome::Ok),
-            read(4, (20_001, 20_002), Outcome::Ok),
+            read(3, 11_500..11_600, Outcome::Ok),
+            read(4, 20_001..20_002, Outcome::Ok),
         ],
-        faults: vec![fault(FaultKind::Kill, (10_000, 10_000)), fault(FaultKind::Partition, (10_000, 20_000))],
+        faults: vec![fault(FaultKind::Kill, 10_000..10_000), fault(FaultKind::Partition, 10_000..20_000)],
         ..History::default()
     };
     let comparison = compare(&history, &Findings::default());
@@ -160,7 +161,7 @@ fn an_operation_counts_in_each_phase_that_it_overlaps() {
 
 #[test]
 fn staleness_percentiles_cover_only_stale_reads() {
-    let operations = (0..4).map(|index| read(index, (index * 10, index * 10 + 1), Outcome::Ok)).collect();
+    let operations = (0..4).map(|index| read(index, index * 10..index * 10 + 1, Outcome::Ok)).collect();
     let history = History { operations, ..History::default() };
     let stale = |operation, ms, revisions| Staleness { operation, stale: ms * MS, revisions };
     let staleness =
@@ -174,9 +175,9 @@ fn staleness_percentiles_cover_only_stale_reads() {
 #[test]
 fn overlapping_operations_of_a_session_use_separate_lanes() {
     let operations = vec![
-        read(0, (0, 10), Outcome::Ok),
-        read(1, (5, 15), Outcome::Unknown("deadline".into())),
-        read(2, (10, 20), Outcome::Ok),
+        read(0, 0..10, Outcome::Ok),
+        read(1, 5..15, Outcome::Unknown("deadline".into())),
+        read(2, 10..20, Outcome::Ok),
     ];
     let history = History { operations, ..History::default() };
     let data = data(&page(&history, &Findings::default()));
@@ -188,12 +189,12 @@ fn overlapping_operations_of_a_session_use_separate_lanes() {
 #[test]
 fn consecutive_sessions_share_a_row() {
     let of = |session, operation| Operation { session, ..operation };
-    let lost = Operation { ret: u64::MAX, ..read(0, (0, 0), Outcome::Unknown("lost".into())) };
+    let lost = Operation { ret: u64::MAX, ..read(0, 0..0, Outcome::Unknown("lost".into())) };
     let operations = vec![
         of(1, lost),
-        of(2, read(1, (50, 60), Outcome::Ok)),
-        of(3, read(2, (150, 160), Outcome::Ok)),
-        of(3, read(3, (170, 180), Outcome::Ok)),
+        of(2, read(1, 50..60, Outcome::Ok)),
+        of(3, read(2, 150..160, Outcome::Ok)),
+        of(3, read(3, 170..180, Outcome::Ok)),
     ];
     let history = History { operations, ..History::default() };
     let timeline = &data(&page(&history, &Findings::default()))["timeline"];
@@ -211,8 +212,7 @@ fn a_lock_is_held_until_its_release_or_the_end_of_its_lease() {
     let acquire =
         |token| Action::Acquire { lock: "l".into(), token: Some(token), sure_until: Some(1_000 * MS) };
     let renew = |token| Action::Renew { lock: "l".into(), token, sure_until: Some(1_500 * MS) };
-    let at =
-        |index, action| Operation { action, ..read(index, (index * 100, index * 100 + 10), Outcome::Ok) };
+    let at = |index, action| Operation { action, ..read(index, index * 100..index * 100 + 10, Outcome::Ok) };
     let release = Action::Release { lock: "l".into(), token: 5 };
     let operations =
         vec![at(0, acquire(5)), at(1, renew(5)), at(2, release), at(3, acquire(6)), at(4, renew(6))];
@@ -259,7 +259,7 @@ fn numbers_are_grouped_by_thousands() {
 #[test]
 fn a_long_history_keeps_the_operations_that_findings_refer_to() {
     let mut operations: Vec<Operation> =
-        (0..400_000).map(|index| read(index, (index, index + 1), Outcome::Ok)).collect();
+        (0..400_000).map(|index| read(index, index..index + 1, Outcome::Ok)).collect();
     operations[1].action = Action::Read { key: "named".into(), found: Some(None) };
     let history = History { operations, ..History::default() };
     let mut findings = Findings::default();

@@ -42,7 +42,7 @@ pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findin
             let before = if is_real_time { all } else { writes };
             if operation.is_ok() && before.entry.is_some() && before.call > operation.ret {
                 if before.entry != blamed {
-                    findings.violated(violation(index, (before, *entry)));
+                    findings.violated(violation(index, before, *entry));
                 }
                 blamed = before.entry;
             }
@@ -58,7 +58,7 @@ pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findin
     }
 }
 
-fn violation(index: &Index<'_>, (before, entry): (Latest, Entry)) -> Violation {
+fn violation(index: &Index<'_>, before: Latest, entry: Entry) -> Violation {
     let operations = &index.history.operations;
     let operation = &operations[entry.at as usize];
     let first = before.entry.unwrap_or(entry);

@@ -289,7 +289,7 @@ impl<'a> Attribution<'a, '_> {
         changes.sort_unstable_by_key(|((key, _, revision), _)| (*revision, *key));
         for ((key, value, revision), reader) in changes {
             match writers[&(key, self.identifying(key, value))][..] {
-                [writer] => self.assign(writer, (key, value, revision), reader),
+                [writer] => self.assign(writer, key, value, revision, reader),
                 _ => drop(self.unattributed.insert((revision, key, Some(value)))),
             }
         }
@@ -304,7 +304,7 @@ impl<'a> Attribution<'a, '_> {
         }
     }
 
-    fn assign(&mut self, at: u32, (key, value, revision): ObservedChange<'a>, reader: Option<u32>) {
+    fn assign(&mut self, at: u32, key: Key, value: &'a str, revision: Revision, reader: Option<u32>) {
         let known = self.writers.revisions.get(&at).copied();
         let other = self.writers.positions.get(&revision).copied().flatten();
         match (known, other) {

@@ -22,7 +22,7 @@ use super::{
     Corruption,
     codec::{self, Input, Malformed, put_bytes, put_varint},
 };
-use crate::storage::{Batch, Engine, Key, Pair};
+use crate::storage::{Batch, Engine, Key};
 
 /// Target size of a block. A larger record gets its own block.
 ///
@@ -265,16 +265,19 @@ pub(super) fn scan(
     from: RecordId,
     to: &[u8],
 ) -> impl Iterator<Item = Result<Block, Corruption>> {
-    engine.scan(&from.block_key(), to).map(|pair| open(pair?))
+    engine.scan(&from.block_key(), to).map(|pair| {
+        let (key, bytes) = pair?;
+        open(&key, bytes)
+    })
 }
 
 /// Reads the last block whose id is at or below `id`: the one that holds the record, if it exists.
 pub(super) fn floor(engine: &dyn Engine, id: RecordId) -> Result<Option<Block>, Corruption> {
-    engine.floor(&id.block_key())?.map(open).transpose()
+    engine.floor(&id.block_key())?.map(|(key, bytes)| open(&key, bytes)).transpose()
 }
 
-fn open((key, bytes): Pair) -> Result<Block, Corruption> {
-    match Key::decode(&key) {
+fn open(key: &[u8], bytes: Bytes) -> Result<Block, Corruption> {
+    match Key::decode(key) {
         Some(Key::Block { main, sub }) => Block::open(RecordId { main, sub }, bytes),
         _ => Err(Corruption::Damaged(format!("unexpected key among the blocks: {}", key.escape_ascii()))),
     }

@@ -91,9 +91,9 @@ fn decode_membership(sealed: &Bytes) -> Result<Membership, Malformed> {
     Ok((at, bytes))
 }
 
-pub(super) fn put_membership(batch: &mut Batch, (at, bytes): &Membership) {
+pub(super) fn put_membership(batch: &mut Batch, at: LogId, bytes: &[u8]) {
     let mut out = codec::unsealed(32 + bytes.len());
-    put_log_id(&mut out, Some(*at));
+    put_log_id(&mut out, Some(at));
     put_bytes(&mut out, bytes);
     batch.put(Key::Membership.encode(), codec::seal(out, MEMBERSHIP_VERSION));
 }

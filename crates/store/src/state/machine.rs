@@ -181,8 +181,8 @@ fn encode(batch: &ApplyBatch, journal: &mut Journal) -> Batch {
     let mut writes = Batch::default();
     packer.finish().into_iter().for_each(|block| block.put(&mut writes));
     journal.commit(&batch.lease_ops, &batch.leases, &mut writes);
-    if let Some(membership) = &batch.membership {
-        head::put_membership(&mut writes, membership);
+    if let Some((at, bytes)) = &batch.membership {
+        head::put_membership(&mut writes, *at, bytes);
     }
     writes
 }

@@ -109,7 +109,7 @@ impl SledEngine {
     }
 
     /// Accounts for a pair that was read, and converts it without copying.
-    fn loaded(&self, (key, value): (IVec, IVec)) -> Result<Pair, EngineError> {
+    fn loaded(&self, key: IVec, value: IVec) -> Result<Pair, EngineError> {
         self.record(&value)?;
         Ok((Bytes::from_owner(key), Bytes::from_owner(value)))
     }
@@ -128,7 +128,7 @@ impl Engine for SledEngine {
 
     fn floor(&self, key: &[u8]) -> Result<Option<Pair>, EngineError> {
         let found = guarded("search", || self.db.range(..=key).next_back().transpose())?;
-        found.map(|pair| self.loaded(pair)).transpose()
+        found.map(|(key, value)| self.loaded(key, value)).transpose()
     }
 
     fn scan(&self, from: &[u8], to: &[u8]) -> Pairs<'_> {
@@ -138,7 +138,7 @@ impl Engine for SledEngine {
         let mut pairs = self.db.range(from.to_vec()..to.to_vec());
         Box::new(std::iter::from_fn(move || {
             let pair = guarded("scan", || pairs.next().transpose()).transpose()?;
-            Some(pair.and_then(|pair| self.loaded(pair)))
+            Some(pair.and_then(|(key, value)| self.loaded(key, value)))
         }))
     }
 

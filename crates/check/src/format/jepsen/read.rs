@@ -100,10 +100,10 @@ impl Calls {
                 let number = u64::try_from(*number)
                     .map_err(|_| process.error("expected a non-negative process number"))?;
                 match kind.name()? {
-                    "invoke" => self.invoke(&form, (number, field("f")?), value),
-                    "ok" => self.end_call(&form, (number, EndType::Ok), value),
-                    "fail" => self.end_call(&form, (number, EndType::Fail), value),
-                    "info" => self.end_call(&form, (number, EndType::Info), value),
+                    "invoke" => self.invoke(&form, number, field("f")?, value),
+                    "ok" => self.end_call(&form, number, EndType::Ok, value),
+                    "fail" => self.end_call(&form, number, EndType::Fail, value),
+                    "info" => self.end_call(&form, number, EndType::Info, value),
                     other => Err(kind.error(format!("expected {}, found \"{other}\"", one_of(&TYPES)))),
                 }
             }
@@ -111,7 +111,7 @@ impl Calls {
         }
     }
 
-    fn invoke(&mut self, form: &Node, (process, f): (u64, &Node), value: Node) -> Result<(), Malformed> {
+    fn invoke(&mut self, form: &Node, process: u64, f: &Node, value: Node) -> Result<(), Malformed> {
         if let Some(last) = self.last.get(&process).map(|last| &self.calls[*last]) {
             let line = last.line;
             let what = match &last.end {
@@ -138,7 +138,7 @@ impl Calls {
         Ok(())
     }
 
-    fn end_call(&mut self, form: &Node, (process, is): (u64, EndType), value: Node) -> Result<(), Malformed> {
+    fn end_call(&mut self, form: &Node, process: u64, is: EndType, value: Node) -> Result<(), Malformed> {
         let open = self.last.get(&process).map(|last| &mut self.calls[*last]);
         let Some(open) = open.filter(|call| call.end.is_none()) else {
             return Err(form.error(format!("expected an :invoke by process {process} before this row")));

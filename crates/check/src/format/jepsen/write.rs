@@ -70,7 +70,7 @@ pub fn write_register(history: &History, key: &str, out: impl Write) -> Result<(
     let mut calls = vec![];
     for operation in &history.operations {
         if let Some((f, asked, answered, outcome)) = register(operation, key)? {
-            calls.push(call(operation, (f, asked, answered), outcome));
+            calls.push(call(operation, f, asked, answered, outcome));
         }
     }
     let mut writer = EdnWriter { out, index: 0 };
@@ -107,7 +107,7 @@ pub fn write_lists(history: &History, out: impl Write) -> Result<(), ExportError
             return Err(ExportError::NoForm { operation: operation.index, what });
         };
         let outcome = done(&operation.outcome, *applied);
-        calls.push(call(operation, ("txn", asked, answered), outcome));
+        calls.push(call(operation, "txn", asked, answered, outcome));
     }
     EdnWriter { out, index: 0 }.all(calls)
 }
@@ -183,11 +183,7 @@ fn micro_op(step: &Step, with_answers: bool) -> Option<String> {
     })
 }
 
-fn call(
-    operation: &Operation,
-    (f, asked, answered): (&'static str, String, String),
-    outcome: Outcome,
-) -> Call {
+fn call(operation: &Operation, f: &'static str, asked: String, answered: String, outcome: Outcome) -> Call {
     let (process, call, ret) = (operation.process, operation.call, operation.ret);
     Call { process, call, ret, f, asked, answered, outcome }
 }

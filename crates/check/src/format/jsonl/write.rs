@@ -159,7 +159,8 @@ fn key_action<'a>(action: &'a Action, row: &mut OperationRow<'a>) {
         }
         Action::Range { prefix, found } => {
             (row.f, row.prefix) = (Some(Name(Function::Range)), text(prefix));
-            row.pairs = found.as_ref().map(|pairs| pairs.iter().map(pair_row).collect());
+            row.pairs =
+                found.as_ref().map(|pairs| pairs.iter().map(|(key, found)| pair_row(key, found)).collect());
         }
         Action::Txn { when, steps, applied } => {
             (row.f, row.done) = (Some(Name(Function::Txn)), *applied);
@@ -223,7 +224,7 @@ fn found_row(found: &Found) -> FoundRow<'_> {
     }
 }
 
-fn pair_row((key, found): &(Text, Found)) -> PairRow<'_> {
+fn pair_row<'a>(key: &'a Text, found: &'a Found) -> PairRow<'a> {
     let FoundRow { value, mod_revision, create_revision, version } = found_row(found);
     PairRow { key: (&**key).into(), value, mod_revision, create_revision, version }
 }

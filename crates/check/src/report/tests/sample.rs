@@ -137,16 +137,17 @@ impl Run {
         let latency = 400_000 / quick + self.random(3 * MS);
         let key = self.random(KEYS);
         match client {
-            0..4 => self.write(client, call, (key, latency)),
+            0..4 => self.write(client, call, key, latency),
             20..22 => self.locked(client, call, latency),
-            _ => self.read(client, call, (key, latency)),
+            _ => self.read(client, call, key, latency),
         }
     }
 
     fn push(
         &mut self,
         client: u64,
-        (call, ret): (Nanos, Nanos),
+        call: Nanos,
+        ret: Nanos,
         action: Action,
         outcome: Outcome,
     ) -> &mut Operation {
@@ -179,19 +180,19 @@ impl Run {
         Seen { node, term, revision, applied: revision + term, role: Some(role), ..Seen::default() }
     }
 
-    fn write(&mut self, client: u64, call: Nanos, (key, latency): (u64, Nanos)) -> Nanos {
+    fn write(&mut self, client: u64, call: Nanos, key: u64, latency: Nanos) -> Nanos {
         let value = format!("v{}", self.log.len() + self.history.operations.len());
         let action = Action::Write { key: format!("k{key}").into(), value: value.as_str().into() };
         let leaderless = Run::leader_at(call).0 == 0;
         let lost = leaderless || (within(call, 12, 14) && client < 3) || self.random(2_000) == 0;
         if lost && self.random(3) == 0 {
             let ret = call + 60 * MS + latency;
-            self.push(client, (call, ret), action, Outcome::Fail("no_leader".into()));
+            self.push(client, call, ret, action, Outcome::Fail("no_leader".into()));
             return ret;
         }
         if lost {
             let ret = call + 700 * MS + latency;
-            self.push(client, (call, ret), action, Outcome::Unknown("deadline: maybe_committed".into()));
+            self.push(client, call, ret, action, Outcome::Unknown("deadline: maybe_committed".into()));
             return ret;
         }
         let ret = call + 2 * latency;
@@ -200,7 +201,7 @@ impl Run {
         let revision = self.log.len() as u64 + 1;
         let seen = self.header(call, Run::leader_at(call).0, revision);
         self.seen.entry(client).and_modify(|seen| *seen = revision.max(*seen)).or_insert(revision);
-        self.push(client, (call, ret.max(committed + 1)), action, Outcome::Ok).seen = Some(seen);
+        self.push(client, call, ret.max(committed + 1), action, Outcome::Ok).seen = Some(seen);
         self.deliver(committed, revision);
         ret.max(committed + 1)
     }
@@ -230,7 +231,7 @@ impl Run {
         }
     }
 
-    fn read(&mut self, client: u64, call: Nanos, (key, latency): (u64, Nanos)) -> Nanos {
+    fn read(&mut self, client: u64, call: Nanos, key: u64, latency: Nanos) -> Nanos {
         let class = (client - 4) / 2;
         let node = if client.is_multiple_of(2) { 1 } else { 2 + self.random(2) };
         let level = self.level(class, client);
@@ -249,7 +250,7 @@ impl Run {
             let why = ["no_quorum", "no_quorum", "lease_expired", "no_quorum", "too_stale", "wait_timeout"];
             let why = why.get(class as usize).unwrap_or(&"not_leader");
             let ret = call + 50 * MS + latency;
-            self.push(client, (call, ret), action(None), Outcome::Fail((*why).into())).level = Some(level);
+            self.push(client, call, ret, action(None), Outcome::Fail((*why).into())).level = Some(level);
             return ret;
         }
         let ret = call + latency * [4, 9, 1, 1, 1, 1, 1, 1][class as usize] / 2;
@@ -263,7 +264,7 @@ impl Run {
         if class == 0 && call > 41 * SECOND && self.broken == 0 {
             lag = 260 * MS;
         }
-        let found = self.found(client, (call, class), (key, lag));
+        let found = self.found(client, call, class, key, lag);
         let index = self.history.operations.len() as u64;
         let seen = Seen {
             mechanism: Some(match class {
@@ -277,8 +278,8 @@ impl Run {
             staleness_bound: (class == 4).then_some(lag + 20 * MS),
             ..self.header(call, if strict { Run::leader_at(call).0 } else { node }, found.0)
         };
-        self.judge(index, (call, class), found.0, key);
-        let operation = self.push(client, (call, ret), action(Some(found.1)), Outcome::Ok);
+        self.judge(index, call, class, found.0, key);
+        let operation = self.push(client, call, ret, action(Some(found.1)), Outcome::Ok);
         operation.level = Some(level);
         operation.seen = Some(seen);
         ret
@@ -298,12 +299,7 @@ impl Run {
     }
 
     /// Returns the revision that a read sees, and the key's value at that revision.
-    fn found(
-        &mut self,
-        client: u64,
-        (call, class): (Nanos, u64),
-        (key, lag): (u64, Nanos),
-    ) -> (u64, Option<Found>) {
+    fn found(&mut self, client: u64, call: Nanos, class: u64, key: u64, lag: Nanos) -> (u64, Option<Found>) {
         let mut count = self.log.partition_point(|change| change.0 + lag <= call);
         if class == 5 {
             count = count.max(self.seen.get(&client).copied().unwrap_or(1) as usize - 1);
@@ -320,7 +316,7 @@ impl Run {
     }
 
     /// Counts the guarantees that the read met or violated.
-    fn judge(&mut self, index: u64, (call, class): (Nanos, u64), revision: u64, key: u64) {
+    fn judge(&mut self, index: u64, call: Nanos, class: u64, revision: u64, key: u64) {
         let level = self.level(class, 0).name();
         let now = self.log.partition_point(|change| change.0 < call);
         let from = (revision as usize - 1).min(now);
@@ -338,11 +334,11 @@ impl Run {
             stale_ms: stale / MS,
             stale_revisions: missed.len() as u64,
         };
-        self.count((level, "linearizable"), class < 4, (stale > 0, excused), &worst);
-        self.count((level, "bounded"), class <= 4, (stale > 200 * MS, excused), &worst);
-        self.count((level, "read-your-writes"), class <= 5, (stale > 900 * MS && class > 5, false), &worst);
-        self.count((level, "monotonic-reads"), class <= 5, (stale > 700 * MS && class > 5, false), &worst);
-        self.count((level, "consistent-prefix"), true, (false, false), &worst);
+        self.count(level, "linearizable", class < 4, stale > 0, excused, &worst);
+        self.count(level, "bounded", class <= 4, stale > 200 * MS, excused, &worst);
+        self.count(level, "read-your-writes", class <= 5, stale > 900 * MS && class > 5, false, &worst);
+        self.count(level, "monotonic-reads", class <= 5, stale > 700 * MS && class > 5, false, &worst);
+        self.count(level, "consistent-prefix", true, false, false, &worst);
         if class == 0 && stale > 0 {
             self.broken += 1;
             let why = format!(
@@ -369,9 +365,11 @@ impl Run {
 
     fn count(
         &mut self,
-        (level, guarantee): (&'static str, &'static str),
+        level: &'static str,
+        guarantee: &'static str,
         promised: bool,
-        (broken, excused): (bool, bool),
+        broken: bool,
+        excused: bool,
         worst: &Worst,
     ) {
         let counts: &mut GuaranteeCounts = self.findings.counts(level, guarantee);
@@ -397,17 +395,12 @@ impl Run {
         match self.lock {
             Some((owner, token, _)) if owner == client && gives_up => {
                 self.lock = None;
-                self.push(client, (call, ret), Action::Release { lock: lock(), token }, Outcome::Ok);
+                self.push(client, call, ret, Action::Release { lock: lock(), token }, Outcome::Ok);
             }
             Some((owner, token, _)) if owner == client => {
                 let sure_until = Some(ret + SECOND);
                 self.lock = Some((client, token, ret + SECOND));
-                self.push(
-                    client,
-                    (call, ret),
-                    Action::Renew { lock: lock(), token, sure_until },
-                    Outcome::Ok,
-                );
+                self.push(client, call, ret, Action::Renew { lock: lock(), token, sure_until }, Outcome::Ok);
                 return ret + 150 * MS;
             }
             Some((_, _, until)) if until > call => return call + 40 * MS,
@@ -416,7 +409,7 @@ impl Run {
                 self.lock = Some((client, token, ret + SECOND));
                 let sure_until = Some(ret + SECOND);
                 let action = Action::Acquire { lock: lock(), token: Some(token), sure_until };
-                self.push(client, (call, ret), action, Outcome::Ok);
+                self.push(client, call, ret, action, Outcome::Ok);
             }
         }
         ret + 200 * MS
@@ -442,7 +435,7 @@ impl Run {
             ("locks", "token-order"),
             ("leases", "not-early"),
         ] {
-            self.count((subject, name), true, (false, false), &nothing);
+            self.count(subject, name, true, false, false, &nothing);
             self.findings.counts(subject, name).checked = operations / 7;
         }
         let tier = self.findings.tier("t3");

@@ -85,8 +85,8 @@ pub(super) fn finish(
 ) -> Result<StateMachine, SnapshotError> {
     let SnapshotHeader { applied, membership, revision, compact_revision } = header;
     let mut batch = Batch::default();
-    if let Some(membership) = &membership {
-        put_membership(&mut batch, membership);
+    if let Some((at, bytes)) = &membership {
+        put_membership(&mut batch, *at, bytes);
     }
     times.put(&mut batch);
     let mut journal = Journal::default();
