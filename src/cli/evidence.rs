@@ -36,7 +36,7 @@ pub(super) fn describe_read(evidence: &Evidence) -> String {
 /// Describes what the read waited for, and for how long. `None` if it did not wait.
 fn waited(evidence: &Evidence) -> Option<String> {
     let waited = evidence.waited;
-    let named = [("quorum", waited.quorum), ("apply", waited.apply), ("queue", waited.queue)];
+    let named = [("quorum", waited.quorum), ("apply", waited.apply)];
     let spent = named.iter().filter(|(_, time)| *time > Duration::ZERO);
     let spent: Vec<_> = spent.map(|(name, time)| format!("{name} {}", duration(*time))).collect();
     (!spent.is_empty()).then(|| format!("waited {}", spent.join(" ")))

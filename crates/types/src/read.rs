@@ -396,7 +396,7 @@ pub struct Evidence {
 /// use quorate::Waited;
 ///
 /// fn total(waited: &Waited) -> std::time::Duration {
-///     waited.queue + waited.quorum + waited.apply
+///     waited.quorum + waited.apply
 /// }
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -405,8 +405,6 @@ pub struct Waited {
     pub quorum: Duration,
     /// Waiting for the member to apply the log up to the read index.
     pub apply: Duration,
-    /// Waiting for a free slot on the member.
-    pub queue: Duration,
 }
 
 /// The answer to a range read.

@@ -13,11 +13,7 @@ fn evidence() -> Evidence {
         read_index: Some(40),
         staleness_bound: Some(Duration::ZERO),
         leader_contact_age: Some(Duration::from_millis(12)),
-        waited: Waited {
-            quorum: Duration::from_micros(1200),
-            apply: Duration::from_micros(100),
-            queue: Duration::ZERO,
-        },
+        waited: Waited { quorum: Duration::from_micros(1200), apply: Duration::from_micros(100) },
     }
 }
 

@@ -170,13 +170,11 @@ struct ServedByObject {
 struct WaitedObject {
     quorum: u128,
     apply: u128,
-    queue: u128,
 }
 
 impl From<Evidence> for EvidenceObject {
     fn from(evidence: Evidence) -> EvidenceObject {
-        let [quorum, apply, queue] = [evidence.waited.quorum, evidence.waited.apply, evidence.waited.queue]
-            .map(|time| time.as_micros());
+        let [quorum, apply] = [evidence.waited.quorum, evidence.waited.apply].map(|time| time.as_micros());
         EvidenceObject {
             level_asked: evidence.level_asked.name(),
             level_served: evidence.level_served.name(),
@@ -186,7 +184,7 @@ impl From<Evidence> for EvidenceObject {
             read_index: evidence.read_index,
             staleness_bound_ms: evidence.staleness_bound.as_ref().map(Duration::as_millis),
             leader_contact_age_ms: evidence.leader_contact_age.as_ref().map(Duration::as_millis),
-            waited_us: WaitedObject { quorum, apply, queue },
+            waited_us: WaitedObject { quorum, apply },
         }
     }
 }

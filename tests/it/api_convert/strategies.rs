@@ -175,9 +175,9 @@ pub fn evidence() -> impl Strategy<Value = Evidence> {
         MemberRole::Learner,
         MemberRole::Stopped,
     ]);
-    let waited = any::<[u32; 3]>().prop_map(|us| {
-        let [quorum, apply, queue] = us.map(|us| Duration::from_micros(us.into()));
-        Waited { quorum, apply, queue }
+    let waited = any::<[u32; 2]>().prop_map(|us| {
+        let [quorum, apply] = us.map(|us| Duration::from_micros(us.into()));
+        Waited { quorum, apply }
     });
     let who = (any::<u64>(), role, option::of(1..=u64::MAX), option::of(any::<u64>()));
     let ages = (option::of(millis()), option::of(millis()));

@@ -162,8 +162,7 @@ same_fields!(WriteEvidence, v1::WriteEvidence { log_index, log_term, deduplicate
 
 impl From<Waited> for v1::evidence::Waited {
     fn from(waited: Waited) -> Self {
-        let (quorum, apply, queue) = (waited.quorum, waited.apply, waited.queue);
-        Self { quorum_us: micros(quorum), apply_us: micros(apply), queue_us: micros(queue) }
+        Self { quorum_us: micros(waited.quorum), apply_us: micros(waited.apply) }
     }
 }
 
@@ -172,7 +171,6 @@ impl From<v1::evidence::Waited> for Waited {
         Waited {
             quorum: Duration::from_micros(waited.quorum_us),
             apply: Duration::from_micros(waited.apply_us),
-            queue: Duration::from_micros(waited.queue_us),
         }
     }
 }

@@ -130,9 +130,6 @@ pub mod evidence {
         /// For the member to apply the log up to the read index.
         #[prost(uint64, tag = "2")]
         pub apply_us: u64,
-        /// For admission by the member.
-        #[prost(uint64, tag = "3")]
-        pub queue_us: u64,
     }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
