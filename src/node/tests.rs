@@ -18,7 +18,7 @@ use quorate_store::{
     state::Operation,
     storage::Generations,
 };
-use quorate_types::{Consistency, KeyRange, Level, Put, Range, Scan};
+use quorate_types::{Consistency, Delete, KeyRange, Level, Put, Range, Scan};
 use tempfile::TempDir;
 use tracing_subscriber::filter::LevelFilter;
 
@@ -355,6 +355,39 @@ fn an_abandoned_read_keeps_its_permit_until_its_work_ends() {
         let idle = || node.inner.admission.is_idle().then_some(());
         eventually("the work finishes and releases its permits", idle).await;
         read_all(node, SOON).await.expect("a read");
+    });
+}
+
+#[test]
+fn an_abandoned_range_write_keeps_its_permit_until_its_check_ends() {
+    with_few_threads(async {
+        let cluster = Cluster::start(1, |_| ()).await;
+        let node = &cluster.nodes[0];
+        let blocked = BlockedThreads::new().await;
+        let delete = Delete { keys: KeyRange::all(), prev_kv: false };
+        let deleting = node.delete_with(delete, within(SOON));
+        tokio::time::timeout(SHORT, deleting).await.expect_err("no thread is free");
+        let [_, writes] = node.load();
+        assert_eq!(writes.in_progress, 1);
+        drop(blocked);
+        let idle = || node.inner.admission.is_idle().then_some(());
+        eventually("the check finishes and releases its permit", idle).await;
+    });
+}
+
+#[test]
+fn a_range_write_that_expires_during_its_check_is_not_proposed() {
+    with_few_threads(async {
+        let cluster = Cluster::start(1, |_| ()).await;
+        let node = &cluster.nodes[0];
+        let blocked = BlockedThreads::new().await;
+        let delete = Delete { keys: KeyRange::all(), prev_kv: false };
+        let (deleted, ()) = tokio::join!(node.delete_with(delete, within(SHORT)), async {
+            tokio::time::sleep(2 * SHORT).await;
+            drop(blocked);
+        });
+        let error = deleted.expect_err("the deadline has passed");
+        assert!(matches!(error, Error::Deadline { .. }) && !error.maybe_committed(), "{error:?}");
     });
 }
 

@@ -15,7 +15,7 @@ use super::{Inner, Node, Origin, admission::Permit, call::Call, leadership::Lead
 use crate::{
     raft::{
         space::{InFlight, Purpose},
-        types::{Peer, Proposal, Responder, Response, TypeConfig},
+        types::{Peer, Proposal, Responder, Response, Retained, TypeConfig},
         wire::ProposeRequest,
     },
     stages::Stage,
@@ -92,12 +92,9 @@ impl Inner {
     /// Proposes a command at the leader, wherever it is. Waits for a new leader if there is none.
     pub async fn propose(&self, command: Command, call: &Call) -> Result<Applied, Error> {
         let proposal = Proposal::new(command)?;
-        if proposal.size() > self.config.limits.request_bytes_max {
-            return Err(Error::TooLarge {
-                what: "limits.request_bytes_max".to_owned(),
-                limit: self.config.limits.request_bytes_max as u64,
-                actual: proposal.size() as u64,
-            });
+        let bytes_max = self.config.limits.request_bytes_max;
+        if proposal.size() > bytes_max {
+            return Err(Error::too_large("limits.request_bytes_max", bytes_max, proposal.size()));
         }
         let mut search = self.search_leader(call);
         loop {
@@ -131,7 +128,8 @@ impl Inner {
             let turn = self.admission.slow_write(call).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
             if is_expensive {
-                self.check_work(&proposal).await.map_err(Attempt::Final)?;
+                self.check_work(&proposal, held.clone()).await.map_err(Attempt::Final)?;
+                call.check_time("the write to be checked").map_err(Attempt::Final)?;
             }
         } else if matches!(op, Operation::Compact(_)) {
             let turn = self.admission.compaction(call).await.map_err(Attempt::Final)?;
@@ -188,14 +186,19 @@ impl Inner {
     ///
     /// The check is skipped in a session, where the command may be a retry that must get its stored response.
     /// It is also skipped on a new leader, which may not have applied earlier deletes yet.
-    async fn check_work(&self, proposal: &Proposal) -> Result<(), Error> {
+    ///
+    /// The check cannot be cancelled, so it keeps `held` until it ends, even if the caller is gone.
+    async fn check_work(&self, proposal: &Proposal, held: Option<Retained>) -> Result<(), Error> {
         let knows_all_writes = || self.state.view().applied.is_some_and(|at| at.term == self.term());
         if proposal.command().session.is_some() || !knows_all_writes() {
             return Ok(());
         }
         let (state, proposal) = (self.state.clone(), proposal.clone());
-        let checked = blocking(move || state.check_work(&proposal.command().op)).await;
-        Ok(checked.map_err(|panic| Error::Stopped(panic.to_string()))??)
+        let checking = blocking(move || {
+            let _held = held;
+            state.check_work(&proposal.command().op)
+        });
+        Ok(checking.await.map_err(|panic| Error::Stopped(panic.to_string()))??)
     }
 
     /// Refuses puts while the index exceeds its limit. The state machine cannot make this check, because the
