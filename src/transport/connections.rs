@@ -19,8 +19,8 @@ use super::{
     memory::{Memory, Share},
 };
 
-/// For this long after its last use, an idle connection is not evicted for an address with far more
-/// connections. Otherwise that address could take back a slot before the new client has made its first call.
+/// For this long after its last use, an idle connection is not evicted if another address has far more
+/// connections than its own. Otherwise new clients would lose their slots before their first call.
 const RECENT_USE_MS: u64 = 5000;
 
 /// Limits of one port.
@@ -189,17 +189,17 @@ impl Open {
             (connection.is_busy(), Reverse(neighbours), connection.used_at_ms.load(Relaxed))
         };
         let own = by_address.get(&newcomer).copied().unwrap_or(0);
+        let largest = by_address.values().copied().max().unwrap_or(0);
         let may_close =
             |&(is_busy, Reverse(neighbours), used_at_ms): &(bool, Reverse<usize>, u64)| match is_busy {
                 true => is_far_more(neighbours, own) || neighbours.min(own) > max / 2,
-                false => !is_far_more(own, neighbours) || now_ms >= used_at_ms + RECENT_USE_MS,
+                false => !is_far_more(largest, neighbours) || now_ms >= used_at_ms + RECENT_USE_MS,
             };
         let mut ranked: Vec<_> = staying().map(|connection| (rank(connection), connection)).collect();
         ranked.retain(|(rank, _)| may_close(rank));
         ranked.sort_by_key(|(rank, _)| *rank);
         // Evicting a busy connection aborts its calls, so small addresses lose only one at a time.
         let idle = ranked.partition_point(|((is_busy, ..), _)| !is_busy);
-        let largest = by_address.values().copied().max().unwrap_or(0);
         ranked.truncate(if idle > 0 { idle } else { batch_size(largest) });
         ranked.into_iter().map(|(_, connection)| connection.clone()).collect()
     }
@@ -288,6 +288,15 @@ mod tests {
         assert_eq!(old.iter().filter(|one| is_closing(one)).count(), 1);
         tokio::time::advance(Duration::from_millis(RECENT_USE_MS)).await;
         assert!(connections.admit(address(0)).is_some() && is_closing(&new));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn newcomers_evict_a_busy_address_that_holds_the_port_instead_of_each_other() {
+        let connections = full(640);
+        let hog: Vec<_> = (0..640).map(|_| connections.admit(address(0)).expect("a free slot")).collect();
+        let _calls: Vec<_> = hog.iter().map(|one| CallMemory::new(one.connection.clone())).collect();
+        let new: Vec<_> = (1..=50).map(|last| connections.admit(address(last)).expect("a slot")).collect();
+        assert!(!new.iter().any(is_closing));
     }
 
     #[tokio::test(start_paused = true)]
