@@ -211,6 +211,12 @@ impl CallMemory {
         &self.connection
     }
 
+    /// Returns the size of the largest answer that a call should build: a quarter of the budget. A much larger
+    /// one would be refused even on an idle member.
+    pub fn answer_bytes_max(&self) -> usize {
+        self.connection.share.memory.bytes_max / 4
+    }
+
     /// Checks that another `bytes` would fit in the budget.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use quorate_client::pb::{
         watch_client::WatchClient,
     },
 };
-use quorate_types::{Error, KeyRange};
+use quorate_types::{Error, KeyRange, Limits};
 use tempfile::TempDir;
 use tokio::{net::TcpStream, sync::oneshot, task::JoinHandle};
 use tonic::{Code, Status, transport::Channel};
@@ -50,8 +50,12 @@ async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) ->
 }
 
 pub(crate) async fn start() -> Member {
+    start_with(Limits::default()).await
+}
+
+pub(crate) async fn start_with(limits: Limits) -> Member {
     let dir = TempDir::new().expect("a directory");
-    let config = config(&dir);
+    let config = Config { limits, ..config(&dir) };
     let address = config.members[&1].client.clone();
     let (stop, stopped) = oneshot::channel::<()>();
     let running = tokio::spawn(server::run(config, async { stopped.await.unwrap_or(()) }));

@@ -79,22 +79,23 @@ impl Etcd {
         call: &Call,
     ) -> Result<RangeAnswer, EtcdError> {
         let memory = call.context.memory();
-        memory.try_hold(RANGE_BYTES_MAX)?;
+        let bytes_max = RANGE_BYTES_MAX.min(memory.answer_bytes_max());
+        memory.try_hold(bytes_max)?;
         let revision = if range.revision == 0 { first.header.revision } else { range.revision };
         let range = Range { revision, ..range.clone() };
         let limits = self.node.limits().clone();
-        let limits = Limits { range_pairs_max: RANGE_PAIRS_MAX, range_bytes_max: RANGE_BYTES_MAX, ..limits };
+        let limits = Limits { range_pairs_max: RANGE_PAIRS_MAX, range_bytes_max: bytes_max, ..limits };
         let node = self.node(call);
         let read = node.range_within(range.clone(), Level::Eventual.into(), call.options()?, &limits);
         let read = read.await;
-        memory.release(RANGE_BYTES_MAX);
+        memory.release(bytes_max);
         let RangeAnswer { result, .. } = read?;
         if range.limit == 0 && is_truncated(&result, &range) {
             let (what, limit, actual) = match result.kvs.len() {
                 RANGE_PAIRS_MAX => {
                     ("pairs in a range without a limit", RANGE_PAIRS_MAX, result.count as usize)
                 }
-                _ => ("bytes in a range without a limit", RANGE_BYTES_MAX, RANGE_BYTES_MAX + 1),
+                _ => ("bytes in a range without a limit", bytes_max, bytes_max + 1),
             };
             return Err(Error::too_large(what, limit, actual).into());
         }

@@ -11,6 +11,7 @@ mod text;
 use std::{fs, path::Path};
 
 use prost_reflect::{DynamicMessage, MethodDescriptor};
+use quorate::{Client, Limits};
 use tonic::{Status, client::Grpc, transport::Channel};
 
 use self::text::{Codec, Names, pool};
@@ -129,4 +130,18 @@ async fn the_last_pairs_of_a_stream_come_with_its_header() {
         let part = part.as_message().expect("a message");
         assert!(part.has_field_by_name("kvs") && part.has_field_by_name("header"), "limit {limit}: {part:?}");
     }
+}
+
+/// Regression: every large range reserved 16 MiB, which never fit in a small budget.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_range_is_served_within_a_small_memory_budget() {
+    let limits = Limits { client_bytes_max: Some(16 << 20), range_pairs_max: 2, ..Limits::default() };
+    let (member, names) = (api_server::start_with(limits).await, Names::default());
+    let client = Client::connect([&member.address]).expect("an endpoint");
+    for key in ["a", "b", "c"] {
+        client.put(key, "small").await.expect("a write");
+    }
+    let answer = prepare(&member, &names, "KV.Range key='a' range_end='z'").await;
+    let pairs = answer.get_field_by_name("kvs").expect("a field");
+    assert_eq!(pairs.as_list().expect("a list").len(), 3);
 }
