@@ -65,7 +65,7 @@ pub(super) async fn run_locked(
     signals: &mut Signals,
 ) -> Result<Exit, Failure> {
     let failed = |why: io::Error| Failure::new(3, format!("cannot run a command under a lock: {why}"));
-    descendants::adopt().map_err(failed)?;
+    let unrelated = descendants::adopt().map_err(failed)?;
     let supervised = Supervised::start(command, form, guard).map_err(failed)?;
     let group = supervised.group;
     // Fails only if the group no longer exists.
@@ -79,7 +79,7 @@ pub(super) async fn run_locked(
         never = serve(&supervised, guard, &terminal, send) => match never {},
     };
     supervised.dismiss();
-    descendants::kill_all(group).await;
+    descendants::kill_all(group, &unrelated).await;
     terminal.take_from(group);
     exit.map_err(failed)
 }

@@ -14,9 +14,20 @@ use tokio::time::sleep;
 const KILL_INTERVAL: Duration = Duration::from_millis(20);
 const KILLS_MAX: u32 = 50;
 
-/// Makes orphaned descendants children of this process.
-pub(super) fn adopt() -> io::Result<()> {
-    Ok(set_child_subreaper(Some(getpid()))?)
+/// The processes of this session that were running before the command. Some may be children of this process
+/// that it inherited from the shell, such as `gzip` in `quorate lock … > >(gzip)`.
+pub(super) struct Unrelated(Vec<Process>);
+
+impl Unrelated {
+    fn contains(&self, process: &Process) -> bool {
+        self.0.iter().any(|other| (other.pid, other.started) == (process.pid, process.started))
+    }
+}
+
+/// Makes orphaned descendants children of this process. Call it before the command starts.
+pub(super) fn adopt() -> io::Result<Unrelated> {
+    set_child_subreaper(Some(getpid()))?;
+    Ok(Unrelated(processes_in_session()))
 }
 
 /// Blocks until the leader of the process group `command` exits, reaping orphans in the meantime. A command
@@ -42,11 +53,11 @@ pub(super) fn wait_for(command: Pid) -> io::Result<ExitStatus> {
 
 /// Kills a command's remaining descendants and waits for them to exit. They are in its process group, or in
 /// other groups of the same session, such as those created by `timeout` or a shell with job control.
-pub(super) async fn kill_all(group: Pid) {
+pub(super) async fn kill_all(group: Pid, unrelated: &Unrelated) {
     for _ in 0..KILLS_MAX {
         while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
         let mut children = processes_in_session();
-        children.retain(|process| process.parent == Some(getpid()));
+        children.retain(|process| process.parent == Some(getpid()) && !unrelated.contains(process));
         let is_empty = kill_process_group(group, Signal::KILL).is_err();
         if is_empty && children.is_empty() {
             return;
@@ -79,6 +90,8 @@ pub(super) async fn kill_marked(marker: &str) {
 struct Process {
     pid: Pid,
     parent: Option<Pid>,
+    /// The start time in clock ticks. It distinguishes processes that reuse a pid.
+    started: u64,
 }
 
 fn processes_in_session() -> Vec<Process> {
@@ -87,10 +100,13 @@ fn processes_in_session() -> Vec<Process> {
     let parse = |pid: &str| Pid::from_raw(pid.parse().ok()?);
     let read = |entry: fs::DirEntry| {
         let pid = parse(entry.file_name().to_str()?)?;
-        let stat = fs::read_to_string(entry.path().join("stat")).ok()?;
-        // The name, in parentheses, is followed by state, parent, group and session.
-        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.splitn(5, ' ').collect();
-        (*fields.get(3)? == session).then(|| Process { pid, parent: parse(fields[1]) })
+        // The name can contain any bytes.
+        let stat = fs::read(entry.path().join("stat")).ok()?;
+        let stat = String::from_utf8_lossy(&stat);
+        // The fields after the name, counted from 0: parent is 1, session 3, start time 19 (proc_pid_stat(5)).
+        let fields: Vec<&str> = stat.rsplit_once(") ")?.1.split(' ').collect();
+        let started = fields.get(19)?.parse().ok()?;
+        (fields[3] == session).then(|| Process { pid, parent: parse(fields[1]), started })
     };
     fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
 }

@@ -256,6 +256,31 @@ async fn descendants_in_other_groups_do_not_outlive_the_lock() {
     }
 }
 
+/// The kernel truncates a process name to 15 bytes, even in the middle of a character.
+#[tokio::test]
+async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
+    let cluster = Cluster::three().await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let program = dir.path().join("é".repeat(8));
+    std::os::unix::fs::symlink("/bin/sh", &program).expect("a link");
+    let script = "set -m; \"$0\" -c 'echo $$; exec >&- 2>&-; sleep 20; true' & sleep 0.5";
+    let done = cluster.cli(&["lock", "name", "--", "bash", "-c", script, &program.to_string_lossy()]);
+    assert!(!is_running(done.expect(0).stdout.trim().parse().expect("a process id")));
+}
+
+/// The shell makes `gzip` a child of `quorate` in `quorate lock … > >(gzip)`.
+#[tokio::test]
+async fn a_child_that_the_command_did_not_start_outlives_the_lock() {
+    let cluster = Cluster::three().await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let output = dir.path().join("output");
+    let lock = quorate(&cluster, &["lock", "piped", "--", "echo", "done"]);
+    let mut shell = Command::new("bash");
+    shell.arg("-c").arg("exec \"$@\" > >(tac > \"$0\")").arg(&output);
+    assert!(shell.arg(lock.get_program()).args(lock.get_args()).status().expect("bash runs").success());
+    assert_eq!(written_line(&output).await, "done\n");
+}
+
 /// Regression: `lock` exited with code 0 when it failed to print a status message.
 #[tokio::test]
 async fn a_closed_stderr_does_not_change_the_exit_code() {
@@ -306,7 +331,8 @@ async fn a_command_with_a_long_lease_may_clean_up_after_a_signal() {
 
 /// Whether a process exists and is not a zombie.
 fn is_running(pid: u32) -> bool {
-    let state = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let state = fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
+    let state = String::from_utf8_lossy(&state);
     state.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
 }
 
