@@ -8,7 +8,6 @@ use quorate_store::state::{self, Operation, Outcome, View};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Evidence, KeyValue, Level, Limits, Mechanism,
     MemberRole, Put, Range, RangeAnswer, Revision, Route, Txn, TxnResult, Waited, WriteAnswer,
-    mutant::Mutant,
 };
 use tokio::time::{Instant, timeout_at};
 
@@ -96,10 +95,6 @@ impl Inner {
         self.check_route(consistency.route)?;
         let level = consistency.level;
         let (level_served, mechanism, read_index) = match level {
-            // A deliberately injected bug, which only the simulator can switch on.
-            Level::Linearizable if Mutant::StaleFollower.is_on() && self.role() != MemberRole::Leader => {
-                (level, Mechanism::ReadIndex, None)
-            }
             Level::Linearizable => {
                 let index = self.wait_for_read_index(Proof::Quorum, call).await?;
                 (level, Mechanism::ReadIndex, Some(index))

@@ -34,6 +34,7 @@ mod leases;
 mod lifecycle;
 mod members;
 mod peers;
+mod quorum;
 mod read_index;
 mod recover;
 mod restore;

@@ -17,17 +17,15 @@
 //! In larger clusters, and for its own reads, the leader sends heartbeats
 //! ([`Inner::confirm_by_quorum`]).
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-    time::Duration,
-};
+pub mod mutants;
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use openraft::{
     LinearizerOption, ReadPolicy,
     errors::{LinearizableReadError, RaftError},
 };
-use quorate_types::{Error, LogId, NodeId, mutant::Mutant};
+use quorate_types::{Error, LogId, NodeId};
 use tokio::{
     sync::{mpsc, oneshot},
     task::yield_now,
@@ -123,6 +121,14 @@ fn request_id_of(batch: &[WaitingRead]) -> &str {
     batch.iter().map(|read| read.request_id.as_str()).find(|id| !id.is_empty()).unwrap_or_default()
 }
 
+/// Sends the result of a confirmation to all reads in its batch.
+fn answer(batch: Vec<WaitingRead>, confirmed: &Result<LogId, Error>) {
+    for read in batch {
+        // This fails if the read was cancelled.
+        let _ = read.read_index.send(confirmed.clone());
+    }
+}
+
 impl Inner {
     /// Waits for a read index that the leader confirms after this call. Waits for a new leader if
     /// there is none.
@@ -150,7 +156,7 @@ impl Inner {
     pub async fn confirm_batches(self: Arc<Self>, proof: Proof, mut reads: JoinedReads) -> &'static str {
         // One stream for each member that has been the leader.
         let mut streams = BTreeMap::<NodeId, ReadIndexStream>::new();
-        while let Some(mut batch) = reads.next_batch().await {
+        while let Some(batch) = reads.next_batch().await {
             let requested = self.env.now();
             let confirmed = match (self.leader(), proof) {
                 (Leader::Me, Proof::Quorum) => self.confirm_by_quorum().await,
@@ -162,16 +168,9 @@ impl Inner {
                 (Leader::Unknown, _) => Err(Error::NoLeader),
             };
             if let (Proof::Quorum, Ok(id)) = (proof, &confirmed) {
-                let proved = if Mutant::StalenessFromReceipt.is_on() { self.env.now() } else { requested };
-                self.read_index.staleness.add(proved, id.index);
+                self.read_index.staleness.add(requested, id.index);
             }
-            if Mutant::RoundShared.is_on() {
-                reads.take_into(&mut batch);
-            }
-            for read in batch {
-                // This fails if the read was cancelled.
-                let _ = read.read_index.send(confirmed.clone());
-            }
+            answer(batch, &confirmed);
         }
         "the read queue was closed"
     }
@@ -216,10 +215,6 @@ impl Inner {
         if self.is_cut_off_for(self.config.election_timeout_max * 2) {
             return Err(Error::NoQuorum);
         }
-        if Mutant::ReadWithoutRound.is_on() {
-            let index = self.state.view().applied.map_or(0, |at| at.index);
-            return Ok(LogId { term: self.term(), index });
-        }
         self.ask_raft(ReadPolicy::ReadIndex.into(), Error::NoQuorum).await
     }
 
@@ -244,23 +239,11 @@ impl Inner {
 
     async fn ask_raft(&self, option: LinearizerOption, unproved: Error) -> Result<LogId, Error> {
         match self.raft.get_read_log_id(option).await {
-            Ok((read, Some(applied))) if Mutant::FirstCommitUnawaited.is_on() => {
-                Ok(LogId { index: applied.index(), ..log_id(*read.log_id()) })
-            }
             Ok((read, _)) => Ok(log_id(*read.log_id())),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(unproved),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(self.not_leader()),
             Err(RaftError::Fatal(fatal)) => Err(Error::Stopped(fatal.to_string())),
         }
-    }
-
-    /// Whether this member and `other` form a quorum on their own.
-    fn forms_quorum_with(&self, other: NodeId) -> bool {
-        let voters = match Mutant::FoundersCounted.is_on() {
-            true => vec![self.config.members.keys().copied().collect()],
-            false => self.voters(),
-        };
-        two_are_a_quorum(&voters, [self.config.id, other])
     }
 }
 
@@ -294,13 +277,6 @@ impl ReadIndexHandler for NodeHandler {
     }
 }
 
-/// Whether two members form a quorum of each set of voters. There are two sets while the membership changes.
-fn two_are_a_quorum(voters: &[BTreeSet<NodeId>], [one, other]: [NodeId; 2]) -> bool {
-    let few = |voters: &BTreeSet<NodeId>| voters.len() <= 3 || Mutant::RequestCountsAsQuorum.is_on();
-    let voters = if Mutant::OldVotersIgnored.is_on() { &voters[voters.len() / 2..] } else { voters };
-    one != other && voters.iter().all(|set| few(set) && set.contains(&one) && set.contains(&other))
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
@@ -312,31 +288,6 @@ mod tests {
     };
 
     use super::*;
-
-    fn voters<const N: usize>(sets: [&[NodeId]; N]) -> [BTreeSet<NodeId>; N] {
-        sets.map(|set| set.iter().copied().collect())
-    }
-
-    #[test]
-    fn two_members_are_a_quorum_of_two_or_three_voters() {
-        for sets in [voters([&[1, 2]]), voters([&[1, 2, 3]])] {
-            assert!(two_are_a_quorum(&sets, [1, 2]));
-        }
-        assert!(two_are_a_quorum(&voters([&[1, 2, 3], &[1, 2, 4]]), [2, 1]), "a quorum of both sets");
-    }
-
-    #[test]
-    fn two_members_are_not_a_quorum_in_a_larger_cluster_or_with_a_learner() {
-        assert!(!two_are_a_quorum(&voters([&[1, 2, 3, 4]]), [1, 2]));
-        assert!(!two_are_a_quorum(&voters([&[1, 2, 3, 4, 5]]), [1, 2]));
-        assert!(
-            !two_are_a_quorum(&voters([&[1, 2, 3], &[1, 2, 3, 4, 5]]), [1, 2]),
-            "the second set has five voters"
-        );
-        assert!(!two_are_a_quorum(&voters([&[1, 2, 3], &[1, 3, 4]]), [1, 2]), "2 is in one set only");
-        assert!(!two_are_a_quorum(&voters([&[1, 2, 3]]), [1, 4]), "4 is a learner");
-        assert!(!two_are_a_quorum(&voters([&[1, 2, 3]]), [1, 1]), "a member must not be counted twice");
-    }
 
     /// A fake leader that confirms one batch per permit and returns the batch number as the read index.
     struct Leader {

@@ -36,7 +36,7 @@ use super::{
     lifecycle::Lifecycle,
     members,
     peers::NodeHandler,
-    read_index::{Batcher, JoinedReads, Proof, ReadIndex},
+    read_index::{Batcher, JoinedReads, Proof, ReadIndex, mutants},
     recover::{RecoverError, RecoveredState, recover},
     staleness::StalenessBounds,
     stores::{Disks, Stores},
@@ -377,6 +377,7 @@ impl Inner {
 
     fn spawn_tasks(self: &Arc<Self>, quorum_reads: JoinedReads, lease_reads: JoinedReads, guard: Duration) {
         let lifecycle = &self.lifecycle;
+        let quorum_reads = mutants::inject(self, quorum_reads);
         lifecycle.spawn("quorum reads", self.clone().confirm_batches(Proof::Quorum, quorum_reads));
         lifecycle.spawn("lease reads", self.clone().confirm_batches(Proof::Lease, lease_reads));
         lifecycle.spawn_finite("vote guard", allow_elections(self.clone(), guard));
