@@ -1,4 +1,4 @@
-//! Reads and writes of keys. [`Inner::permit`] implements the consistency levels, which
+//! Reads and writes of keys. [`Inner::prove_level`] implements the consistency levels, which
 //! docs/consistency.md defines.
 
 use std::{sync::Arc, time::Duration};
@@ -62,7 +62,7 @@ impl Node {
         state::validate_range(&range, limits)?;
         let call = self.begin(options);
         let admitted = node.admission.read(&call)?;
-        let permission = node.permit(consistency, &call).await?;
+        let proof = node.prove_level(consistency, &call).await?;
         call.check_time("the read to start")?;
         let at_revision = range.revision != 0;
         // The data and the position are read at the same instant.
@@ -79,19 +79,19 @@ impl Node {
             call.within("the data to be read", reading).await??
         };
         let (result, view) = read.map_err(|error| node.unreadable(error))?;
-        let evidence = node.evidence(permission, &view, at_revision, &call);
+        let evidence = node.evidence(proof, &view, at_revision, &call);
         Ok(RangeAnswer { header: node.header(call.request_id, &view), result, evidence })
     }
 }
 
 impl Inner {
-    /// Obtains permission to answer a read with this consistency, and waits until this member has applied the
+    /// Obtains the proof that this consistency level requires, and waits until this member has applied the
     /// entries that the level requires. Returns partial evidence, which [`Inner::evidence`] completes after
     /// the read.
     ///
     /// The futures for the less common levels are boxed, so that they do not inflate the future of
     /// every read.
-    pub async fn permit(&self, consistency: Consistency, call: &Call) -> Result<Evidence, Error> {
+    pub async fn prove_level(&self, consistency: Consistency, call: &Call) -> Result<Evidence, Error> {
         self.check_route(consistency.route)?;
         let level = consistency.level;
         let (level_served, mechanism, read_index) = match level {
@@ -175,14 +175,14 @@ impl Inner {
 
     /// Completes the evidence for an answer that was read at `view`. A read at an old revision
     /// claims no staleness bound.
-    pub fn evidence(&self, permission: Evidence, view: &View, at_revision: bool, call: &Call) -> Evidence {
-        let staleness_bound = match permission.read_index {
+    pub fn evidence(&self, proof: Evidence, view: &View, at_revision: bool, call: &Call) -> Evidence {
+        let staleness_bound = match proof.read_index {
             _ if at_revision => None,
             Some(_) => Some(self.env.now().since(call.began)),
             None => self.staleness(view),
         };
         let (leader_id, leader_contact_age) = (self.leader_id(), self.leader_contact_age());
-        Evidence { leader_id, staleness_bound, leader_contact_age, ..permission }
+        Evidence { leader_id, staleness_bound, leader_contact_age, ..proof }
     }
 
     /// Proves that this member's state is at most `max_age` old. Refreshes the staleness bound

@@ -78,7 +78,7 @@ impl LeaseApi for Node {
         let node = &self.inner;
         let call = self.begin(options);
         let _permit = node.admission.read(&call)?;
-        node.permit(Level::Linearizable.into(), &call).await?;
+        node.prove_level(Level::Linearizable.into(), &call).await?;
         let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
         let (mut records, view) = node.state.leases(after, limit + 1);
         let more = records.len() > limit;

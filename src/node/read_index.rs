@@ -3,7 +3,7 @@
 //!
 //! A linearizable read at a follower takes this path to openraft:
 //!
-//! 1. `Node::range_within` and [`Inner::permit`] (`kv`) call [`Inner::wait_for_read_index`], which
+//! 1. `Node::range_within` and [`Inner::prove_level`] (`kv`) call [`Inner::wait_for_read_index`], which
 //!    joins the next batch of reads ([`Batcher::join`]).
 //! 2. [`Inner::confirm_batches`] takes the batch. [`Inner::ask_leader`] sends one request for all
 //!    of its reads, over a stream that stays open (`PeerClient::read_index` in
@@ -33,7 +33,8 @@ use tokio::{
 use tracing::debug;
 
 use super::{
-    Inner, call::Call, leadership::Leader, lease::LeaderLease, peers::NodeHandler, staleness::StalenessBounds,
+    Inner, call::Call, leader_lease::LeaderLease, leadership::Leader, peers::NodeHandler,
+    staleness::StalenessBounds,
 };
 use crate::raft::{
     codec::log_id, peer_clients::ReadIndexStream, service::ReadIndexHandler, types::Peer,

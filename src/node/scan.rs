@@ -51,10 +51,10 @@ impl Node {
         let page_timeout = call.left();
         let permit = node.admission.read(&call)?;
         state::validate_range(&Range::new(scan.keys.clone()), &node.config.limits)?;
-        let permission = node.permit(consistency, &call).await?;
+        let proof = node.prove_level(consistency, &call).await?;
         let (hold, view) = node.state.hold(scan.revision).map_err(|error| node.unreadable(error))?;
         let revision = if scan.revision == 0 { view.revision } else { scan.revision };
-        let evidence = node.evidence(permission, &view, scan.revision != 0, &call);
+        let evidence = node.evidence(proof, &view, scan.revision != 0, &call);
         let header = Header { revision, ..node.header(call.request_id.clone(), &view) };
         let scan = Scan { revision, ..scan };
         let call = Call { deadline: Instant::now() + page_timeout, ..call };

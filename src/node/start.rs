@@ -32,7 +32,7 @@ use super::{
     expirer, history,
     identity::DataDir,
     join,
-    lease::LeaderLease,
+    leader_lease::LeaderLease,
     lifecycle::Lifecycle,
     members,
     peers::NodeHandler,

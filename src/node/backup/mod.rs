@@ -127,9 +127,9 @@ impl Node {
         let call = self.begin(options);
         let part_timeout = call.left();
         let _permit = node.admission.read(&call)?;
-        let permission = node.permit(consistency, &call).await?;
+        let proof = node.prove_level(consistency, &call).await?;
         let view = node.state.view();
-        let evidence = node.evidence(permission, &view, false, &call);
+        let evidence = node.evidence(proof, &view, false, &call);
         let header = node.header(call.request_id.clone(), &view);
         // A new member has nothing to snapshot, and Raft would treat the attempt as a failed disk.
         let applied =
