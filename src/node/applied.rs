@@ -5,22 +5,31 @@ use std::sync::Arc;
 use quorate_client::env::Env;
 use quorate_store::state::{Committed, View};
 use quorate_types::{Error, Revision, mutant::Mutant};
-use tokio::{sync::watch, time::timeout_at};
+use tokio::{
+    sync::watch,
+    time::{Instant, timeout_at},
+};
 
 use super::{call::Call, deadlines::Deadlines};
-use crate::{raft::state_machine::CommitSink, watch::Hub};
+use crate::{
+    raft::state_machine::CommitSink,
+    stages::{Stage, Stages},
+    watch::Hub,
+};
 
 /// Publishes the changes made by applied entries. It runs on the apply path, so it must be fast.
 pub struct Publisher {
     pub env: Env,
     pub deadlines: Arc<Deadlines>,
     pub watches: Hub,
+    pub stages: Arc<Stages>,
 }
 
 impl CommitSink for Publisher {
-    fn committed(&self, committed: Committed, view: &View) {
+    fn committed(&self, committed: Committed, view: &View, began: Instant) {
         self.deadlines.update(&committed.leases, self.env.now());
         self.watches.publish(committed.events, view.revision);
+        self.stages.record(Stage::Apply, began.elapsed());
     }
 
     fn replaced(&self, view: &View) {

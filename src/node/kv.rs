@@ -161,14 +161,14 @@ impl Inner {
         let proved = self.env.now();
         let mut waited = Waited { quorum: proved.since(call.began), ..Waited::default() };
         if mechanism == Mechanism::ReadIndex {
-            self.log.stages().record(Stage::Round, waited.quorum);
+            self.stages.record(Stage::Round, waited.quorum);
         }
         if let Some(index) = read_index {
             if !self.applied.has(index) {
                 self.applied.wait_for(index, call).await?;
                 waited.apply = self.env.now().since(proved);
             }
-            self.log.stages().record(Stage::CatchUp, waited.apply);
+            self.stages.record(Stage::CatchUp, waited.apply);
         }
         Ok(waited)
     }

@@ -17,6 +17,7 @@ mod applied;
 mod backup;
 mod bootstrap;
 mod call;
+mod contact;
 mod deadlines;
 mod disaster_recovery;
 mod disk;
@@ -50,18 +51,11 @@ mod write;
 
 use std::{
     future::Future,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, atomic::AtomicU64},
     time::Duration,
 };
 
-use openraft::async_runtime::{Instant as _, WatchReceiver};
-use quorate_client::{
-    api::Api,
-    env::{Env, Moment},
-};
+use quorate_client::{api::Api, env::Env};
 use quorate_store::state::{ReadError, StateReader, View};
 use quorate_types::{CallOptions, ClusterId, Error, Header, Limits, NodeId, mutant::Mutant};
 use tokio::sync::{Mutex as AsyncMutex, watch};
@@ -76,7 +70,8 @@ pub use self::stores::{Disks, FreeSpace, Stores};
 pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
     admission::Admission, applied::ApplyProgress, backup::Backups, bootstrap::Bootstrap, call::Call,
-    deadlines::Deadlines, identity::DataDir, lifecycle::Lifecycle, read_index::ReadIndex,
+    contact::LeaderContact, deadlines::Deadlines, identity::DataDir, lifecycle::Lifecycle,
+    read_index::ReadIndex,
 };
 use crate::{
     config::Config,
@@ -89,6 +84,7 @@ use crate::{
         state_machine::Applier,
         types::Raft,
     },
+    stages::Stages,
     watch::Hub,
 };
 
@@ -138,11 +134,8 @@ struct Inner {
     /// The followers' free disk space, tracked while this member is the leader.
     followers: Arc<FollowerSpace>,
     lifecycle: Lifecycle,
-    /// When Raft was started.
-    started: Moment,
-    /// Milliseconds from startup to the last message from a leader, plus one. Zero means that none has
-    /// arrived yet.
-    contact: AtomicU64,
+    contact: LeaderContact,
+    stages: Arc<Stages>,
     /// The highest commit index that this member has seen. It keeps the reported index from going backwards,
     /// since a new leader may start with a lower one.
     committed: AtomicU64,
@@ -302,52 +295,6 @@ impl Inner {
     /// second condition is needed because part of the old log may never commit.
     fn is_recovered(&self) -> bool {
         self.applied.is_recovered() || self.lifecycle.is_ready() || Mutant::CommittedPositionForgotten.is_on()
-    }
-
-    /// Records that a leader has sent a message.
-    fn heard_from_leader(&self) {
-        let since = self.env.now().since(self.started).as_millis() as u64;
-        self.contact.store(since + 1, Ordering::Relaxed);
-    }
-
-    /// Whether the log is known to have all entries that this member acknowledged before it
-    /// started.
-    ///
-    /// The leader includes the last acknowledged entry in each append (ADR 0013), so accepting an append
-    /// proves that the log is complete. An append does not count if the leader could have sent it before this
-    /// member stopped. A leader needs no such proof, because winning the election shows that it has every
-    /// committed entry.
-    fn has_complete_log(&self) -> bool {
-        let contacted = Duration::from_millis(self.contact.load(Ordering::Relaxed));
-        contacted > self.config.election_timeout_max || self.leads()
-    }
-
-    /// Time since this member heard from its leader. On the leader, this is the time since a quorum
-    /// acknowledged a message.
-    fn leader_contact_age(&self) -> Option<Duration> {
-        if self.leads() {
-            return self.quorum_contact_age();
-        }
-        match self.contact.load(Ordering::Relaxed) {
-            0 => None,
-            at => Some(self.env.now().since(self.started + Duration::from_millis(at - 1))),
-        }
-    }
-
-    /// Time since a quorum acknowledged a message from this leader. Zero if it is the only voter, because
-    /// openraft records only acknowledgements from other members.
-    fn quorum_contact_age(&self) -> Option<Duration> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        match metrics.membership_config.membership().voter_ids().count() {
-            1 => Some(Duration::ZERO),
-            _ => metrics.last_quorum_acked.map(|at| at.elapsed()),
-        }
-    }
-
-    /// Whether this member is the leader, but no quorum has answered for longer than `duration`.
-    fn is_cut_off_for(&self, duration: Duration) -> bool {
-        self.leads() && self.quorum_contact_age().is_some_and(|age| age > duration)
     }
 
     /// Permanently stops serving after a failure, and shuts down Raft on this member, so that the other

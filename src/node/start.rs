@@ -28,6 +28,7 @@ use super::{
     applied::{ApplyProgress, Publisher},
     backup::Backups,
     bootstrap::Bootstrap,
+    contact::LeaderContact,
     deadlines::Deadlines,
     expirer, history,
     identity::DataDir,
@@ -58,6 +59,7 @@ use crate::{
         tls,
         types::{Peer, Raft},
     },
+    stages::Stages,
     watch::Hub,
 };
 
@@ -164,15 +166,21 @@ impl Starting {
         }
         let recovered_to = recovered.log.state().last.map(|at| at.index);
         let bootstrap = self.bootstrap.clone();
+        let stages = Arc::new(Stages::default());
         let log = LogStore::new(recovered.log, self.config.entry_cache_bytes)
+            .with_stages(stages.clone())
             .with_snapshots(recovered.snapshots.clone())
             .on_vote(move || bootstrap.record_initialized().map_err(io::Error::other));
         let dial_overrides = self.config.peer_dial.clone();
         let (state, compactor) = (recovered.machine.reader(), recovered.machine.compactor());
         let deadlines = Arc::new(Deadlines::default());
         let watches = Hub::new(state.clone(), self.config.limits.watches_max);
-        let publisher =
-            Publisher { env: self.env.clone(), deadlines: deadlines.clone(), watches: watches.clone() };
+        let publisher = Publisher {
+            env: self.env.clone(),
+            deadlines: deadlines.clone(),
+            watches: watches.clone(),
+            stages: stages.clone(),
+        };
         let applier = Applier::new(
             recovered.machine,
             recovered.generations,
@@ -212,14 +220,14 @@ impl Starting {
             deadlines,
             watches,
             backups: Backups::default(),
-            contact: AtomicU64::new(0),
+            contact: LeaderContact::new(self.env.now()),
+            stages,
             committed: AtomicU64::new(0),
             applied: ApplyProgress { progress, recovered_to },
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: StalenessBounds::default() },
             space: self.disk_space(),
             followers,
             lifecycle: self.lifecycle,
-            started: self.env.now(),
             config: self.config,
             env: self.env,
             cluster_id,
@@ -352,7 +360,7 @@ impl Inner {
             vote_guard_until: self.env.now() + guard,
             leader_contact: Box::new(move || {
                 if let Some(node) = contacted.upgrade() {
-                    node.heard_from_leader();
+                    node.contact.record(node.env.now());
                 }
             }),
             leader: NodeHandler(node),

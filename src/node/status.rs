@@ -143,11 +143,11 @@ impl Node {
             session_bytes: node.state.session_bytes(),
             low_space: node.low_space(),
             ready: node.lifecycle.is_ready() && !node.is_cut_off_for(node.config.election_timeout_max),
-            uptime: node.env.now().since(node.started),
+            uptime: node.env.now().since(node.contact.started),
             leader_contact_age: node.leader_contact_age(),
             lag: lag(&metrics),
             log_store: node.config.log_store,
-            stages: node.log.stages().times(),
+            stages: node.stages.times(),
             backups: node.backups.scheduled(),
         }
     }
@@ -164,7 +164,7 @@ impl Node {
 
     /// The latencies of each stage of processing.
     pub(crate) fn latencies(&self) -> &Stages {
-        self.inner.log.stages()
+        &self.inner.stages
     }
 
     /// The members of the cluster, as seen by this member. A member that does not serve clients has an empty

@@ -70,7 +70,7 @@ impl Node {
             // The write is committed, so it is acknowledged even if this wait times out.
             let _ = node.applied.wait_for(log_index, &call).await;
         }
-        node.log.stages().record(Stage::Write, began.elapsed());
+        node.stages.record(Stage::Write, began.elapsed());
         if let Outcome::Refused(refusal) = outcome {
             return Err(refusal.into());
         }
@@ -147,7 +147,7 @@ impl Inner {
         let written = written.map_err(|_| stopped("Raft has stopped".to_owned()))?;
         match written.map_err(refused)?.data {
             Response::Applied(applied) => {
-                self.log.stages().record(Stage::Propose, began.elapsed());
+                self.stages.record(Stage::Propose, began.elapsed());
                 Ok(applied)
             }
             Response::Internal => Err(Attempt::Final(Error::Protocol("a command returned no result".into()))),

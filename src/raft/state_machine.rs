@@ -41,7 +41,6 @@ use super::{
     snapshots::{self, SnapshotFile, SnapshotStore, is_damage, meta},
     types::{Entry, EntryPayload, RaftLogId, Response, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
-use crate::stages::Stage;
 
 /// Maximum number of entries in a chunk. Readers and writers wait for the whole chunk.
 const CHUNK_ENTRIES_MAX: usize = 512;
@@ -67,7 +66,6 @@ pub struct Applier {
 /// Applies entries to the state, and publishes the changes.
 struct Writer {
     machine: StateMachine,
-    log: LogStore,
     progress: watch::Sender<View>,
     members: Arc<Members>,
     applied_bytes: Arc<AtomicU64>,
@@ -77,8 +75,9 @@ struct Writer {
 /// Receives the changes of each commit, in order. The methods run on the apply path, so they must
 /// be short and must not block.
 pub trait CommitSink: Send + Sync + 'static {
-    /// Called after a batch of entries is committed. `view` is the new position of the state.
-    fn committed(&self, committed: Committed, view: &View);
+    /// Called after a batch of entries is committed. `view` is the new position of the state, and `began`
+    /// is when the applier started on the batch.
+    fn committed(&self, committed: Committed, view: &View, began: Instant);
 
     /// Called after a snapshot has replaced the whole state.
     fn replaced(&self, view: &View);
@@ -103,7 +102,6 @@ impl Applier {
         let writer = Writer {
             progress: watch::Sender::new(machine.reader().view()),
             machine,
-            log: log.clone(),
             members: Arc::default(),
             applied_bytes: Arc::default(),
             sink,
@@ -222,8 +220,7 @@ impl Writer {
         let value_bytes: usize = committed.events.iter().map(|event| event.kv.value.len()).sum();
         self.applied_bytes.fetch_add(value_bytes.max(command_bytes) as u64, Ordering::Relaxed);
         let view = self.machine.reader().view();
-        self.sink.committed(committed, &view);
-        self.log.stages().record(Stage::Apply, began.elapsed());
+        self.sink.committed(committed, &view, began);
         self.progress.send_replace(view);
         Ok((responses, entries))
     }

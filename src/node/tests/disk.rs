@@ -1,6 +1,7 @@
 //! Tests of full disks, using clusters with simulated free space.
 
 use futures::FutureExt;
+use openraft::async_runtime::WatchReceiver;
 use quorate_client::api::LeaseApi;
 use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};

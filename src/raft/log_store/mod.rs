@@ -81,6 +81,11 @@ impl LogStore {
         LogStore { snapshots: Some(snapshots), ..self }
     }
 
+    /// Makes the store record the latencies of syncs and commits in `stages`.
+    pub fn with_stages(self, stages: Arc<Stages>) -> Self {
+        LogStore { stages, ..self }
+    }
+
     /// Calls `on_vote` after each vote is on disk, and before any other member learns of it.
     pub fn on_vote(self, on_vote: impl Fn() -> io::Result<()> + Send + Sync + 'static) -> Self {
         LogStore { on_vote: Some(Arc::new(on_vote)), ..self }
@@ -157,10 +162,6 @@ impl LogStore {
     /// The size of the log on disk, in bytes.
     pub fn size(&self) -> u64 {
         self.log.size()
-    }
-
-    pub fn stages(&self) -> &Arc<Stages> {
-        &self.stages
     }
 
     /// Records the commit latency of all pending appends up to `index`.

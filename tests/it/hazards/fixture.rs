@@ -105,7 +105,7 @@ pub fn log_store(log: Arc<dyn log::RaftLog>) -> LogStore {
 struct IgnoreCommits;
 
 impl CommitSink for IgnoreCommits {
-    fn committed(&self, _: Committed, _: &View) {}
+    fn committed(&self, _: Committed, _: &View, _: tokio::time::Instant) {}
 
     fn replaced(&self, _: &View) {}
 }
