@@ -7,11 +7,17 @@ use quorate_client::api::KvApi;
 use quorate_store::state::{self, Operation, Outcome, View};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Evidence, KeyValue, Level, Limits, Mechanism,
-    MemberRole, Put, Range, RangeAnswer, Revision, Route, Txn, TxnResult, Waited, WriteAnswer,
+    MemberRole, Put, Range, RangeAnswer, RangeResult, Revision, Route, Txn, TxnResult, Waited, WriteAnswer,
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{Inner, Node, admission::ReadQueue, call::Call, read_index::Proof, write::result_of};
+use super::{
+    Inner, Node,
+    admission::{Permit, ReadQueue},
+    call::Call,
+    read_index::Proof,
+    write::result_of,
+};
 use crate::stages::Stage;
 
 impl KvApi for Node {
@@ -21,7 +27,15 @@ impl KvApi for Node {
         consistency: Consistency,
         options: CallOptions,
     ) -> Result<RangeAnswer, Error> {
-        self.range_within(range, consistency, options, self.limits()).await
+        let node = &self.inner;
+        state::validate_range(&range, self.limits())?;
+        let call = self.begin(options);
+        let permit = node.admission.read(&call)?;
+        let proof = node.prove_level(consistency, &call).await?;
+        let at_revision = range.revision != 0;
+        let (result, view) = node.read_range(range, self.limits(), &permit, &call).await?;
+        let evidence = node.evidence(proof, &view, at_revision, &call);
+        Ok(RangeAnswer { header: node.header(call.request_id, &view), result, evidence })
     }
 
     async fn put_with(&self, put: Put, options: CallOptions) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
@@ -50,37 +64,18 @@ impl KvApi for Node {
 }
 
 impl Node {
-    /// Reads a range like [`KvApi::range_with`], but with custom limits on the response.
-    pub(crate) async fn range_within(
+    /// Reads a range again, with other limits on the response. The range must name the revision of the first
+    /// read, so that it needs no new proof.
+    pub(crate) async fn reread(
         &self,
         range: Range,
-        consistency: Consistency,
         options: CallOptions,
         limits: &Limits,
-    ) -> Result<RangeAnswer, Error> {
-        let node = &self.inner;
-        state::validate_range(&range, limits)?;
+    ) -> Result<RangeResult, Error> {
         let call = self.begin(options);
-        let admitted = node.admission.read(&call)?;
-        let proof = node.prove_level(consistency, &call).await?;
-        call.check_time("the read to start")?;
-        let at_revision = range.revision != 0;
-        // The data and the position are read at the same instant.
-        let read = if node.state.is_cheap(&range) {
-            node.state.range(&range, limits)
-        } else {
-            let (state, limits) = (node.state.clone(), limits.clone());
-            let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
-            // `waiting` is dropped when the call is cancelled or times out, which stops the read.
-            let waiting = Arc::new(());
-            let caller = Arc::downgrade(&waiting);
-            let read = move || state.cancellable_range(&range, &limits, || caller.strong_count() == 0);
-            let reading = node.admission.start_read(queue, admitted.clone(), call.deadline, read).await?;
-            call.within("the data to be read", reading).await??
-        };
-        let (result, view) = read.map_err(|error| node.unreadable(error))?;
-        let evidence = node.evidence(proof, &view, at_revision, &call);
-        Ok(RangeAnswer { header: node.header(call.request_id, &view), result, evidence })
+        let permit = self.inner.admission.read(&call)?;
+        let (result, _) = self.inner.read_range(range, limits, &permit, &call).await?;
+        Ok(result)
     }
 }
 
@@ -171,6 +166,30 @@ impl Inner {
             self.stages.record(Stage::CatchUp, waited.apply);
         }
         Ok(waited)
+    }
+
+    /// Reads a range from the local state. Returns the pairs and the state's position at the same instant.
+    async fn read_range(
+        &self,
+        range: Range,
+        limits: &Limits,
+        permit: &Permit,
+        call: &Call,
+    ) -> Result<(RangeResult, View), Error> {
+        call.check_time("the read to start")?;
+        let read = if self.state.is_cheap(&range) {
+            self.state.range(&range, limits)
+        } else {
+            let (state, limits) = (self.state.clone(), limits.clone());
+            let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
+            // `waiting` is dropped when the call is cancelled or times out, which stops the read.
+            let waiting = Arc::new(());
+            let caller = Arc::downgrade(&waiting);
+            let read = move || state.cancellable_range(&range, &limits, || caller.strong_count() == 0);
+            let reading = self.admission.start_read(queue, permit.clone(), call.deadline, read).await?;
+            call.within("the data to be read", reading).await??
+        };
+        read.map_err(|error| self.unreadable(error))
     }
 
     /// Completes the evidence for an answer that was read at `view`. A read at an old revision

@@ -3,19 +3,20 @@
 //!
 //! A linearizable read at a follower takes this path to openraft:
 //!
-//! 1. `Node::range_within` and [`Inner::prove_level`] (`kv`) call [`Inner::wait_for_read_index`], which
+//! 1. `Node::range_with` and [`Inner::prove_level`] (`kv`) call [`Inner::wait_for_read_index`], which
 //!    joins the next batch of reads ([`Batcher::join`]).
 //! 2. [`Inner::confirm_batches`] takes the batch. [`Inner::ask_leader`] sends one request for all
 //!    of its reads, over a stream that stays open (`PeerClient::read_index` in
 //!    `raft/peer_clients`).
 //! 3. On the leader, `PeerService::read_index` (`raft/service`) calls
 //!    [`NodeHandler::confirm_read_index`](ReadIndexHandler::confirm_read_index). In a cluster of
-//!    three, the request itself proves that a quorum still follows the leader.
+//!    three, the request itself proves that a quorum still follows the leader, so the handler only asks
+//!    openraft for the index (`get_read_log_id`).
 //!
 //! `Node::get` only builds the request (see `requests.rs` in the client crate).
 //!
-//! In larger clusters, and for its own reads, the leader sends heartbeats
-//! ([`Inner::confirm_by_quorum`]).
+//! In larger clusters, for its own reads, and if openraft cannot answer at once, the leader sends
+//! heartbeats ([`Inner::confirm_by_quorum`]).
 
 pub mod mutants;
 

@@ -86,10 +86,9 @@ impl Etcd {
         let limits = self.node.limits().clone();
         let limits = Limits { range_pairs_max: RANGE_PAIRS_MAX, range_bytes_max: bytes_max, ..limits };
         let node = self.node(call);
-        let read = node.range_within(range.clone(), Level::Eventual.into(), call.options()?, &limits);
-        let read = read.await;
+        let read = node.reread(range.clone(), call.options()?, &limits).await;
         memory.release(bytes_max);
-        let RangeAnswer { result, .. } = read?;
+        let result = read?;
         if range.limit == 0 && is_truncated(&result, &range) {
             let (what, limit, actual) = match result.kvs.len() {
                 RANGE_PAIRS_MAX => {
