@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use super::{Inner, backup, disk, times};
 use crate::raft::space::Purpose;
 
-/// How often to sync the committed position, and to check whether there is enough space to compact.
+/// How often to sync the commit index, and to check whether there is enough space to compact.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The maximum time between flushes of the state. A flush also happens after [`FLUSH_ENTRIES`] entries.
@@ -68,13 +68,13 @@ async fn renew_staleness_bound(node: Arc<Inner>) -> Infallible {
     }
 }
 
-/// Syncs the log every second to make the committed position durable. Otherwise the position would reach the
+/// Syncs the log every second to make the commit index durable. Otherwise it would reach the
 /// disk only with the next append.
 ///
-/// A restarted member must not serve an older state than before (hazard H9 in ADR 0002). The stored position
+/// A restarted member must not serve an older state than before (hazard H9 in ADR 0002). The stored index
 /// lets it replay its log without contacting a quorum, unless writes were still in flight when it stopped.
 ///
-/// On an idle member, the sync verifies that the log still works. Such a sync does not touch the disk.
+/// An idle member has nothing to write, so the sync only detects whether the log has already failed.
 async fn sync_log(node: Arc<Inner>) -> io::Error {
     loop {
         sleep(CHECK_INTERVAL).await;

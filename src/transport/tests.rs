@@ -216,7 +216,7 @@ async fn partial_messages_are_refused_over_the_limit_and_otherwise_time_out() {
         halves.push((answer, stream));
     }
     sleep(Duration::from_secs(1)).await;
-    assert_eq!(connections.memory().held() / MIB, 7, "one connection gets half of the memory");
+    assert_eq!(connections.memory().held() / MIB, 7, "one connection gets at most half of the memory");
     let (mut refused, mut late) = (0, 0);
     let began = Instant::now();
     for (answer, _stream) in halves {
@@ -227,7 +227,7 @@ async fn partial_messages_are_refused_over_the_limit_and_otherwise_time_out() {
             other => panic!("{other}"),
         }
     }
-    assert_eq!((refused, late), (6, 6), "one stalled call must make room for the refused ones");
+    assert_eq!((refused, late), (6, 6), "five calls are refused, one is aborted, and six time out");
     assert_eq!(began.elapsed().as_secs(), 59);
     assert_eq!(connections.memory().held(), 0);
 }

@@ -1,5 +1,5 @@
 //! Hazard H6 in `docs/adr/0002-openraft-alpha.md`: heartbeats can be delayed by a disk sync, so the
-//! configured timings must satisfy minimum ratios.
+//! configured timings must satisfy minimum ratios. Also covers the vote guard of hazard H2.
 
 use std::time::Duration;
 
@@ -46,7 +46,8 @@ fn h2_the_vote_guard_outlasts_every_lease_that_a_restarted_voter_may_have_promis
         let fastest = config.vote_guard(config.promise()).div_f64(1.0 + drift);
         assert!(
             slowest < fastest,
-            "drift {drift}: a slow leader's lease is {slowest:?}, a fast voter's guard is {fastest:?}"
+            "drift {drift}: the lease lasts {slowest:?} on a slow clock, but a restarted voter with a fast clock \
+             refuses to vote for only {fastest:?}"
         );
     }
 }

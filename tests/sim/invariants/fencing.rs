@@ -1,5 +1,5 @@
 //! Locks: tokens increase with every grant, two clients never believe that they hold the lock at the
-//! same time, and a counter that is only incremented under guards loses no increment (Burrows, "The
+//! same time, and a counter loses no update if every write carries a fencing token (Burrows, "The
 //! Chubby lock service", section 2.4, on sequencers).
 
 use quorate_store::state::Operation;

@@ -51,7 +51,9 @@ async fn over_a_lost_log(stage: Arc<Stage>) {
             tokio::time::sleep(ms(4)).await;
         }
         if counts_too_much(&stage, leader, follower).await {
-            let what = format!("durable quorum: n{leader} counts an entry that is not on n{follower}'s disk");
+            let what = format!(
+                "durable quorum: n{leader} counts an entry as replicated before n{follower} has synced it"
+            );
             return stage.world().trace.violation(what);
         }
     }

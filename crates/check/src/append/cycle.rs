@@ -5,7 +5,7 @@ use std::collections::{HashMap, HashSet, VecDeque};
 use super::graph::{Edge, Graph, Kinds, LIST_END};
 
 /// Returns the strongly connected components with more than one node. Only edges of the given
-/// `kinds` are followed. If `within` is set, the search is restricted to those nodes.
+/// `kinds` and `LIST_END` edges are followed. If `within` is set, the search is restricted to those nodes.
 pub(super) fn components(graph: &Graph, kinds: Kinds, within: Option<&HashSet<usize>>) -> Vec<Vec<usize>> {
     let all: Vec<usize> = match within {
         Some(nodes) => sorted(nodes),
@@ -105,8 +105,8 @@ impl Search<'_> {
     }
 }
 
-/// Returns the shortest path between two different nodes, using only edges of the given `kinds` and
-/// nodes in `within`.
+/// Returns the shortest path between two different nodes, using only edges of the given `kinds`, `LIST_END`
+/// edges, and nodes in `within`.
 pub(super) fn shortest_path(
     graph: &Graph,
     from: usize,

@@ -64,8 +64,8 @@ impl<'a> Counterexample<'a, '_> {
         }
     }
 
-    /// Drops each write's precondition unless it consists only of equality tests, provided that the
-    /// violation remains. Weaker preconditions cannot create a violation, and they allow more
+    /// Drops all preconditions of writes that are not just equality tests, or none if the violation would
+    /// disappear. Weaker preconditions cannot create a violation, and they allow more
     /// operations to be removed.
     fn weaken(&mut self) {
         let mut ops = self.ops.clone();
@@ -113,7 +113,7 @@ impl<'a> Counterexample<'a, '_> {
         }
     }
 
-    /// Returns the values that the operations require, and their elements.
+    /// Returns the values that the operations' preconditions require, and the list elements in those values.
     fn needed(&self, ops: &[Op<'a>]) -> (HashSet<ValueId>, HashSet<Element<'a>>) {
         let mut values = HashSet::new();
         for op in ops {

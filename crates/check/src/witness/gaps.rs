@@ -46,8 +46,8 @@ pub fn check(index: &Index<'_>, order: &RevisionOrder<'_>, findings: &mut Findin
     if !has_violations && search.gaps.len() <= GAPS_MAX && search.finds() == Some(false) {
         let revision = search.gaps.first().map_or(0, |(revision, _)| *revision);
         let why = format!(
-            "no assignment of writes with unknown outcomes to revision {revision} and the other revisions \
-             without a known writer explains every answer"
+            "some revisions have no known writer, starting with {revision}, and the writes with unknown \
+             outcomes cannot fill these gaps in a way that explains every answer"
         );
         report(index, order, revision, why, findings);
     }
@@ -106,7 +106,7 @@ impl Search<'_, '_> {
         Some(false)
     }
 
-    /// Returns whether the write creates every change observed at the revision.
+    /// Returns whether the write could have made every change observed at `revision`.
     fn creates(&self, at: u32, revision: Revision) -> bool {
         let unattributed = &self.order.unattributed;
         let from = unattributed.partition_point(|(known, ..)| *known < revision);

@@ -140,7 +140,7 @@ impl dyn Net {
     }
 
     /// Configures an endpoint to detect dead connections with keepalive pings while calls are in flight. The
-    /// calls on a dead connection fail.
+    /// calls on a dead connection fail. Also sets the flow-control windows.
     pub fn with_keepalive(&self, endpoint: Endpoint) -> Endpoint {
         let endpoint = endpoint
             .http2_keep_alive_interval(self.keepalive())

@@ -25,7 +25,8 @@ pub(super) struct VerdictObject<'a> {
     tiers: &'a BTreeMap<&'static str, Tier>,
     guarantees: &'a BTreeMap<&'static str, BTreeMap<&'static str, GuaranteeCounts>>,
     violations: &'a [Violation],
-    /// Rows of the operations that prove the violation, each with the reason in `why`.
+    /// The operations that prove one violation, as JSON objects in the history format. Each has an extra
+    /// field `why` with the explanation.
     witness: Vec<Value>,
 }
 
@@ -66,7 +67,7 @@ fn operations<'a>(history: &'a History, violation: &Violation) -> Vec<&'a Operat
     violation.operations.iter().filter_map(|index| found.get(index).copied()).collect()
 }
 
-/// Prints the verdict with a witness, the tiers, and the guarantees of each level.
+/// Prints the verdict with a witness, the result of each check, and the guarantees of each consistency level.
 pub(super) fn print(history: &History, findings: &Findings, out: &mut dyn Write) -> io::Result<()> {
     let count = history.operations.len();
     let violations = findings.tiers.values().map(|tier| tier.violations);
@@ -92,7 +93,7 @@ pub(super) fn print(history: &History, findings: &Findings, out: &mut dyn Write)
     let others: BTreeSet<&str> = others.filter(|name| *name != shown).collect();
     if !others.is_empty() {
         let names = others.into_iter().collect::<Vec<_>>().join(", ");
-        writeln!(out, "\nAlso found: {names}. For all violations use -o json or --report FILE.")?;
+        writeln!(out, "\nAlso found: {names}. For details use -o json or --report FILE.")?;
     }
     Ok(())
 }
@@ -144,7 +145,7 @@ fn cell(counts: Option<&GuaranteeCounts>) -> String {
             format!("{violations}/{checked}")
         }
         Some(GuaranteeCounts { promised: true, checked, violations, excused, .. }) => {
-            format!("{violations}/{checked}, {excused} excused")
+            format!("{violations}/{checked}, {excused} excused by a broken assumption")
         }
         Some(GuaranteeCounts { checked, violations, .. }) => format!("({violations}/{checked})"),
     }

@@ -5,7 +5,7 @@
 //! |---|---|
 //! | `:read nil`, `:write v`, `:cas [old new]` | a register under the key [`REGISTER`]; with tuples `[k v]`, the key `k` |
 //! | `:txn [[:append k v] [:r k nil] [:w k v]]` | a transaction; `:r` reads a list if the file contains appends |
-//! | `:add v`, `:read` of the whole set | a write of the key `set/v`, a range read of `set/`; with tuples, of `set/k/` |
+//! | `:add v`, `:read` of the whole set | a write of the key `set/v`, a read of the prefix `set/`; with tuples, the prefix is `set/k/` |
 //! | `:acquire`, `:release` | the lock [`REGISTER`], without a token; with tuples `[k nil]`, the lock `k` |
 //! | `:process :nemesis` | faults |
 //!

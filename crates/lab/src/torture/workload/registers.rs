@@ -50,8 +50,8 @@ async fn write(mut actor: Actor) {
     }
 }
 
-/// Reads at one level, from one member at a time and without failover, so that the counts show the
-/// availability that a single member provides. Only a leader answers `leader-local`, so those
+/// Reads at one level. Each read goes to one member, without failover, so the share of failed reads shows
+/// the availability of a single member. Only a leader answers `leader-local`, so those
 /// readers stay with the member that last answered.
 async fn read(mut actor: Actor, level: Level, nodes: Vec<NodeId>, also_writes: bool) {
     let mut member = nodes.choose(&mut actor.rng).copied().unwrap_or(1);
