@@ -51,7 +51,8 @@ fix: ## Format the code, and apply the fixes that clippy suggests
 
 test: deps ## Run all tests except the long ones; the summary comes last
 	if $(CARGO) nextest --version >/dev/null 2>&1; then \
-		$(CARGO) test --locked --doc && $(CARGO) nextest run --locked --test-threads $$((2 * $$(nproc))); \
+		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && \
+		$(CARGO) nextest run --locked --test-threads $$((2 * $$(nproc))); \
 	else $(CARGO) test --locked; fi
 
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
