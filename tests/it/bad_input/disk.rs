@@ -58,6 +58,12 @@ impl SmallDisk {
         mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], disk.0.path()).then_some(disk)
     }
 
+    /// Describes a single member that uses this disk up to its last byte.
+    fn member_without_reserve(&self) -> Spec {
+        let flags = ["--free-bytes-min", "0"].map(str::to_owned).to_vec();
+        Spec { members: 1, flags, data_root: Some(self.0.path().to_owned()), ..Spec::default() }
+    }
+
     fn grow_to(&self, size: &str) {
         assert!(mount(&["-o", &format!("remount,size={size}")], self.0.path()), "the remount failed");
     }
@@ -87,13 +93,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
         println!("skipped: mounting a small disk needs root");
         return;
     };
-    let spec = Spec {
-        members: 1,
-        flags: ["--free-bytes-min", "0"].map(str::to_owned).to_vec(),
-        data_root: Some(disk.0.path().to_owned()),
-        ..Spec::default()
-    };
-    let mut cluster = Cluster::start(spec).await;
+    let mut cluster = Cluster::start(disk.member_without_reserve()).await;
     let node = cluster.node(1);
     let value = "x".repeat(100_000);
     let mut acknowledged = 0;
@@ -117,6 +117,25 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     cluster.wait_ready(1).await;
     let found = cluster.node(1).keys("k/").await.expect("an eventual read").len();
     assert!(found >= acknowledged, "found only {found} of {acknowledged} keys");
+}
+
+/// Regression: if the state ran out of space before the log, the process hung in sled's destructor, and no
+/// supervisor could restart it. Only a member without a reserve gets that far.
+#[tokio::test]
+async fn a_member_that_fails_on_a_full_disk_exits() {
+    let Some(disk) = SmallDisk::mount("200m") else {
+        println!("skipped: mounting a small disk needs root");
+        return;
+    };
+    let mut cluster = Cluster::start(disk.member_without_reserve()).await;
+    let (node, value) = (cluster.node(1), "x".repeat(1_000_000));
+    for number in 0..300 {
+        if node.put(&format!("k/{}", number % 50), &value).await.is_err() {
+            break;
+        }
+    }
+    assert_eq!(cluster.wait_exit(1), Some(3));
+    assert!(cluster.log(1).contains("disk full"), "{}", cluster.log(1));
 }
 
 /// A transaction that compares a key against a 1 MB value. It writes no keys, but takes up space in the log.
