@@ -25,7 +25,11 @@ use futures::FutureExt;
 use parking_lot::Mutex;
 use quorate_client::env::blocking;
 use quorate_types::{Error, Limits, NodeId};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::{
+    sync::oneshot,
+    task::yield_now,
+    time::{Instant, sleep, timeout_at},
+};
 use tokio_util::task::AbortOnDropHandle;
 
 use self::{
@@ -44,6 +48,10 @@ use crate::{
 /// Each occupies a thread and competes for CPU with the threads that serve small requests. Additional reads
 /// queue until their deadline. The queue is bounded because each read already holds a permit.
 const LARGE_READS_MAX: usize = 2;
+
+/// The shortest and the longest pause after a large read. Timers cannot measure less than the shortest.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(20);
 
 /// Maximum number of slow reads of a single key that run at once. Each can load a page of many megabytes.
 const POINT_READS_MAX: usize = 2;
@@ -98,6 +106,20 @@ pub enum ReadQueue {
     Large,
     /// The queue for single keys. It is separate so that they do not wait for ranges and hashes.
     Point,
+}
+
+impl ReadQueue {
+    /// Waits before the turn of a finished read passes to the next one. After a large read, the pause is as
+    /// long as the read `took`, which leaves CPU time for small requests.
+    ///
+    /// The pause lasts at least until the runtime has polled its sockets. A busy runtime does that only after
+    /// dozens of tasks, and each of them might encode a large response.
+    async fn pause_after(self, took: Duration) {
+        match self {
+            ReadQueue::Large if took >= PAUSE_MIN => sleep(took.min(PAUSE_MAX)).await,
+            _ => yield_now().await,
+        }
+    }
 }
 
 /// Admits requests of one kind.
@@ -229,23 +251,23 @@ impl Admission {
         permit.0.is_large.store(true, Ordering::Relaxed);
         let starting = AbortOnDropHandle::new(tokio::spawn(async move {
             let turn = timeout_at(deadline, turns.next(permit.0.origin)).await;
-            let turn = Arc::new(turn.map_err(|_| Error::deadline("other large reads to finish"))?);
-            let held = (permit, turn.clone());
+            let turn = turn.map_err(|_| Error::deadline("other large reads to finish"))?;
+            let began = Instant::now();
             let reading = blocking(move || {
-                let _held = held;
+                let _permit = permit;
                 work()
             });
-            // Release the turn from an async task rather than from the blocking thread. The task queues
-            // behind other work on the runtime, so reads cannot produce data faster than the runtime can
-            // encode and send it.
-            Ok(AbortOnDropHandle::new(tokio::spawn(async move {
-                let done = reading.await;
+            let (done, result) = oneshot::channel();
+            tokio::spawn(async move {
+                // This fails if the caller is gone.
+                let _ = done.send(reading.await.map_err(|panic| Error::Stopped(panic.to_string())));
+                queue.pause_after(began.elapsed()).await;
                 drop(turn);
-                done.map_err(|panic| Error::Stopped(panic.to_string()))
-            })))
+            });
+            Ok(result)
         }));
-        let reading = starting.await.map_err(|panic| Error::Stopped(panic.to_string())).flatten()?;
-        Ok(reading.map(|done| done.map_err(|panic| Error::Stopped(panic.to_string())).flatten()))
+        let result = starting.await.map_err(|panic| Error::Stopped(panic.to_string())).flatten()?;
+        Ok(result.map(|result| result.unwrap_or(Err(Error::ShuttingDown))))
     }
 
     /// Waits until no other state hash is being computed. Hashing reads the whole state and cannot be
@@ -387,6 +409,22 @@ mod tests {
         }
         release.store(true, Ordering::Relaxed);
         read().await.map(drop).expect("a permit, once the earlier reads are done");
+    }
+
+    /// Regression: a few dozen scans used all CPU time, and raised the p99 of small requests to 100 ms.
+    #[tokio::test]
+    async fn large_reads_pause_for_as_long_as_they_ran() {
+        const WORK: Duration = Duration::from_millis(10);
+        const ROUNDS: u32 = 5;
+        let (admission, call, began) = (admission(1), call(1), Instant::now());
+        let read = async |_| {
+            let permit = admission.read(&call)?;
+            let work = || std::thread::sleep(WORK);
+            admission.start_read(ReadQueue::Large, permit, call.deadline, work).await?.await
+        };
+        let reads = (0..ROUNDS * LARGE_READS_MAX as u32).map(read);
+        futures::future::try_join_all(reads).await.expect("all reads");
+        assert!(began.elapsed() >= (2 * ROUNDS - 1) * WORK, "{:?}", began.elapsed());
     }
 
     #[tokio::test]

@@ -15,8 +15,9 @@ use super::{
     call::Call,
 };
 
-/// The approximate size of a page, in bytes of keys and values.
-const PAGE_BYTES: usize = 1 << 20;
+/// The approximate size of a page, in bytes of keys and values. Small requests wait while the runtime encodes
+/// a page.
+const PAGE_BYTES: usize = 256 << 10;
 
 impl Node {
     /// Reads a range of any size at one revision: the requested one, or the newest. The header reports

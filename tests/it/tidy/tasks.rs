@@ -10,7 +10,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("src/api/lease.rs", "the call waits for the task"),
     ("src/api/metrics.rs", "the scrape waits for the task"),
     ("src/api/request.rs", "the call waits for the task"),
-    ("src/node/admission.rs", "the read waits for the task"),
+    ("src/node/admission.rs", "the read ends with an error"),
     ("src/node/backup/mod.rs", "the backup ends with an error"),
     ("src/node/lifecycle.rs", "the member fails"),
     ("src/node/shutdown.rs", "the shutdown waits for the task"),

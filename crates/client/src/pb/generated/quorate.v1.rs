@@ -1778,7 +1778,7 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Kv", "Range"));
             self.inner.unary(req, path, codec).await
         }
-        /// Reads a range of any size at a single revision, in chunks of about 1 MiB.
+        /// Reads a range of any size at a single revision, in chunks of about 256 KiB.
         pub async fn scan(
             &mut self,
             request: impl tonic::IntoRequest<super::ScanRequest>,
@@ -1947,7 +1947,7 @@ pub mod kv_server {
             >
             + std::marker::Send
             + 'static;
-        /// Reads a range of any size at a single revision, in chunks of about 1 MiB.
+        /// Reads a range of any size at a single revision, in chunks of about 256 KiB.
         async fn scan(
             &self,
             request: tonic::Request<super::ScanRequest>,
