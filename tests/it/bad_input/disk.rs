@@ -128,7 +128,7 @@ async fn a_member_that_fails_on_a_full_disk_exits() {
         return;
     };
     let mut cluster = Cluster::start(disk.member_without_reserve()).await;
-    let (node, value) = (cluster.node(1), "x".repeat(1_000_000));
+    let (node, value) = (cluster.node(1).within(SOON), "x".repeat(1_000_000));
     for number in 0..300 {
         if node.put(&format!("k/{}", number % 50), &value).await.is_err() {
             break;

@@ -263,7 +263,8 @@ async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let program = dir.path().join("é".repeat(8));
     std::os::unix::fs::symlink("/bin/sh", &program).expect("a link");
-    let script = "set -m; \"$0\" -c 'echo $$; exec >&- 2>&-; sleep 20; true' & sleep 0.5";
+    let script = r#"set -m; "$0" -c 'echo $$ > "$0.pid"; sleep 60; true' >/dev/null 2>&1 &
+        until [ -s "$0.pid" ]; do sleep 0.05; done; cat "$0.pid""#;
     let done = cluster.cli(&["lock", "name", "--", "bash", "-c", script, &program.to_string_lossy()]);
     assert!(!is_running(done.expect(0).stdout.trim().parse().expect("a process id")));
 }
