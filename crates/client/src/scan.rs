@@ -42,7 +42,7 @@ pub struct ScanAnswer {
     pub chunks: ScanStream,
 }
 
-/// The chunks of a scan, about 1 MiB each. The stream ends after the first error.
+/// The chunks of a scan, about 256 KiB each. The stream ends after the first error.
 ///
 /// ```
 /// # use quorate_client as quorate;
