@@ -3,7 +3,7 @@
 
 use std::{
     collections::BTreeMap,
-    io::Write,
+    io::IsTerminal,
     process::{Command, ExitCode, Stdio},
     sync::{
         Mutex, PoisonError,
@@ -263,11 +263,16 @@ fn short(call: &str) -> &str {
     call.rsplit_once(' ').map_or(call, |(_, last)| last)
 }
 
+/// Redraws the progress bar on a terminal. Prints a line for every 100 seeds elsewhere.
 fn progress(done: u64, seeds: u64, began: Instant) {
     let width = 40;
     let full = (done * width / seeds.max(1)) as usize;
     let bar: String = (0..width as usize).map(|at| if at < full { '#' } else { '.' }).collect();
     let rate = done as f64 * 60.0 / began.elapsed().as_secs_f64().max(0.001);
-    eprint!("\r[{bar}] {done} of {seeds}, {rate:.0} per minute ");
-    let _ = std::io::stderr().flush();
+    let line = format!("[{bar}] {done} of {seeds}, {rate:.0} per minute");
+    if std::io::stderr().is_terminal() {
+        eprint!("\r{line} ");
+    } else if done.is_multiple_of(100) {
+        eprintln!("{line}");
+    }
 }
