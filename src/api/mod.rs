@@ -122,7 +122,7 @@ fn add_reflection(routes: Routes, bytes_max: usize) -> Routes {
         SERVICES.iter().chain(&etcd::SERVICES).chain([&health]).fold(
             Reflection::configure()
                 .register_encoded_file_descriptor_set(DESCRIPTORS)
-                .register_encoded_file_descriptor_set(etcd::DESCRIPTORS)
+                .register_encoded_file_descriptor_set(quorate_etcd_proto::DESCRIPTORS)
                 .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET),
             |builder, name| builder.with_service_name(*name),
         )

@@ -30,7 +30,7 @@ const INTERNAL: &str = "quorate/internal/";
 
 const PUBLIC_DIR: &str = "crates/client/src/pb/generated";
 const INTERNAL_DIR: &str = "src/raft/generated";
-const ETCD_DIR: &str = "src/api/etcd/generated";
+const ETCD_DIR: &str = "crates/etcd-proto/src/generated";
 
 /// The packages of the etcd API.
 const ETCD_PACKAGES: [&str; 5] = ["authpb", "etcdserverpb", "mvccpb", "v3electionpb", "v3lockpb"];
@@ -53,7 +53,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     };
     generate(INTERNAL, "crate::raft::codec::PeerCodec", true)?;
     let public = generate("quorate/v1/", "crate::pb::codec::Codec", true)?;
-    let etcd = generate("etcd/", "crate::api::etcd::codec::Codec", false)?;
+    let etcd = generate("etcd/", "crate::codec::Codec", false)?;
     fs::copy(out.join("quorate.v1.rs"), root.join(PUBLIC_DIR).join("quorate.v1.rs"))?;
     fs::copy(out.join("quorate.internal.rs"), root.join(INTERNAL_DIR).join("quorate.internal.rs"))?;
 

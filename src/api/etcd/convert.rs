@@ -79,19 +79,6 @@ pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
     Ok(EtcdRange { range, sorts_page })
 }
 
-impl From<KeyValue> for mvccpb::KeyValue {
-    fn from(pair: KeyValue) -> Self {
-        mvccpb::KeyValue {
-            key: pair.key,
-            create_revision: pair.create_revision as i64,
-            mod_revision: pair.mod_revision as i64,
-            version: pair.version as i64,
-            value: pair.value,
-            lease: pair.lease as i64,
-        }
-    }
-}
-
 pub fn pairs(pairs: Vec<KeyValue>) -> Vec<mvccpb::KeyValue> {
     pairs.into_iter().map(Into::into).collect()
 }

@@ -8,7 +8,6 @@
 mod auth;
 mod call;
 mod cluster;
-pub mod codec;
 mod convert;
 mod election;
 mod error;
@@ -23,6 +22,7 @@ mod txn;
 mod watch;
 
 use quorate_client::api::KvApi;
+use quorate_etcd_proto::{etcdserverpb as pb, mvccpb, v3electionpb, v3lockpb};
 use quorate_types::{CallOptions, Error, Header, KeyRange, Level, NodeId, Range};
 use tonic::service::Routes;
 
@@ -36,31 +36,6 @@ use self::{
     v3lockpb::lock_server::LockServer,
 };
 use crate::node::{Node, Origin};
-
-/// The generated types and servers.
-#[allow(missing_docs, dead_code, clippy::all)]
-mod generated {
-    pub mod authpb {
-        include!("generated/authpb.rs");
-    }
-    pub mod etcdserverpb {
-        include!("generated/etcdserverpb.rs");
-    }
-    pub mod mvccpb {
-        include!("generated/mvccpb.rs");
-    }
-    pub mod v3electionpb {
-        include!("generated/v3electionpb.rs");
-    }
-    pub mod v3lockpb {
-        include!("generated/v3lockpb.rs");
-    }
-}
-pub use generated::{etcdserverpb as pb, mvccpb};
-use generated::{v3electionpb, v3lockpb};
-
-/// The encoded file descriptors of all services.
-pub const DESCRIPTORS: &[u8] = include_bytes!("generated/descriptors.bin");
 
 /// The etcd release that this API corresponds to. Clients use it for feature detection: Kubernetes,
 /// for example, checks it before requesting watch progress.

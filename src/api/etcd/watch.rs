@@ -17,7 +17,7 @@ use futures::{
     future::{self, AbortHandle, BoxFuture, FusedFuture},
     stream::{self, BoxStream, FuturesUnordered, StreamFuture, abortable},
 };
-use quorate_types::{Error, KeyRange, Revision, Watch, WatchEvent};
+use quorate_types::{Error, KeyRange, Revision, Watch};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -31,7 +31,6 @@ use super::{
     call::Call,
     convert::key_range,
     error::{COMPACTED, EtcdError, WATCH_ID_TAKEN, WATCH_RANGE_EMPTY},
-    mvccpb::{Event, event::EventType},
     pb::{self, WatchCreateRequest, watch_create_request::FilterType, watch_request::RequestUnion},
 };
 use crate::{node::RevisionLimit, watch::ProgressRequest};
@@ -369,11 +368,4 @@ impl Multiplexer {
 fn watched_keys(create: &WatchCreateRequest) -> KeyRange {
     let key = if create.key.is_empty() { "\0".into() } else { create.key.clone() };
     key_range(key, create.range_end.clone())
-}
-
-impl From<WatchEvent> for Event {
-    fn from(event: WatchEvent) -> Event {
-        let kind = if event.deleted { EventType::Delete } else { EventType::Put };
-        Event { r#type: kind.into(), kv: Some(event.kv.into()), prev_kv: event.prev_kv.map(Into::into) }
-    }
 }

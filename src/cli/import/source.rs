@@ -10,6 +10,7 @@ use std::{
 use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, future, stream};
 use prost::Message;
+use quorate_etcd_proto::{etcdserverpb as pb, mvccpb};
 use quorate_types::{ClusterId, Error, LeaseId, Put};
 use tokio::time::sleep;
 use tonic::{
@@ -20,8 +21,6 @@ use tonic::{
     transport::{Channel, Endpoint},
 };
 use tonic_prost::ProstCodec;
-
-use crate::api::etcd::{mvccpb, pb};
 
 /// The number of keys per page.
 const PAGE_KEYS: i64 = 200;

@@ -45,10 +45,8 @@ const NEWER: [&str; 4] = ["storageVersion", "dbSizeQuota", "downgradeInfo", "has
 const UNORDERED: [&str; 3] = ["keys", "leases", "alarms"];
 
 pub fn pool() -> &'static DescriptorPool {
-    static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
-        let descriptors = include_bytes!("../../../src/api/etcd/generated/descriptors.bin");
-        DescriptorPool::decode(&descriptors[..]).expect("valid descriptors")
-    });
+    static POOL: LazyLock<DescriptorPool> =
+        LazyLock::new(|| DescriptorPool::decode(quorate_etcd_proto::DESCRIPTORS).expect("valid descriptors"));
     &POOL
 }
 

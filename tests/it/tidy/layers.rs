@@ -13,8 +13,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("node", &["raft", "watch", "backup", "config", "discovery", "stages"]),
     ("api", &["node", "watch", "transport", "config", "stages"]),
     ("server", &["api", "node", "transport", "config", "telemetry"]),
-    // `cli` depends on `api` because `quorate import` uses etcd's message types.
-    ("cli", &["server", "api", "node", "backup", "config", "discovery", "telemetry"]),
+    ("cli", &["server", "node", "backup", "config", "discovery", "telemetry"]),
 ];
 
 /// The names re-exported from the crate root, each with the module that defines it.

@@ -3,8 +3,7 @@
 use std::sync::LazyLock;
 
 use prost_reflect::{DescriptorPool, MethodDescriptor};
-
-use super::super::DESCRIPTORS;
+use quorate_etcd_proto::DESCRIPTORS;
 
 /// The descriptors of all messages, decoded lazily because most members never receive a gateway request.
 static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =

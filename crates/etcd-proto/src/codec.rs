@@ -5,7 +5,7 @@ use std::any::TypeId;
 
 use quorate_client::pb::codec::{CheckedCodec, Field, LEAF, Shape, Shapes};
 
-use super::pb;
+use crate::etcdserverpb::TxnRequest;
 
 /// The codec of the generated servers.
 pub type Codec<T, U> = CheckedCodec<T, U, EtcdShapes>;
@@ -18,6 +18,6 @@ pub struct EtcdShapes;
 
 impl Shapes for EtcdShapes {
     fn of<M: 'static>() -> Option<&'static Shape> {
-        (TypeId::of::<M>() == TypeId::of::<pb::TxnRequest>()).then_some(&TXN)
+        (TypeId::of::<M>() == TypeId::of::<TxnRequest>()).then_some(&TXN)
     }
 }
