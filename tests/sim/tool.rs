@@ -212,7 +212,7 @@ const SEEDS_PER_TEST: u64 = 10;
 /// Number of seeds with clocks beyond the allowed drift.
 const WILD_SEEDS: u64 = 15;
 
-/// Number of seeds that are run twice to check that they are deterministic.
+/// Number of seeds that are repeated to check that they are deterministic.
 const REPEATED: u64 = 20;
 
 fn tests() -> Vec<Trial> {
@@ -226,12 +226,7 @@ fn tests() -> Vec<Trial> {
         (1..=WILD_SEEDS).try_for_each(|seed| held(&Setup { clocks: false, ..Setup::of(seed) }))
     }));
     tests.push(Trial::test("corpus", || corpus().into_iter().try_for_each(|setup| held(&setup))));
-    tests.push(Trial::test("repeats_in_one_process", || {
-        (1..=REPEATED).try_for_each(|seed| repeats(seed, again))
-    }));
-    tests.push(Trial::test("repeats_in_two_processes", || {
-        (1..=REPEATED).try_for_each(|seed| repeats(seed, in_subprocess))
-    }));
+    tests.push(Trial::test("repeats", || (1..=REPEATED).try_for_each(repeats)));
     tests.extend(gallery::tests());
     tests
 }
@@ -251,14 +246,14 @@ fn corpus() -> Vec<Setup> {
 /// The hashes of the timeline and of the network traffic.
 type Hashes = (u64, u64);
 
-/// Checks that two runs of a seed are identical.
-fn repeats(seed: u64, other: fn(u64) -> Result<Hashes, Failed>) -> Result<(), Failed> {
-    let (first, second) = (again(seed)?, other(seed)?);
-    if first == second {
-        Ok(())
-    } else {
-        Err(format!("seed {seed} is not deterministic: hashes {first:x?} and {second:x?}").into())
+/// Checks that a seed gives the same run twice in this process, and once more in another.
+fn repeats(seed: u64) -> Result<(), Failed> {
+    let (first, second, other) = (again(seed)?, again(seed)?, in_subprocess(seed)?);
+    if first == second && first == other {
+        return Ok(());
     }
+    let hashes = format!("{first:x?} and {second:x?} in this process, {other:x?} in another");
+    Err(format!("seed {seed} is not deterministic: hashes {hashes}").into())
 }
 
 fn repeated(seed: u64) -> Setup {
