@@ -36,11 +36,11 @@ const LOW_LOG_BYTES: u64 = 16 << 20;
 /// An upper bound on the size of changes not yet written to the engine's files.
 const BUFFERED_BYTES_MAX: u64 = 8 << 20;
 
-/// How often to check whether the state should be rewritten.
+/// How often to check whether the snapshot or the state should be rewritten.
 const REWRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause after a rewrite check, as a multiple of the check's duration. A check reads the whole state.
 const REWRITE_PAUSE_FACTOR: u32 = 10;
-/// A state smaller than this on disk is not worth rewriting.
+/// A snapshot or a state smaller than this on disk is not worth rewriting.
 const REWRITE_BYTES_MIN: u64 = 16 << 20;
 
 /// The maximum size of a rewritten state, as a multiple of the size of its snapshot.
@@ -59,6 +59,12 @@ impl Inner {
             |()| if self.leads() { self.followers.check(Purpose::Add, || self.voters()) } else { Ok(()) },
         )
         .err()
+    }
+
+    /// Whether this member should free disk space. It starts above the reserve, where it already refuses the
+    /// largest writes. Otherwise a client that sends only such writes would be refused forever.
+    fn needs_space(&self) -> bool {
+        !self.space.has_room_for(self.config.limits.request_bytes_max)
     }
 }
 
@@ -81,52 +87,66 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
             _ => {}
         }
         was_low = low.is_some();
-        if was_low {
+        if node.needs_space() {
             node.snapshots.speed_up();
             node.purge_log().await;
-            if handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL) && node.should_step_down() {
-                handed_over = Some(Instant::now());
-                if let Err(error) = node.hand_over(None, Instant::now() + node.handover_timeout()).await {
-                    info!(%error, "cannot hand leadership to a member with more disk space");
-                }
+        }
+        let may_hand_over = handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL);
+        if was_low && may_hand_over && node.should_step_down() {
+            handed_over = Some(Instant::now());
+            if let Err(error) = node.hand_over(None, Instant::now() + node.handover_timeout()).await {
+                info!(%error, "cannot hand leadership to a member with more disk space");
             }
         }
         sleep(CHECK_INTERVAL).await;
     }
 }
 
-/// While disk space is low, rewrites the state whenever its files are at least twice as large as necessary.
-/// Deleted and compacted data leaves holes that only the engine itself can reuse.
+/// While disk space is short, rewrites the snapshot and the state if they are at least twice as large as
+/// necessary. Deleted and compacted data stays in an old snapshot, and leaves holes in the state's files that
+/// only the engine itself can reuse.
 ///
-/// A member cannot apply entries during a rewrite, so the leader does not rewrite its state. Once the
+/// A member cannot apply entries while it rewrites its state, so the leader does not do that. Once the
 /// followers have space, one of them takes over, and the former leader can then do its own rewrite.
-pub async fn rewrite_state(node: Arc<Inner>) -> Infallible {
+pub async fn rewrite_files(node: Arc<Inner>) -> Infallible {
     loop {
         let began = Instant::now();
-        if node.space.low().is_some()
-            && !node.is_leader_with_followers()
+        if node.needs_space()
             && let Err(why) = node.rewrite_if_sparse().await
         {
-            warn!(%why, "cannot rewrite the state to free disk space");
+            warn!(%why, "cannot rewrite files to free disk space");
         }
         sleep(REWRITE_INTERVAL.max(began.elapsed() * REWRITE_PAUSE_FACTOR)).await;
     }
 }
 
 impl Inner {
+    /// Rewrites either the snapshot or the state. There may be no space for both copies at once.
     async fn rewrite_if_sparse(&self) -> Result<(), String> {
-        let (state, files) = (self.state.clone(), self.state.size());
-        if files < REWRITE_BYTES_MIN {
+        let snapshot = self.snapshot_bytes();
+        let files = if self.is_leader_with_followers() { 0 } else { self.state.size() };
+        if snapshot.max(files) < REWRITE_BYTES_MIN {
             return Ok(());
         }
+        let state = self.state.clone();
         let size = blocking(move || state.snapshot_size()).await.map_err(|panic| panic.to_string())?;
         let size = size.map_err(|error| error.to_string())?;
-        if size > files / 2 || self.space.check_snapshot(size * REWRITTEN_SIZE_MAX).is_err() {
-            return Ok(());
+        let is_sparse = |bytes| bytes >= REWRITE_BYTES_MIN && size <= bytes / 2;
+        let fits = |bytes| !self.snapshots.is_writing() && self.space.check_snapshot(bytes).is_ok();
+        if is_sparse(snapshot) && fits(with_margin(size)) {
+            info!(snapshot, size, "replacing the snapshot to free disk space");
+            self.raft.trigger().snapshot().await.map_err(|fatal| fatal.to_string())?;
+        } else if is_sparse(files) && fits(size * REWRITTEN_SIZE_MAX) {
+            info!(files, size, "rewriting the state to free disk space");
+            let rewritten = self.raft.with_state_machine(|applier| Box::pin(applier.rewrite())).await;
+            rewritten.map_err(|fatal| fatal.to_string())?.map_err(|error| error.to_string())?;
         }
-        info!(files, size, "rewriting the state to free disk space");
-        let rewritten = self.raft.with_state_machine(|applier| Box::pin(applier.rewrite())).await;
-        rewritten.map_err(|fatal| fatal.to_string())?.map_err(|error| error.to_string())
+        Ok(())
+    }
+
+    /// The size of the newest snapshot, or 0 if there is none.
+    fn snapshot_bytes(&self) -> u64 {
+        self.snapshots.newest().ok().flatten().map_or(0, |file| file.size())
     }
 
     fn is_leader_with_followers(&self) -> bool {
@@ -169,7 +189,7 @@ impl Inner {
         let _throttle = self.snapshots.throttle();
         // Do not throttle the snapshot if space is low or the member is not ready. If space runs low or a
         // shutdown begins later on, the disk monitor or the shutdown lifts the throttle.
-        if self.space.measured_shortage().is_some() || !self.lifecycle.is_ready() {
+        if self.needs_space() || !self.lifecycle.is_ready() {
             self.snapshots.speed_up();
         }
         let mut checked = None;
@@ -211,10 +231,10 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
             continue;
         }
         let log_bytes = applied_bytes.load(Ordering::Relaxed);
-        let last_size = node.snapshots.newest().ok().flatten().map_or(0, |file| file.size());
+        let last_size = node.snapshot_bytes();
         let must_replace = node.snapshots.needs_replacement() && node.state.view().applied.is_some();
         let due = node.config.snapshot_log_bytes.max(last_size);
-        let due = if node.space.low().is_some() { due.min(LOW_LOG_BYTES) } else { due };
+        let due = if node.needs_space() { due.min(LOW_LOG_BYTES) } else { due };
         if !must_replace && log_bytes < due {
             continue;
         }
@@ -251,9 +271,12 @@ async fn check_newest_snapshot(snapshots: Arc<SnapshotStore>) {
 }
 
 /// Estimates the maximum size of a new snapshot. The estimate is the size of the last snapshot plus the log
-/// written since, or the size of the state if that is smaller (after a compaction, for example). A fifth is
-/// added for encoding overhead.
+/// written since, or the size of the state if that is smaller (after a compaction, for example).
 fn snapshot_size(last_size: u64, log_bytes: u64, state_bytes: u64) -> u64 {
-    let expected = last_size.saturating_add(log_bytes).min(state_bytes.saturating_add(BUFFERED_BYTES_MAX));
-    expected.saturating_add(expected / 5)
+    with_margin(last_size.saturating_add(log_bytes).min(state_bytes.saturating_add(BUFFERED_BYTES_MAX)))
+}
+
+/// Adds a fifth to a snapshot's expected size, for encoding overhead and for writes in the meantime.
+fn with_margin(bytes: u64) -> u64 {
+    bytes.saturating_add(bytes / 5)
 }

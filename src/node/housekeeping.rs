@@ -49,7 +49,7 @@ impl Inner {
         lifecycle.spawn("snapshots", disk::take_snapshots(self.clone(), applied_bytes));
         lifecycle.spawn("log sync", sync_log(self.clone()));
         lifecycle.spawn("disk check", disk::watch(self.clone()));
-        lifecycle.spawn("state rewrite", disk::rewrite_state(self.clone()));
+        lifecycle.spawn("file rewrite", disk::rewrite_files(self.clone()));
         lifecycle.spawn("state flush", flush_state(self.clone()));
         lifecycle.spawn("compaction", compact(self.clone(), compactor));
         if let Some(directory) = self.config.backup_location() {

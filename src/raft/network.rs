@@ -238,9 +238,9 @@ async fn send_snapshot(
     snapshot: Snapshot<SnapshotFile>,
 ) -> Result<pb::SnapshotReply, Status> {
     let path = snapshot.snapshot.path().to_owned();
-    let file = on_disk(move || File::open(path)).await;
-    let file = file.map_err(|e| Status::unavailable(format!("cannot open the snapshot: {e}")))?;
-    let size = snapshot.snapshot.size();
+    // Ask the open file for its size: a smaller snapshot of the same entries may have taken its name.
+    let opened = on_disk(move || File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)))).await;
+    let (size, file) = opened.map_err(|e| Status::unavailable(format!("cannot open the snapshot: {e}")))?;
     let head = codec::snapshot_head(vote, &snapshot.meta, size);
     let (chunks, stream) = mpsc::channel(SNAPSHOT_CHUNKS_AHEAD);
     let request = client.request(ReceiverStream::new(stream));

@@ -153,6 +153,38 @@ async fn low_disk_space_purges_the_log_up_to_the_snapshot() {
     assert!(eventually("the log is purged", purged).await > 10);
 }
 
+/// Regression: just above the reserve, large writes were refused, but nothing freed any space.
+#[tokio::test]
+async fn space_is_freed_as_soon_as_a_large_write_would_be_refused() {
+    let cluster = Cluster::start(1, |config| config.snapshot_log_bytes = 16 << 10).await;
+    let node = &cluster.nodes[0];
+    fill(node, 40).await;
+    eventually("a snapshot", || node.inner.snapshots.newest().ok().flatten()).await;
+    set_measured(&cluster, mib(130));
+    let large = Put { value: vec![0; 1 << 20].into(), ..put("k") };
+    let written = node.put_with(large, within(SOON)).await.map(drop);
+    assert!(is_refused_for(1)(&written), "{written:?}");
+    eventually("the log is purged", || node.inner.raft.metrics().borrow_watched().purged).await;
+}
+
+/// Regression: only a growing log caused a new snapshot, and the log cannot grow while writes are refused.
+#[tokio::test]
+async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    for _ in 0..20 {
+        let large = Put { value: vec![0; 1 << 20].into(), ..put("k") };
+        node.put_with(large, within(SOON)).await.expect("a write");
+    }
+    node.inner.open_snapshot(0).await.expect("a snapshot");
+    let size = || node.inner.snapshots.newest().ok().flatten().map(|file| file.size());
+    assert!(size() > Some(20 << 20), "control: the snapshot has all versions");
+    set_measured(&cluster, mib(100));
+    delete(node).await.expect("deletes succeed");
+    KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("compaction succeeds");
+    eventually("a small snapshot", || size().filter(|size| *size < 2 << 20)).await;
+}
+
 /// Sets the free space of the only member, and has the member measure it.
 fn set_measured(cluster: &Cluster, free: FreeSpace) {
     cluster.disks[&1].set_free(free);

@@ -171,6 +171,11 @@ impl DiskSpace {
         self.reserves().into_iter().find(Reserve::is_low)
     }
 
+    /// Whether a write of this size could add data if no other write were in flight.
+    pub fn has_room_for(&self, bytes: usize) -> bool {
+        !self.reserves_minus(bytes as u64).iter().any(Reserve::is_low)
+    }
+
     /// Checks whether an entry may be written.
     pub fn check(&self, purpose: Purpose) -> Result<(), Shortage> {
         let reserves = match purpose {

@@ -180,6 +180,9 @@ async fn a_member_survives_a_nearly_full_disk_and_compaction_frees_space() {
         }
     }
     let free = rustix::fs::statvfs(disk.0.path()).map(|disk| disk.f_bavail * disk.f_frsize).expect("a disk");
+    // A snapshot may use the reserve.
+    let snapshots = fs::read_dir(cluster.data_dir(1).join("snapshots")).expect("a directory").flatten();
+    let free = free + snapshots.flat_map(|file| file.metadata()).map(|file| file.len()).sum::<u64>();
     assert!(free > 32 << 20, "{accepted} comparisons ate into the 64 MiB reserve, leaving {free} bytes");
     let keys = v1::Keys { of: Some(v1::keys::Of::Prefix("k/".into())) };
     let delete = v1::DeleteRequest { keys: Some(keys), ..Default::default() };
