@@ -62,7 +62,7 @@ impl Inner {
     }
 
     /// Whether this member should free disk space. It starts above the reserve, where it already refuses the
-    /// largest writes. Otherwise a client that sends only such writes would be refused forever.
+    /// largest requests. Otherwise a client that sends only such requests would be refused forever.
     fn needs_space(&self) -> bool {
         !self.space.has_room_for(self.config.limits.request_bytes_max)
     }
@@ -108,11 +108,11 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
 ///
 /// A member cannot apply entries while it rewrites its state, so the leader does not do that. Once the
 /// followers have space, one of them takes over, and the former leader can then do its own rewrite.
-pub async fn rewrite_files(node: Arc<Inner>) -> Infallible {
+pub async fn rewrite_files(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> Infallible {
     loop {
         let began = Instant::now();
         if node.needs_space()
-            && let Err(why) = node.rewrite_if_sparse().await
+            && let Err(why) = node.rewrite_if_sparse(applied_bytes.load(Ordering::Relaxed)).await
         {
             warn!(%why, "cannot rewrite files to free disk space");
         }
@@ -122,10 +122,11 @@ pub async fn rewrite_files(node: Arc<Inner>) -> Infallible {
 
 impl Inner {
     /// Rewrites either the snapshot or the state. There may be no space for both copies at once.
-    async fn rewrite_if_sparse(&self) -> Result<(), String> {
-        let snapshot = self.snapshot_bytes();
+    async fn rewrite_if_sparse(&self, log_bytes: u64) -> Result<(), String> {
+        // A new snapshot replaces both the old one and the log that was written since.
+        let replaced = self.snapshot_bytes() + log_bytes;
         let files = if self.is_leader_with_followers() { 0 } else { self.state.size() };
-        if snapshot.max(files) < REWRITE_BYTES_MIN {
+        if replaced.max(files) < REWRITE_BYTES_MIN {
             return Ok(());
         }
         let state = self.state.clone();
@@ -133,8 +134,8 @@ impl Inner {
         let size = size.map_err(|error| error.to_string())?;
         let is_sparse = |bytes| bytes >= REWRITE_BYTES_MIN && size <= bytes / 2;
         let fits = |bytes| !self.snapshots.is_writing() && self.space.check_snapshot(bytes).is_ok();
-        if is_sparse(snapshot) && fits(with_margin(size)) {
-            info!(snapshot, size, "replacing the snapshot to free disk space");
+        if is_sparse(replaced) && fits(with_margin(size)) {
+            info!(replaced, size, "taking a snapshot to free disk space");
             self.raft.trigger().snapshot().await.map_err(|fatal| fatal.to_string())?;
         } else if is_sparse(files) && fits(size * REWRITTEN_SIZE_MAX) {
             info!(files, size, "rewriting the state to free disk space");

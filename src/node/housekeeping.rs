@@ -46,10 +46,10 @@ impl Inner {
     pub fn spawn_housekeeping(self: &Arc<Self>, compactor: Compactor, applied_bytes: Arc<AtomicU64>) {
         let lifecycle = &self.lifecycle;
         lifecycle.spawn("staleness bounds", renew_staleness_bound(self.clone()));
-        lifecycle.spawn("snapshots", disk::take_snapshots(self.clone(), applied_bytes));
+        lifecycle.spawn("snapshots", disk::take_snapshots(self.clone(), applied_bytes.clone()));
         lifecycle.spawn("log sync", sync_log(self.clone()));
         lifecycle.spawn("disk check", disk::watch(self.clone()));
-        lifecycle.spawn("file rewrite", disk::rewrite_files(self.clone()));
+        lifecycle.spawn("file rewrite", disk::rewrite_files(self.clone(), applied_bytes));
         lifecycle.spawn("state flush", flush_state(self.clone()));
         lifecycle.spawn("compaction", compact(self.clone(), compactor));
         if let Some(directory) = self.config.backup_location() {

@@ -167,15 +167,33 @@ async fn space_is_freed_as_soon_as_a_large_write_would_be_refused() {
     eventually("the log is purged", || node.inner.raft.metrics().borrow_watched().purged).await;
 }
 
+async fn write_20_mib(node: &Node) {
+    for _ in 0..20 {
+        let large = Put { value: vec![0; 1 << 20].into(), ..put("k") };
+        node.put_with(large, within(SOON)).await.expect("a write");
+    }
+}
+
+/// The usual estimate of a snapshot's size is too high here, and does not fit into the free space.
+#[tokio::test]
+async fn a_log_of_deleted_data_is_purged_when_only_a_small_snapshot_fits() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    write_20_mib(node).await;
+    delete(node).await.expect("a delete");
+    KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("a compaction");
+    let is_small = || node.inner.state.snapshot_size().ok().filter(|size| *size < 2 << 20);
+    eventually("the compaction ends", is_small).await;
+    set_measured(&cluster, mib(20));
+    eventually("the log is purged", || node.inner.raft.metrics().borrow_watched().purged).await;
+}
+
 /// Regression: only a growing log caused a new snapshot, and the log cannot grow while writes are refused.
 #[tokio::test]
 async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
     let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
-    for _ in 0..20 {
-        let large = Put { value: vec![0; 1 << 20].into(), ..put("k") };
-        node.put_with(large, within(SOON)).await.expect("a write");
-    }
+    write_20_mib(node).await;
     node.inner.open_snapshot(0).await.expect("a snapshot");
     let size = || node.inner.snapshots.newest().ok().flatten().map(|file| file.size());
     assert!(size() > Some(20 << 20), "control: the snapshot has all versions");

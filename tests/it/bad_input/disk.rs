@@ -186,10 +186,14 @@ async fn a_member_survives_a_nearly_full_disk_and_compaction_frees_space() {
     assert!(free > 32 << 20, "{accepted} comparisons ate into the 64 MiB reserve, leaving {free} bytes");
     let keys = v1::Keys { of: Some(v1::keys::Of::Prefix("k/".into())) };
     let delete = v1::DeleteRequest { keys: Some(keys), ..Default::default() };
-    node.kv().delete(delete).await.expect("deletes are accepted");
-    let revision = node.status().await.expect("a status").header.expect("a header").revision;
-    let compact = v1::CompactRequest { revision, ..Default::default() };
-    node.kv().compact(compact).await.expect("compaction is accepted");
+    // Until the log is purged, a new snapshot can take the space that is kept for deletes and compaction.
+    eventually("the keys are deleted and compacted", SOON, async || {
+        let deleted = node.kv().delete(delete.clone()).await.map_err(|error| error.to_string())?;
+        let revision = deleted.into_inner().header.expect("a header").revision;
+        let compact = v1::CompactRequest { revision, ..Default::default() };
+        node.kv().compact(compact).await.map_err(|error| error.to_string())
+    })
+    .await;
     eventually("writes are accepted again", SOON, async || {
         tokio::time::sleep(Duration::from_millis(200)).await;
         node.put("k", &value).await.map_err(|error| error.to_string())
