@@ -61,15 +61,15 @@ impl Inner {
         .err()
     }
 
-    /// Whether this member should free disk space. It starts above the reserve, where it already refuses the
-    /// largest requests. Otherwise a client that sends only such requests would be refused forever.
+    /// Whether this member should free disk space, because it would refuse a request of the largest size. That
+    /// happens above the reserve. If freeing began only below it, such requests could be refused forever.
     fn needs_space(&self) -> bool {
-        !self.space.has_room_for(self.config.limits.request_bytes_max)
+        self.space.measured_shortage(self.config.limits.request_bytes_max).is_some()
     }
 }
 
-/// Monitors free disk space and logs when it runs low or recovers. While space is low, this task purges the
-/// log and tries to transfer leadership to a member with more space.
+/// Monitors free disk space and logs when it runs low or recovers. This task purges the log while the member
+/// needs space. Below the reserve, it also tries to transfer leadership to a member with more space.
 pub async fn watch(node: Arc<Inner>) -> Infallible {
     let mut was_low = false;
     let mut handed_over = None::<Instant>;
@@ -77,7 +77,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
         if let Err(error) = node.space.measure() {
             error!(%error, "cannot read the disk's free space");
         }
-        let low = node.space.measured_shortage();
+        let low = node.space.measured_shortage(0);
         match low {
             Some(shortage) if !was_low => {
                 let why = shortage.on(node.config.id);
@@ -102,7 +102,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
     }
 }
 
-/// While disk space is short, rewrites the snapshot and the state if they are at least twice as large as
+/// While the member needs space, rewrites the snapshot and the state if they are at least twice as large as
 /// necessary. Deleted and compacted data stays in an old snapshot, and leaves holes in the state's files that
 /// only the engine itself can reuse.
 ///

@@ -471,8 +471,13 @@ fn a_shutdown_does_not_wait_forever_for_the_disk() {
 
 /// Writes `kib` values of 1 KiB.
 async fn fill(node: &Node, kib: usize) {
-    for _ in 0..kib {
-        let put = Put { key: "k".into(), value: vec![0; 1 << 10].into(), ..Put::default() };
+    put_values(node, kib, 1 << 10).await;
+}
+
+/// Writes `count` values of `bytes` each to the same key.
+async fn put_values(node: &Node, count: usize, bytes: usize) {
+    for _ in 0..count {
+        let put = Put { key: "k".into(), value: vec![0; bytes].into(), ..Put::default() };
         node.put_with(put, within(SOON)).await.expect("a write");
     }
 }

@@ -167,19 +167,12 @@ async fn space_is_freed_as_soon_as_a_large_write_would_be_refused() {
     eventually("the log is purged", || node.inner.raft.metrics().borrow_watched().purged).await;
 }
 
-async fn write_20_mib(node: &Node) {
-    for _ in 0..20 {
-        let large = Put { value: vec![0; 1 << 20].into(), ..put("k") };
-        node.put_with(large, within(SOON)).await.expect("a write");
-    }
-}
-
 /// The usual estimate of a snapshot's size is too high here, and does not fit into the free space.
 #[tokio::test]
 async fn a_log_of_deleted_data_is_purged_when_only_a_small_snapshot_fits() {
     let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
-    write_20_mib(node).await;
+    put_values(node, 20, 1 << 20).await;
     delete(node).await.expect("a delete");
     KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("a compaction");
     let is_small = || node.inner.state.snapshot_size().ok().filter(|size| *size < 2 << 20);
@@ -193,7 +186,7 @@ async fn a_log_of_deleted_data_is_purged_when_only_a_small_snapshot_fits() {
 async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
     let cluster = Cluster::start(1, |_| ()).await;
     let node = &cluster.nodes[0];
-    write_20_mib(node).await;
+    put_values(node, 20, 1 << 20).await;
     node.inner.open_snapshot(0).await.expect("a snapshot");
     let size = || node.inner.snapshots.newest().ok().flatten().map(|file| file.size());
     assert!(size() > Some(20 << 20), "control: the snapshot has all versions");

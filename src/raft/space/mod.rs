@@ -171,11 +171,6 @@ impl DiskSpace {
         self.reserves().into_iter().find(Reserve::is_low)
     }
 
-    /// Whether a write of this size could add data if no other write were in flight.
-    pub fn has_room_for(&self, bytes: usize) -> bool {
-        !self.reserves_minus(bytes as u64).iter().any(Reserve::is_low)
-    }
-
     /// Checks whether an entry may be written.
     pub fn check(&self, purpose: Purpose) -> Result<(), Shortage> {
         let reserves = match purpose {
@@ -209,11 +204,11 @@ impl DiskSpace {
         self.check(purpose).map(|()| accepted)
     }
 
-    /// The shortage that prevents adding data, if any, according to the last measurement alone.
+    /// The shortage that prevents adding `bytes` of data, if any, according to the last measurement alone.
     /// Unlike [`DiskSpace::check`], this ignores the entries that are being written, so it does not
     /// change with the load.
-    pub fn measured_shortage(&self) -> Option<Shortage> {
-        self.reserves_minus(0).iter().find_map(|reserve| reserve.check(Purpose::Add).err())
+    pub fn measured_shortage(&self, bytes: usize) -> Option<Shortage> {
+        self.reserves_minus(bytes as u64).iter().find_map(|reserve| reserve.check(Purpose::Add).err())
     }
 
     fn reserves(&self) -> [Reserve; 2] {

@@ -113,7 +113,7 @@ fn entries_in_flight_count_as_used() {
     let disk = disk(with_mib(109));
     let first = disk.accept(Purpose::Add, 1 << 20).expect("104 MiB remain");
     let refused = disk.accept(Purpose::Add, 1 << 20).map(drop).expect_err("99 MiB would remain");
-    assert_eq!(disk.measured_shortage(), None, "load alone must not trigger a leadership transfer");
+    assert_eq!(disk.measured_shortage(0), None, "load alone must not trigger a leadership transfer");
     assert_eq!(refused, Shortage { unit: Unit::Bytes, free: 99 << 20, needed: 100 << 20 });
     drop(first);
     disk.accept(Purpose::Add, 1 << 20).map(drop).expect("the first entry is written");
