@@ -1,6 +1,6 @@
 //! Tests a member whose disk is full or has less free space than the reserve.
 
-use std::{fs, path::Path, process::Command, time::Duration};
+use std::{fs, io, path::Path, process::Command, time::Duration};
 
 use quorate_client::pb::v1;
 use quorate_types::{Error, Level};
@@ -64,6 +64,13 @@ impl SmallDisk {
         Spec { members: 1, flags, data_root: Some(self.0.path().to_owned()), ..Spec::default() }
     }
 
+    /// Uses up all free space.
+    fn fill(&self) {
+        let mut file = fs::File::create(self.0.path().join("filler")).expect("a file");
+        let full = io::copy(&mut io::repeat(0), &mut file).expect_err("the disk has a limit");
+        assert_eq!(full.kind(), io::ErrorKind::StorageFull);
+    }
+
     fn grow_to(&self, size: &str) {
         assert!(mount(&["-o", &format!("remount,size={size}")], self.0.path()), "the remount failed");
     }
@@ -109,6 +116,8 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     })
     .await;
     cluster.kill(1);
+    // The member removes a log segment that it could not complete. That can free enough space for a restart.
+    disk.fill();
     let refused = cli::finish(cluster.serve_command(1, &[])).expect(3).stderr;
     assert!(refused.contains("disk full under ") && refused.contains("free up space"), "{refused}");
     assert_eq!(damaged(&cluster), Vec::<String>::new(), "the full disk was mistaken for damage");
