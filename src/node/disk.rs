@@ -14,7 +14,7 @@ use std::{
 
 use openraft::async_runtime::WatchReceiver;
 use quorate_client::env::blocking;
-use quorate_types::Error;
+use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
@@ -41,7 +41,7 @@ const REWRITE_INTERVAL: Duration = Duration::from_secs(5);
 /// The pause after a rewrite check, as a multiple of the check's duration. A check reads the whole state.
 const REWRITE_PAUSE_FACTOR: u32 = 10;
 /// A snapshot or a state smaller than this on disk is not worth rewriting.
-const REWRITE_BYTES_MIN: u64 = 16 << 20;
+pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
 
 /// The maximum size of a rewritten state, as a multiple of the size of its snapshot.
 const REWRITTEN_SIZE_MAX: u64 = 2;
@@ -60,16 +60,10 @@ impl Inner {
         )
         .err()
     }
-
-    /// Whether this member should free disk space, because it would refuse a request of the largest size. That
-    /// happens above the reserve. If freeing began only below it, such requests could be refused forever.
-    fn needs_space(&self) -> bool {
-        self.space.measured_shortage(self.config.limits.request_bytes_max).is_some()
-    }
 }
 
-/// Monitors free disk space and logs when it runs low or recovers. This task purges the log while the member
-/// needs space. Below the reserve, it also tries to transfer leadership to a member with more space.
+/// Monitors free disk space and logs when it runs low or recovers. While space is tight, this task purges
+/// the log, and tries to transfer leadership to a member with more space.
 pub async fn watch(node: Arc<Inner>) -> Infallible {
     let mut was_low = false;
     let mut handed_over = None::<Instant>;
@@ -77,7 +71,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
         if let Err(error) = node.space.measure() {
             error!(%error, "cannot read the disk's free space");
         }
-        let low = node.space.measured_shortage(0);
+        let low = node.space.measured_shortage();
         match low {
             Some(shortage) if !was_low => {
                 let why = shortage.on(node.config.id);
@@ -87,14 +81,19 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
             _ => {}
         }
         was_low = low.is_some();
-        if node.needs_space() {
+        if node.space.is_tight() {
             node.snapshots.speed_up();
             node.purge_log().await;
         }
         let may_hand_over = handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL);
-        if was_low && may_hand_over && node.should_step_down() {
+        if node.space.is_tight()
+            && may_hand_over
+            && let Some(successor) = node.successor_with_space()
+        {
             handed_over = Some(Instant::now());
-            if let Err(error) = node.hand_over(None, Instant::now() + node.handover_timeout()).await {
+            if let Err(error) =
+                node.hand_over(Some(successor), Instant::now() + node.handover_timeout()).await
+            {
                 info!(%error, "cannot hand leadership to a member with more disk space");
             }
         }
@@ -102,16 +101,16 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
     }
 }
 
-/// While the member needs space, rewrites the snapshot and the state if they are at least twice as large as
+/// While space is tight, rewrites the snapshot and the state if they are at least twice as large as
 /// necessary. Deleted and compacted data stays in an old snapshot, and leaves holes in the state's files that
 /// only the engine itself can reuse.
 ///
-/// A member cannot apply entries while it rewrites its state, so the leader does not do that. Once the
-/// followers have space, one of them takes over, and the former leader can then do its own rewrite.
+/// A member cannot apply entries while it rewrites its state, so the leader does not do that. Once a
+/// follower has space, it takes over, and the former leader can then do its own rewrite.
 pub async fn rewrite_files(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> Infallible {
     loop {
         let began = Instant::now();
-        if node.needs_space()
+        if node.space.is_tight()
             && let Err(why) = node.rewrite_if_sparse(applied_bytes.load(Ordering::Relaxed)).await
         {
             warn!(%why, "cannot rewrite files to free disk space");
@@ -154,9 +153,12 @@ impl Inner {
         self.leads() && self.voters().iter().any(|set| set.len() > 1)
     }
 
-    /// Whether this member is the leader and the followers with enough disk space form a quorum without it.
-    fn should_step_down(&self) -> bool {
-        self.leads() && self.followers.suffice(Purpose::Add, &self.voters())
+    /// If this member is the leader, returns a voter that has space and could take over. A voter whose space
+    /// is tight does not qualify, because it would hand leadership back.
+    pub fn successor_with_space(&self) -> Option<NodeId> {
+        let successor = self.successor(None).ok().filter(|id| !self.followers.is_tight(*id))?;
+        let has_space = self.space.check(Purpose::Follow).is_ok();
+        self.followers.can_follow_successor(&self.voters(), has_space).then_some(successor)
     }
 
     /// Removes all log entries that the newest snapshot covers, including those normally retained for lagging
@@ -190,7 +192,7 @@ impl Inner {
         let _throttle = self.snapshots.throttle();
         // Do not throttle the snapshot if space is low or the member is not ready. If space runs low or a
         // shutdown begins later on, the disk monitor or the shutdown lifts the throttle.
-        if self.needs_space() || !self.lifecycle.is_ready() {
+        if self.space.is_tight() || !self.lifecycle.is_ready() {
             self.snapshots.speed_up();
         }
         let mut checked = None;
@@ -235,7 +237,7 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
         let last_size = node.snapshot_bytes();
         let must_replace = node.snapshots.needs_replacement() && node.state.view().applied.is_some();
         let due = node.config.snapshot_log_bytes.max(last_size);
-        let due = if node.needs_space() { due.min(LOW_LOG_BYTES) } else { due };
+        let due = if node.space.is_tight() { due.min(LOW_LOG_BYTES) } else { due };
         if !must_replace && log_bytes < due {
             continue;
         }

@@ -97,7 +97,7 @@ impl Inner {
     /// Chooses the next leader: `to` if given, provided that it has caught up, or else the voter with the
     /// longest log. The successor must have answered within an election timeout. Prefers members with enough
     /// disk space. Fails if this member is not the leader.
-    fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
+    pub fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
         self.check_is_leader()?;
         let metrics = self.raft.metrics().borrow_watched().clone();
         let mut voters: Vec<NodeId> = metrics.membership_config.membership().voter_ids().collect();
@@ -115,7 +115,7 @@ impl Inner {
         let is_reachable = |id: &NodeId| has_answered(&metrics, *id, self.config.election_timeout_max);
         let others = metrics.replication.iter().flatten();
         let others = others.filter(|(id, _)| **id != metrics.id && voters.contains(id) && is_reachable(id));
-        let has_space = |id: &NodeId| !self.followers.is_low(*id);
+        let has_space = |id: &NodeId| !self.followers.is_tight(*id);
         match others.max_by_key(|(id, matched)| (has_space(id), matched.as_ref().map(|at| at.index()))) {
             Some((id, _)) => Ok(*id),
             None if to.is_none() && voters.len() < 2 => {

@@ -282,7 +282,8 @@ impl Starting {
 
     fn disk_space(&self) -> Arc<DiskSpace> {
         let dir = self.dir.clone();
-        Arc::new(DiskSpace::new(self.config.free_bytes_min, move || dir.free_space()))
+        let request_bytes_max = self.config.limits.request_bytes_max;
+        Arc::new(DiskSpace::new(self.config.free_bytes_min, request_bytes_max, move || dir.free_space()))
     }
 
     /// Returns the vote guard: how long this member must refrain from voting after a restart. The leader's

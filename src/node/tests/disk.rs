@@ -7,7 +7,7 @@ use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};
 
 use super::*;
-use crate::raft::space::Purpose;
+use crate::{node::disk::REWRITE_BYTES_MIN, raft::space::Purpose};
 
 /// A disk with `mib` MiB free. The default reserve is 128 MiB.
 fn mib(mib: u64) -> FreeSpace {
@@ -88,7 +88,7 @@ async fn a_follower_with_a_full_disk_waits_and_catches_up() {
     let (leader, others) = cluster.roles().await;
     let follower = &others[0];
     cluster.disks[&follower.id()].set_free(mib(1));
-    eventually("the follower's disk is full", || follower.inner.space.low()).await;
+    eventually("the follower's disk is full", || follower.inner.space.report()).await;
     let before = follower.inner.log.last();
     for _ in 0..20 {
         write(&leader).await.expect("the other members form a quorum");
@@ -139,6 +139,44 @@ async fn a_leader_with_a_full_disk_transfers_leadership() {
     let led = || others.iter().find(|node| node.inner.leads());
     eventually("another leader", led).await;
     until("writes succeed", &leader, Result::is_ok).await;
+}
+
+/// Regression: such a leader refused large writes forever, although the followers had space.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_just_above_its_reserve_transfers_leadership() {
+    let cluster = Cluster::start(3, short_timeouts).await;
+    let (leader, others) = cluster.roles().await;
+    cluster.disks[&leader.id()].set_free(mib(130));
+    let successor = eventually("another leader", || others.iter().find(|node| node.inner.leads())).await;
+    put_values(successor, 1, 1 << 20).await;
+}
+
+/// Regression: the leader stayed in office, so it never rewrote its state, and writes were refused forever.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_frees_its_space_while_a_follower_is_down() {
+    let cluster = Cluster::start(3, short_timeouts).await;
+    let (leader, others) = cluster.roles().await;
+    stop_silently(&others[0]).await;
+    put_values(&leader, 20, 1 << 20).await;
+    eventually("the state is large", || (leader.inner.state.size() > 20 << 20).then_some(())).await;
+    delete(&leader).await.expect("a delete");
+    KvApi::compact(&leader, leader.inner.state.view().revision, within(SOON)).await.expect("a compaction");
+    cluster.disks[&leader.id()].set_free(mib(100));
+    eventually("the follower takes over", || others[1].inner.leads().then_some(())).await;
+    eventually("the state is small", || (leader.inner.state.size() < REWRITE_BYTES_MIN).then_some(())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_are_equally_short_of_space_do_not_pass_leadership_around() {
+    let cluster = Cluster::start(3, short_timeouts).await;
+    let (leader, others) = cluster.roles().await;
+    for follower in &others {
+        cluster.disks[&follower.id()].set_free(mib(130));
+        eventually("the leader is told", || leader.inner.followers.is_tight(follower.id()).then_some(()))
+            .await;
+    }
+    assert_eq!(leader.inner.successor_with_space(), None);
+    write(&leader).await.expect("small writes still fit");
 }
 
 #[tokio::test]

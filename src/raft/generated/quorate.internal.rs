@@ -378,7 +378,7 @@ pub struct AppendReply {
     /// The leader's lease relies on it. 0 means no promise.
     #[prost(uint64, tag = "6")]
     pub promise_ms: u64,
-    /// Set while the member has less free disk space than its reserve.
+    /// Set while a request of the largest size would cut into the disk reserve of the member.
     #[prost(message, optional, tag = "7")]
     pub low_space: ::core::option::Option<LowSpace>,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3, 4, 5")]

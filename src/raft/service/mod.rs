@@ -285,7 +285,7 @@ async fn append<L: LeaderHandler>(
     if response.is_success() {
         (context.leader_contact)();
     }
-    let low_space = context.space.low().map(Into::into);
+    let low_space = context.space.report().map(Into::into);
     Ok(pb::AppendReply { promise_ms: context.promise_ms(), low_space, ..response.into() })
 }
 

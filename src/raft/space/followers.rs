@@ -20,13 +20,13 @@ pub struct FollowerSpace {
     me: NodeId,
     /// A follower that has not answered for this long does not count as having space.
     silence_max: Duration,
-    /// Whether any follower is low on space. This avoids taking the lock on the fast path.
-    any_low: AtomicBool,
+    /// Whether any follower's space is tight. This avoids taking the lock on the fast path.
+    any_tight: AtomicBool,
     reports: Mutex<Reports>,
 }
 
 struct Reports {
-    /// When each follower last responded, and its reserve if it is low on space.
+    /// When each follower last responded, and its reserve if its space is tight.
     last: BTreeMap<NodeId, (Instant, Option<Reserve>)>,
     /// When responses resumed after the last long gap: roughly when this member became the leader.
     since: Instant,
@@ -38,7 +38,7 @@ impl FollowerSpace {
     pub fn new(me: NodeId, silence_max: Duration) -> FollowerSpace {
         let now = Instant::now();
         let reports = Mutex::new(Reports { last: BTreeMap::new(), since: now, newest: now });
-        FollowerSpace { me, silence_max, any_low: AtomicBool::new(false), reports }
+        FollowerSpace { me, silence_max, any_tight: AtomicBool::new(false), reports }
     }
 
     /// Records a follower's response.
@@ -50,7 +50,7 @@ impl FollowerSpace {
         }
         reports.newest = now;
         reports.last.insert(member, (now, low));
-        self.any_low.store(reports.last.values().any(|(_, low)| low.is_some()), Ordering::Relaxed);
+        self.any_tight.store(reports.last.values().any(|(_, low)| low.is_some()), Ordering::Relaxed);
     }
 
     /// Checks that this member forms a quorum with the followers that have space for an entry. The
@@ -58,7 +58,7 @@ impl FollowerSpace {
     ///
     /// If no follower is short of space, the check passes even when a quorum is unreachable.
     pub fn check(&self, purpose: Purpose, voters: impl FnOnce() -> VoterSets) -> Result<(), Error> {
-        if !self.any_low.load(Ordering::Relaxed) {
+        if !self.any_tight.load(Ordering::Relaxed) {
             return Ok(());
         }
         let reports = self.reports.lock();
@@ -74,15 +74,18 @@ impl FollowerSpace {
         }
     }
 
-    /// Whether the followers that have space for an entry form a quorum on their own, so that one of
-    /// them could take over.
-    pub fn suffice(&self, purpose: Purpose, voters: &VoterSets) -> bool {
+    /// Whether a quorum has space for a new leader's first entry. `has_space` says whether this member
+    /// has. Without that entry, the new leader could not even serve reads.
+    pub fn can_follow_successor(&self, voters: &VoterSets, has_space: bool) -> bool {
         let reports = self.reports.lock();
-        is_quorum(voters, |id| *id != self.me && self.can_store(&reports, *id, purpose))
+        let can_follow = |id: &NodeId| {
+            if *id == self.me { has_space } else { self.can_store(&reports, *id, Purpose::Follow) }
+        };
+        is_quorum(voters, can_follow)
     }
 
-    /// Whether a follower is low on disk space.
-    pub fn is_low(&self, member: NodeId) -> bool {
+    /// Whether a follower last reported that its space is tight.
+    pub fn is_tight(&self, member: NodeId) -> bool {
         self.reports.lock().last.get(&member).is_some_and(|(_, low)| low.is_some())
     }
 

@@ -80,7 +80,7 @@ pub struct Reserve {
 
 impl Reserve {
     /// Whether some of the reserve is used up.
-    pub fn is_low(&self) -> bool {
+    fn is_low(&self) -> bool {
         self.free < self.reserve
     }
 
@@ -123,6 +123,8 @@ impl Shortage {
 pub struct DiskSpace {
     probe: Box<dyn Fn() -> io::Result<FreeSpace> + Send + Sync>,
     bytes_reserve: u64,
+    /// The maximum size of a request.
+    request_bytes_max: u64,
     free_bytes: AtomicU64,
     free_inodes: AtomicU64,
     /// The total size of the entries that this member has proposed, until Raft applies or discards them.
@@ -138,12 +140,14 @@ impl DiskSpace {
     /// and must be fast. Until it succeeds once, the space counts as unlimited.
     pub fn new(
         bytes_reserve: u64,
+        request_bytes_max: usize,
         probe: impl Fn() -> io::Result<FreeSpace> + Send + Sync + 'static,
     ) -> DiskSpace {
         let FreeSpace { bytes, inodes } = probe().unwrap_or(FreeSpace::UNLIMITED);
         DiskSpace {
             probe: Box::new(probe),
             bytes_reserve,
+            request_bytes_max: request_bytes_max as u64,
             free_bytes: AtomicU64::new(bytes),
             free_inodes: AtomicU64::new(inodes),
             proposed: Arc::default(),
@@ -166,9 +170,16 @@ impl DiskSpace {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
-    /// Returns the byte or inode reserve if free space has fallen below it.
-    pub fn low(&self) -> Option<Reserve> {
-        self.reserves().into_iter().find(Reserve::is_low)
+    /// Whether this member should free space, because it would refuse a request of the largest size. That
+    /// happens above the reserve. If freeing began only below it, such requests could be refused forever.
+    pub fn is_tight(&self) -> bool {
+        self.reserves_minus(self.request_bytes_max).iter().any(Reserve::is_low)
+    }
+
+    /// What a follower tells the leader about its space. There is nothing to tell unless space is tight.
+    pub fn report(&self) -> Option<Reserve> {
+        let reserves @ [bytes, _] = self.reserves();
+        reserves.into_iter().find(Reserve::is_low).or_else(|| self.is_tight().then_some(bytes))
     }
 
     /// Checks whether an entry may be written.
@@ -204,11 +215,11 @@ impl DiskSpace {
         self.check(purpose).map(|()| accepted)
     }
 
-    /// The shortage that prevents adding `bytes` of data, if any, according to the last measurement alone.
+    /// The shortage that prevents adding data, if any, according to the last measurement alone.
     /// Unlike [`DiskSpace::check`], this ignores the entries that are being written, so it does not
     /// change with the load.
-    pub fn measured_shortage(&self, bytes: usize) -> Option<Shortage> {
-        self.reserves_minus(bytes as u64).iter().find_map(|reserve| reserve.check(Purpose::Add).err())
+    pub fn measured_shortage(&self) -> Option<Shortage> {
+        self.reserves_minus(0).iter().find_map(|reserve| reserve.check(Purpose::Add).err())
     }
 
     fn reserves(&self) -> [Reserve; 2] {

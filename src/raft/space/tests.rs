@@ -74,7 +74,7 @@ fn a_compaction_that_may_be_refused_does_not_count_as_reclaiming_space() {
 
 /// A disk with a reserve of 100 MiB.
 fn disk(free: FreeSpace) -> DiskSpace {
-    DiskSpace::new(100 << 20, move || Ok(free))
+    DiskSpace::new(100 << 20, 2 << 20, move || Ok(free))
 }
 
 fn with_mib(mib: u64) -> FreeSpace {
@@ -113,10 +113,23 @@ fn entries_in_flight_count_as_used() {
     let disk = disk(with_mib(109));
     let first = disk.accept(Purpose::Add, 1 << 20).expect("104 MiB remain");
     let refused = disk.accept(Purpose::Add, 1 << 20).map(drop).expect_err("99 MiB would remain");
-    assert_eq!(disk.measured_shortage(0), None, "load alone must not trigger a leadership transfer");
+    assert_eq!(disk.measured_shortage(), None, "the measurement has not changed");
     assert_eq!(refused, Shortage { unit: Unit::Bytes, free: 99 << 20, needed: 100 << 20 });
     drop(first);
     disk.accept(Purpose::Add, 1 << 20).map(drop).expect("the first entry is written");
+}
+
+#[test]
+fn space_is_tight_once_the_largest_request_would_be_refused() {
+    let enough = disk(with_mib(110));
+    assert_eq!(enough.report(), None);
+    let _largest = enough.accept(Purpose::Add, 2 << 20).expect("100 MiB remain");
+    assert!(!enough.is_tight(), "load alone must not trigger a leadership transfer");
+
+    let tight = disk(with_mib(109));
+    assert!(tight.is_tight());
+    tight.accept(Purpose::Add, 2 << 20).map(drop).expect_err("99 MiB would remain");
+    assert_eq!(tight.report().expect("a report").check(Purpose::Add), Ok(()), "small writes still fit");
 }
 
 #[test]
@@ -157,9 +170,17 @@ async fn writes_are_refused_only_if_both_followers_are_low_on_space() {
     assert_eq!(followers.check(Purpose::Keep, voters), Ok(()), "they have enough for deletes");
     followers.record(2, None);
     assert_eq!(followers.check(Purpose::Add, voters), Ok(()));
-    assert!(!followers.suffice(Purpose::Add, &voters()));
-    followers.record(3, None);
-    assert!(followers.suffice(Purpose::Add, &voters()), "the followers are a quorum without the leader");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_leader_needs_a_quorum_that_can_store_its_first_entry() {
+    let followers = three_members();
+    followers.record(2, None);
+    followers.record(3, LOW);
+    assert!(followers.can_follow_successor(&voters(), false), "member 3 may use its reserve");
+    followers.record(3, Some(Reserve { unit: Unit::Bytes, free: 0, reserve: 100 << 20 }));
+    assert!(!followers.can_follow_successor(&voters(), false), "only member 2 has space");
+    assert!(followers.can_follow_successor(&voters(), true));
 }
 
 #[tokio::test(start_paused = true)]

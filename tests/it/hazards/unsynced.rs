@@ -229,7 +229,7 @@ impl Follower {
             raft: raft.clone(),
             log,
             snapshots,
-            space: Arc::new(DiskSpace::new(0, || Ok(FreeSpace::UNLIMITED))),
+            space: Arc::new(DiskSpace::new(0, 0, || Ok(FreeSpace::UNLIMITED))),
             members,
             promise: config.promise(),
             vote_guard_until: Env::real().now(),
