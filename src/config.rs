@@ -475,7 +475,7 @@ impl Config {
 }
 
 /// Returns the TLS files, or `None` if all paths are empty.
-pub(crate) fn tls_files(ca: &Path, cert: &Path, key: &Path) -> Option<TlsFiles> {
+fn tls_files(ca: &Path, cert: &Path, key: &Path) -> Option<TlsFiles> {
     let files = TlsFiles { ca: ca.into(), cert: cert.into(), key: key.into() };
     (files != TlsFiles::default()).then_some(files)
 }

@@ -10,20 +10,16 @@ use std::{
 
 use futures::StreamExt;
 use quorate_client::{BackupAnswer, BackupStream, env::blocking};
+use quorate_commands::{
+    Context, Failure, OutputForm, evidence, note, output, progress::Progress, signals::Signals,
+};
 use quorate_store::state::snapshot::{
     ENDED_LEASE_TTL_MS,
     backup::{self, BackupSummary},
 };
-
 use quorate_types::Error;
 
-use super::{
-    Context, Failure,
-    args::{BackupCommand, OutputForm, RestoreArgs},
-    evidence, note, output,
-    progress::Progress,
-    signals::Signals,
-};
+use super::args::{BackupCommand, RestoreArgs};
 use crate::{
     backup::{Location, SaveError, save},
     node::{RestorePoint, RestoredCluster, Survivor, inspect_backup, restore},

@@ -13,6 +13,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use quorate_commands::Failure;
 use quorate_store::atomic_file;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
@@ -24,8 +25,6 @@ use rustls::{
     server::ParsedCertificate,
 };
 use time::{Duration, OffsetDateTime};
-
-use super::Failure;
 
 /// File name of the CA, without extension.
 const CA: &str = "ca";

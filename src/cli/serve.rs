@@ -10,9 +10,10 @@ use std::{
 
 use futures::FutureExt;
 use quorate_client::env;
+use quorate_commands::{Failure, signals};
 use quorate_types::Error;
 
-use super::{Failure, serve_args::ServeArgs, watchdog::Watchdog};
+use super::{serve_args::ServeArgs, watchdog::Watchdog};
 use crate::{
     config::Config,
     server::{self, ServerError},
@@ -31,7 +32,7 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
         return Ok(ExitCode::SUCCESS);
     }
     config.validate().map_err(Failure::usage)?;
-    super::signals::survive_file_size_limit()?;
+    signals::survive_file_size_limit()?;
     telemetry::init(args.log_format, Some(&args.log_level)).map_err(Failure::usage)?;
     telemetry::log_panics();
     if let Some(file) = std::env::var_os(env::CLOCK_VARIABLE) {

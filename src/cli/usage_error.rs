@@ -8,8 +8,9 @@ use std::{
 };
 
 use clap::error::ErrorKind;
+use quorate_commands::{Failure, OutputForm};
 
-use super::{Failure, args::OutputForm, fail};
+use super::fail;
 
 /// Prints a parse error, or the help or version that was asked for. Returns the exit code.
 pub(super) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {

@@ -7,12 +7,12 @@
 use std::{future::pending, io, process, thread, time::Duration};
 
 use futures::future::BoxFuture;
+use quorate_commands::signals::Signals;
 use rustix::process::{Signal, getpid, kill_process};
 use tokio::{runtime::Builder, sync::oneshot, time::sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info, warn};
 
-use super::signals::Signals;
 use crate::telemetry;
 
 /// The time allowed for a failed member to close its connections and its log.

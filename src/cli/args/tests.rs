@@ -1,3 +1,8 @@
+use std::{ffi::OsString, time::Duration};
+
+use quorate_commands::{MemberCommand, OutputForm};
+use quorate_types::{Consistency, Guard, Level, Route};
+
 use super::*;
 
 fn parse(line: &str) -> Result<Cli, clap::Error> {
@@ -107,7 +112,7 @@ fn a_mistyped_command_gets_a_suggestion() {
 #[test]
 fn member_list_is_an_alias_for_members() {
     let cli = parse("quorate member list").expect("parses");
-    assert!(matches!(cli.command, Command::Member(MemberCommand::List)));
+    assert!(matches!(cli.command, Command::Client(ClientCommand::Member(MemberCommand::List))));
 }
 
 #[test]
@@ -116,7 +121,7 @@ fn a_guard_key_may_contain_any_bytes() {
     let guards = |text: &[u8]| {
         let line = ["quorate", "put", "k", "v", "--guard"].map(OsString::from).to_vec();
         let cli = Cli::try_parse_from([line, vec![OsString::from_vec(text.to_vec())]].concat())?;
-        let Command::Put(args) = cli.command else { panic!("not a put") };
+        let Command::Client(ClientCommand::Put(args)) = cli.command else { panic!("not a put") };
         Ok::<_, clap::Error>(args.guards.guards)
     };
     let guard = |key: &'static [u8]| vec![Guard { owner_key: key.into(), fencing_token: 7 }];

@@ -10,6 +10,12 @@ use std::{
 };
 
 use clap::Args;
+use quorate_commands::{
+    Failure, GlobalArgs, OutputForm,
+    output::{self, ErrorObject},
+    progress::Progress,
+    success_if,
+};
 use quorate_lab::bench::{
     self, BenchError, Data, Distribution, Driver, LiveStats, Load, NoopServer, Options, Ratio, Report,
     Workload,
@@ -18,14 +24,7 @@ use quorate_types::Route;
 use serde::Serialize;
 
 use super::duration_from;
-use crate::cli::{
-    Failure,
-    args::{GlobalArgs, OutputForm},
-    byte_size,
-    output::{self, ErrorObject},
-    progress::Progress,
-    success_if,
-};
+use crate::cli::byte_size;
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {

@@ -15,12 +15,9 @@ use quorate_check::{
     self as check, History, Model, Options, Verdict,
     format::{self, Format, jepsen},
 };
+use quorate_commands::{Failure, GlobalArgs, OutputForm, output};
 
-use crate::cli::{
-    Failure,
-    args::{GlobalArgs, OutputForm},
-    byte_size, output,
-};
+use crate::cli::byte_size;
 
 mod verdict;
 

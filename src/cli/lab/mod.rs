@@ -7,9 +7,9 @@ mod torture;
 use std::{io::Write, process::ExitCode, time::Duration};
 
 use clap::Subcommand;
+use quorate_commands::{Failure, GlobalArgs};
 
 use self::{bench::BenchArgs, check::CheckArgs, torture::TortureArgs};
-use super::{Failure, args::GlobalArgs};
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]

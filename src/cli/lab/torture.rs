@@ -13,16 +13,10 @@ use std::{
 
 use clap::Args;
 use quorate_client::env::random;
+use quorate_commands::{Failure, GlobalArgs, OutputForm, output, progress::Progress, signals::Signals};
 use quorate_lab::torture::{self, LiveStats, Nemesis, Options, Part, Phase, Script, Summary, TortureError};
 
 use super::duration_from;
-use crate::cli::{
-    Failure,
-    args::{GlobalArgs, OutputForm},
-    output,
-    progress::Progress,
-    signals::Signals,
-};
 use crate::telemetry::{self, LogFormat};
 
 #[derive(Debug, Args)]

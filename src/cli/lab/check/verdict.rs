@@ -12,10 +12,9 @@ use quorate_check::{
     report::in_words,
     verdict::{GuaranteeCounts, Tier, Violation},
 };
+use quorate_commands::output;
 use serde::Serialize;
 use serde_json::Value;
-
-use crate::cli::output;
 
 /// Output of `check`.
 #[derive(Debug, Serialize)]

@@ -7,20 +7,20 @@ use super::BytesField;
 
 /// The result of `lease grant`, and of each renewal by `lease keep-alive`.
 #[derive(Serialize)]
-pub(in crate::cli) struct LeaseTtlObject {
+pub struct LeaseTtlObject {
     pub id: u64,
     pub ttl_ms: u128,
 }
 
 /// The result of `lease revoke`.
 #[derive(Serialize)]
-pub(in crate::cli) struct LeaseRevokeObject {
+pub struct LeaseRevokeObject {
     pub deleted: u64,
 }
 
 /// The result of `lease ttl`.
 #[derive(Serialize)]
-pub(in crate::cli) struct LeaseObject {
+pub struct LeaseObject {
     id: u64,
     ttl_ms: u128,
     remaining_ms: u128,
@@ -47,7 +47,7 @@ impl From<LeaseInfo> for LeaseObject {
 
 /// An element of the `leases` list.
 #[derive(Serialize)]
-pub(in crate::cli) struct LeaseSummaryObject {
+pub struct LeaseSummaryObject {
     id: u64,
     ttl_ms: u128,
     session: bool,

@@ -8,7 +8,7 @@ use std::{
 use parking_lot::Mutex;
 
 /// Prints progress as a line that is overwritten on a terminal, and as separate lines elsewhere.
-pub(in crate::cli) struct Progress {
+pub struct Progress {
     in_place: bool,
     interval: Duration,
     printed: Mutex<Instant>,

@@ -7,7 +7,7 @@ use super::PairObject;
 
 /// A put or a deletion.
 #[derive(Serialize)]
-pub(in crate::cli) struct EventObject {
+pub struct EventObject {
     #[serde(rename = "type")]
     kind: &'static str,
     revision: Revision,
@@ -31,7 +31,7 @@ impl From<WatchEvent> for EventObject {
 
 /// Progress: all events up to this revision have been delivered.
 #[derive(Serialize)]
-pub(in crate::cli) struct ProgressObject {
+pub struct ProgressObject {
     #[serde(rename = "type")]
     kind: &'static str,
     revision: Revision,

@@ -10,21 +10,23 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-pub(super) use self::{
+pub(crate) use self::{
     json::{
-        AnswerObject, BytesField, DeleteObject, ErrorObject, FailureObject, HashObject, MemberObject,
-        PairObject, PutObject, RangeObject, ScanEndObject, StatusObject, TxnObject, Unreachable, list_object,
-        role,
+        AnswerObject, BytesField, DeleteObject, HashObject, MemberObject, PairObject, PutObject, RangeObject,
+        ScanEndObject, StatusObject, TxnObject, Unreachable, list_object, role,
     },
     lease::{LeaseObject, LeaseRevokeObject, LeaseSummaryObject, LeaseTtlObject},
     lock::{HeldObject, LeaderObject, LockEntryObject, LockQueueObject},
-    table::{bytes, duration, size, table},
     watch::{EventObject, ProgressObject},
+};
+pub use self::{
+    json::{ErrorObject, FailureObject},
+    table::{bytes, duration, size, table},
 };
 use quorate_types::KeyValue;
 
 /// Prints a value as one line of JSON. Integers that JSON parsers would round are written as strings.
-pub(super) fn json(out: &mut dyn Write, value: &impl Serialize) -> io::Result<()> {
+pub fn json(out: &mut dyn Write, value: &impl Serialize) -> io::Result<()> {
     quorate_types::json::write(&mut *out, value)?;
     out.write_all(b"\n")
 }

@@ -15,20 +15,22 @@ use serde::{Serialize, Serializer, ser::SerializeMap};
 
 /// Output of a command that failed.
 #[derive(Serialize)]
-pub(in crate::cli) struct FailureObject {
+pub struct FailureObject {
+    /// Why the command failed.
     pub error: ErrorObject,
 }
 
 /// An error.
 #[derive(Debug, Serialize)]
-pub(in crate::cli) struct ErrorObject {
+pub struct ErrorObject {
     reason: &'static str,
     message: String,
     maybe_committed: bool,
-    pub retryable: bool,
+    pub(crate) retryable: bool,
 }
 
 impl ErrorObject {
+    /// Describes an error.
     pub fn new(error: &Error) -> ErrorObject {
         ErrorObject {
             reason: error.reason(),
@@ -41,14 +43,15 @@ impl ErrorObject {
 
 /// An endpoint that did not answer.
 #[derive(Serialize)]
-pub(in crate::cli) struct Unreachable<'a> {
+pub struct Unreachable<'a> {
     pub endpoint: &'a str,
+    /// Why the command failed.
     pub error: ErrorObject,
 }
 
 /// An answer: its header, the fields of `body`, and the evidence of a read.
 #[derive(Serialize)]
-pub(in crate::cli) struct AnswerObject<T> {
+pub struct AnswerObject<T> {
     header: HeaderObject,
     #[serde(flatten)]
     body: T,
@@ -91,7 +94,7 @@ impl<T> AnswerObject<T> {
 }
 
 /// An answer with a list of `T` as its only field.
-pub(in crate::cli) fn list_object<T: From<I> + Serialize, I>(
+pub fn list_object<T: From<I> + Serialize, I>(
     header: Header,
     name: &'static str,
     items: Vec<I>,
@@ -102,7 +105,7 @@ pub(in crate::cli) fn list_object<T: From<I> + Serialize, I>(
 
 /// A JSON field, given as its name and the bytes of its value. Bytes that are not UTF-8 are encoded as
 /// base64, and `_base64` is appended to the name.
-pub(in crate::cli) struct BytesField(pub &'static str, pub Bytes);
+pub struct BytesField(pub &'static str, pub Bytes);
 
 impl Serialize for BytesField {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
@@ -116,7 +119,7 @@ impl Serialize for BytesField {
 
 /// A key-value pair.
 #[derive(Serialize)]
-pub(in crate::cli) struct PairObject {
+pub struct PairObject {
     #[serde(flatten)]
     key: BytesField,
     #[serde(flatten)]
@@ -191,7 +194,7 @@ impl From<Evidence> for EvidenceObject {
 
 /// The result of `get`.
 #[derive(Serialize)]
-pub(in crate::cli) struct RangeObject {
+pub struct RangeObject {
     kvs: Vec<PairObject>,
     count: u64,
     more: bool,
@@ -208,14 +211,14 @@ impl RangeObject {
 /// The last line of `scan`, after one [`PairObject`] per line. `more` is true if pairs were left out
 /// because of `--limit`.
 #[derive(Serialize)]
-pub(in crate::cli) struct ScanEndObject {
+pub struct ScanEndObject {
     pub count: u64,
     pub more: bool,
 }
 
 /// The result of `put`.
 #[derive(Serialize)]
-pub(in crate::cli) struct PutObject {
+pub struct PutObject {
     prev_kv: Option<PairObject>,
 }
 
@@ -227,7 +230,7 @@ impl From<Option<KeyValue>> for PutObject {
 
 /// The result of `del`.
 #[derive(Serialize)]
-pub(in crate::cli) struct DeleteObject {
+pub struct DeleteObject {
     deleted: u64,
     prev_kvs: Vec<PairObject>,
 }
@@ -240,7 +243,7 @@ impl From<DeleteResult> for DeleteObject {
 
 /// The result of `txn`.
 #[derive(Serialize)]
-pub(in crate::cli) struct TxnObject {
+pub struct TxnObject {
     succeeded: bool,
     results: Vec<OpResultObject>,
 }
@@ -268,12 +271,12 @@ impl From<TxnResult> for TxnObject {
 }
 
 /// Returns the name of a role, or `unknown` for one that this version does not know.
-pub(in crate::cli) fn role(role: v1::MemberRole) -> &'static str {
+pub fn role(role: v1::MemberRole) -> &'static str {
     MemberRole::try_from(role).map_or("unknown", MemberRole::name)
 }
 
 /// One element of the output of `status`.
-pub(in crate::cli) struct StatusObject<'a> {
+pub struct StatusObject<'a> {
     pub endpoint: &'a str,
     pub status: &'a v1::StatusResponse,
 }
@@ -372,7 +375,7 @@ impl LagObject {
 
 /// An element of the `members` list.
 #[derive(Serialize)]
-pub(in crate::cli) struct MemberObject {
+pub struct MemberObject {
     id: NodeId,
     peer_addr: String,
     client_addr: String,
@@ -394,7 +397,7 @@ impl From<v1::Member> for MemberObject {
 
 /// One element of the output of `hash`.
 #[derive(Serialize)]
-pub(in crate::cli) struct HashObject<'a> {
+pub struct HashObject<'a> {
     endpoint: &'a str,
     id: NodeId,
     revision: u64,

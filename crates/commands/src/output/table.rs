@@ -8,7 +8,7 @@ use std::{
 use comfy_table::{ContentArrangement, Table, presets};
 
 /// Formats a table for standard output.
-pub(in crate::cli) fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
+pub fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
     render(head, rows, io::stdout().is_terminal())
 }
 
@@ -32,7 +32,7 @@ pub(super) fn render(head: &[&str], rows: impl Iterator<Item = Vec<String>>, ter
 }
 
 /// Formats bytes as one line of text. Input that contains control characters or invalid UTF-8 is escaped.
-pub(in crate::cli) fn bytes(bytes: &[u8]) -> String {
+pub fn bytes(bytes: &[u8]) -> String {
     match std::str::from_utf8(bytes) {
         Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
         _ => bytes.escape_ascii().to_string(),
@@ -40,7 +40,7 @@ pub(in crate::cli) fn bytes(bytes: &[u8]) -> String {
 }
 
 /// Formats a size, such as `1.5 KiB`.
-pub(in crate::cli) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if bytes < 1024 {
         return format!("{bytes} B");
@@ -52,7 +52,7 @@ pub(in crate::cli) fn size(bytes: u64) -> String {
 }
 
 /// Formats a duration in µs, ms or s.
-pub(in crate::cli) fn duration(time: Duration) -> String {
+pub fn duration(time: Duration) -> String {
     let micros = time.as_micros();
     match micros {
         0 => "0 ms".to_owned(),

@@ -7,7 +7,7 @@ use super::{BytesField, PairObject};
 
 /// The result of `lock` and `elect` without a command.
 #[derive(Serialize)]
-pub(in crate::cli) struct HeldObject {
+pub struct HeldObject {
     #[serde(flatten)]
     pub owner_key: BytesField,
     pub fencing_token: u64,
@@ -16,7 +16,7 @@ pub(in crate::cli) struct HeldObject {
 
 /// The result of `lock inspect`.
 #[derive(Serialize)]
-pub(in crate::cli) struct LockQueueObject {
+pub struct LockQueueObject {
     pub entries: Vec<LockEntryObject>,
     /// Whether more waiters follow the last one.
     pub more: bool,
@@ -24,7 +24,7 @@ pub(in crate::cli) struct LockQueueObject {
 
 /// A holder or waiter: an element of the `entries` list in `lock inspect`, in queue order.
 #[derive(Serialize)]
-pub(in crate::cli) struct LockEntryObject {
+pub struct LockEntryObject {
     holds: bool,
     mode: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -51,7 +51,7 @@ impl From<LockEntry> for LockEntryObject {
 
 /// Output of `observe`: one line per change. `leader` is `null` while there is none.
 #[derive(Serialize)]
-pub(in crate::cli) struct LeaderObject {
+pub struct LeaderObject {
     revision: u64,
     leader: Option<PairObject>,
 }

@@ -7,7 +7,7 @@ use quorate_types::{Evidence, Header, WriteEvidence};
 use super::output::duration;
 
 /// Describes how a read was served: level, mechanism, member, and bounds.
-pub(super) fn describe_read(evidence: &Evidence) -> String {
+pub fn describe_read(evidence: &Evidence) -> String {
     let Evidence { level_asked, level_served, mechanism, served_by, role, .. } = evidence;
     let served = match level_asked == level_served {
         true => level_asked.to_string(),

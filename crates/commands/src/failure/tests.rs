@@ -4,7 +4,7 @@ use super::*;
 
 /// Returns the row of an exit code in docs/cli.md.
 fn row(code: u8) -> &'static str {
-    let rows = include_str!("../../docs/cli.md").lines();
+    let rows = include_str!("../../../../docs/cli.md").lines();
     let mut rows = rows.filter(|line| line.starts_with(&format!("| {code} |")));
     rows.next().expect("a row")
 }

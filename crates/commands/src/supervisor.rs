@@ -134,7 +134,7 @@ fn inherited_pipe() -> io::Result<(PipeReader, PipeWriter)> {
 }
 
 /// Replaces this process with the command once the supervisor is running.
-pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
+pub fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
     let mut gate = File::open(format!("/proc/self/fd/{}", args.start))?;
     if gate.read(&mut [0])? == 0 {
         return Err(Failure::new(3, "the lock holder died"));
@@ -146,7 +146,7 @@ pub(super) fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
 }
 
 /// Terminates the command and its descendants if the lock holder fails.
-pub(super) async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
+pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     // Ignore termination signals. The holder ends this process with SIGKILL.
     let _ignored = Signals::all()?;
     let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is not a valid process group"))?;

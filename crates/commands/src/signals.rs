@@ -35,7 +35,7 @@ const TERMINATING: [(Signal, &str); 14] = [
 ];
 
 /// A signal listener. Once it is created, the signals that it handles no longer terminate the process.
-pub(super) struct Signals {
+pub struct Signals {
     received: Vec<(&'static str, unix::Signal)>,
     /// The time at which [`Signals::next`] last returned.
     last: Option<Instant>,
@@ -86,7 +86,7 @@ impl Signals {
 }
 
 /// Makes a write beyond the file size limit (`ulimit -f`) return an error instead of killing the process.
-pub(super) fn survive_file_size_limit() -> io::Result<()> {
+pub fn survive_file_size_limit() -> io::Result<()> {
     // The handler stays installed after the listener is dropped.
     Signals::receive(|signal| signal == Signal::XFSZ).map(drop)
 }

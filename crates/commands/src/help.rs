@@ -1,0 +1,226 @@
+//! Notes and examples shown below each command's options. docs/cli.md shows the commands' output.
+
+pub(super) const GET: &str = "\
+Prints the value of a single key, or key<TAB>value lines for a range. Exit code 1 if no key was \
+found.
+
+Consistency levels (--consistency); --evidence shows how an answer was obtained:
+  linearizable    reflects every write acknowledged before the read began; needs no clocks
+  log             linearizable, by committing a marker entry to the log
+  lease           linearizable as long as the members' clocks run at nearly the same rate
+  lease-or-index  like lease, with a quorum round if the lease has expired
+  leader-local    the applied state of a member that believes it is the leader
+  bounded         at most --max-age old, with a proven bound
+  session         reflects at least --min-revision: read your own writes
+  eventual        the applied state of any member; works without a quorum
+
+Examples:
+  quorate get greeting
+  quorate get photo --raw > photo.jpg
+  quorate get users/ --prefix --limit 10 --sort-by mod --desc
+  quorate get a --range-end m --keys-only
+  quorate get users/ --prefix --count-only
+  quorate get greeting --revision 17
+  quorate get greeting --consistency lease --evidence
+  quorate get greeting --consistency session --min-revision 42 --route follower
+  quorate get greeting --consistency eventual --route 3 -o json";
+
+pub(super) const PUT: &str = "\
+A put whose outcome is unknown is not retried. The error then says that the write may have been applied, \
+or that its outcome is unknown (in JSON: \"maybe_committed\": true).
+
+Examples:
+  quorate put greeting hello
+  quorate put photo - < photo.jpg
+  quorate put greeting hi --prev-kv
+  quorate put session/me alive --lease $(quorate lease grant --ttl 30s)
+  quorate put report done --guard jobs/nightly/00c0ffee00c0ffeex:1201
+  quorate put -- -5 minus-five";
+
+pub(super) const DEL: &str = "\
+Exit code 1 if no key was deleted. A range of more than 10,000 keys is deleted in several revisions, with a \
+warning; other clients can see and change the remaining keys in the meantime.
+
+Examples:
+  quorate del greeting
+  quorate del users/ --prefix --prev-kv
+  quorate del a --range-end m";
+
+pub(super) const TXN: &str = "\
+Write one statement per line, or separate statements with semicolons. # starts a comment.
+  if value(KEYS) = TEXT           conditions; all must hold
+  if version(KEYS) > NUMBER       also create(KEYS), mod(KEYS), lease(KEYS), with = != < >
+  if exists(KEYS)
+  if not exists(KEYS)
+  then put KEY VALUE [lease ID] [prev]
+  then get KEYS [keys-only | count-only] [limit N]
+  then del KEYS [prev]
+  else …                          the same operations, applied if a condition fails
+
+KEYS is KEY, prefix KEY, or range KEY END. Quote text that contains spaces or symbols:
+  \"a b\", \"line\\n\", \"\\xff\".
+With --json the transaction is a JSON object, which may also contain nested transactions. Exit \
+code 1 if a condition failed.
+
+Examples:
+  quorate txn 'if not exists(lock); then put lock me; else get lock'
+  quorate txn 'if value(config) = \"v1\"; then put config v2; then get prefix conf'
+  quorate txn < move.txn
+  quorate txn --json '{\"if\": [{\"key\": \"k\", \"version\": {\"=\": 0}}],
+                       \"then\": [{\"put\": {\"key\": \"k\", \"value\": \"v\"}}]}'";
+
+pub(super) const SCAN: &str = "\
+Prints key<TAB>value lines, all from the same revision. With -o json it prints one object per \
+pair, then a last line with header, count and evidence; without that line the output is \
+incomplete. --timeout limits the wait for each chunk, not the whole scan. For the consistency \
+levels see `quorate get --help`.
+
+Examples:
+  quorate scan
+  quorate scan users/ --keys-only
+  quorate scan users/ --limit 100
+  quorate scan a --range-end m --revision 17 -o json";
+
+pub(super) const WATCH: &str = "\
+Delivers every event exactly once and in order, even if members fail. Prints \
+put<TAB>KEY<TAB>VALUE and delete<TAB>KEY lines, followed by the previous value with --prev-kv; \
+with -o json one object per event. Exits on SIGINT, on SIGTERM, or when its output is closed. \
+--timeout limits the wait for the watch to start. Exit code 3 if the next event to deliver has \
+been compacted.
+
+COMMAND gets QUORATE_WATCH_EVENT_TYPE (put or delete), QUORATE_WATCH_KEY, QUORATE_WATCH_VALUE and \
+QUORATE_WATCH_REVISION in its environment, and the value on standard input. A value above 64 KiB \
+or with a zero byte is passed on standard input only. If a command fails, the watch reports it \
+and continues. On a signal, a running command gets SIGTERM, then SIGKILL after 10 s or on a \
+second signal.
+
+Examples:
+  quorate watch greeting
+  quorate watch users/ --prefix --prev-kv -o json
+  quorate watch users/ --prefix --from-revision 1200 --no-delete
+  quorate watch '' --prefix --progress 10s -o json
+  quorate watch config/ --prefix -- sh -c 'echo \"$QUORATE_WATCH_KEY\" changed; cat > app.conf'";
+
+pub(super) const LEASE: &str = "\
+A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one \
+revision unless there are more than 10,000. After a leader change every lease is reset to its full \
+time to live.
+
+Examples:
+  lease=$(quorate lease grant --ttl 30s)
+  quorate put members/me alive --lease $lease
+  quorate lease keep-alive $lease
+  quorate lease ttl $lease --keys
+  quorate lease list -o table
+  quorate lease revoke $lease";
+
+pub(super) const LOCK: &str = "\
+COMMAND runs in its own process group while the lock is held, with QUORATE_LOCK_KEY and \
+QUORATE_FENCING_TOKEN in its environment. If the lock is about to expire, or if quorate is \
+stopped, killed or told to terminate, the group gets SIGTERM and then SIGKILL, before \
+another client can acquire the lock.
+
+This cannot be guaranteed if the whole machine is suspended. Protect critical writes with the fencing token: \
+pass it to `quorate put --guard`, or to a resource that rejects older tokens.
+
+Exit codes: that of COMMAND (128 + N if signal N ended it), 1 if the lock was not acquired within \
+--wait, 3 if the lock was lost or the cluster cannot be reached.
+
+Examples:
+  quorate lock backup -- ./backup.sh
+  quorate lock backup --wait 0s -- ./backup.sh || echo busy
+  quorate lock reports --permits 3 --ttl 30s -- ./report.sh
+  quorate lock ledger -- sh -c 'quorate put total 7 --guard $QUORATE_LOCK_KEY:$QUORATE_FENCING_TOKEN'
+  quorate lock inspect backup -o table";
+
+pub(super) const ELECT: &str = "\
+An election is an exclusive lock whose holder is the leader and whose value can be observed. \
+COMMAND runs while this candidate is the leader. Signals, environment and exit codes are described in \
+`quorate lock --help`.
+
+Examples:
+  quorate elect scheduler $(hostname):8080 -- ./scheduler
+  quorate elect scheduler $(hostname):8080 --ttl 3s";
+
+pub(super) const OBSERVE: &str = "\
+Prints one line for the current leader and one for each change of leader or value, in order: \
+revision, token and value, or - if there is no leader; with -o json {\"revision\": …, \"leader\": \
+{…}}. Runs until interrupted.
+
+Examples:
+  quorate observe scheduler
+  quorate observe scheduler --after 1200 -o json";
+
+pub(super) const COMPACT: &str = "\
+Discards the history before the revision, which itself stays readable. Reads of earlier revisions fail \
+afterwards.
+
+Examples:
+  quorate compact 1000";
+
+pub(super) const IMPORT: &str = "\
+Copies all keys at one revision, and then every later change. Leases keep their ids, and are renewed \
+while etcd has them. Run the command again to continue after an interruption. To switch over, stop \
+the etcd clients, wait until the import has caught up, stop it, and point the clients at Quorate. \
+Revisions differ from those of etcd, so clients must restart their watches.
+
+Examples:
+  quorate import --from-etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379";
+
+pub(super) const STATUS: &str = "\
+Queries every endpoint; an endpoint that does not answer is listed with its error. LAG is the \
+number of log entries that the member has yet to receive from the leader. Exit code 3 if no \
+endpoint answered, or if the endpoints belong to different clusters.
+
+Stages (--stages), measured since the member started; quantiles may be up to 12.5% too high:
+  write     a write, from admission to response
+  propose   a write on the leader, from the proposal to its result
+  log_sync  an append, until it is synced to this member's disk
+  commit    an append, until it is committed and ready to be applied
+  apply     applying a chunk of entries
+  round     a read, waiting for a quorum to confirm the leader
+  catch_up  a read, waiting for this member to apply the log
+
+Examples:
+  quorate status
+  quorate status --stages
+  quorate status -o json | jq '.[] | select(.role == \"leader\") | .id'";
+
+pub(super) const MEMBERS: &str = "\
+Examples:
+  quorate members
+  quorate member list -o json";
+
+pub(super) const MEMBER: &str = "\
+The leader makes one change at a time. It refuses a change that would leave the voters without a majority \
+that is reachable and up to date; --force overrides this check. Exit code 1 if there is no member with this id.
+
+Examples:
+  quorate member list
+  quorate member remove 3
+  quorate member replace 3 10.0.0.4:7501,10.0.0.4:7401
+  quorate member add 10.0.0.5:7501,10.0.0.5:7401 --learner
+  quorate member promote 5";
+
+pub(super) const TRANSFER_LEADER: &str = "\
+The new leader must be a reachable voter. Writes pause briefly, but none is lost.
+
+Examples:
+  quorate transfer-leader
+  quorate transfer-leader 2";
+
+pub(super) const UPGRADE: &str = "\
+First restart the members with the new version, one at a time, and wait each time until the member is \
+ready. Until you run this command, you can return to the old version in the same way, and requests that the \
+old version cannot store are refused. Afterwards, the old version may be unable to read the log.
+
+Example:
+  quorate upgrade";
+
+pub(super) const HASH: &str = "\
+Queries every endpoint. Members at the same revision must have the same hash. Exit code 1 if two \
+differ.
+
+Examples:
+  quorate hash
+  quorate hash --revision 1000 -o json";
