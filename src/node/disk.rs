@@ -49,6 +49,10 @@ const REWRITTEN_SIZE_MAX: u64 = 2;
 /// The pause between attempts to transfer leadership because of low disk space. Requests wait during an
 /// attempt.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(10);
+/// The same pause for a leader above its reserve. It still accepts most writes, so a failed attempt costs more.
+const HANDOVER_INTERVAL_ABOVE_RESERVE: Duration = Duration::from_mins(5);
+/// How long a leader above its reserve waits before the first attempt. A purge of the log may be enough.
+const HANDOVER_DELAY_ABOVE_RESERVE: Duration = Duration::from_secs(5);
 
 impl Inner {
     /// Returns the error for writes that add data if disk space is low, either on this member or, if it is
@@ -66,6 +70,7 @@ impl Inner {
 /// the log, and tries to transfer leadership to a member with more space.
 pub async fn watch(node: Arc<Inner>) -> Infallible {
     let mut was_low = false;
+    let mut had_space = Instant::now();
     let mut handed_over = None::<Instant>;
     loop {
         if let Err(error) = node.space.measure() {
@@ -84,12 +89,15 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
         if node.space.is_tight() {
             node.snapshots.speed_up();
             node.purge_log().await;
+        } else {
+            had_space = Instant::now();
         }
-        let may_hand_over = handed_over.is_none_or(|at| at.elapsed() >= HANDOVER_INTERVAL);
-        if node.space.is_tight()
-            && may_hand_over
-            && let Some(successor) = node.successor_with_space()
-        {
+        let (delay, interval) = match was_low {
+            true => (Duration::ZERO, HANDOVER_INTERVAL),
+            false => (HANDOVER_DELAY_ABOVE_RESERVE, HANDOVER_INTERVAL_ABOVE_RESERVE),
+        };
+        let is_due = had_space.elapsed() >= delay && handed_over.is_none_or(|at| at.elapsed() >= interval);
+        if is_due && let Some(successor) = node.successor_with_space() {
             handed_over = Some(Instant::now());
             if let Err(error) =
                 node.hand_over(Some(successor), Instant::now() + node.handover_timeout()).await
@@ -153,10 +161,10 @@ impl Inner {
         self.leads() && self.voters().iter().any(|set| set.len() > 1)
     }
 
-    /// If this member is the leader, returns a voter that has space and could take over. A voter whose space
-    /// is tight does not qualify, because it would hand leadership back.
-    pub fn successor_with_space(&self) -> Option<NodeId> {
-        let successor = self.successor(None).ok().filter(|id| !self.followers.is_tight(*id))?;
+    /// If this member is the leader, returns a voter that has more headroom and could take over.
+    fn successor_with_space(&self) -> Option<NodeId> {
+        let own = self.space.headroom();
+        let successor = self.successor(None).ok().filter(|id| self.followers.headroom(*id) > own)?;
         let has_space = self.space.check(Purpose::Follow).is_ok();
         self.followers.can_follow_successor(&self.voters(), has_space).then_some(successor)
     }

@@ -115,8 +115,8 @@ impl Inner {
         let is_reachable = |id: &NodeId| has_answered(&metrics, *id, self.config.election_timeout_max);
         let others = metrics.replication.iter().flatten();
         let others = others.filter(|(id, _)| **id != metrics.id && voters.contains(id) && is_reachable(id));
-        let has_space = |id: &NodeId| !self.followers.is_tight(*id);
-        match others.max_by_key(|(id, matched)| (has_space(id), matched.as_ref().map(|at| at.index()))) {
+        let headroom = |id: &NodeId| self.followers.headroom(*id);
+        match others.max_by_key(|(id, matched)| (headroom(id), matched.as_ref().map(|at| at.index()))) {
             Some((id, _)) => Ok(*id),
             None if to.is_none() && voters.len() < 2 => {
                 Err(Error::Invalid("there is no other voter to take over".to_owned()))

@@ -7,7 +7,10 @@ use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};
 
 use super::*;
-use crate::{node::disk::REWRITE_BYTES_MIN, raft::space::Purpose};
+use crate::{
+    node::disk::REWRITE_BYTES_MIN,
+    raft::space::{Headroom, Purpose},
+};
 
 /// A disk with `mib` MiB free. The default reserve is 128 MiB.
 fn mib(mib: u64) -> FreeSpace {
@@ -154,7 +157,7 @@ async fn a_leader_just_above_its_reserve_transfers_leadership() {
 /// Regression: the leader stayed in office, so it never rewrote its state, and writes were refused forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_frees_its_space_while_a_follower_is_down() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::start(3, |_| ()).await;
     let (leader, others) = cluster.roles().await;
     stop_silently(&others[0]).await;
     put_values(&leader, 20, 1 << 20).await;
@@ -164,19 +167,42 @@ async fn a_leader_frees_its_space_while_a_follower_is_down() {
     cluster.disks[&leader.id()].set_free(mib(100));
     eventually("the follower takes over", || others[1].inner.leads().then_some(())).await;
     eventually("the state is small", || (leader.inner.state.size() < REWRITE_BYTES_MIN).then_some(())).await;
+    // A simulated disk does not notice that files are removed.
+    cluster.disks[&leader.id()].set_free(FreeSpace::UNLIMITED);
+    until("writes succeed again", &leader, Result::is_ok).await;
+}
+
+/// Starts three members that all have `free` space. Returns once the leader knows that.
+async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
+    let cluster = Cluster::start(3, |_| ()).await;
+    let (leader, others) = cluster.roles().await;
+    for follower in &others {
+        cluster.disks[&follower.id()].set_free(free);
+        let is_known = || (leader.inner.followers.headroom(follower.id()) < Headroom::Ample).then_some(());
+        eventually("the follower reports its space", is_known).await;
+    }
+    cluster.disks[&leader.id()].set_free(free);
+    (cluster, leader)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_are_equally_short_of_space_do_not_pass_leadership_around() {
-    let cluster = Cluster::start(3, short_timeouts).await;
-    let (leader, others) = cluster.roles().await;
-    for follower in &others {
-        cluster.disks[&follower.id()].set_free(mib(130));
-        eventually("the leader is told", || leader.inner.followers.is_tight(follower.id()).then_some(()))
-            .await;
+    let (_cluster, leader) = equally_full(mib(100)).await;
+    let term = leader.inner.term();
+    until("writes are refused", &leader, is_refused_for(leader.id())).await;
+    // The leader looks for a successor once per second.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    assert_eq!(leader.inner.term(), term);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_hands_over_to_a_follower_that_is_short_of_space_but_would_accept_more() {
+    for (followers, own) in [(130, 100), (100, 20)] {
+        let (cluster, leader) = equally_full(mib(followers)).await;
+        cluster.disks[&leader.id()].set_free(mib(own));
+        let other = || cluster.nodes.iter().find(|node| node.id() != leader.id() && node.inner.leads());
+        delete(eventually("another leader", other).await).await.expect("deletes succeed");
     }
-    assert_eq!(leader.inner.successor_with_space(), None);
-    write(&leader).await.expect("small writes still fit");
 }
 
 #[tokio::test]

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use quorate_types::{Error, NodeId};
 use tokio::time::Instant;
 
-use super::{Purpose, Reserve};
+use super::{Headroom, Purpose, Reserve};
 
 /// The voters. During joint consensus there are two sets, and a quorum needs a majority of each.
 pub type VoterSets = Vec<BTreeSet<NodeId>>;
@@ -74,8 +74,9 @@ impl FollowerSpace {
         }
     }
 
-    /// Whether a quorum has space for a new leader's first entry. `has_space` says whether this member
-    /// has. Without that entry, the new leader could not even serve reads.
+    /// Whether a quorum could store the entries of a new leader. This member counts if `has_space` is set.
+    /// A new leader serves no reads until its first entry is committed, and that entry can share an append
+    /// with commands.
     pub fn can_follow_successor(&self, voters: &VoterSets, has_space: bool) -> bool {
         let reports = self.reports.lock();
         let can_follow = |id: &NodeId| {
@@ -84,9 +85,9 @@ impl FollowerSpace {
         is_quorum(voters, can_follow)
     }
 
-    /// Whether a follower last reported that its space is tight.
-    pub fn is_tight(&self, member: NodeId) -> bool {
-        self.reports.lock().last.get(&member).is_some_and(|(_, low)| low.is_some())
+    /// A follower's headroom according to its last response.
+    pub fn headroom(&self, member: NodeId) -> Headroom {
+        Headroom::of(self.reports.lock().last.get(&member).and_then(|(_, low)| *low))
     }
 
     /// Whether a follower can store an entry. Shortly after an election, a follower that has not

@@ -84,10 +84,35 @@ impl Reserve {
         self.free < self.reserve
     }
 
+    /// The most demanding kind of entry that may be written.
+    fn allows(&self) -> Purpose {
+        let purposes = [Purpose::Add, Purpose::Keep, Purpose::Reclaim, Purpose::Follow];
+        purposes.into_iter().find(|purpose| self.check(*purpose).is_ok()).unwrap_or(Purpose::Lead)
+    }
+
     /// Checks whether an entry may be written.
     pub fn check(&self, purpose: Purpose) -> Result<(), Shortage> {
         let needed = purpose.needs(self.unit, self.reserve);
         if self.free < needed { Err(Shortage { unit: self.unit, free: self.free, needed }) } else { Ok(()) }
+    }
+}
+
+/// What a member would accept as the leader. A greater value means more space.
+///
+/// Leadership moves only to a member with more headroom. The steps are coarse, so members with equally full
+/// disks do not pass it around.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Headroom {
+    /// Entries up to this purpose fit, but a request of the largest size does not.
+    Tight(Purpose),
+    /// Every request fits.
+    Ample,
+}
+
+impl Headroom {
+    /// The headroom of a member that sent this [report](DiskSpace::report).
+    fn of(report: Option<Reserve>) -> Headroom {
+        report.map_or(Headroom::Ample, |reserve| Headroom::Tight(reserve.allows()))
     }
 }
 
@@ -176,10 +201,20 @@ impl DiskSpace {
         self.reserves_minus(self.request_bytes_max).iter().any(Reserve::is_low)
     }
 
-    /// What a follower tells the leader about its space. There is nothing to tell unless space is tight.
+    /// This member's headroom according to the last measurement. It does not change with the load.
+    pub fn headroom(&self) -> Headroom {
+        Headroom::of(self.scarcest(self.reserves_minus(0)))
+    }
+
+    /// What a follower reports to the leader: nothing, unless its space is tight.
     pub fn report(&self) -> Option<Reserve> {
-        let reserves @ [bytes, _] = self.reserves();
-        reserves.into_iter().find(Reserve::is_low).or_else(|| self.is_tight().then_some(bytes))
+        self.scarcest(self.reserves())
+    }
+
+    /// The reserve that allows the least, or `None` if there is enough of both.
+    fn scarcest(&self, reserves: [Reserve; 2]) -> Option<Reserve> {
+        let is_short = self.is_tight() || reserves.iter().any(Reserve::is_low);
+        reserves.into_iter().filter(|_| is_short).min_by_key(Reserve::allows)
     }
 
     /// Checks whether an entry may be written.

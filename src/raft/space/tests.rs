@@ -133,6 +133,14 @@ fn space_is_tight_once_the_largest_request_would_be_refused() {
 }
 
 #[test]
+fn headroom_follows_the_scarcer_of_bytes_and_inodes() {
+    let headrooms = [110, 109, 99, 49, 24, 12].map(|mib| disk(with_mib(mib)).headroom());
+    assert!(headrooms.is_sorted_by(|more, less| more > less), "{headrooms:?}");
+    let both = disk(FreeSpace { inodes: 3, ..with_mib(99) });
+    assert_eq!(both.headroom(), Headroom::Tight(Purpose::Follow));
+}
+
+#[test]
 fn the_proposals_of_a_former_leader_do_not_block_appends() {
     let disk = disk(with_mib(200));
     let _proposed = disk.accept(Purpose::Add, 20 << 20).expect("100 MiB remain");
