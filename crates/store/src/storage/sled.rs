@@ -16,7 +16,12 @@ use std::{
     fs, io,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        atomic::{AtomicBool, Ordering},
+        mpsc::{self, RecvTimeoutError},
+    },
+    thread,
+    time::Duration,
 };
 
 use bytes::Bytes;
@@ -43,6 +48,9 @@ const BYTES_PER_PADDING_BYTE: usize = 4;
 /// not help to fill the segment.
 const PADDING_BYTES_MAX: usize = SEGMENT_BYTES / 8;
 
+/// How long dropping the engine waits for sled to close the database.
+const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
+
 /// A sled database in its own directory.
 pub struct SledEngine {
     db: Db,
@@ -51,6 +59,8 @@ pub struct SledEngine {
     /// Whether a large value has been read or written. Opening the state reads every block, so the flag also
     /// covers values written before a restart.
     has_large_values: AtomicBool,
+    // Must come after the other handles, so that it holds the last one.
+    _closer: Closer,
     // Must come last, so that the database is closed before its files are removed.
     directory: Directory,
 }
@@ -67,9 +77,10 @@ impl SledEngine {
             .flush_every_ms(None);
         let db = guarded("open", || config.open())?;
         let directory = Directory { path: path.to_owned(), remove: AtomicBool::new(false) };
+        let _closer = Closer(Some(db.clone()));
         let evictor = guarded("open", || Evictor::open(&db, cache_bytes))?;
         let padding = guarded("open", || db.open_tree("padding"))?;
-        Ok(SledEngine { db, evictor, padding, has_large_values: AtomicBool::new(false), directory })
+        Ok(SledEngine { db, evictor, padding, has_large_values: AtomicBool::new(false), _closer, directory })
     }
 
     /// Accounts for a value that passes through sled's cache.
@@ -171,6 +182,23 @@ impl Engine for SledEngine {
     }
 }
 
+/// Closes a database on another thread, and waits at most [`CLOSE_TIME_MAX`] for that.
+///
+/// If sled cannot write the file of a large page, it never releases the page's place in its log. Its destructor
+/// then waits forever for the log to be written. The thread and the file lock leak in that case.
+struct Closer(Option<Db>);
+
+impl Drop for Closer {
+    fn drop(&mut self) {
+        let (db, (closing, closed)) = (self.0.take(), mpsc::sync_channel::<()>(0));
+        // If no thread can be started, the database is closed on this one.
+        let _ = thread::Builder::new().name("sled-close".into()).spawn(move || drop((db, closing)));
+        if closed.recv_timeout(CLOSE_TIME_MAX) == Err(RecvTimeoutError::Timeout) {
+            tracing::warn!(waited = ?CLOSE_TIME_MAX, "sled has not closed the state: its files stay locked");
+        }
+    }
+}
+
 /// The directory of an engine. Dropping it removes the files if the engine was replaced, or never
 /// adopted.
 struct Directory {
@@ -249,6 +277,24 @@ mod tests {
             written < 200 && deleted < written,
             "disk usage is {written} MiB after writing 100 MiB, and {deleted} MiB after deleting it"
         );
+    }
+
+    /// Regression: this blocked a thread of an embedding program, or a member that was rewriting its state.
+    #[test]
+    fn an_engine_that_could_not_write_a_large_value_can_be_dropped() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let engine = SledEngine::open(dir.path(), 8 << 20).expect("sled opens");
+        fs::remove_dir(dir.path().join("blobs")).expect("sled's directory for large pages");
+        let mut batch = Batch::default();
+        batch.put("key", vec![0; 1 << 20]);
+        let (dropped, is_dropped) = mpsc::sync_channel(1);
+        thread::spawn(move || {
+            let written = engine.write(&batch);
+            drop(engine);
+            dropped.send(written)
+        });
+        let written = is_dropped.recv_timeout(10 * CLOSE_TIME_MAX).expect("the engine is dropped");
+        assert!(is_io(written.expect_err("the write fails")));
     }
 
     #[test]
