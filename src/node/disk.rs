@@ -49,7 +49,7 @@ const REWRITTEN_SIZE_MAX: u64 = 2;
 /// The pause between attempts to transfer leadership because of low disk space. Requests wait during an
 /// attempt.
 const HANDOVER_INTERVAL: Duration = Duration::from_secs(10);
-/// The same pause for a leader above its reserve. It still accepts most writes, so a failed attempt costs more.
+/// A leader above its reserve pauses longer. It still accepts most writes, so a failed attempt costs more.
 const HANDOVER_INTERVAL_ABOVE_RESERVE: Duration = Duration::from_mins(5);
 /// How long a leader above its reserve waits before the first attempt. A purge of the log may be enough.
 const HANDOVER_DELAY_ABOVE_RESERVE: Duration = Duration::from_secs(5);
@@ -165,6 +165,8 @@ impl Inner {
     fn successor_with_space(&self) -> Option<NodeId> {
         let own = self.space.headroom();
         let successor = self.successor(None).ok().filter(|id| self.followers.headroom(*id) > own)?;
+        // This fails if the voter has not caught up.
+        self.successor(Some(successor)).ok()?;
         let has_space = self.space.check(Purpose::Follow).is_ok();
         self.followers.can_follow_successor(&self.voters(), has_space).then_some(successor)
     }

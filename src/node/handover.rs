@@ -22,7 +22,8 @@ use crate::raft::types::{RaftLogId, Vote, VoteRequest};
 const HANDOVER_MIN: Duration = Duration::from_secs(1);
 
 impl Node {
-    /// Hands leadership to the reachable voter with the longest log, and returns the id of the new leader.
+    /// Hands leadership to a reachable voter, and returns the id of the new leader. It prefers a voter that
+    /// has caught up and has enough disk space.
     /// Requests are held up during the transfer. This member keeps its vote and may be elected again.
     ///
     /// ```no_run
@@ -94,9 +95,9 @@ impl Inner {
         }
     }
 
-    /// Chooses the next leader: `to` if given, provided that it has caught up, or else the voter with the
-    /// longest log. The successor must have answered within an election timeout. Prefers members with enough
-    /// disk space. Fails if this member is not the leader.
+    /// Chooses the next leader: `to` if given, provided that it has caught up, or else the best voter.
+    /// Voters are ranked by whether they have caught up, then by disk space, then by the length of their log.
+    /// The successor must have answered within an election timeout. Fails if this member is not the leader.
     pub fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
         self.check_is_leader()?;
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -115,8 +116,9 @@ impl Inner {
         let is_reachable = |id: &NodeId| has_answered(&metrics, *id, self.config.election_timeout_max);
         let others = metrics.replication.iter().flatten();
         let others = others.filter(|(id, _)| **id != metrics.id && voters.contains(id) && is_reachable(id));
-        let headroom = |id: &NodeId| self.followers.headroom(*id);
-        match others.max_by_key(|(id, matched)| (headroom(id), matched.as_ref().map(|at| at.index()))) {
+        let is_caught_up = |id| self.is_caught_up(&metrics, id, self.config.election_timeout_max);
+        let fitness = |id| (is_caught_up(id), self.followers.headroom(id));
+        match others.max_by_key(|(id, matched)| (fitness(**id), matched.as_ref().map(|at| at.index()))) {
             Some((id, _)) => Ok(*id),
             None if to.is_none() && voters.len() < 2 => {
                 Err(Error::Invalid("there is no other voter to take over".to_owned()))

@@ -17,8 +17,8 @@ use quorate_types::{Consistency, Guard, Level, Revision, Route, SortBy};
 
 use super::help;
 
-/// Options of the client commands. Each has one line of help. The program decides which
-/// command accepts which option.
+/// Options of the client commands. Each has one line of help. `src/cli/client_options.rs` in the
+/// root package defines which command accepts which option.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Client options")]
 pub struct GlobalArgs {
@@ -209,7 +209,7 @@ pub enum ClientCommand {
     /// Make another voter the leader.
     #[command(after_help = help::TRANSFER_LEADER)]
     TransferLeader {
-        /// Id of the new leader. Defaults to the voter with the longest log.
+        /// Id of the new leader. Defaults to a voter that has caught up.
         #[arg(value_name = "ID", default_value_t = 0, hide_default_value = true)]
         id: u64,
     },

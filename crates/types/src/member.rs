@@ -57,8 +57,7 @@ pub enum MemberChange {
         /// The new client address.
         client_addr: String,
     },
-    /// Transfers leadership to a voter. 0 selects the voter with the longest log, other than the current
-    /// leader.
+    /// Transfers leadership to a voter. 0 lets the leader choose one, preferably one that has caught up.
     Lead(NodeId),
     /// Finalizes an upgrade, after which the log can contain entries that older versions cannot read. All
     /// members must be running this version.

@@ -144,12 +144,20 @@ async fn a_leader_with_a_full_disk_transfers_leadership() {
     until("writes succeed", &leader, Result::is_ok).await;
 }
 
+/// Sets an election timeout that a busy machine does not reach, so that only a handover changes the leader.
+fn stable_leader(config: &mut Config) {
+    config.election_timeout_min = Duration::from_secs(2);
+    config.election_timeout_max = Duration::from_secs(4);
+}
+
 /// Regression: such a leader refused large writes forever, although the followers had space.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_just_above_its_reserve_transfers_leadership() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::start(3, stable_leader).await;
     let (leader, others) = cluster.roles().await;
     cluster.disks[&leader.id()].set_free(mib(130));
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    assert!(leader.inner.leads(), "a brief shortage is no reason to hand over");
     let successor = eventually("another leader", || others.iter().find(|node| node.inner.leads())).await;
     put_values(successor, 1, 1 << 20).await;
 }
@@ -157,7 +165,7 @@ async fn a_leader_just_above_its_reserve_transfers_leadership() {
 /// Regression: the leader stayed in office, so it never rewrote its state, and writes were refused forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_frees_its_space_while_a_follower_is_down() {
-    let cluster = Cluster::start(3, |_| ()).await;
+    let cluster = Cluster::start(3, stable_leader).await;
     let (leader, others) = cluster.roles().await;
     stop_silently(&others[0]).await;
     put_values(&leader, 20, 1 << 20).await;
@@ -174,7 +182,7 @@ async fn a_leader_frees_its_space_while_a_follower_is_down() {
 
 /// Starts three members that all have `free` space. Returns once the leader knows that.
 async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
-    let cluster = Cluster::start(3, |_| ()).await;
+    let cluster = Cluster::start(3, stable_leader).await;
     let (leader, others) = cluster.roles().await;
     for follower in &others {
         cluster.disks[&follower.id()].set_free(free);
@@ -189,7 +197,7 @@ async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
 async fn members_that_are_equally_short_of_space_do_not_pass_leadership_around() {
     let (_cluster, leader) = equally_full(mib(100)).await;
     let term = leader.inner.term();
-    until("writes are refused", &leader, is_refused_for(leader.id())).await;
+    eventually("the leader measures its space", || leader.inner.space.measured_shortage()).await;
     // The leader looks for a successor once per second.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(leader.inner.term(), term);

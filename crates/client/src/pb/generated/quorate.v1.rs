@@ -567,8 +567,8 @@ pub mod change_members_request {
         /// Changes the addresses of a member.
         #[prost(message, tag = "5")]
         Update(super::NewAddresses),
-        /// Makes the voter with this id the leader. 0 means the one with the longest log, other than the
-        /// current leader.
+        /// Makes the voter with this id the leader. With 0, the leader chooses another voter,
+        /// preferably one that has caught up.
         #[prost(uint64, tag = "6")]
         Lead(u64),
         /// Completes an upgrade: from now on, the log may contain entries that older versions cannot
