@@ -168,6 +168,8 @@ async fn a_leader_frees_its_space_while_a_follower_is_down() {
     let cluster = Cluster::start(3, stable_leader).await;
     let (leader, others) = cluster.roles().await;
     stop_silently(&others[0]).await;
+    let is_needed = || !leader.inner.followers.can_follow_successor(&leader.inner.voters(), false);
+    eventually("the others are no quorum without the leader", || is_needed().then_some(())).await;
     put_values(&leader, 20, 1 << 20).await;
     eventually("the state is large", || (leader.inner.state.size() > 20 << 20).then_some(())).await;
     delete(&leader).await.expect("a delete");
