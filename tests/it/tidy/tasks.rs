@@ -5,7 +5,6 @@
 const SUPERVISED: &[(&str, &str)] = &[
     ("crates/store/src/log/queue.rs", "the log fails, and the node checks it every second"),
     ("crates/store/src/log/wal.rs", "the writer joins the thread"),
-    ("crates/store/src/storage/sled.rs", "the thread only closes the state, which is no longer in use"),
     ("crates/store/src/storage/write_buffer.rs", "the next write or flush fails"),
     ("src/api/etcd/queue.rs", "the task logs its failure, and the entry expires with its lease"),
     ("src/api/lease.rs", "the call waits for the task"),

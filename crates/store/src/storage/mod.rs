@@ -62,6 +62,16 @@ pub enum EngineError {
     Damaged(String),
 }
 
+impl EngineError {
+    /// Returns an error of the same kind with the same message. `io::Error` cannot be cloned.
+    fn duplicate(&self) -> EngineError {
+        match self {
+            EngineError::Io { what, error } => failed(what)(io::Error::new(error.kind(), error.to_string())),
+            EngineError::Damaged(why) => EngineError::Damaged(why.clone()),
+        }
+    }
+}
+
 /// Converts an OS error. `what` is the operation that failed.
 fn failed(what: &str) -> impl Fn(io::Error) -> EngineError + Copy {
     move |error| EngineError::Io { what: what.to_owned(), error }

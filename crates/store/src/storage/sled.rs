@@ -11,20 +11,23 @@
 //! sled panics on some kinds of corruption. Every call here turns such a panic into an [`EngineError`], after
 //! which the caller stops using the engine. This needs unwinding: with `panic = "abort"` the whole process
 //! would abort.
+//!
+//! If sled cannot write the file of a large page, it never releases the page's place in its log. The next flush
+//! then waits forever, and holds a lock that all sled databases of the process share. After a failed write,
+//! this engine therefore refuses every call, and does not even run sled's destructor.
 
 use std::{
-    fs, io,
+    fs, io, mem,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     sync::{
+        OnceLock,
         atomic::{AtomicBool, Ordering},
-        mpsc::{self, RecvTimeoutError},
     },
-    thread,
-    time::Duration,
 };
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use quorate_types::error::panic_text;
 use sled::{Db, IVec, Tree};
 
@@ -48,9 +51,6 @@ const BYTES_PER_PADDING_BYTE: usize = 4;
 /// not help to fill the segment.
 const PADDING_BYTES_MAX: usize = SEGMENT_BYTES / 8;
 
-/// How long dropping the engine waits for sled to close the database.
-const CLOSE_TIME_MAX: Duration = Duration::from_secs(3);
-
 /// A sled database in its own directory.
 pub struct SledEngine {
     db: Db,
@@ -59,8 +59,10 @@ pub struct SledEngine {
     /// Whether a large value has been read or written. Opening the state reads every block, so the flag also
     /// covers values written before a restart.
     has_large_values: AtomicBool,
-    // Must come after the other handles, so that it holds the last one.
-    _closer: Closer,
+    /// Why a write failed, if one did.
+    failure: OnceLock<EngineError>,
+    /// Keeps a flush from starting before the failure of a write is recorded.
+    writing: Mutex<()>,
     // Must come last, so that the database is closed before its files are removed.
     directory: Directory,
 }
@@ -77,10 +79,30 @@ impl SledEngine {
             .flush_every_ms(None);
         let db = guarded("open", || config.open())?;
         let directory = Directory { path: path.to_owned(), remove: AtomicBool::new(false) };
-        let _closer = Closer(Some(db.clone()));
         let evictor = guarded("open", || Evictor::open(&db, cache_bytes))?;
         let padding = guarded("open", || db.open_tree("padding"))?;
-        Ok(SledEngine { db, evictor, padding, has_large_values: AtomicBool::new(false), _closer, directory })
+        Ok(SledEngine {
+            db,
+            evictor,
+            padding,
+            has_large_values: AtomicBool::new(false),
+            failure: OnceLock::new(),
+            writing: Mutex::default(),
+            directory,
+        })
+    }
+
+    /// Calls sled, unless a write has failed.
+    fn call<T>(&self, what: &str, call: impl FnOnce() -> sled::Result<T>) -> Result<T, EngineError> {
+        match self.failure.get() {
+            Some(failure) => Err(failure.duplicate()),
+            None => guarded(what, call),
+        }
+    }
+
+    /// Makes a call that writes, and records its failure.
+    fn change(&self, what: &str, call: impl FnOnce() -> sled::Result<()>) -> Result<(), EngineError> {
+        self.call(what, call).inspect_err(|error| drop(self.failure.set(error.duplicate())))
     }
 
     /// Accounts for a value that passes through sled's cache.
@@ -88,7 +110,7 @@ impl SledEngine {
         if value.len() > LARGE_VALUE_BYTES {
             self.has_large_values.store(true, Ordering::Relaxed);
         }
-        guarded("trim the cache of", || self.evictor.record(value.len()))
+        self.change("trim the cache of", || self.evictor.record(value.len()))
     }
 
     /// Returns the total size of the large values that a batch writes or deletes.
@@ -133,12 +155,12 @@ impl SledEngine {
 
 impl Engine for SledEngine {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let found = guarded("read", || self.db.get(key))?;
+        let found = self.call("read", || self.db.get(key))?;
         found.map(|value| self.record(&value).map(|()| Bytes::from_owner(value))).transpose()
     }
 
     fn floor(&self, key: &[u8]) -> Result<Option<Pair>, EngineError> {
-        let found = guarded("search", || self.db.range(..=key).next_back().transpose())?;
+        let found = self.call("search", || self.db.range(..=key).next_back().transpose())?;
         found.map(|(key, value)| self.loaded(key, value)).transpose()
     }
 
@@ -148,7 +170,7 @@ impl Engine for SledEngine {
         }
         let mut pairs = self.db.range(from.to_vec()..to.to_vec());
         Box::new(std::iter::from_fn(move || {
-            let pair = guarded("scan", || pairs.next().transpose()).transpose()?;
+            let pair = self.call("scan", || pairs.next().transpose()).transpose()?;
             Some(pair.and_then(|(key, value)| self.loaded(key, value)))
         }))
     }
@@ -161,7 +183,8 @@ impl Engine for SledEngine {
                 None => writes.remove(&key[..]),
             }
         }
-        guarded("write", || {
+        let _writing = self.writing.lock();
+        self.change("write", || {
             let large_bytes = self.large_bytes(batch)?;
             self.db.apply_batch(writes)?;
             self.pad_log(large_bytes / BYTES_PER_PADDING_BYTE)
@@ -174,7 +197,8 @@ impl Engine for SledEngine {
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        guarded("flush", || self.db.flush().map(drop))
+        let _writing = self.writing.lock();
+        self.call("flush", || self.db.flush().map(drop))
     }
 
     fn size(&self) -> u64 {
@@ -182,19 +206,12 @@ impl Engine for SledEngine {
     }
 }
 
-/// Closes a database on another thread, and waits at most [`CLOSE_TIME_MAX`] for that.
-///
-/// If sled cannot write the file of a large page, it never releases the page's place in its log. Its destructor
-/// then waits forever for the log to be written. The thread and the file lock leak in that case.
-struct Closer(Option<Db>);
-
-impl Drop for Closer {
+impl Drop for SledEngine {
+    /// Leaks the database if its destructor might never return. Its files then stay locked until the process
+    /// exits. If sled has recorded an error itself, the destructor returns at once.
     fn drop(&mut self) {
-        let (db, (closing, closed)) = (self.0.take(), mpsc::sync_channel::<()>(0));
-        // If no thread can be started, the database is closed on this one.
-        let _ = thread::Builder::new().name("sled-close".into()).spawn(move || drop((db, closing)));
-        if closed.recv_timeout(CLOSE_TIME_MAX) == Err(RecvTimeoutError::Timeout) {
-            tracing::warn!(waited = ?CLOSE_TIME_MAX, "sled has not closed the state: its files stay locked");
+        if self.failure.get().is_some() && self.db.context.global_error().is_ok() {
+            mem::forget(self.db.clone());
         }
     }
 }
@@ -279,22 +296,27 @@ mod tests {
         );
     }
 
-    /// Regression: this blocked a thread of an embedding program, or a member that was rewriting its state.
+    /// Regression: the flush or the destructor blocked forever, and so did every other database's writes.
     #[test]
-    fn an_engine_that_could_not_write_a_large_value_can_be_dropped() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let engine = SledEngine::open(dir.path(), 8 << 20).expect("sled opens");
-        fs::remove_dir(dir.path().join("blobs")).expect("sled's directory for large pages");
-        let mut batch = Batch::default();
-        batch.put("key", vec![0; 1 << 20]);
-        let (dropped, is_dropped) = mpsc::sync_channel(1);
-        thread::spawn(move || {
-            let written = engine.write(&batch);
-            drop(engine);
-            dropped.send(written)
+    fn a_failed_write_of_a_large_value_blocks_nothing() {
+        let write_large = |engine: &SledEngine| {
+            let mut batch = Batch::default();
+            batch.put("key", vec![0; 1 << 20]);
+            engine.write(&batch)
+        };
+        let (done, is_done) = std::sync::mpsc::sync_channel(1);
+        std::thread::spawn(move || {
+            let dir = tempfile::tempdir().expect("a directory");
+            let open = |name| SledEngine::open(&dir.path().join(name), 8 << 20).expect("sled opens");
+            let (failing, other) = (open("failing"), open("other"));
+            fs::remove_dir(dir.path().join("failing/blobs")).expect("sled's directory for large pages");
+            assert!(is_io(write_large(&failing).expect_err("the write fails")));
+            assert!(is_io(failing.flush().expect_err("the flush fails")));
+            drop(failing);
+            done.send(write_large(&other))
         });
-        let written = is_dropped.recv_timeout(10 * CLOSE_TIME_MAX).expect("the engine is dropped");
-        assert!(is_io(written.expect_err("the write fails")));
+        let written = is_done.recv_timeout(std::time::Duration::from_secs(30)).expect("nothing blocks");
+        written.expect("the other database works");
     }
 
     #[test]

@@ -18,7 +18,7 @@
 use std::{
     cmp::Ordering,
     collections::{BTreeMap, VecDeque},
-    io, iter, mem,
+    iter, mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     thread::{self, JoinHandle},
@@ -88,7 +88,7 @@ impl Buffer {
     }
 
     fn check(&self) -> Result<(), EngineError> {
-        self.failure.as_ref().map_or(Ok(()), |failure| Err(copy(failure)))
+        self.failure.as_ref().map_or(Ok(()), |failure| Err(failure.duplicate()))
     }
 }
 
@@ -167,16 +167,8 @@ impl Shared {
 
     fn fail(&self, error: &EngineError) {
         tracing::error!(%error, "cannot write the state");
-        self.buffer.lock().failure = Some(copy(error));
+        self.buffer.lock().failure = Some(error.duplicate());
         self.changed.notify_all();
-    }
-}
-
-/// Copies an error, because `io::Error` is not `Clone`.
-fn copy(error: &EngineError) -> EngineError {
-    match error {
-        EngineError::Io { what, error } => failed(what)(io::Error::new(error.kind(), error.to_string())),
-        EngineError::Damaged(why) => EngineError::Damaged(why.clone()),
     }
 }
 

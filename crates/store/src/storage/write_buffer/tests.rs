@@ -1,6 +1,9 @@
 //! Tests the buffer against slow, failing and healthy engines.
 
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::{
+    io,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering},
+};
 
 use proptest::prelude::*;
 
