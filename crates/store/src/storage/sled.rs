@@ -12,22 +12,19 @@
 //! which the caller stops using the engine. This needs unwinding: with `panic = "abort"` the whole process
 //! would abort.
 //!
-//! If sled cannot write the file of a large page, it never releases the page's place in its log. The next flush
-//! then waits forever, and holds a lock that all sled databases of the process share. After a failed write,
-//! this engine therefore refuses every call, and does not even run sled's destructor.
+//! If sled cannot write the file of a large page, it never releases its log reservation. The next flush or
+//! uncached read can then wait forever, and holds a lock that all sled databases of the process share. After a
+//! failed write, this engine therefore refuses all reads, writes and flushes.
 
 use std::{
     fs, io, mem,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use bytes::Bytes;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use quorate_types::error::panic_text;
 use sled::{Db, IVec, Tree};
 
@@ -59,10 +56,9 @@ pub struct SledEngine {
     /// Whether a large value has been read or written. Opening the state reads every block, so the flag also
     /// covers values written before a restart.
     has_large_values: AtomicBool,
-    /// Why a write failed, if one did.
-    failure: OnceLock<EngineError>,
-    /// Keeps a flush from starting before the failure of a write is recorded.
-    writing: Mutex<()>,
+    /// The error from the first failed write. Writes hold the lock exclusively, so that no other call can
+    /// enter sled before the error is recorded.
+    failure: RwLock<Option<EngineError>>,
     // Must come last, so that the database is closed before its files are removed.
     directory: Directory,
 }
@@ -86,23 +82,24 @@ impl SledEngine {
             evictor,
             padding,
             has_large_values: AtomicBool::new(false),
-            failure: OnceLock::new(),
-            writing: Mutex::default(),
+            failure: RwLock::default(),
             directory,
         })
     }
 
     /// Calls sled, unless a write has failed.
     fn call<T>(&self, what: &str, call: impl FnOnce() -> sled::Result<T>) -> Result<T, EngineError> {
-        match self.failure.get() {
-            Some(failure) => Err(failure.duplicate()),
-            None => guarded(what, call),
-        }
+        let failure = self.failure.read();
+        failure.as_ref().map_or_else(|| guarded(what, call), |failure| Err(failure.duplicate()))
     }
 
-    /// Makes a call that writes, and records its failure.
-    fn change(&self, what: &str, call: impl FnOnce() -> sled::Result<()>) -> Result<(), EngineError> {
-        self.call(what, call).inspect_err(|error| drop(self.failure.set(error.duplicate())))
+    /// Like [`SledEngine::call`], for a write. Records its failure.
+    fn change(&self, write: impl FnOnce() -> sled::Result<()>) -> Result<(), EngineError> {
+        let mut failure = self.failure.write();
+        match &*failure {
+            Some(failure) => Err(failure.duplicate()),
+            None => guarded("write", write).inspect_err(|error| *failure = Some(error.duplicate())),
+        }
     }
 
     /// Accounts for a value that passes through sled's cache.
@@ -110,7 +107,7 @@ impl SledEngine {
         if value.len() > LARGE_VALUE_BYTES {
             self.has_large_values.store(true, Ordering::Relaxed);
         }
-        self.change("trim the cache of", || self.evictor.record(value.len()))
+        self.call("trim the cache of", || self.evictor.record(value.len()))
     }
 
     /// Returns the total size of the large values that a batch writes or deletes.
@@ -183,9 +180,8 @@ impl Engine for SledEngine {
                 None => writes.remove(&key[..]),
             }
         }
-        let _writing = self.writing.lock();
-        self.change("write", || {
-            let large_bytes = self.large_bytes(batch)?;
+        let large_bytes = self.call("write", || self.large_bytes(batch))?;
+        self.change(|| {
             self.db.apply_batch(writes)?;
             self.pad_log(large_bytes / BYTES_PER_PADDING_BYTE)
         })?;
@@ -197,7 +193,6 @@ impl Engine for SledEngine {
     }
 
     fn flush(&self) -> Result<(), EngineError> {
-        let _writing = self.writing.lock();
         self.call("flush", || self.db.flush().map(drop))
     }
 
@@ -207,11 +202,18 @@ impl Engine for SledEngine {
 }
 
 impl Drop for SledEngine {
-    /// Leaks the database if its destructor might never return. Its files then stay locked until the process
-    /// exits. If sled has recorded an error itself, the destructor returns at once.
+    /// Leaks the database after a failed write, because sled's destructor flushes. Its files then stay locked
+    /// until the process exits. No leak is needed if sled has recorded the error too: its flush then fails at once.
     fn drop(&mut self) {
-        if self.failure.get().is_some() && self.db.context.global_error().is_ok() {
-            mem::forget(self.db.clone());
+        if self.failure.get_mut().is_none() || self.db.context.global_error().is_err() {
+            return;
+        }
+        mem::forget(self.db.clone());
+        // Removing a file that is still open does not free its space.
+        if self.directory.remove.load(Ordering::SeqCst)
+            && let Err(error) = fs::File::create(self.directory.path.join("db"))
+        {
+            tracing::warn!(%error, "cannot truncate the old state: its space is freed when the process exits");
         }
     }
 }
@@ -312,7 +314,11 @@ mod tests {
             fs::remove_dir(dir.path().join("failing/blobs")).expect("sled's directory for large pages");
             assert!(is_io(write_large(&failing).expect_err("the write fails")));
             assert!(is_io(failing.flush().expect_err("the flush fails")));
+            assert!(is_io(failing.get(b"key").expect_err("the read fails")));
+            let file = fs::File::open(dir.path().join("failing/db")).expect("sled's log");
+            failing.remove_when_dropped(true);
             drop(failing);
+            assert_eq!(file.metadata().expect("a size").len(), 0, "the leaked file takes no space");
             done.send(write_large(&other))
         });
         let written = is_done.recv_timeout(std::time::Duration::from_secs(30)).expect("nothing blocks");
