@@ -3,12 +3,7 @@
 //! `quorate serve` reads each field from its command-line flag, then from its `QUORATE_*` variable, then
 //! from the TOML file, and falls back to the defaults defined here.
 
-use std::{
-    collections::BTreeMap,
-    fmt::Debug,
-    path::{Path, PathBuf},
-    time::Duration,
-};
+use std::{collections::BTreeMap, fmt::Debug, path::PathBuf, time::Duration};
 
 use quorate_client::TlsFiles;
 use quorate_store::log;
@@ -339,12 +334,15 @@ impl Config {
 
     /// Returns the TLS files for the client port, or `None` if TLS is disabled.
     pub(crate) fn client_tls(&self) -> Option<TlsFiles> {
-        tls_files(&self.tls_client_ca, &self.tls_cert, &self.tls_key)
+        let [ca, cert, key] = [&self.tls_client_ca, &self.tls_cert, &self.tls_key].map(PathBuf::clone);
+        TlsFiles { ca, cert, key }.if_any()
     }
 
     /// Returns the TLS files for the peer port, or `None` if TLS is disabled.
     pub(crate) fn peer_tls(&self) -> Option<TlsFiles> {
-        tls_files(&self.peer_tls_ca, &self.peer_tls_cert, &self.peer_tls_key)
+        let [ca, cert, key] =
+            [&self.peer_tls_ca, &self.peer_tls_cert, &self.peer_tls_key].map(PathBuf::clone);
+        TlsFiles { ca, cert, key }.if_any()
     }
 
     fn check_backups(&self) -> Result<(), String> {
@@ -472,12 +470,6 @@ impl Config {
     pub fn vote_guard(&self, promise: Duration) -> Duration {
         promise.mul_f64(1.0 + self.clock_drift_max) + self.lease_margin
     }
-}
-
-/// Returns the TLS files, or `None` if all paths are empty.
-fn tls_files(ca: &Path, cert: &Path, key: &Path) -> Option<TlsFiles> {
-    let files = TlsFiles { ca: ca.into(), cert: cert.into(), key: key.into() };
-    (files != TlsFiles::default()).then_some(files)
 }
 
 fn at_least<T: PartialOrd + Debug>(field: &str, value: T, least: T) -> Result<(), String> {

@@ -68,6 +68,17 @@ pub struct Certificates {
 }
 
 impl TlsFiles {
+    /// Returns the files, or `None` if all paths are empty, which means that TLS is off.
+    ///
+    /// ```
+    /// # use quorate_client::TlsFiles;
+    /// assert!(TlsFiles { ca: "ca.pem".into(), ..TlsFiles::default() }.if_any().is_some());
+    /// assert!(TlsFiles::default().if_any().is_none());
+    /// ```
+    pub fn if_any(self) -> Option<TlsFiles> {
+        (self != TlsFiles::default()).then_some(self)
+    }
+
     fn read(&self) -> Result<Certificates, String> {
         let ca = if is_none(&self.ca) { Vec::new() } else { certificates(&self.ca)? };
         let identity = match (is_none(&self.cert), is_none(&self.key)) {

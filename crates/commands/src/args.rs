@@ -128,7 +128,7 @@ impl GlobalArgs {
     pub fn tls(&self) -> Option<TlsFiles> {
         let [ca, cert, key] =
             [&self.tls_ca, &self.tls_cert, &self.tls_key].map(|path| path.clone().unwrap_or_default());
-        Some(TlsFiles { ca, cert, key }).filter(|files| *files != TlsFiles::default())
+        TlsFiles { ca, cert, key }.if_any()
     }
 }
 
