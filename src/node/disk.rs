@@ -1,6 +1,8 @@
 //! Background tasks that keep disk space free. They take snapshots so that the log can be purged, and reclaim
 //! space when it runs low.
 
+mod handover;
+
 use std::{
     convert::Infallible,
     fs::File,
@@ -18,6 +20,7 @@ use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
+use self::handover::HandoverSchedule;
 use super::Inner;
 use crate::raft::{
     snapshots::{SnapshotFile, SnapshotStore},
@@ -46,14 +49,6 @@ pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
 /// The maximum size of a rewritten state, as a multiple of the size of its snapshot.
 const REWRITTEN_SIZE_MAX: u64 = 2;
 
-/// The pause between attempts to transfer leadership because of low disk space. Requests wait during an
-/// attempt.
-const HANDOVER_INTERVAL: Duration = Duration::from_secs(10);
-/// A leader above its reserve pauses longer. It still accepts most writes, so a failed attempt costs more.
-const HANDOVER_INTERVAL_ABOVE_RESERVE: Duration = Duration::from_mins(5);
-/// How long a leader above its reserve waits before the first attempt. A purge of the log may be enough.
-const HANDOVER_DELAY_ABOVE_RESERVE: Duration = Duration::from_secs(5);
-
 impl Inner {
     /// Returns the error for writes that add data if disk space is low, either on this member or, if it is
     /// the leader, on too many followers.
@@ -70,8 +65,7 @@ impl Inner {
 /// the log, and tries to transfer leadership to a member with more space.
 pub async fn watch(node: Arc<Inner>) -> Infallible {
     let mut was_low = false;
-    let mut had_space = Instant::now();
-    let mut handed_over = None::<Instant>;
+    let mut schedule = HandoverSchedule::default();
     loop {
         if let Err(error) = node.space.measure() {
             error!(%error, "cannot read the disk's free space");
@@ -89,16 +83,12 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
         if node.space.is_tight() {
             node.snapshots.speed_up();
             node.purge_log().await;
-        } else {
-            had_space = Instant::now();
         }
-        let (delay, interval) = match was_low {
-            true => (Duration::ZERO, HANDOVER_INTERVAL),
-            false => (HANDOVER_DELAY_ABOVE_RESERVE, HANDOVER_INTERVAL_ABOVE_RESERVE),
-        };
-        let is_due = had_space.elapsed() >= delay && handed_over.is_none_or(|at| at.elapsed() >= interval);
-        if is_due && let Some(successor) = node.successor_with_space() {
-            handed_over = Some(Instant::now());
+        schedule.record(node.space.is_tight(), was_low);
+        if schedule.is_due()
+            && let Some(successor) = node.successor_with_space()
+        {
+            schedule.record_attempt();
             if let Err(error) =
                 node.hand_over(Some(successor), Instant::now() + node.handover_timeout()).await
             {
@@ -165,10 +155,10 @@ impl Inner {
     fn successor_with_space(&self) -> Option<NodeId> {
         let own = self.space.headroom();
         let successor = self.successor(None).ok().filter(|id| self.followers.headroom(*id) > own)?;
-        // This fails if the voter has not caught up.
-        self.successor(Some(successor)).ok()?;
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let is_caught_up = self.is_caught_up(&metrics, successor, self.config.election_timeout_max);
         let has_space = self.space.check(Purpose::Follow).is_ok();
-        self.followers.can_follow_successor(&self.voters(), has_space).then_some(successor)
+        (is_caught_up && self.followers.can_follow_successor(&self.voters(), has_space)).then_some(successor)
     }
 
     /// Removes all log entries that the newest snapshot covers, including those normally retained for lagging
