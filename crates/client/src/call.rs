@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
+    sync::Arc,
     time::Duration,
 };
 
@@ -30,6 +31,8 @@ pub(super) struct Plan {
     pub kind: Kind,
     pub route: Route,
     pub deadline: Instant,
+    /// Whether the call bypasses the circuit breaker.
+    is_urgent: bool,
     request_id: AsciiMetadataValue,
 }
 
@@ -63,7 +66,7 @@ impl Client {
         let timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
         let request_id = options.request_id.unwrap_or_else(|| self.inner.settings.env.request_id());
         let deadline = Instant::now() + timeout.min(TIMEOUT_MAX);
-        Ok(Plan { kind, route, deadline, request_id: parse_request_id(&request_id)? })
+        Ok(Plan { kind, route, deadline, is_urgent: false, request_id: parse_request_id(&request_id)? })
     }
 
     /// Retries a call until it is answered. For each attempt, `message` builds the message and `send` sends
@@ -111,42 +114,44 @@ impl Client {
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let deadline = Instant::now() + time;
-        let late = |what: &str, maybe_committed| Error::Deadline {
-            waiting_for: format!("{what} {endpoint}"),
-            maybe_committed,
+        let breaker = self.view().breaker(endpoint);
+        let pass = if plan.is_urgent { None } else { Some(breaker.pass(endpoint, deadline).await?) };
+        let connection = self.responsive_connection(plan.kind, endpoint, deadline).await?;
+        let (channel, pipeline) = (connection.channel.clone(), connection.pipeline.clone());
+        let sending = send(Transport { channel, pipeline, deadline }, plan.request(message, deadline));
+        let result = match timeout_at(deadline, sending).await {
+            Ok(result) => result.map_err(|status| error_of(&status, endpoint, plan.kind)),
+            Err(_) => Err(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read)),
         };
+        match &result {
+            Err(Error::Connection { .. }) => self.inner.pool.remove(&connection),
+            Err(error) if retry::is_silence(error) => {}
+            _ => {
+                connection.record_answer();
+                if let Some(pass) = pass {
+                    pass.record_answer();
+                }
+            }
+        }
+        result.map(Response::into_inner)
+    }
+
+    /// Returns the connection to `endpoint`, and probes the member first if necessary.
+    async fn responsive_connection(
+        &self,
+        kind: Kind,
+        endpoint: &str,
+        deadline: Instant,
+    ) -> Result<Arc<Connection>, Error> {
         let connection = timeout_at(deadline, self.inner.pool.get(endpoint)).await;
-        let Connection { channel, pipeline } = connection.map_err(|_| late("a connection to", false))??;
+        let connection = connection.map_err(|_| late("a connection to", endpoint, false))??;
         // Probe the member before a write that cannot be retried, because a frozen member would leave its
         // outcome unknown. Also probe a name with several addresses, so that an unresponsive address is
         // dropped in favour of the next.
-        if plan.kind == Kind::Write || self.inner.pool.addresses.has_several(endpoint) {
-            self.check_responsive(endpoint, &channel, time).await?;
+        if kind == Kind::Write || self.inner.pool.addresses.has_several(endpoint) {
+            self.check_responsive(&connection, deadline).await?;
         }
-        let request = plan.request(message, deadline);
-        match timeout_at(deadline, send(Transport { channel, pipeline, deadline }, request)).await {
-            Ok(Ok(answer)) => {
-                self.inner.pool.record_answer(endpoint);
-                Ok(answer.into_inner())
-            }
-            Ok(Err(status)) => Err(self.failed(&status, endpoint, plan.kind)),
-            Err(_) => Err(late(ANSWER_FROM, plan.kind != Kind::Read)),
-        }
-    }
-
-    /// Converts the status of a failed attempt, and drops the connection if it broke.
-    fn failed(&self, status: &Status, endpoint: &str, kind: Kind) -> Error {
-        if status.code() == Code::Unimplemented {
-            return Error::Protocol(format!(
-                "{endpoint} does not serve Quorate's client API: is it a peer port, or another program?"
-            ));
-        }
-        let error = convert::from_status(status, endpoint, kind.request());
-        match error {
-            Error::Connection { .. } => self.inner.pool.remove(endpoint),
-            _ => self.inner.pool.record_answer(endpoint),
-        }
-        error
+        Ok(connection)
     }
 
     /// Selects the next endpoint. Starts a new round once all have been tried.
@@ -221,6 +226,11 @@ impl Attempts {
 }
 
 impl Plan {
+    /// Exempts a keep-alive from the circuit breaker. Otherwise the client's own load could cost it its locks.
+    pub fn urgent(self) -> Plan {
+        Plan { is_urgent: true, ..self }
+    }
+
     /// The time until the deadline.
     pub fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
@@ -243,6 +253,21 @@ pub(super) fn boxed<'a, T>(
     call: impl Future<Output = Result<T, Error>> + Send + 'a,
 ) -> BoxFuture<'a, Result<T, Error>> {
     Box::pin(call)
+}
+
+/// The error of an attempt that timed out while it waited for `what`.
+fn late(what: &str, endpoint: &str, maybe_committed: bool) -> Error {
+    Error::Deadline { waiting_for: format!("{what} {endpoint}"), maybe_committed }
+}
+
+/// Converts the status of a failed attempt.
+fn error_of(status: &Status, endpoint: &str, kind: Kind) -> Error {
+    if status.code() == Code::Unimplemented {
+        return Error::Protocol(format!(
+            "{endpoint} does not serve Quorate's client API: is it a peer port, or another program?"
+        ));
+    }
+    convert::from_status(status, endpoint, kind.request())
 }
 
 fn parse_request_id(id: &str) -> Result<AsciiMetadataValue, Error> {

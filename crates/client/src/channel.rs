@@ -8,16 +8,22 @@ use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use futures::{
     FutureExt,
-    future::{BoxFuture, Shared},
+    future::{BoxFuture, Shared, WeakShared},
 };
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use quorate_types::Error;
 use tokio::time::{Instant, timeout};
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{
+    Response, Status,
+    transport::{Channel, Endpoint, Uri},
+};
 
-use super::{addresses::Addresses, pipeline::Pipeline};
-use crate::{env::Net, pb::convert::root_cause};
+use super::{addresses::Addresses, cluster, pipeline::Pipeline};
+use crate::{
+    env::Net,
+    pb::{convert::root_cause, v1},
+};
 
 /// The maximum number of connections to pool. Excess connections are closed when their call completes.
 const CONNECTIONS_MAX: usize = 128;
@@ -26,26 +32,60 @@ const CONNECTIONS_MAX: usize = 128;
 const RESPONSIVE_FOR: Duration = Duration::from_secs(1);
 
 /// A connection attempt, pending or complete.
-type Connecting = Shared<BoxFuture<'static, Result<Connection, Error>>>;
+type Connecting = Shared<BoxFuture<'static, Result<Arc<Connection>, Error>>>;
 
-#[derive(Clone)]
+/// A request for the member list. It shows whether the member is responsive.
+type Probe = BoxFuture<'static, Result<v1::MembersResponse, Status>>;
+
+/// A connection to one member.
 pub(super) struct Connection {
+    pub address: String,
     pub channel: Channel,
     pub pipeline: Arc<Pipeline>,
-}
-
-struct Entry {
-    connecting: Connecting,
     /// When the member last answered. An accepted connection does not count: the kernel accepts it
     /// even if the process is frozen.
-    answered: Option<Instant>,
+    answered: Mutex<Option<Instant>>,
+    probe: Mutex<Option<WeakShared<Probe>>>,
+}
+
+impl Connection {
+    fn new(address: String, channel: Channel) -> Connection {
+        let pipeline = Arc::new(Pipeline::new(address.clone()));
+        Connection { address, channel, pipeline, answered: Mutex::default(), probe: Mutex::default() }
+    }
+
+    /// Records an answer from the member.
+    pub fn record_answer(&self) {
+        *self.answered.lock() = Some(Instant::now());
+    }
+
+    /// Whether the member answered within the last second.
+    pub fn is_responsive(&self) -> bool {
+        self.answered.lock().is_some_and(|answered| answered.elapsed() < RESPONSIVE_FOR)
+    }
+
+    /// Asks the member for the member list. The request is cancelled once no caller waits for it.
+    ///
+    /// Concurrent callers share one request. A member is often silent because it is overloaded, and one probe
+    /// per waiting call would keep it that way.
+    pub fn probe(&self) -> Shared<Probe> {
+        let mut latest = self.probe.lock();
+        let pending = latest.as_ref().and_then(WeakShared::upgrade).filter(|probe| probe.peek().is_none());
+        let probe = pending.unwrap_or_else(|| {
+            let mut service = cluster::service(self.channel.clone());
+            let probe = async move { service.members(v1::MembersRequest {}).await.map(Response::into_inner) };
+            probe.boxed().shared()
+        });
+        *latest = probe.downgrade();
+        probe
+    }
 }
 
 /// The connections of one client.
 pub(super) struct Pool {
     net: Arc<dyn Net>,
     connect_timeout: Duration,
-    entries: Mutex<BTreeMap<String, Entry>>,
+    entries: Mutex<BTreeMap<String, Connecting>>,
     pub addresses: Arc<Addresses>,
 }
 
@@ -58,46 +98,39 @@ impl Pool {
     ///
     /// # Errors
     /// `Connection` if connecting fails. In that case nothing was sent.
-    pub async fn get(&self, address: &str) -> Result<Connection, Error> {
+    pub async fn get(&self, address: &str) -> Result<Arc<Connection>, Error> {
         let connecting = self.connecting(address);
         let connection = connecting.clone().await;
         if connection.is_err() {
             // Another call may have replaced the failed attempt already.
-            self.entries.lock().retain(|_, entry| !entry.connecting.ptr_eq(&connecting));
+            self.entries.lock().retain(|_, entry| !entry.ptr_eq(&connecting));
         }
         connection
     }
 
-    /// Drops the connection to `address`. The next call reconnects. If the name resolves to several
+    /// Drops a connection that has failed. The next call reconnects. If the name resolves to several
     /// addresses, that call tries a different one first.
-    pub fn remove(&self, address: &str) {
-        if self.entries.lock().remove(address).is_some() {
-            self.addresses.record_failure(address);
+    ///
+    /// Many calls can fail on the same connection. Only the first one has an effect, so that the others do
+    /// not drop the replacement.
+    pub fn remove(&self, failed: &Arc<Connection>) {
+        let mut entries = self.entries.lock();
+        let pooled = entries.get(&failed.address).and_then(Shared::peek);
+        if matches!(pooled, Some(Ok(pooled)) if Arc::ptr_eq(pooled, failed)) {
+            entries.remove(&failed.address);
+            self.addresses.record_failure(&failed.address);
         }
-    }
-
-    /// Records an answer from `address`.
-    pub fn record_answer(&self, address: &str) {
-        if let Some(entry) = self.entries.lock().get_mut(address) {
-            entry.answered = Some(Instant::now());
-        }
-    }
-
-    /// Whether the member at `address` answered within the last second.
-    pub fn is_responsive(&self, address: &str) -> bool {
-        let answered = self.entries.lock().get(address).and_then(|entry| entry.answered);
-        answered.is_some_and(|answered| answered.elapsed() < RESPONSIVE_FOR)
     }
 
     fn connecting(&self, address: &str) -> Connecting {
         let mut entries = self.entries.lock();
         if let Some(entry) = entries.get(address) {
-            return entry.connecting.clone();
+            return entry.clone();
         }
         let (net, addresses) = (self.net.clone(), self.addresses.clone());
         let connecting = connect(net, addresses, address.to_owned(), self.connect_timeout).boxed().shared();
         if entries.len() < CONNECTIONS_MAX {
-            entries.insert(address.to_owned(), Entry { connecting: connecting.clone(), answered: None });
+            entries.insert(address.to_owned(), connecting.clone());
         }
         connecting
     }
@@ -112,7 +145,7 @@ async fn connect(
     addresses: Arc<Addresses>,
     address: String,
     limit: Duration,
-) -> Result<Connection, Error> {
+) -> Result<Arc<Connection>, Error> {
     let endpoint = net.with_keepalive(endpoint(&address)?);
     let target = address.clone();
     let connector = tower::service_fn(move |_: Uri| {
@@ -123,7 +156,7 @@ async fn connect(
         }
     });
     match endpoint.connect_with_connector(connector).await {
-        Ok(channel) => Ok(Connection { channel, pipeline: Arc::new(Pipeline::new(address)) }),
+        Ok(channel) => Ok(Arc::new(Connection::new(address, channel))),
         Err(error) => {
             let why = root_cause(&error);
             Err(Error::Connection { endpoint: address, why, maybe_committed: false })

@@ -1,7 +1,7 @@
 //! Cluster status and membership calls. They return the protobuf messages of the public API unchanged,
 //! because command-line tools print them.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
 use quorate_types::{CallOptions, Error, MemberChange, Revision, Route};
@@ -11,6 +11,7 @@ use tonic::transport::Channel;
 use super::{
     ANSWER_BYTES_MAX, Client,
     call::{Plan, boxed},
+    channel::Connection,
     pipeline::Transport,
     retry::Kind,
 };
@@ -100,7 +101,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// `Connection` or `Deadline` if the member does not answer; `WrongCluster`.
+    /// `Connection` or `Deadline` if the member does not answer; `Overloaded` if it has left many other calls
+    /// unanswered; `WrongCluster`.
     pub fn status<'a>(
         &'a self,
         endpoint: &'a str,
@@ -133,7 +135,7 @@ impl Client {
     ///
     /// # Errors
     /// `Compacted`, `FutureRevision`, `WrongCluster`; `Connection` or `Deadline` if the member does
-    /// not answer.
+    /// not answer; `Overloaded`.
     pub fn state_hash<'a>(
         &'a self,
         endpoint: &'a str,
@@ -195,7 +197,7 @@ impl Client {
         due
     }
 
-    /// Checks that the member at `endpoint` is responsive before a write is sent to it.
+    /// Checks that a member is responsive before a write is sent to it.
     ///
     /// The kernel accepts connections and requests on behalf of a frozen process. A write sent to such a
     /// member would have an unknown outcome. Unless the member answered within the last second, it must
@@ -203,22 +205,22 @@ impl Client {
     /// retried on another member.
     ///
     /// # Errors
-    /// `Connection` if the member does not answer within half of `time`; `WrongCluster`. In both cases, the
-    /// write has not been sent.
+    /// `Connection` if the member does not answer within half of the time until `deadline`; `WrongCluster`. In
+    /// both cases, the write has not been sent.
     pub(super) async fn check_responsive(
         &self,
-        endpoint: &str,
-        channel: &Channel,
-        time: Duration,
+        connection: &Arc<Connection>,
+        deadline: Instant,
     ) -> Result<(), Error> {
-        if self.inner.pool.is_responsive(endpoint) {
+        if connection.is_responsive() {
             return Ok(());
         }
+        let time = deadline.saturating_duration_since(Instant::now());
         let limit = self.inner.settings.connect_timeout.min(time / 2);
-        let mut service = service(channel.clone());
-        let failure = match timeout(limit, service.members(v1::MembersRequest {})).await {
+        let endpoint = &connection.address;
+        let failure = match timeout(limit, connection.probe()).await {
             Ok(Ok(answer)) => {
-                self.learn_members(endpoint, answer.get_ref())?;
+                self.learn_members(endpoint, &answer)?;
                 None
             }
             // Any error other than a connection error shows that the member is responsive. If the error also
@@ -230,10 +232,10 @@ impl Client {
             Err(_) => Some(format!("connected, but no answer within {} ms", limit.as_millis())),
         };
         let Some(why) = failure else {
-            self.inner.pool.record_answer(endpoint);
+            connection.record_answer();
             return Ok(());
         };
-        self.inner.pool.remove(endpoint);
+        self.inner.pool.remove(connection);
         Err(Error::Connection { endpoint: endpoint.into(), why, maybe_committed: false })
     }
 

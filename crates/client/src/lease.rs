@@ -46,7 +46,7 @@ impl LeaseApi for Client {
 
     fn keep_alive(&self, id: LeaseId, options: CallOptions) -> impl AsyncResult<KeptAlive> {
         boxed(async move {
-            let plan = self.plan(Kind::Read, Route::Leader, options)?;
+            let plan = self.plan(Kind::Read, Route::Leader, options)?.urgent();
             let send = |to: Transport, request: tonic::Request<v1::LeaseKeepAliveRequest>| async move {
                 let (metadata, extensions, message) = request.into_parts();
                 let one = tonic::Request::from_parts(metadata, extensions, stream::iter([message]));

@@ -25,6 +25,7 @@
 //!
 //! - `requests`, `kv`, `scan`, `lease`, `watch`, `cluster`, `backup`: the calls.
 //! - `call`: the retry loop. `routing` selects the member, and `retry` decides what to do after an error.
+//!   `breaker` holds calls back from a member that has stopped answering.
 //! - `channel`: connections. `pipeline`: many calls on one stream. `session`: exactly-once writes.
 //! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and elections, built
 //!   on these traits.
@@ -34,6 +35,7 @@
 mod addresses;
 pub mod api;
 mod backup;
+mod breaker;
 mod call;
 mod channel;
 mod cluster;

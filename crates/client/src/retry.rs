@@ -16,7 +16,10 @@ use std::{
 use parking_lot::Mutex;
 use quorate_types::{Error, mutant::Mutant};
 
-use crate::pb::convert::{RequestKind, error::ANSWER_FROM};
+use crate::{
+    breaker,
+    pb::convert::{RequestKind, error::ANSWER_FROM},
+};
 
 /// The first pause. It doubles with each retry.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -68,6 +71,7 @@ pub(super) fn decide(kind: Kind, error: &Error) -> Retry {
     match error {
         Error::FutureRevision { .. } | Error::TooStale { .. } => Retry::EachMemberOnce,
         Error::NoLeader | Error::NoQuorum | Error::LeaseExpired => Retry::After(Duration::ZERO),
+        _ if breaker::is_refusal(error) => Retry::OtherMember,
         Error::Overloaded { retry_after, .. } => Retry::After(*retry_after),
         _ => Retry::OtherMember,
     }
@@ -93,6 +97,11 @@ fn is_unanswered(error: &Error) -> bool {
             | Error::Deadline { .. }
             | Error::WaitTimeout { .. }
     )
+}
+
+/// Whether the client timed out while it waited for an answer. A timeout that the member reports is an answer.
+pub(super) fn is_silence(error: &Error) -> bool {
+    matches!(error, Error::Deadline { waiting_for, .. } if waiting_for.starts_with(ANSWER_FROM))
 }
 
 /// The pause before retry `round`, counted from 0. It is 20 ms, doubled each round up to 500 ms, and then
@@ -151,7 +160,7 @@ fn error_rank(error: &Error) -> u8 {
     match error {
         _ if error.maybe_committed() => 5,
         Error::Connection { .. } => 0,
-        Error::Deadline { waiting_for, .. } if waiting_for.starts_with(ANSWER_FROM) => 1,
+        _ if is_silence(error) || breaker::is_refusal(error) => 1,
         Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_) => 2,
         Error::Deadline { .. } => 3,
         _ => 4,

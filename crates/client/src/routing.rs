@@ -8,12 +8,15 @@
 //! ones. Proxies and port mappings in the configuration therefore stay in effect, and a client continues to
 //! work when all members that it was configured with have been replaced.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use quorate_types::{Consistency, Error, Level, NodeId, Route, error::LeaderHint};
 use tokio::time::Instant;
 
-use super::retry::{self, Kind, Retry};
+use super::{
+    breaker::Breaker,
+    retry::{self, Kind, Retry},
+};
 
 /// How long an endpoint is ranked last after a failure.
 const DOWN_FOR: Duration = Duration::from_secs(1);
@@ -58,11 +61,19 @@ struct Endpoint {
     down_until: Option<Instant>,
     /// The round-trip time, or `None` if it has not been measured since the last failure.
     round_trip: Option<Duration>,
+    breaker: Arc<Breaker>,
 }
 
 impl Endpoint {
     fn new(address: String) -> Endpoint {
-        Endpoint { address, advertised: false, member: None, down_until: None, round_trip: None }
+        Endpoint {
+            address,
+            advertised: false,
+            member: None,
+            down_until: None,
+            round_trip: None,
+            breaker: Arc::default(),
+        }
     }
 }
 
@@ -169,6 +180,11 @@ impl ClusterView {
         let failed = route == Route::Leader && endpoint.down_until.is_some();
         let round_trip = endpoint.round_trip.filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX);
         Some(Rank { down, tier, round_trip, advertised: endpoint.advertised, failed, distance })
+    }
+
+    /// Returns the circuit breaker of `address`. An address that is not an endpoint gets a new one each time.
+    pub fn breaker(&mut self, address: &str) -> Arc<Breaker> {
+        self.endpoint(address).map(|endpoint| endpoint.breaker.clone()).unwrap_or_default()
     }
 
     /// Records the round-trip time to `address`. `None` if it did not answer.

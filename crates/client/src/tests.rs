@@ -1,5 +1,7 @@
 //! Tests the client's retries and errors against scripted members on real sockets.
 
+mod overload;
+
 use std::{
     collections::VecDeque,
     io,
@@ -58,17 +60,24 @@ struct Member {
     id: u64,
     script: Arc<Mutex<VecDeque<Act>>>,
     received: Arc<Mutex<Vec<Received>>>,
+    /// The number of requests for the member list. The member does not implement that call.
+    probes: Arc<Mutex<usize>>,
 }
 
 impl Member {
     /// Starts a member and returns it with its address.
     async fn start(id: u64, script: impl IntoIterator<Item = Act>) -> (Member, String) {
         let script = Arc::new(Mutex::new(script.into_iter().collect()));
-        let member = Member { id, script, received: Arc::default() };
+        let member = Member { id, script, received: Arc::default(), probes: Arc::default() };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
-        let server = Server::builder().add_service(KvServer::new(member.clone()));
+        let probes = member.probes.clone();
+        let mut server = Server::builder().trace_fn(move |request| {
+            *probes.lock() += usize::from(request.uri().path().ends_with("/Members"));
+            tracing::Span::none()
+        });
+        let server = server.add_service(KvServer::new(member.clone()));
         let server = server.add_service(SessionServer::new(LostAnswers));
         tokio::spawn(server.serve_with_incoming(incoming));
         (member, address)

@@ -146,7 +146,9 @@ impl dyn Net {
             .http2_keep_alive_interval(self.keepalive())
             .keep_alive_timeout(self.keepalive())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            // Disable the limit: late answers to cancelled calls count towards it and would close the connection.
+            .http2_max_local_error_reset_streams(None);
         // The HTTP/2 library uses the real clock to decide when to forget a reset stream. To stay
         // deterministic, a simulation keeps reset streams for its entire run.
         match is_simulated() {

@@ -6,7 +6,7 @@ use std::{future::Future, time::Duration};
 use quorate_types::Error;
 use tokio::time::sleep;
 
-use crate::api::Api;
+use crate::{api::Api, breaker};
 
 /// The first pause. It doubles with each retry.
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -52,6 +52,8 @@ impl Backoff {
         let pause = PAUSE_MIN.saturating_mul(1 << self.failures.min(10)).min(PAUSE_MAX);
         self.failures = self.failures.saturating_add(1);
         match error {
+            // This concerns one member, which may be down. The next call can go to another.
+            _ if breaker::is_refusal(error) => pause,
             Error::Overloaded { retry_after, .. } => pause.max(*retry_after),
             _ => pause,
         }
@@ -87,6 +89,11 @@ mod tests {
         let overloaded = Error::Overloaded { what: "limits.watches_max".into(), limit: 1, retry_after };
         assert_eq!(backoff.next_pause(&overloaded), retry_after);
         assert_eq!(Backoff::default().next_pause(&overloaded), retry_after);
+        let what = "the number of unanswered calls to a:1".into();
+        assert_eq!(
+            Backoff::default().next_pause(&Error::Overloaded { what, limit: 8, retry_after }),
+            PAUSE_MIN
+        );
     }
 
     #[test]

@@ -18,6 +18,7 @@ use tonic::Streaming;
 use super::mailbox::{Interruption, Mailbox};
 use crate::{
     ANSWER_BYTES_MAX, Client, Inner,
+    channel::Connection,
     pb::{
         convert::{self, RequestKind},
         v1::{self, watch_client::WatchClient, watch_request},
@@ -83,9 +84,10 @@ impl Client {
 
     async fn open_watch_stream(&self, endpoint: &str) -> Result<Arc<MemberStream>, Error> {
         let limit = self.inner.settings.connect_timeout;
-        let channel = self.inner.pool.get(endpoint).await?.channel;
+        let connection = self.inner.pool.get(endpoint).await?;
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
-        let mut service = WatchClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX);
+        let mut service =
+            WatchClient::new(connection.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
         let opened = match timeout(limit, service.watch(ReceiverStream::new(requests))).await {
             Ok(opened) => opened.map_err(|status| convert::from_status(&status, endpoint, RequestKind::Read)),
             Err(_) => {
@@ -93,10 +95,10 @@ impl Client {
                 Err(Error::Connection { endpoint: endpoint.to_owned(), why, maybe_committed: false })
             }
         };
-        let responses = opened.inspect_err(|_| self.inner.pool.remove(endpoint))?.into_inner();
+        let responses = opened.inspect_err(|_| self.inner.pool.remove(&connection))?.into_inner();
         let (endpoint, opened) = (endpoint.to_owned(), Instant::now());
         let stream = Arc::new(MemberStream { endpoint, opened, requests: sender, watches: Mutex::default() });
-        tokio::spawn(receive(Arc::downgrade(&self.inner), stream.clone(), responses));
+        tokio::spawn(receive(Arc::downgrade(&self.inner), connection, stream.clone(), responses));
         Ok(stream)
     }
 }
@@ -104,6 +106,7 @@ impl Client {
 /// Delivers responses to the watches until the stream is lost or idle, or the client is dropped.
 async fn receive(
     client: Weak<Inner>,
+    connection: Arc<Connection>,
     stream: Arc<MemberStream>,
     mut responses: Streaming<v1::WatchResponse>,
 ) {
@@ -133,7 +136,7 @@ async fn receive(
     tracing::debug!(endpoint = stream.endpoint, %error, "the watch stream was lost");
     let Some(client) = client.upgrade().map(|inner| Client { inner }) else { return };
     if matches!(error, Error::Connection { .. }) {
-        client.inner.pool.remove(&stream.endpoint);
+        client.inner.pool.remove(&connection);
     }
     client.view().learn_error(&stream.endpoint, &error, Instant::now());
     stream.end(&error);

@@ -1,0 +1,256 @@
+//! A circuit breaker that limits the calls in flight to a member that has stopped answering.
+//!
+//! An overloaded member refuses calls and tells the callers to back off. But if the queues in front of it are
+//! longer than the timeout, the refusals arrive too late as well. Callers then replace each expired call with
+//! a new one, and the queues never drain. Only the client can end that, by sending less.
+//!
+//! The breaker trips when one of many concurrent calls ends without an answer, and the member has answered no
+//! other call since that one was sent. The breaker then allows only a few calls in flight, and each answer
+//! makes room for one more. This follows TCP's slow start after a retransmission timeout (RFC 5681, section
+//! 3.1). docs/adr/0023-circuit-breaker.md has the measurements.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use quorate_types::Error;
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore},
+    time::{Instant, sleep_until},
+};
+
+/// The number of calls that can be in flight right after the breaker has tripped.
+const WINDOW_MIN: usize = 8;
+
+/// How long the limit stays in force after the breaker last tripped.
+const WINDOW_LIFETIME: Duration = Duration::from_secs(5);
+
+/// A call that ends sooner than this does not trip the breaker, because a healthy member can take that long.
+const SILENCE_MIN: Duration = Duration::from_millis(50);
+
+/// The longest wait for a slot. The member may be down, in which case the call should try another one.
+const WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// The longest backoff that a refusal asks for. A member has the same limit.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(4);
+
+/// The start of the limit's name in a refusal.
+const UNANSWERED_CALLS: &str = "the number of unanswered calls to";
+
+/// Whether `error` comes from a circuit breaker rather than from a member.
+pub(super) fn is_refusal(error: &Error) -> bool {
+    matches!(error, Error::Overloaded { what, .. } if what.starts_with(UNANSWERED_CALLS))
+}
+
+/// The circuit breaker of one endpoint.
+#[derive(Debug, Default)]
+pub(super) struct Breaker(Mutex<State>);
+
+#[derive(Debug, Default)]
+struct State {
+    /// The number of calls that are in flight or waiting for a slot.
+    calls: usize,
+    /// The number of answers so far.
+    answers: u64,
+    /// `None` while there is no limit.
+    window: Option<Window>,
+}
+
+/// A limit on the calls in flight.
+#[derive(Debug)]
+struct Window {
+    size: usize,
+    slots: Arc<Semaphore>,
+    expires: Instant,
+}
+
+impl Drop for Window {
+    /// Wakes the waiting calls, so that they see the new limit.
+    fn drop(&mut self) {
+        self.slots.close();
+    }
+}
+
+/// Permission to send one call. Dropping it without [`Pass::record_answer`] counts as silence, whether the
+/// call timed out or was cancelled.
+pub(super) struct Pass {
+    breaker: Arc<Breaker>,
+    /// When the call was let through, and the number of answers until then. `None` while it waits.
+    sent: Option<(Instant, u64)>,
+    slot: Option<OwnedSemaphorePermit>,
+}
+
+impl Breaker {
+    /// Waits until a call may be sent to `endpoint`. Calls pass in the order of their arrival.
+    ///
+    /// # Errors
+    /// `Overloaded` after [`WAIT_MAX`], or after half of the time until `deadline` if that is shorter. A call
+    /// with little time left would only add to the load.
+    pub async fn pass(self: Arc<Self>, endpoint: &str, deadline: Instant) -> Result<Pass, Error> {
+        let arrived = Instant::now();
+        let wait = (deadline.saturating_duration_since(arrived) / 2).min(WAIT_MAX);
+        self.0.lock().calls += 1;
+        let mut pass = Pass { breaker: self.clone(), sent: None, slot: None };
+        while pass.slot.is_none()
+            && let Some(slots) = self.slots()
+        {
+            tokio::select! {
+                biased;
+                () = sleep_until(arrived + wait) => return Err(self.refusal(endpoint, wait)),
+                // This fails if the window has been replaced.
+                slot = slots.acquire_owned() => pass.slot = slot.ok(),
+            }
+        }
+        pass.sent = Some((Instant::now(), self.0.lock().answers));
+        Ok(pass)
+    }
+
+    /// Returns the slots of the current window, or `None` if there is no limit.
+    fn slots(&self) -> Option<Arc<Semaphore>> {
+        let mut state = self.0.lock();
+        state.window.take_if(|window| window.expires <= Instant::now());
+        state.window.as_ref().map(|window| window.slots.clone())
+    }
+
+    /// Builds the error for a call that got no slot within `wait`. `retry_after` estimates how long the queue
+    /// takes to drain if each call takes twice that long.
+    fn refusal(&self, endpoint: &str, wait: Duration) -> Error {
+        let state = self.0.lock();
+        let size = state.window.as_ref().map_or(state.calls, |window| window.size);
+        let retry_after = (2 * wait).mul_f64(state.calls as f64 / size as f64).min(RETRY_AFTER_MAX);
+        Error::Overloaded { what: format!("{UNANSWERED_CALLS} {endpoint}"), limit: size as u64, retry_after }
+    }
+}
+
+impl State {
+    fn trip(&mut self) {
+        let expires = Instant::now() + WINDOW_LIFETIME;
+        match &mut self.window {
+            // A new window would not count the calls that occupy this one.
+            Some(window) if window.size == WINDOW_MIN => window.expires = expires,
+            window => {
+                *window =
+                    Some(Window { size: WINDOW_MIN, slots: Arc::new(Semaphore::new(WINDOW_MIN)), expires });
+            }
+        }
+    }
+}
+
+impl Pass {
+    /// Records that the member answered the call. A refusal is an answer too.
+    pub fn record_answer(self) {
+        let mut state = self.breaker.0.lock();
+        state.answers += 1;
+        if let Some(window) = &mut state.window {
+            window.size += 1;
+            window.slots.add_permits(1);
+        }
+    }
+}
+
+impl Drop for Pass {
+    fn drop(&mut self) {
+        let mut state = self.breaker.0.lock();
+        let is_silent =
+            |(sent, answers): (Instant, u64)| answers == state.answers && sent.elapsed() >= SILENCE_MIN;
+        if state.calls > WINDOW_MIN && self.sent.is_some_and(is_silent) {
+            state.trip();
+        }
+        state.calls -= 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{iter, pin::pin};
+
+    use futures::{FutureExt, future::join_all};
+    use tokio::{task::coop::unconstrained, time::advance};
+
+    use super::*;
+
+    const UNLIMITED: usize = 200;
+    const TIMEOUT: Duration = Duration::from_millis(100);
+
+    async fn pass(breaker: &Arc<Breaker>) -> Result<Pass, Error> {
+        unconstrained(breaker.clone().pass("a:1", Instant::now() + TIMEOUT)).await
+    }
+
+    /// Takes all passes that are available without waiting, up to [`UNLIMITED`].
+    fn available(breaker: &Arc<Breaker>) -> Vec<Pass> {
+        iter::from_fn(|| pass(breaker).now_or_never()?.ok()).take(UNLIMITED).collect()
+    }
+
+    async fn tripped() -> Arc<Breaker> {
+        let breaker = Arc::new(Breaker::default());
+        let _unanswered = available(&breaker);
+        advance(SILENCE_MIN).await;
+        breaker
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_window_doubles_with_each_round_of_answers() {
+        let breaker = tripped().await;
+        let round = |_| available(&breaker).into_iter().map(Pass::record_answer).count();
+        assert_eq!((0..5).map(round).collect::<Vec<_>>(), [8, 16, 32, 64, 128]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_limit_expires() {
+        let breaker = tripped().await;
+        advance(WINDOW_LIFETIME).await;
+        assert_eq!(available(&breaker).len(), UNLIMITED);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_breaker_ignores_few_calls_short_calls_and_slow_calls_among_answered_ones() {
+        for (count, took, is_one_answered) in
+            [(WINDOW_MIN, TIMEOUT, false), (UNLIMITED, SILENCE_MIN / 2, false), (UNLIMITED, TIMEOUT, true)]
+        {
+            let breaker = Arc::new(Breaker::default());
+            let mut calls = available(&breaker);
+            calls.truncate(count);
+            advance(took).await;
+            if is_one_answered {
+                calls.remove(0).record_answer();
+            }
+            drop(calls);
+            assert_eq!(available(&breaker).len(), UNLIMITED, "{count} calls of {took:?}");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_waiting_call_moves_to_the_new_window_when_the_breaker_trips_again() {
+        let breaker = tripped().await;
+        available(&breaker).remove(0).record_answer();
+        let mut in_flight = available(&breaker);
+        advance(SILENCE_MIN).await;
+        let mut waiting = pin!(pass(&breaker));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        in_flight.pop();
+        let _pass = waiting.await.expect("the new window has room");
+        assert_eq!(available(&breaker).len(), WINDOW_MIN - 1);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_slot_that_is_noticed_too_late_is_not_used() {
+        let breaker = tripped().await;
+        let in_flight = available(&breaker);
+        let mut waiting = pin!(pass(&breaker));
+        assert!(waiting.as_mut().now_or_never().is_none());
+        drop(in_flight);
+        advance(TIMEOUT).await;
+        assert!(waiting.await.is_err_and(|error| is_refusal(&error)));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_backoff_grows_with_the_queue() {
+        let breaker = tripped().await;
+        let (_in_flight, began) = (available(&breaker), Instant::now());
+        let refusals = join_all((0..24).map(|_| pass(&breaker))).await;
+        assert_eq!(began.elapsed(), TIMEOUT / 2);
+        let what = "the number of unanswered calls to a:1";
+        let refusal = |retry_after| Error::Overloaded { what: what.to_owned(), limit: 8, retry_after };
+        assert_eq!(refusals[0].as_ref().err(), Some(&refusal(4 * TIMEOUT)));
+        assert_eq!(refusals[16].as_ref().err(), Some(&refusal(2 * TIMEOUT)));
+    }
+}
