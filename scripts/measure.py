@@ -15,9 +15,9 @@
       takes. Fails if the restored state has a different hash.
   tls [--turns 3]
       The cost of puts and gets with and without mutual TLS, in alternating runs.
-  overload
+  overload [--clients N]
       Goodput of puts with a deadline of 300 ms: at its peak, with ten times the clients, and a second
-      after the extra clients stop.
+      after the extra clients stop. --clients sets the load at the peak instead of searching for it.
   soak [--minutes 30]
       Full load with periodic compaction: terms, memory, disk space.
   check [--record]
@@ -134,7 +134,8 @@ class Cluster:
 
 def result(process):
     out = process.communicate()[0]
-    return json.loads(out) if out else sys.exit("error: `quorate bench` failed")
+    report = json.loads(out) if out else {"error": {"message": f"exit code {process.returncode}"}}
+    return report if "error" not in report else sys.exit(f"error: `quorate bench` failed: {report['error']['message']}")
 
 
 def memory(pids):
@@ -401,15 +402,15 @@ def tls(options):
         row(name, *map(round, rates), *(f"{us:.1f}" for us in cpu), f"{cpu[1] / cpu[0]:.2f}")
 
 
-def overload(_):
+def overload(options):
     with Cluster() as cluster:
         def goodput(clients, warmup="1s", duration="2s"):
             return cluster.measured("put", "--timeout", "300ms", "--clients", clients, "--connections", 64,
                                     "--warmup", warmup, "--duration", duration)["ops_per_s"]
 
-        clients = max((500, 1000, 2000), key=goodput)
+        clients = options.clients or max((500, 1000, 2000), key=goodput)
         # The loads alternate, because snapshots and the machine's own noise last for seconds.
-        turns = [(goodput(clients), goodput(10 * clients, warmup="2s"), goodput(clients, duration="1s")) for _ in range(6)]
+        turns = [(goodput(clients), goodput(10 * clients, warmup="3s"), goodput(clients, duration="1s")) for _ in range(12)]
     row("load", "clients", "puts/s in time", "relative", "lowest and highest")
     row(*["---"] * 5)
     peak = statistics.mean(turn[0] for turn in turns)
@@ -479,7 +480,7 @@ def main():
     saving = commands.add_parser("backup")
     saving.add_argument("--keys", type=int, default=5_000_000)
     commands.add_parser("tls").add_argument("--turns", type=int, default=3)
-    commands.add_parser("overload")
+    commands.add_parser("overload").add_argument("--clients", type=int)
     commands.add_parser("soak").add_argument("--minutes", type=int, default=30)
     commands.add_parser("check").add_argument("--record", action="store_true")
     options = parser.parse_args()

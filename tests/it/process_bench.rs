@@ -154,7 +154,7 @@ fn invalid_options_are_refused_with_a_reason() {
         ("put --server-pids 4194305", "there is no process 4194305"),
         ("put --endpoints nonsense", "is not an endpoint"),
         ("put --html no/such/directory/page.html", "cannot write no/such/directory/page.html"),
-        ("put --clients 0", "0 is not in 1..=10000"),
+        ("put --clients 0", "0 is not in 1..=100000"),
         ("put --duration 1ms", "between 100ms and 1day"),
         ("put --value-size 65MiB", "exceeds the maximum of 64MiB"),
         ("put --evidence", "--evidence does not apply to bench"),

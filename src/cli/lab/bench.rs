@@ -32,7 +32,7 @@ pub struct BenchArgs {
     #[arg(value_enum)]
     pub workload: Workload,
     /// Concurrent operations; for watch, the number of watchers.
-    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    #[arg(long, default_value_t = 64, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     #[arg(value_name = "N")]
     pub clients: u32,
     /// HTTP/2 connections shared by the clients.
