@@ -7,7 +7,7 @@
 //! The breaker trips when one of many concurrent calls ends without an answer, and the member has answered no
 //! other call since that one was sent. The breaker then allows only a few calls in flight, and each answer
 //! makes room for one more. This follows TCP's slow start after a retransmission timeout (RFC 5681, section
-//! 3.1). docs/adr/0023-circuit-breaker.md has the measurements.
+//! 3.1). docs/adr/0023-circuit-breaker.md has the reasons.
 
 use std::{sync::Arc, time::Duration};
 
@@ -30,7 +30,7 @@ const SILENCE_MIN: Duration = Duration::from_millis(50);
 /// The longest wait for a slot. The member may be down, in which case the call should try another one.
 const WAIT_MAX: Duration = Duration::from_millis(500);
 
-/// The longest backoff that a refusal asks for. A member has the same limit.
+/// The longest backoff that a refusal asks for. Members cap `retry_after` at the same value.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(4);
 
 /// The start of the limit's name in a refusal.
@@ -112,7 +112,7 @@ impl Breaker {
     }
 
     /// Builds the error for a call that got no slot within `wait`. `retry_after` estimates how long the queue
-    /// takes to drain if each call takes twice that long.
+    /// takes to drain if each call takes twice `wait`.
     fn refusal(&self, endpoint: &str, wait: Duration) -> Error {
         let state = self.0.lock();
         let size = state.window.as_ref().map_or(state.calls, |window| window.size);

@@ -226,7 +226,8 @@ impl Attempts {
 }
 
 impl Plan {
-    /// Exempts a keep-alive from the circuit breaker. Otherwise the client's own load could cost it its locks.
+    /// Exempts a keep-alive from the circuit breaker. Otherwise the client's own load could make its
+    /// leases expire.
     pub fn urgent(self) -> Plan {
         Plan { is_urgent: true, ..self }
     }

@@ -14,7 +14,7 @@ use quorate_types::{Consistency, Error, Level, NodeId, Route, error::LeaderHint}
 use tokio::time::Instant;
 
 use super::{
-    breaker::Breaker,
+    breaker::{self, Breaker},
     retry::{self, Kind, Retry},
 };
 
@@ -296,17 +296,20 @@ impl ClusterView {
             | Error::NotReady(_)
             | Error::ShuttingDown
             | Error::Stopped(_)
-            | Error::Removed(_) => {
-                if let Some(endpoint) = self.endpoint(address) {
-                    endpoint.down_until = Some(now + DOWN_FOR);
-                }
-            }
+            | Error::Removed(_) => self.mark_down(address, now),
+            _ if breaker::is_refusal(error) => self.mark_down(address, now),
             _ => {}
         }
         // Discard the round-trip time after a retryable error. A partitioned or overloaded member answers
         // probes quickly, and would otherwise remain the nearest even though it cannot serve reads.
         if retry::decide(Kind::Read, error) != Retry::Never {
             self.learn_round_trip(address, None);
+        }
+    }
+
+    fn mark_down(&mut self, address: &str, now: Instant) {
+        if let Some(endpoint) = self.endpoint(address) {
+            endpoint.down_until = Some(now + DOWN_FOR);
         }
     }
 

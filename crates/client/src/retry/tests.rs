@@ -137,3 +137,11 @@ fn the_budget_runs_dry_and_is_refilled_by_answers() {
     assert_eq!([budget.take(), budget.take(), budget.take()], [true, true, false], "the budget is capped");
     assert!(!Budget::new(0).take());
 }
+
+#[test]
+fn a_refusal_by_the_circuit_breaker_concerns_one_member() {
+    let what = "the number of unanswered calls to a:1".into();
+    let refusal = Error::Overloaded { what, limit: 8, retry_after: Duration::from_secs(4) };
+    assert_eq!(decide(Kind::Write, &refusal), Retry::OtherMember);
+    assert_eq!(more_informative(Some(Error::NoLeader), refusal), Error::NoLeader);
+}

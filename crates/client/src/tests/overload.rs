@@ -89,27 +89,30 @@ async fn only_keep_alives_and_a_few_calls_are_sent_to_a_silent_member() {
     assert!(matches!(kept_alive, Err(Error::Deadline { .. })), "it should have been sent: {kept_alive:?}");
 
     is_open.send_replace(true);
-    let reads = join_all((0..100).map(|_| read(10_000))).await;
-    assert!(reads.iter().all(Result::is_ok), "{reads:?}");
+    read(10_000).await.expect("the member answers again");
 }
 
 #[tokio::test]
-async fn calls_that_are_held_back_soon_move_to_another_member() {
+async fn a_held_back_call_moves_to_another_member_and_later_calls_follow_it() {
     let (member, address) = Member::start(1, []).await;
     let (_listener, frozen) = frozen();
-    let client = client(&[&frozen, &address]);
-    let read_frozen = || client.status(&frozen, within(60_000));
+    let client = ClientBuilder::new([&frozen, &address]).retry_budget(1).build().expect("a client");
+    *client.view() = ClusterView::new(vec![frozen.clone(), address], 0);
+    let ask_frozen = |count| join_all((0..count).map(|_| client.status(&frozen, within(60_000))));
     // Cancelled calls trip the breaker too.
-    timeout(Duration::from_millis(100), join_all((0..20).map(|_| read_frozen())))
-        .await
-        .expect_err("no answer");
-    let written = timeout(Duration::from_secs(10), client.put_with(put(), within(60_000)));
+    timeout(Duration::from_millis(100), ask_frozen(20)).await.expect_err("no answer");
+    // The budget allows only the first read to fail over.
+    let reads = async {
+        for _ in 0..3 {
+            client.range_with(range(), Level::Linearizable.into(), within(60_000)).await.expect("an answer");
+        }
+    };
     tokio::select! {
         biased;
-        _ = join_all((0..8).map(|_| read_frozen())) => panic!("these calls should occupy the slots"),
-        written = written => drop(written.expect("in time").expect("written to the other member")),
+        _ = ask_frozen(8) => panic!("these calls should occupy the slots"),
+        done = timeout(Duration::from_secs(10), reads) => done.expect("no read was sent to the frozen member"),
     }
-    assert_eq!(member.received().len(), 1);
+    assert_eq!(member.received().len(), 3);
 }
 
 /// Starts a proxy that accepts one connection. It holds back the member's answers while the returned switch is
