@@ -83,8 +83,8 @@ pub struct Config {
     pub tls_key: PathBuf,
     /// CA used to verify client certificates. If empty, client certificates are not required.
     pub tls_client_ca: PathBuf,
-    /// Certificate that this member presents to its peers, as a server and as a client. It must be
-    /// valid for the address that they dial. If empty, members connect without TLS.
+    /// Certificate that this member presents to its peers, as a server and as a client. It must be valid for
+    /// the address that the peers dial. If empty, members connect without TLS.
     pub peer_tls_cert: PathBuf,
     /// Private key of `peer_tls_cert`.
     pub peer_tls_key: PathBuf,
@@ -101,10 +101,9 @@ pub struct Config {
     /// slowest log sync, because heartbeats wait for syncs. Default: 50 ms.
     #[serde(with = "humantime_serde")]
     pub heartbeat: Duration,
-    /// Lower bound of the random election timeout. A follower first waits for
-    /// `election_timeout_max`, the longest possible lease of its leader, and then for a random time
-    /// between the two bounds before it campaigns. Must be at least three times `heartbeat`.
-    /// Default: 150 ms.
+    /// Lower bound of the random election timeout. Before it campaigns, a follower waits for
+    /// `election_timeout_max`, so that its leader's lease has expired, and then for a random time between the
+    /// two bounds. Must be at least three times `heartbeat`. Default: 150 ms.
     #[serde(with = "humantime_serde")]
     pub election_timeout_min: Duration,
     /// Upper bound of the random election timeout. This is also how long this member refuses to vote for

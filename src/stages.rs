@@ -25,9 +25,9 @@ pub enum Stage {
     Commit,
     /// Applying a batch of entries.
     Apply,
-    /// A read, waiting for a quorum to confirm the leader.
+    /// The time a read waits for a quorum to confirm the leader.
     Round,
-    /// A read, waiting for this member to apply the log up to the read's index.
+    /// The time a read waits for this member to apply the log up to the read index.
     CatchUp,
 }
 

@@ -42,8 +42,8 @@ fn try_parse(text: &str) -> Option<Duration> {
     }
 }
 
-/// Returns how much of the client's timeout the node may use, so that it answers before tonic gives
-/// up.
+/// Returns how much of the client's timeout the node may use, so that the node answers before tonic aborts
+/// the call.
 pub fn budget(timeout: Duration, timeout_max: Duration) -> Duration {
     (timeout - margin(timeout)).min(timeout_max)
 }

@@ -14,7 +14,8 @@ use tonic::{Request, Response, Streaming};
 
 use super::{Handlers, Messages, Reply, pipeline, request::RpcContext};
 
-/// Answers up to this size are never dropped, because the error would take about as much memory.
+/// Answers up to this size are sent even if the memory budget is exhausted, because an error in their place
+/// would take about as much memory.
 const SMALL_ANSWER_BYTES_MAX: usize = 512;
 
 /// Unary calls and pipelined calls share these methods.
@@ -77,7 +78,7 @@ impl Handlers {
         let consistency = convert::consistency(request.consistency)?;
         let ScanAnswer { header, evidence, chunks: mut pairs } =
             self.node(&call).scan(scan, consistency, call.options()?).await?;
-        // The node has already read the first chunk, which is held here until the client takes it.
+        // The node has already read the first chunk, so charge it to the budget until the client takes it.
         let first = pairs.try_next().await?.unwrap_or_default();
         let waiting = bytes(&first);
         call.memory().try_hold(waiting)?;

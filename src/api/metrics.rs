@@ -1,4 +1,4 @@
-//! A member's Prometheus metrics. The names of sizes and times end in their unit.
+//! A member's Prometheus metrics. The name of a metric that measures a size or a time ends in its unit.
 
 use std::{collections::BTreeMap, fmt, fs};
 

@@ -57,15 +57,15 @@ pub(super) const REQUEST_BYTES_MIN: usize = 64 << 10;
 /// in memory, so the size of the message is not a sufficient bound.
 const MESSAGE_CALLS_MAX: usize = 16 << 10;
 
-/// The maximum number of in-flight calls per stream whose answers can run to megabytes, such as
-/// range reads and transactions. At this limit the next such call waits, as do all calls after it.
+/// The maximum number of large calls in flight per stream: those whose answers can be megabytes in size, such
+/// as range reads and transactions. At this limit the next such call waits, as do all calls after it.
 const LARGE_CALLS_MAX: usize = 16;
 
 /// The approximate memory overhead of a call in flight, excluding its request.
 const CALL_BYTES: usize = 2 << 10;
 
-/// The smallest change that is reported to the member's memory budget. Reporting every call would
-/// add noticeable overhead.
+/// The smallest change in a stream's memory use that is reported to the member's budget. Reporting every call
+/// would add noticeable overhead.
 const REPORTED_BYTES_MIN: usize = 32 << 10;
 
 /// How much memory a connection may hold when the budget is exhausted. An incoming batch of calls is still
@@ -88,8 +88,8 @@ pub(super) fn responses(
     let stopping = handlers.node.watches_closed();
     let calls = Calls::new(requests.boxed(), stream.clone());
     let start = move |call, arrived| answer(&handlers, &stream, call, arrived);
-    // The task yields after each message's worth of work, so it opts out of tokio's cooperative scheduling,
-    // which would cut its batches short.
+    // Opt out of tokio's cooperative scheduling, which would cut batches short. This is safe because the task
+    // yields on its own after each message's worth of work.
     stream_from_task(|sender| unconstrained(serve(calls, start, sender, stopping)))
 }
 
@@ -397,11 +397,11 @@ impl<M> Calls<M> {
         v1::PipelineResponse { answers }
     }
 
-    /// Reports the bytes of the calls and answers to the member's memory budget. They are all
-    /// released when the stream ends.
+    /// Charges the memory used by calls and answers to the member's budget. The whole charge is released when
+    /// the stream ends.
     fn report_memory(&mut self) {
         if self.waiting.as_slice().is_empty() {
-            // An exhausted iterator keeps its allocation.
+            // Replace the exhausted iterator, which would otherwise keep its allocation.
             (self.waiting, self.waiting_bytes) = (Vec::new().into_iter(), 0);
         }
         let ready_bytes = self.ready_bytes + self.ready.len() * size_of::<v1::PipelineAnswer>();

@@ -44,8 +44,8 @@ const WAITING_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 /// [`REQUEST_ID`] as a header name, so that it is not parsed again for every call.
 const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(REQUEST_ID);
 
-/// The maximum length of the stream's id within the id of a pipelined call. It leaves room for a `/` and a
-/// call number of up to 20 digits.
+/// How many bytes of the stream's request id go into the generated id of a pipelined call. This leaves room
+/// for a `/` and a call number of up to 20 digits.
 const STREAM_ID_BYTES_MAX: usize = REQUEST_ID_BYTES_MAX - "/".len() - u64::MAX.ilog10() as usize - 1;
 
 /// The context of one call: its request id, deadlines and memory.
@@ -247,8 +247,8 @@ fn log_error(request_id: &str, error: &Error) {
     }
 }
 
-/// Returns whether the request itself caused the error: it was invalid, or sent to the wrong member. Requests
-/// that were shed or timed out count as well, because logging each one would add to the overload.
+/// Returns whether the request itself caused the error: it was invalid, or sent to the wrong member. Overload
+/// and timeout errors also count as refusals, because logging each one would add to the overload.
 fn is_refusal(error: &Error) -> bool {
     matches!(
         error,

@@ -25,7 +25,8 @@ use crate::{
 const BYTES_MAX: usize = 100;
 const ID: &str = "x-request-id";
 
-/// A request for this revision is never answered. Other requests get their id back as the hash.
+/// A request for this revision is never answered. For other revisions, the `hash` field echoes the request
+/// id.
 const NEVER_ANSWERED: u64 = u64::MAX;
 
 struct Echo;

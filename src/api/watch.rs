@@ -52,7 +52,7 @@ struct Multiplexer {
     requests: stream::Fuse<Messages<v1::WatchRequest>>,
     outputs: SelectAll<BoxStream<'static, (u64, Result<Output, Error>)>>,
     watches: BTreeMap<u64, OpenWatch>,
-    /// The last id that the member has chosen.
+    /// The last watch id that the member generated for the client.
     last_id: u64,
     /// Responses waiting to be sent.
     ready: VecDeque<v1::WatchResponse>,

@@ -158,7 +158,7 @@ fn local(path: &str) -> Result<Stored, String> {
     Ok((Arc::new(LocalFileSystem::new().with_fsync(true)), path, Some(absolute)))
 }
 
-/// Resolves `..` components, which the store does not accept. The last component need not exist.
+/// Resolves `..` components, which `object_store` does not accept. The last component need not exist.
 fn resolve_parents(path: PathBuf) -> io::Result<PathBuf> {
     match (path.parent(), path.file_name()) {
         _ if !path.components().any(|part| part == Component::ParentDir) => Ok(path),

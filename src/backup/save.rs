@@ -61,8 +61,8 @@ pub async fn save<T: Send + 'static>(
             Ok(verified)
         }
         Err(error) => {
-            // The first error is the one to report. If the abort fails too, uploaded parts remain
-            // in the store until its lifecycle rules delete them.
+            // Report the original error, not one from the abort. If the abort fails too, uploaded parts
+            // remain in the store until its lifecycle rules delete them.
             let _ = upload.abort().await;
             Err(error)
         }

@@ -16,7 +16,7 @@ fn accepts(command: &str, option: &str) -> bool {
     let for_single_calls = matches!(option, "evidence" | "request_id");
     let for_tls = matches!(option, "tls_ca" | "tls_cert" | "tls_key");
     match command {
-        // These commands define their own options with the same names.
+        // `serve` and `restore` define their own `--tls-cert` and `--tls-key`.
         "serve" => matches!(option, "tls_cert" | "tls_key"),
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
         "cert" | "completion" | "guard-locked" => false,

@@ -1,8 +1,8 @@
 //! The `quorate` command line.
 //!
-//! `args` and `client_options` parse the arguments. The commands here need a member's code, its files
-//! or the lab: `serve`, `backup_commands`, `cert_command` and `lab`.
-//! The client commands are in [`quorate_commands`].
+//! `args` and `client_options` parse the arguments. This module holds the commands that need the server code,
+//! local files or the test lab: `serve`, `backup_commands`, `cert_command` and `lab`. The client commands are
+//! in [`quorate_commands`].
 //!
 //! Exit codes: 0 success, 1 negative answer (not found, compare failed), 2 usage error, 3 server or
 //! network error, 4 the member was removed from its cluster. A failure prints one line on standard

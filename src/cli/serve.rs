@@ -60,8 +60,8 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
 
 /// Prints example commands, since a single-member cluster usually means a first-time user.
 ///
-/// A separate thread prints them, so that the member starts even if standard output is closed or
-/// not read. It uses its own descriptor, because the process's stdout handle is locked.
+/// A separate thread prints them, so that the member starts even if standard output is closed or not read.
+/// The thread uses its own descriptor, because the process's stdout handle is locked.
 fn print_first_steps(config: &Config) {
     let client = config.members.values().map(|member| &member.client).next().filter(|addr| !addr.is_empty());
     let Some(client) = client else { return };

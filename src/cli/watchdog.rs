@@ -34,7 +34,7 @@ const INTERRUPTED: i32 = 130;
 pub(super) struct Watchdog {
     /// Cancelled at the first SIGTERM or SIGINT.
     pub shutdown: CancellationToken,
-    /// Takes the future that resolves when the member fails.
+    /// Sends the watchdog a future that resolves when the member fails.
     pub failure: oneshot::Sender<BoxFuture<'static, String>>,
     /// Dropping this guard gives the process [`EXIT_TIME_MAX`] to exit.
     pub exit: DropGuard,
@@ -79,7 +79,7 @@ impl Watchdog {
 }
 
 impl Watched {
-    /// Waits until the process should have exited, and returns its exit code.
+    /// Waits until the process must be terminated, and returns the exit code to use.
     async fn run(mut self) -> i32 {
         let failure = async {
             match self.failure.await {

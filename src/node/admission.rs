@@ -49,7 +49,7 @@ use crate::{
 /// queue until their deadline. The queue is bounded because each read already holds a permit.
 const LARGE_READS_MAX: usize = 2;
 
-/// The shortest and the longest pause after a large read. Timers cannot measure less than the shortest.
+/// The shortest and the longest pause after a large read. The shortest is the resolution of the timer.
 const PAUSE_MIN: Duration = Duration::from_millis(1);
 const PAUSE_MAX: Duration = Duration::from_millis(20);
 
@@ -104,16 +104,16 @@ pub struct Admission {
 pub enum ReadQueue {
     /// The queue for ranges, pages of scans, backups and hashes.
     Large,
-    /// The queue for single keys. It is separate so that they do not wait for ranges and hashes.
+    /// The queue for single keys. It is separate so that these reads do not wait for ranges and hashes.
     Point,
 }
 
 impl ReadQueue {
-    /// Waits before the turn of a finished read passes to the next one. After a large read, the pause is as
-    /// long as the read `took`, which leaves CPU time for small requests.
+    /// Pauses after a read has finished, before the next read gets its turn. After a large read, the pause is
+    /// as long as the read `took` (at most `PAUSE_MAX`), which leaves CPU time for small requests.
     ///
-    /// The pause lasts at least until the runtime has polled its sockets. A busy runtime does that only after
-    /// dozens of tasks, and each of them might encode a large response.
+    /// The pause lasts at least until the runtime has polled its sockets. A busy runtime polls them only
+    /// after running dozens of tasks, each of which might encode a large response.
     async fn pause_after(self, took: Duration) {
         match self {
             ReadQueue::Large if took >= PAUSE_MIN => sleep(took.min(PAUSE_MAX)).await,

@@ -43,8 +43,8 @@ impl CommitSink for Publisher {
 pub struct ApplyProgress {
     /// The state's position after the last applied entry.
     pub progress: watch::Receiver<View>,
-    /// The last index in the log when the member started. Before the restart, clients may have seen
-    /// everything up to it.
+    /// The last index in the log when the member started. Clients may have seen every entry up to this index
+    /// before the restart.
     pub recovered_to: Option<u64>,
 }
 

@@ -105,7 +105,8 @@ impl Bootstrap {
     }
 
     /// Records on disk that the log lacks `entry`, which this member had acknowledged. The member then
-    /// refuses to start without the entry, even if nothing else shows the loss. `None` clears the record.
+    /// refuses to start without the entry, even if there is no other evidence of the loss. `None` clears the
+    /// record.
     pub fn record_lost_entry(&self, entry: Option<LogId>) -> Result<(), Error> {
         self.update(|own| own.lost_entry = entry).map(drop)
     }

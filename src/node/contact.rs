@@ -38,7 +38,7 @@ impl Inner {
     /// Whether the log is known to have all entries that this member acknowledged before it
     /// started.
     ///
-    /// The leader includes the last acknowledged entry in each append (ADR 0013), so accepting an append
+    /// Each append names the last entry that this member acknowledged (ADR 0013), so accepting an append
     /// proves that the log is complete. An append does not count if the leader could have sent it before this
     /// member stopped. A leader needs no such proof, because winning the election shows that it has every
     /// committed entry.

@@ -103,8 +103,8 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
 /// necessary. Deleted and compacted data stays in an old snapshot, and leaves holes in the state's files that
 /// only the engine itself can reuse.
 ///
-/// A member cannot apply entries while it rewrites its state, so the leader does not do that. Once a
-/// follower has space, it takes over, and the former leader can then do its own rewrite.
+/// A member cannot apply entries while it rewrites its state, so a leader with other voters skips that step.
+/// It hands over leadership once a follower has space, and rewrites its state afterwards.
 pub async fn rewrite_files(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> Infallible {
     loop {
         let began = Instant::now();

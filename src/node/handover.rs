@@ -1,7 +1,8 @@
 //! Hands leadership to another voter (Raft thesis, section 3.10).
 //!
-//! During a transfer, openraft's leader refuses requests and sends no heartbeats. openraft has no timeout for
-//! this state (hazard H7 in docs/adr/0002-openraft-alpha.md), so this module adds one.
+//! During a transfer, openraft's leader refuses requests, which the node then retries, and sends no
+//! heartbeats. openraft has no timeout for this state (hazard H7 in docs/adr/0002-openraft-alpha.md), so this
+//! module adds one.
 
 use std::time::Duration;
 
@@ -17,14 +18,15 @@ use super::{
 };
 use crate::raft::types::{RaftLogId, Vote, VoteRequest};
 
-/// The minimum time to wait for a new leader during a handover. The election involves disk syncs, however
-/// short the election timeout is.
+/// The minimum time to wait for a new leader during a handover. Even with a very short election timeout, an
+/// election needs time for disk syncs.
 const HANDOVER_MIN: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Hands leadership to a reachable voter, and returns the id of the new leader. It prefers a voter that
     /// has caught up and has enough disk space.
-    /// Requests are held up during the transfer. This member keeps its vote and may be elected again.
+    /// Requests that need a leader are retried internally during the transfer, so callers normally see only a
+    /// delay. This member remains a voter and may be elected again.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -78,15 +80,17 @@ impl Inner {
     /// Returns a task that makes this member step down if the transfer to `successor` times out.
     /// The member can then campaign again, which matters if no other member can win an election.
     ///
-    /// Resuming the current term would be unsafe: a delayed transfer message makes the followers ignore the
-    /// leader's lease. Instead, this member votes for the successor in the next term. Nothing is sent to the
-    /// successor, which must still request the vote and pass the log check.
+    /// Resuming the current term would be unsafe: a delayed transfer message could still trigger an election
+    /// in which the followers ignore this leader's lease. Instead, this member steps down by voting for the
+    /// successor in the next term. The vote is only recorded locally: the successor must still request it and
+    /// pass the log check.
     fn step_down_after_timeout(&self, successor: NodeId) -> impl Future<Output = ()> + use<> {
         let (raft, timeout, term) = (self.raft.clone(), self.handover_timeout(), self.term());
         async move {
             sleep(timeout).await;
             if raft.server_metrics().borrow_watched().vote.leader_id.term == term {
-                // Any position in the next term is ahead of this member's log, so Raft grants the vote.
+                // Claim a log position in the next term. It is ahead of this member's log, so Raft grants the
+                // vote.
                 let last_log_id = Some(RaftLogId::new_term_index(term + 1, 0));
                 let vote = Vote::new(term + 1, successor);
                 // This fails only if Raft has stopped.
@@ -97,7 +101,8 @@ impl Inner {
 
     /// Chooses the next leader: `to` if given, provided that it has caught up, or else the best voter.
     /// Voters are ranked by whether they have caught up, then by disk space, then by the length of their log.
-    /// The successor must have answered within an election timeout. Fails if this member is not the leader.
+    /// Only voters that answered within the last election timeout qualify. Fails if this member is not the
+    /// leader.
     pub fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
         self.check_is_leader()?;
         let metrics = self.raft.metrics().borrow_watched().clone();

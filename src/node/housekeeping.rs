@@ -68,8 +68,8 @@ async fn renew_staleness_bound(node: Arc<Inner>) -> Infallible {
     }
 }
 
-/// Syncs the log every second to make the commit index durable. Otherwise it would reach the
-/// disk only with the next append.
+/// Syncs the log every second to make the commit index durable. Otherwise the index would reach the disk only
+/// with the next append.
 ///
 /// A restarted member must not serve an older state than before (hazard H9 in ADR 0002). The stored index
 /// lets it replay its log without contacting a quorum, unless writes were still in flight when it stopped.

@@ -64,8 +64,8 @@ impl KvApi for Node {
 }
 
 impl Node {
-    /// Reads a range again, with other limits on the response. The range must name the revision of the first
-    /// read, so that it needs no new proof.
+    /// Reads a range again with different response limits. `range` must specify the revision of the first
+    /// read, because the consistency level is not proved again.
     pub(crate) async fn reread(
         &self,
         range: Range,

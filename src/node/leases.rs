@@ -142,7 +142,7 @@ impl Inner {
     }
 
     /// Handles a lease request on the leader. A quorum confirms leadership after the call begins, so any
-    /// successor is elected after that point. The successor restarts the lease's full TTL and therefore
+    /// successor is elected after that point. The successor resets the lease to its full TTL and therefore
     /// cannot cut a renewal short.
     pub async fn lease_time_here(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let LeaseRequest { lease, renew } = request;

@@ -107,7 +107,7 @@ pub struct Node {
     origin: Origin,
 }
 
-/// The parts of a member. Each has its own file, which also contains the methods that use it.
+/// The components of a member. The methods that use a component are in that component's file.
 struct Inner {
     config: Config,
     env: Env,

@@ -1,5 +1,5 @@
-//! Decides whether two members are a quorum. If so, a follower's request proves that its leader still leads
-//! (docs/adr/0012-cost-of-reads.md).
+//! Decides whether two members are a quorum. If so, a follower's request proves that the leader is still
+//! current (docs/adr/0012-cost-of-reads.md).
 
 use std::collections::BTreeSet;
 

@@ -13,10 +13,11 @@
 //!    three, the request itself proves that a quorum still follows the leader, so the handler only asks
 //!    openraft for the index (`get_read_log_id`).
 //!
-//! `Node::get` only builds the request (see `requests.rs` in the client crate).
+//! The leader needs a round of heartbeats ([`Inner::confirm_by_quorum`]) if the cluster is larger, if the
+//! read arrived at the leader itself, or if openraft cannot answer at once.
 //!
-//! In larger clusters, for its own reads, and if openraft cannot answer at once, the leader sends
-//! heartbeats ([`Inner::confirm_by_quorum`]).
+//! `Node::get` is a wrapper that builds a request and enters this path at step 1 (see `requests.rs` in the
+//! client crate).
 
 pub mod mutants;
 
@@ -94,7 +95,7 @@ impl Batcher {
 }
 
 impl JoinedReads {
-    /// Waits for the next batch. `None` if no read can join any more.
+    /// Waits for the next batch. Returns `None` once the batcher is dropped.
     async fn next_batch(&mut self) -> Option<Vec<WaitingRead>> {
         while let Some(first) = self.0.recv().await {
             // Lets the other reads of a burst join first.
@@ -117,8 +118,8 @@ impl JoinedReads {
     }
 }
 
-/// The request id of the first client in the batch, for logging on the leader. Empty if all reads are
-/// internal.
+/// Returns the request id of the batch's first client read, so that the leader can log it. The id is empty if
+/// the batch has only the member's own reads.
 fn request_id_of(batch: &[WaitingRead]) -> &str {
     batch.iter().map(|read| read.request_id.as_str()).find(|id| !id.is_empty()).unwrap_or_default()
 }
@@ -260,9 +261,9 @@ impl ReadIndexHandler for NodeHandler {
         if by_lease {
             return node.confirm_by_lease().await;
         }
-        // When `from` sent the request, it had voted for this member in `voted_term`, and in no later term.
-        // If the two members form a quorum, no newer leader could have been elected by then, because it would
-        // have needed a vote from one of them. The request therefore proves as much as a round of heartbeats,
+        // When `from` sent the request, its latest vote was for this member, in `voted_term`. If the two
+        // members form a quorum, no newer leader could have been elected by then, because a new leader needs
+        // a vote from one of them. The request therefore proves as much as a round of heartbeats,
         // provided that this member is still the leader in the same term. Only Raft's own task can verify
         // that and supply the commit index.
         if voted_term != 0 && node.forms_quorum_with(from) {

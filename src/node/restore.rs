@@ -45,7 +45,7 @@ use crate::{
 };
 
 /// The minimum gap between the backup's newest revision or log index and the new cluster's first one. It
-/// keeps the two apart even if the clock is wrong.
+/// keeps the old and new numbers from overlapping even if the clock is wrong.
 const JUMP: u64 = 1_000_000_000;
 
 /// The point in a backup's history to restore.
@@ -201,7 +201,7 @@ fn write(
     Ok(Written { cluster_id: identity.cluster_id, at, restored })
 }
 
-/// Returns the first log position of a cluster restored from `old`. Its revisions begin at the same number.
+/// Returns the first log position of a cluster restored from `old`. Its index is also the first revision.
 ///
 /// The index is the current Unix time in microseconds. No cluster writes as fast as one entry per
 /// microsecond, so neither the old cluster nor an earlier restore of the same backup can have reached it.

@@ -10,8 +10,8 @@ use tracing::{info, warn};
 
 use super::{Inner, Node};
 
-/// `shutdown_timeout` divided by this value is the time reserved for stopping Raft and syncing the disk.
-/// The second half of that time is for the sync alone.
+/// The last `1 / RESERVED_FRACTION` of `shutdown_timeout` is reserved for stopping Raft and syncing the disk.
+/// The shutdown stops waiting for Raft halfway through that period.
 const RESERVED_FRACTION: u32 = 4;
 /// How often to check whether requests or snapshots are still running.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
@@ -54,7 +54,7 @@ impl Node {
         let synced = timeout_at(deadline, node.sync()).await;
         synced
             .map_err(|_| Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()))??;
-        // Raft does not wait for a running snapshot, which keeps the state's files open.
+        // A snapshot in progress keeps the state's files open, and Raft's shutdown does not wait for it.
         while node.snapshots.is_writing() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }

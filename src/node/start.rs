@@ -63,7 +63,7 @@ use crate::{
     watch::Hub,
 };
 
-/// A follower that has not answered for this many election timeouts does not count as having disk
+/// After this many election timeouts without an answer, the leader stops assuming that a follower has disk
 /// space.
 const SILENT_TIMEOUTS: u32 = 4;
 
@@ -368,8 +368,8 @@ impl Inner {
         });
     }
 
-    /// Initializes Raft if this member is the founder of a new cluster. The other members are
-    /// initialized by its first messages.
+    /// Initializes Raft if this member is the founder of a new cluster. The founder's first Raft messages
+    /// initialize the other members.
     async fn initialize(&self) -> Result<(), Error> {
         let bootstrap = &self.bootstrap;
         let is_initialized = bootstrap.identity().is_some_and(|identity| identity.initialized);

@@ -152,7 +152,7 @@ impl Node {
         }
     }
 
-    /// Returns the estimated memory of the index of keys.
+    /// Returns the estimated memory use of the key index, in bytes.
     pub(crate) fn index_bytes(&self) -> u64 {
         self.inner.state.index_bytes()
     }

@@ -15,7 +15,7 @@ pub trait Stores: Send + Sync + 'static {
     /// Opens the Raft log of `owner` in `dir`.
     fn log(&self, config: &Config, dir: &Path, owner: Owner) -> Result<Arc<dyn RaftLog>, OpenError>;
 
-    /// Returns the generations of the state's engine in `dir`.
+    /// Returns the storage engine generations that hold the state in `dir`.
     fn generations(&self, config: &Config, dir: &Path) -> Arc<dyn Generations>;
 
     /// Returns the free space on the disk that holds `dir`.

@@ -214,8 +214,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Refuses a command that an older member cannot read, that adds to a full index, or for which this leader
-    /// or a quorum has no disk space.
+    /// Reserves disk space for a command. Fails if an older member cannot read the command, if it adds keys
+    /// to a full index, or if this leader or a quorum lacks the space.
     fn accept(&self, proposal: &Proposal) -> Result<InFlight, Error> {
         let op = &proposal.command().op;
         self.members.check_format(op)?;

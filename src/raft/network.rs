@@ -50,8 +50,8 @@ const SNAPSHOT_CHUNKS_AHEAD: usize = 2;
 /// A snapshot transfer fails if no chunk can be sent for this long. There is no overall deadline,
 /// so a large snapshot can still be sent over a slow network.
 const SNAPSHOT_IDLE_MAX: Duration = Duration::from_secs(15);
-/// The base timeout for the receiver to verify, load and acknowledge a snapshot. One second is
-/// added for every [`SNAPSHOT_INSTALL_BYTES_PER_SEC`] bytes.
+/// The base timeout for the receiver to verify, load and acknowledge a snapshot. The full timeout adds the
+/// time needed to process the snapshot at [`SNAPSHOT_INSTALL_BYTES_PER_SEC`].
 const SNAPSHOT_INSTALL: Duration = Duration::from_secs(300);
 /// A rate at which even a slow disk can install a snapshot.
 const SNAPSHOT_INSTALL_BYTES_PER_SEC: u64 = 2 << 20;
@@ -61,15 +61,15 @@ const SNAPSHOT_INSTALL_BYTES_PER_SEC: u64 = 2 << 20;
 pub struct Network {
     pub peer_clients: Arc<PeerClients>,
     pub me: NodeId,
-    /// The snapshots for followers whose next entry is already purged.
+    /// Snapshots to send to followers that need entries already purged from the log.
     pub snapshots: Arc<SnapshotStore>,
     /// How long each member has promised not to vote for another candidate.
     pub promises: Arc<Promises>,
     /// The disk space reported by other members.
     pub followers: Arc<FollowerSpace>,
     /// The timeout for an append. openraft suggests one heartbeat interval, but the follower replies only
-    /// after syncing, which can take longer (hazard H6 in ADR 0002). For heartbeats, openraft itself enforces
-    /// its shorter timeout.
+    /// after syncing, which can take longer (hazard H6 in ADR 0002). Heartbeats still time out after one
+    /// heartbeat interval, because openraft enforces that limit itself.
     pub append_timeout: Duration,
 }
 
@@ -238,7 +238,8 @@ async fn send_snapshot(
     snapshot: Snapshot<SnapshotFile>,
 ) -> Result<pb::SnapshotReply, Status> {
     let path = snapshot.snapshot.path().to_owned();
-    // Ask the open file for its size: a smaller snapshot of the same entries may have taken its name.
+    // Get the size from the open handle: the file may have been replaced by a smaller snapshot of the same
+    // entries.
     let opened = on_disk(move || File::open(path).and_then(|file| Ok((file.metadata()?.len(), file)))).await;
     let (size, file) = opened.map_err(|e| Status::unavailable(format!("cannot open the snapshot: {e}")))?;
     let head = codec::snapshot_head(vote, &snapshot.meta, size);

@@ -70,7 +70,7 @@ impl PeerClients {
         PeerClients { members, ..self }
     }
 
-    /// Returns the client for the member `target`. `addr` is used if its newest address is unknown.
+    /// Returns the client for the member `target`. `addr` is the fallback if no newer address is known.
     /// The error says why the address cannot be used.
     pub fn to(&self, target: NodeId, addr: &str) -> Result<PeerClient, String> {
         let newest = self.members.peer_addr(target);

@@ -255,8 +255,8 @@ impl SnapshotStore {
     /// Completes or discards an installation that a crash interrupted. `purged` is the purge
     /// position of the log.
     ///
-    /// If the log is purged up to the received snapshot, it relies on the file, which is therefore
-    /// published. Otherwise the file is removed, and the leader sends it again.
+    /// If the log is purged up to the received snapshot, the member needs that file, so it is published.
+    /// Otherwise the file is removed, and the leader sends it again.
     pub fn recover_received(&self, purged: Option<LogId>) -> io::Result<()> {
         for file in self.files(RECEIVED)? {
             match position(&file, RECEIVED) {

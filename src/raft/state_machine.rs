@@ -1,9 +1,9 @@
 //! The state machine adapter for openraft: applies committed entries, and builds and installs snapshots.
 //!
-//! Entries are applied in chunks, and only once this member's own log has them on disk, so the
-//! state is never ahead of the log on disk (hazard H3 in ADR 0002). A chunk is usually one atomic
-//! batch for the engine; it is split if it takes too long. After each batch its changes become
-//! visible to readers, and then the writers get their results.
+//! Entries are applied in chunks, and only once this member's own log has them on disk, so the state is never
+//! ahead of the log on disk (hazard H3 in ADR 0002). A chunk is usually one atomic batch for the engine; it
+//! is split if it takes too long. A batch's changes become visible to readers before the writers get their
+//! results.
 
 use std::{
     io, mem,
@@ -309,9 +309,8 @@ impl RaftStateMachine<TypeConfig> for Applier {
         Ok(())
     }
 
-    /// Returns the newest snapshot. If it is damaged, takes a new one from the state, which
-    /// contains everything that the file did. openraft treats a missing snapshot as fatal when it
-    /// needs one.
+    /// Returns the newest snapshot. If its file is damaged, builds a replacement from the current state,
+    /// because openraft stops with a fatal error if it needs a snapshot and finds none.
     async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot<SnapshotFile>>> {
         if let Some(file) = self.snapshots.newest()? {
             match file.read_meta() {

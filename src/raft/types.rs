@@ -79,7 +79,7 @@ pub struct Peer {
     pub peer_addr: String,
     /// The client address, `host:port`. Empty if the member does not serve clients.
     pub client_addr: String,
-    /// Whether the member stays a learner. Any other learner is promoted once it has caught up.
+    /// Whether the member is a permanent learner. Other learners are promoted once they have caught up.
     pub is_replica: bool,
     /// The member to remove when this one is promoted, or 0 for none.
     pub replaces: NodeId,

@@ -31,7 +31,7 @@ pub fn client_connections_max() -> usize {
 }
 
 /// Derives the connection limit from the descriptor limit. Clients get at least half of the descriptors,
-/// however few there are. An extra eighth of the limit is set aside for connections that are still closing.
+/// however few there are. The result leaves room for an eighth more connections that are still closing.
 fn connections_within(descriptors: usize) -> usize {
     let free = descriptors.saturating_sub(DESCRIPTORS_RESERVED).max(descriptors / 2);
     (free / 9 * 8).clamp(1, CONNECTIONS_MAX)

@@ -50,7 +50,7 @@ impl Buf for Piece {
     }
 }
 
-/// Wraps `bytes` so that they keep `charge` until they are dropped.
+/// Wraps `bytes` so that `charge` is released only when they are dropped.
 pub fn counted(bytes: Bytes, charge: Arc<Charge>) -> Bytes {
     Bytes::from_owner(Piece { bytes, _charge: Some(charge) })
 }

@@ -28,7 +28,7 @@ pub struct Buffers {
     bytes: AtomicUsize,
     /// The bytes sent or received since the last check.
     transferred: AtomicUsize,
-    /// Wakes the [`IdleTimer`], because another task may be reading the request.
+    /// Wakes the [`IdleTimer`] when the buffers grow, since a different task may be reading the request.
     on_growth: AtomicWaker,
 }
 
@@ -64,7 +64,7 @@ impl IdleTimer {
     }
 }
 
-/// Mirrors the buffer into which a call's responses are encoded.
+/// Tracks the size of the buffer into which a call's responses are encoded.
 #[derive(Default)]
 pub struct SendBuffer {
     bytes: usize,
@@ -76,7 +76,7 @@ impl SendBuffer {
     /// Returns the charge to keep until a frame of `bytes` has been sent.
     ///
     /// # Errors
-    /// The frame needs more memory, and the whole budget is used.
+    /// Fails if the frame needs more memory and the budget is exhausted.
     pub fn charge(&mut self, bytes: usize, memory: &Arc<CallMemory>) -> Result<Arc<Charge>, Status> {
         let is_reused = |charge: &&Arc<Charge>| bytes <= self.bytes && Arc::strong_count(charge) == 1;
         if let Some(charge) = self.charge.as_ref().filter(is_reused) {

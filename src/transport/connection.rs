@@ -54,8 +54,8 @@ const SMALL_FRAMES_BYTES_MAX: usize = 40 << 20;
 /// of frames at once, and a well-behaved client may have cancelled every call in that batch.
 const CANCELLED_CALLS_MAX: usize = 16 << 10;
 
-/// How many locally reset streams to remember, and for how long. The client may still send data on
-/// them, which is ignored.
+/// How many locally reset streams to remember, and for how long. Data that the client still sends on these
+/// streams is ignored.
 const REFUSED_CALLS_MAX: usize = 1 << 10;
 const REFUSED_CALLS_TIME: Duration = Duration::from_secs(30);
 

@@ -19,8 +19,9 @@ use super::{
     memory::{Memory, Share},
 };
 
-/// For this long after its last use, an idle connection is not evicted if another address has far more
-/// connections than its own. Otherwise new clients would lose their slots before their first call.
+/// An idle connection is protected from eviction for this long after its last use, provided that another
+/// address has far more connections than its address. Otherwise new clients would lose their slots before
+/// their first call.
 const RECENT_USE_MS: u64 = 5000;
 
 /// Limits of one port.
@@ -29,7 +30,7 @@ pub struct Limits {
     /// The maximum number of connections. Those that are closing do not count, so the total can
     /// briefly exceed this by an eighth.
     pub connections_max: usize,
-    /// The name of `bytes_max`, for errors.
+    /// The name under which error messages report `bytes_max`.
     pub bytes_name: &'static str,
     /// The memory budget shared by all calls, in bytes.
     pub bytes_max: usize,
@@ -174,10 +175,11 @@ impl Open {
         }
     }
 
-    /// Returns the eviction candidates, best first. Idle connections rank first; ties go to the
-    /// address with the most connections, then to the least recently used connection. A busy
-    /// connection is a candidate only if its address holds far more slots than the newcomer's. An address
-    /// with more than half of all slots also replaces its own, because it may be a proxy for all clients.
+    /// Returns the eviction candidates, best first. Idle connections rank first; ties go to the address with
+    /// the most connections, then to the least recently used connection. A busy connection is a candidate
+    /// only if its address holds far more slots than the newcomer's. A newcomer whose address holds more than
+    /// half of all slots may also evict that address's busy connections, because the address may be a proxy
+    /// for all clients.
     fn eviction_candidates(&self, max: usize, newcomer: Option<IpAddr>, now_ms: u64) -> Vec<Arc<Connection>> {
         let staying = || self.by_id.values().filter(|connection| !connection.close.is_cancelled());
         let mut by_address: HashMap<_, usize> = HashMap::new();
@@ -198,7 +200,8 @@ impl Open {
         let mut ranked: Vec<_> = staying().map(|connection| (rank(connection), connection)).collect();
         ranked.retain(|(rank, _)| may_close(rank));
         ranked.sort_by_key(|(rank, _)| *rank);
-        // Evicting a busy connection aborts its calls, so small addresses lose only one at a time.
+        // Evicting a busy connection aborts its calls, so if every address has few connections, evict only
+        // one.
         let idle = ranked.partition_point(|((is_busy, ..), _)| !is_busy);
         ranked.truncate(if idle > 0 { idle } else { batch_size(largest) });
         ranked.into_iter().map(|(_, connection)| connection.clone()).collect()

@@ -46,8 +46,8 @@ where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
     let (connection, service) = (&admitted.connection, Mutex::new(service));
-    // Set from the end of the request until its answer is ready. A silent client is then waiting,
-    // not stalled.
+    // True from the end of the request until its answer is ready. During that time a silent client is waiting
+    // for the member, and does not count as stalled.
     let is_working = &Arc::new(AtomicBool::new(false));
     let answer = service_fn(|request: Request<Incoming>| {
         admitted.record_use();

@@ -44,7 +44,8 @@ impl Demand {
         }
     }
 
-    /// Returns the largest recent demand. It lasts until every waiting call has been observed for an interval.
+    /// Returns the largest recent demand. A demand expires after two stall intervals, so that every waiting
+    /// call is checked over at least one full interval.
     fn bytes(&self) -> usize {
         self.0.lock().filter(|(at, _)| at.elapsed() <= 2 * stall::INTERVAL).map_or(0, |(_, bytes)| bytes)
     }
@@ -60,7 +61,7 @@ pub struct Memory {
     /// any order, so the total can briefly be negative.
     blocks: AtomicIsize,
     connections: AtomicUsize,
-    /// What did not fit in the shared pool.
+    /// Demand from calls that were refused because they did not fit in the shared pool.
     demand: Demand,
 }
 
@@ -111,7 +112,7 @@ impl Memory {
 pub struct Share {
     memory: Arc<Memory>,
     held: AtomicUsize,
-    /// What did not fit within this connection's own limit.
+    /// Demand from calls that were refused because they exceeded this connection's own limit.
     demand: Demand,
 }
 
@@ -143,7 +144,7 @@ impl Share {
         if (fits_pool && self.held() + bytes <= memory.bytes_max / 2) || self.fits_reserve(bytes) {
             return true;
         }
-        // Freeing memory cannot help a call that would not even fit alone.
+        // Record no demand for a call that would not fit even if all other calls freed their memory.
         if bytes + CALL_BYTES <= memory.bytes_max / 2 {
             let demand = if fits_pool { &self.demand } else { &memory.demand };
             demand.record(bytes);
@@ -248,8 +249,9 @@ impl CallMemory {
         Ok(())
     }
 
-    /// Charges a response until the returned guard is dropped. A small response is covered by the call's fixed
-    /// charge. The last response that is admitted may overshoot the limit, so none is too large to be sent.
+    /// Charges a response until the returned guard is dropped. A small response is covered by the call's
+    /// fixed charge. The last response that is admitted may overshoot the limit, so size alone never keeps a
+    /// response from being sent.
     ///
     /// # Errors
     /// [`CallMemory::aborted`] if the whole budget is used.

@@ -3,9 +3,9 @@
 //!
 //! - *Connections.* At the connection limit, idle connections are evicted (`connections`). A new
 //!   connection must complete its handshake within seconds and, over HTTP/2, answer pings from then on.
-//! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they
-//!   are sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
-//!   connections that hold the most memory. So are idle calls with large buffers (`buffers`).
+//! - *Memory.* Requests are charged from their first byte until their call ends, and answers until they are
+//!   sent (`memory`). Beyond the limit, new calls are refused, and stalled calls are aborted on the
+//!   connections that hold the most memory. Idle calls with large buffers are aborted too (`buffers`).
 //! - *TLS.* The handshake runs in the connection's own task (`tls`).
 //! - *Cancelled calls and small messages* never close a connection.
 //!
@@ -91,7 +91,7 @@ pub async fn serve<IO, S>(
         let admitted = connections.admit(address(&io))?;
         // With one stream type, both ports share one copy of the HTTP/2 and TLS code.
         let io = BoxIo::new(io);
-        // Each connection has its own token, because waiters on a shared one would contend for its lock.
+        // Each connection gets its own cancellation token, to avoid lock contention on a shared one.
         Some(connection::serve(io, service.clone(), admitted, settings.clone(), stop.child_token()))
     })
     .await;

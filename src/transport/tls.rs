@@ -81,7 +81,7 @@ impl Acceptor {
     {
         if !io.begins_with(TLS_PREFIX).await? {
             let answer = plain_answer(io.begins_with(HTTP2_PREFIX).await?);
-            // Give the client time to send a call, because it reports this error only for calls in flight.
+            // Wait for the client to send a call: it shows this error only if it has a call in flight.
             sleep(CALL_TIME).await;
             io.write_all(&answer).await?;
             return Err(self.refuse(io, io::Error::other("the client does not speak TLS")).await);
@@ -102,8 +102,8 @@ impl Acceptor {
         Ok((BoxIo::new(stream), is_http2))
     }
 
-    /// Logs why a client is refused, and waits until it closes the connection. If this side closed it
-    /// first, the client could lose the answer.
+    /// Logs why a client is refused, and waits for the client to disconnect. If the member closed the
+    /// connection first, the client could miss the refusal.
     async fn refuse<IO>(&self, mut io: Counted<IO>, error: io::Error) -> io::Error
     where
         IO: AsyncRead + AsyncWrite + Unpin,

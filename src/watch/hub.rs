@@ -121,8 +121,8 @@ impl Hub {
         Ok(())
     }
 
-    /// Starts a watch for a client's `connection`, or for the embedding program if that is `None`. The caller
-    /// has validated its keys.
+    /// Starts a watch for a client's `connection`, or for the embedding program if `connection` is `None`.
+    /// The caller must have validated the watch's keys.
     ///
     /// # Errors
     /// `Invalid` if the progress interval is too short, `Overloaded` if the member has too many
@@ -248,8 +248,8 @@ impl Shared {
         read_with_permit(self.history_permits.clone(), read).await
     }
 
-    /// Reads a chunk of the history of all keys for the dispatcher. It needs no permit, so that it
-    /// never waits for a watch.
+    /// Reads a chunk of the history of all keys for the dispatcher. This read takes no permit, so the
+    /// dispatcher never waits for a watch.
     async fn history_of_all_keys(&self, from: Revision) -> Result<HistoryPage, ReadError> {
         let state = self.state.clone();
         let bounds = HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: HISTORY_BYTES };

@@ -74,12 +74,12 @@ const INBOX_BYTES_MAX: usize = 256 << 10;
 /// one revision at a time. This keeps many watches with stalled readers from exhausting memory.
 const WATCHES_BYTES_MAX: usize = 64 << 20;
 
-/// A connection with this many open watches has no access to the last quarter of `limits.watches_max`.
+/// Only connections with fewer open watches than this may use the last quarter of `limits.watches_max`.
 const RESERVE_WATCHES: usize = 16;
 
 /// The bytes that each watch may use for its start and end keys without counting against
-/// [`LONG_KEYS_BYTES_MAX`]. This allowance keeps watches with long keys from locking out ordinary ones. Its
-/// total is bounded by `limits.watches_max`.
+/// [`LONG_KEYS_BYTES_MAX`]. This allowance keeps watches with long keys from locking out ordinary ones. The
+/// sum of all allowances is bounded, because `limits.watches_max` limits the number of watches.
 const SHORT_KEYS_BYTES: usize = 512;
 
 /// Maximum total size of all watches' keys, not counting the first [`SHORT_KEYS_BYTES`] of each watch. A
@@ -95,8 +95,8 @@ const FAN_OUT_STEPS_MAX: usize = 1 << 17;
 /// the oldest of these events are discarded, and their watches read them again.
 const OVERDRAFT_BYTES_MAX: usize = 32 << 20;
 
-/// Bytes of history per read. It bounds the memory of a watch that is catching up, and how long the
-/// read blocks compaction.
+/// The number of bytes of history in one read. This bounds the memory of a watch that is catching up, and how
+/// long the read blocks compaction.
 const HISTORY_BYTES: usize = 256 << 10;
 
 /// Maximum number of concurrent history reads by watches; others wait for a permit. Each read

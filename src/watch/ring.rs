@@ -44,7 +44,7 @@ pub enum Recent {
     Gone(Revision),
 }
 
-/// The commits that hold every event of the revisions `from..next`.
+/// A queue of recent commits. Together they hold every event of the revisions `from..next`.
 pub struct Ring {
     from: Revision,
     next: Revision,

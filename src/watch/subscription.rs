@@ -22,7 +22,7 @@ pub struct Group {
     /// The number of events.
     pub count: usize,
     pub bytes: usize,
-    /// Counts the group's slot in an inbox against the budget. Shared events count only once.
+    /// Charges the budget for the group's slot in an inbox. The shared events are charged separately, once.
     _charge: Option<Charge>,
 }
 

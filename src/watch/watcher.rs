@@ -54,7 +54,7 @@ pub struct Watcher {
     /// Whether the watch has taken a catch-up step since the last output.
     tried_to_catch_up: bool,
     _slot: Slot,
-    /// Counts the watch's keys against the member's limit.
+    /// Counts the size of the watch's keys against the member's memory limit for long keys.
     _key_permit: OwnedSemaphorePermit,
 }
 

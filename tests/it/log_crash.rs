@@ -143,7 +143,7 @@ fn run_victim(kind: Kind, dir: &Path, entries: u64) -> io::Result<Option<u64>> {
             count += 1;
         }
         if count == entries {
-            // Keep reading after the kill: lines that are still in the pipe were reported as well.
+            // Keep reading after the kill: lines still in the pipe also report entries as durable.
             child.kill()?;
             count += 1;
         }

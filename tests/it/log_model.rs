@@ -7,7 +7,7 @@ use quorate_types::LogId;
 
 use crate::log_contract::{Store, at, record, wait};
 
-/// A call whose position is relative to the current bounds of the log.
+/// An operation on the log. Positions are relative to the log's current start or end.
 #[derive(Clone, Copy, Debug)]
 enum Call {
     Append { entries: u64, new_term: bool },

@@ -120,7 +120,8 @@ async fn a_damaged_backup_or_a_non_empty_directory_is_refused() {
     assert!(again.stderr.contains("is not empty"), "{again:?}");
 }
 
-/// Regression: the client sent its timeout to the member, which applied it to the whole stream.
+/// Regression: the client sent its timeout to the member, which treated it as a deadline for the whole
+/// stream.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_may_take_longer_than_its_timeout() {
     const TIMEOUT: Duration = Duration::from_secs(1);

@@ -151,7 +151,7 @@ async fn the_staleness_bound_of_a_single_survivor_grows_with_time() {
     cluster.kill(2);
     let dead_since = Instant::now();
 
-    // The stated bound must cover at least the time since the other members died.
+    // The reported staleness bound must be at least the time since the other members died.
     let first = node.get("k", bounded(SOON)).await.expect("within the bound").evidence.staleness_bound;
     eventually("time has passed", SOON, async || {
         if dead_since.elapsed() > Duration::from_secs(1) { Ok(()) } else { Err(String::new()) }

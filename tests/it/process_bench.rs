@@ -101,7 +101,7 @@ async fn errors_are_counted_and_do_not_stop_the_run() {
     let report = cli::run(&unreachable).expect(1).json();
     assert_eq!((&report["ops"], &report["p50_ms"]), (&0.into(), &Value::Null));
     assert!(report["errors"]["connection"].as_u64() > Some(0), "{report}");
-    // The benchmark fails to start, because it cannot write the keys that it would read.
+    // The `get` benchmark fails to start, because it cannot preload its keys.
     cli::run(&["--endpoints", dead, "bench", "get", "--duration", "300ms"]).expect(3);
 }
 

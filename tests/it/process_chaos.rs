@@ -13,7 +13,7 @@ use crate::support::{
     random, setting,
 };
 
-/// The number of rounds between comparisons of all members. They are also compared after the last round.
+/// The number of rounds between checks of all members' data. A check also follows the last round.
 const ROUNDS_BETWEEN_CHECKS: usize = 10;
 
 #[tokio::test(flavor = "multi_thread")]

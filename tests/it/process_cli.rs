@@ -158,7 +158,7 @@ async fn exit_codes_distinguish_not_found_usage_and_failure() {
     cluster.cli(&["frobnicate"]).expect(2);
     cluster.cli(&["get", "k", "--consistency", "perfect"]).expect(2);
     // The CLI itself refuses a request that can never be valid (exit code 2). The server refuses a request
-    // that is invalid only in its current state (exit code 3).
+    // that is invalid only for the store's current state (exit code 3).
     cluster.cli(&["put", "", "v"]).expect(2);
     cluster.cli(&["get", "k", "--revision", "1000"]).expect(3);
 }

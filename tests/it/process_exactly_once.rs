@@ -1,6 +1,6 @@
 //! Cuts connections after the client has sent a write. Sessions must ensure that each retried write is
 //! applied exactly once, even across leader changes and snapshot installations. Each writer repeatedly puts
-//! its own key, so the key's version counts the applied writes. The default is at least 600 writes. Set
+//! its own key, so the key's version counts the applied writes. The default is about 600 writes. Set
 //! `QUORATE_RETRIED_WRITES=10000` for a long run.
 
 use std::{
@@ -39,7 +39,7 @@ const CUT_ONE_IN: u64 = 40;
 
 const WRITERS: u64 = 16;
 
-/// A network that cuts connections after they have sent something.
+/// A network that randomly cuts a connection just after a write to its socket.
 struct CuttingNet {
     cuts: Arc<AtomicU64>,
 }
@@ -149,8 +149,8 @@ async fn writes_whose_pipelines_are_cut_are_applied_once() {
     count_writes_across_cuts(0).await;
 }
 
-/// Runs all writers and counts the applied writes. The client uses pipelines above `pipeline_above`
-/// concurrent calls.
+/// Runs all writers and counts the applied writes. The client pipelines its calls when more than
+/// `pipeline_above` are in flight.
 async fn count_writes_across_cuts(pipeline_above: usize) {
     let each = setting("QUORATE_RETRIED_WRITES", 600) / WRITERS;
     let flags = ["--snapshot-log-bytes", "16384", "--log-entries-kept", "20"];

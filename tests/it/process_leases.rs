@@ -108,7 +108,8 @@ async fn a_resumed_leader_does_not_expire_leases_that_were_kept_alive() {
     cluster.pause(old);
     let paused = Instant::now();
     let (mut resumed, mut kept) = (false, 0);
-    // First let the lease expire on the paused leader's clock, then give that leader time to act on it.
+    // Wait until the TTL has passed on the paused leader's clock, then resume that leader and give it time to
+    // attempt an expiry.
     while paused.elapsed() < TTL * 6 {
         if !resumed && paused.elapsed() > TTL * 3 {
             cluster.resume(old);

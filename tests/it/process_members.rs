@@ -138,7 +138,7 @@ async fn a_lone_survivor_bootstraps_a_new_cluster_from_its_whole_log() {
     for lost in [2, 3] {
         cluster.kill(lost);
     }
-    // The leader stores this write, and never learns whether a quorum has it.
+    // The leader appends this write to its log, but cannot commit it without a quorum.
     cluster.cli_at(1, &["put", "last", "unknown", "--timeout", "1s"]).expect(3);
     cluster.kill(1);
 

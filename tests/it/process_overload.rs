@@ -13,7 +13,7 @@ fn goodput(cluster: &Cluster, arguments: &str) -> f64 {
     report["ops_per_s"].as_f64().unwrap_or(0.0)
 }
 
-/// Regression: every request stayed queued until its client had timed out.
+/// Regression: under overload, every request waited in the queue until its client had timed out.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_does_useful_work_under_overload_and_recovers() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;

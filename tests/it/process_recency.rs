@@ -1,7 +1,7 @@
 //! No read returns older data than its level allows, while leaders are killed, paused and isolated.
 //!
 //! One writer puts the same key repeatedly, and records the time and revision of each
-//! acknowledgement. Readers use every level at every member. The key's `mod_revision` only grows,
+//! acknowledgement. Readers use `levels()` at every member. The key's `mod_revision` only grows,
 //! even if the outcome of a write is unknown. An answer is therefore too old if and only if its
 //! `mod_revision` is lower than that of a write that the level must include.
 
@@ -28,7 +28,7 @@ use crate::support::{
 };
 
 const KEY: &str = "register";
-/// The staleness that bounded reads accept. It is large enough for them to succeed while the leader is
+/// The staleness that bounded reads accept. It is large enough for these reads to succeed while the leader is
 /// healthy.
 const MAX_AGE: Duration = Duration::from_millis(400);
 /// Duration of each fault: long enough for several elections.
@@ -84,7 +84,7 @@ struct Reader {
 }
 
 impl Reader {
-    /// Reads at every level in turn, until it is stopped.
+    /// Reads at each of `levels()` in turn, until it is stopped.
     async fn read(self, stop: CancellationToken) {
         while !stop.is_cancelled() {
             for level in levels(self.history.before(Instant::now())) {
@@ -96,7 +96,7 @@ impl Reader {
         }
     }
 
-    /// Checks an answer against the writes that its level had to include when the read began.
+    /// Checks that an answer includes every write that its level guarantees, as of the start of the read.
     fn judge(&self, level: Level, began: Instant, found: u64) {
         let acknowledged = self.history.before(began);
         let promised = match level {

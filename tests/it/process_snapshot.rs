@@ -118,7 +118,7 @@ fn snapshots_in(dir: &Path, suffix: &str) -> Vec<PathBuf> {
     files.map(|file| file.path()).filter(|path| path.to_string_lossy().ends_with(suffix)).collect()
 }
 
-/// Flips a byte of the newest snapshot, at `per_mille` thousandths of its length.
+/// Flips a byte of the newest snapshot. `per_mille` is the offset, in thousandths of the file's length.
 fn damage_snapshot(dir: &Path, per_mille: usize) {
     let path = snapshots_in(dir, ".snapshot").into_iter().max().expect("a snapshot");
     let mut bytes = fs::read(&path).expect("a readable file");

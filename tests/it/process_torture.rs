@@ -70,7 +70,8 @@ fn a_run_finds_no_violation_and_writes_its_history_and_report() {
 fn stale_lease_reads_are_excused_when_clocks_exceed_the_configured_drift() {
     let arguments = ["--script", "clock", "--workload", "register", "--duration", "20s", "--seed", "1"];
     let (done, answer, dir) = torture(&arguments);
-    // Stale reads under a broken assumption are excused rather than reported as violations.
+    // The clocks exceed the configured drift, so stale lease reads are excused rather than reported as
+    // violations.
     done.expect(0);
     assert!(answer["levels"]["lease"]["excused"].as_u64() > Some(0), "{answer:#}");
     let named = answer["assumptions"].to_string();

@@ -116,7 +116,7 @@ async fn idle_and_active_readers_get_every_event_in_a_healthy_cluster() {
     readers.finish(&cluster, written).await;
 }
 
-/// Opens a watch on one member through the generated client, which does not resume it elsewhere.
+/// Opens a watch on one member through the generated client, which does not fail over to another member.
 async fn watch_at(cluster: &Cluster, id: NodeId, watch: Watch) -> tonic::Streaming<v1::WatchResponse> {
     let (requests, receiver) = mpsc::channel(4);
     let create = v1::watch_request::Request::Create(watch.into());
@@ -212,7 +212,7 @@ async fn watches_and_observers_leave_an_isolated_member() {
     let elected = change.expect("no error").leader.expect("a leader");
     assert_eq!(elected.create_revision, leader.token());
 
-    // Clients without failover learn from the isolated member itself that it is out of touch.
+    // The isolated member tells clients that do not fail over that it has lost contact with the cluster.
     eventually("the member reports that it is out of touch", SOON, async || {
         let progress = next_progress(&mut bare).await;
         if progress.out_of_touch { Ok(()) } else { Err(format!("{progress:?}")) }

@@ -133,7 +133,7 @@ impl MutantCase {
         self.catch().map(drop).map_err(|others| missed(others).into())
     }
 
-    /// Runs seeds without the bug. Fails with the violations of the first seed that has any.
+    /// Runs seeds without the bug. Stops at the first failing seed and returns its violations.
     fn is_clean(&self, seeds: u64) -> Result<(), Vec<String>> {
         (1..=seeds)
             .map(|seed| (self.play)(seed, true).violations)
@@ -211,8 +211,8 @@ fn every_mutant_has_a_test() -> Result<(), Failed> {
 }
 
 /// Implements `make mutants`: runs each bug until it is caught, then the same seeds without it. An
-/// empty `names` selects all bugs. The exit code is 1 if a bug was not caught, or if a seed failed
-/// without it.
+/// empty `names` selects all bugs. The exit code is 1 if a bug was not caught, or if a seed failed with the
+/// bug disabled.
 pub fn show(names: &[String]) -> ExitCode {
     if let Some(why) = names.iter().find_map(|name| named(name).err()) {
         eprintln!("sim: {why}");

@@ -212,8 +212,8 @@ pub fn drive(sim: &mut Sim<'static>, mut between: impl FnMut(&mut Sim<'static>))
     }
 }
 
-/// Aligns tokio's process-wide task ids to a multiple of 64. A crash drops the tasks of a runtime
-/// shard by shard, and the id determines the shard. Without the alignment, the order would depend
+/// Aligns tokio's process-wide task ids to a multiple of 64. On a crash, the runtime drops its tasks one
+/// shard at a time, and a task's id determines its shard. Without the alignment, the drop order would depend
 /// on earlier simulations.
 fn align_task_ids() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");

@@ -206,7 +206,7 @@ impl Sweep {
         for fault in FAULTS {
             try_more(vec!["--without".to_owned(), fault.to_owned()]);
         }
-        // The option cannot be repeated, so a duration given to the sweep is kept.
+        // `--seconds` cannot be given twice, so do not shorten the run if the sweep already sets it.
         let has_seconds = self.arguments.iter().any(|argument| argument.starts_with("--seconds"));
         for seconds in [5, 10, 15, 20, 25] {
             if has_seconds || try_more(vec!["--seconds".to_owned(), seconds.to_string()]) {
@@ -263,7 +263,7 @@ fn short(call: &str) -> &str {
     call.rsplit_once(' ').map_or(call, |(_, last)| last)
 }
 
-/// Redraws the progress bar on a terminal. Prints a line for every 100 seeds elsewhere.
+/// Redraws the progress bar. If standard error is not a terminal, prints a line every 100 seeds instead.
 fn progress(done: u64, seeds: u64, began: Instant) {
     let width = 40;
     let full = (done * width / seeds.max(1)) as usize;

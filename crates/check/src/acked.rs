@@ -17,7 +17,7 @@ pub struct Acked<'a> {
 }
 
 impl<'a> Acked<'a> {
-    /// Collects the revisions of all answers. Operations with unknown outcomes have none.
+    /// Collects the revisions of all answers. An operation with an unknown outcome has no revision.
     pub fn new(history: &'a History) -> Self {
         let has_revision = |operation: &&Operation| operation.is_ok() && operation.revision() > 0;
         let mut order: Vec<&Operation> = history.operations.iter().filter(has_revision).collect();

@@ -28,8 +28,8 @@ pub struct Index<'a> {
     pub lists: Vec<bool>,
     /// Whether the history acquires locks. Lock operations change keys that the history does not name.
     pub locks: bool,
-    /// Lowest revision in any answer, or 0 if answers contain none. Anything with this revision or
-    /// an older one may predate the history.
+    /// Lowest revision in any answer, or 0 if answers contain none. A change at or before this revision may
+    /// predate the history.
     pub first: Revision,
 }
 

@@ -73,7 +73,7 @@ struct Hold<'a> {
     released: Option<&'a Operation>,
     /// End of the period; `None` if unknown.
     end: Option<Nanos>,
-    /// The operation that determined the end.
+    /// The acquisition or renewal with the latest `sure_until`.
     by: &'a Operation,
 }
 

@@ -27,7 +27,7 @@ pub enum Verdict {
 pub struct Findings {
     /// Results by tier (`t0` to `t4`, and `levels`).
     pub tiers: BTreeMap<&'static str, Tier>,
-    /// Test counts by level (or `watches`, `leases`, `locks`) and guarantee.
+    /// Counts of tests and violations, by level (or `watches`, `leases`, `locks`) and then by guarantee.
     pub guarantees: BTreeMap<&'static str, BTreeMap<&'static str, GuaranteeCounts>>,
     /// Violations in the order in which they were found, at most [`VIOLATIONS_MAX`] for each
     /// anomaly and level.
@@ -36,7 +36,7 @@ pub struct Findings {
     pub staleness: Vec<Staleness>,
 }
 
-/// Violations kept for each anomaly and level. The rest are only counted.
+/// Maximum number of violations kept for each anomaly and level. The rest are only counted.
 pub const VIOLATIONS_MAX: usize = 20;
 
 /// Result of one tier.

@@ -260,8 +260,8 @@ pub trait WatchApi: Send + Sync {
 
 /// The combined key-value, lease and watch API on which locks and elections are built.
 pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
-    /// Returns the environment. Lock holders rely on its clock to keep counting while the machine is
-    /// suspended.
+    /// Returns the environment. Its clock must keep running while the machine is suspended, because lock
+    /// holders rely on it.
     fn env(&self) -> &Env;
 
     /// The maximum number of permits per lock (`limits.lock_permits_max`).

@@ -27,7 +27,7 @@ use crate::pb::v1::{self, maintenance_client::MaintenanceClient};
 /// }
 /// ```
 pub struct BackupAnswer {
-    /// The member serving the backup. The backup is at least as recent as `header.revision`.
+    /// Identifies the member that serves the backup. The backup is at least as recent as `header.revision`.
     pub header: Header,
     /// The consistency level that was served, with its proof.
     pub evidence: Evidence,

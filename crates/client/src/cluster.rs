@@ -101,8 +101,8 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// `Connection` or `Deadline` if the member does not answer; `Overloaded` if it has left many other calls
-    /// unanswered; `WrongCluster`.
+    /// `Connection` or `Deadline` if the member does not answer; `Overloaded` if too many other calls to it
+    /// are still unanswered; `WrongCluster`.
     pub fn status<'a>(
         &'a self,
         endpoint: &'a str,

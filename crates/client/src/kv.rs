@@ -80,7 +80,8 @@ impl KvApi for Client {
             if !options.guards.is_empty() {
                 return self.write(options, request, send, answer::compact).await;
             }
-            // Compacting twice is harmless, and a cluster that is low on disk space would refuse a session.
+            // Do not open a session: compacting twice is harmless, and a cluster that is low on disk space
+            // would refuse to create one.
             let plan = self.plan(Kind::IdempotentWrite, Route::Leader, options.clone())?;
             let answered = self.call(&plan, || request(convert::write_options(&options)), send).await?;
             let answer = answer::compact(answered.message)?;

@@ -93,9 +93,9 @@ impl LeaseApi for Client {
     }
 }
 
-/// Reads the answer to the single keep-alive sent on a stream. The API reports errors inside the answer. They
-/// are converted to a status here, so that the call is retried like any other. Errors about the lease itself
-/// are definite and stay in the answer.
+/// Reads the answer to the single keep-alive sent on a stream. The API reports errors inside the answer. This
+/// function converts them to a status, so that the call is retried like any other. Errors about the lease
+/// itself stay in the answer, because a retry cannot help.
 async fn first(
     mut answers: tonic::Streaming<v1::LeaseKeepAliveResponse>,
 ) -> Result<Response<v1::LeaseKeepAliveResponse>, Status> {

@@ -35,7 +35,7 @@ impl Client {
         };
         let measuring = tokio::spawn(self.clone().measure());
         if is_first {
-            // After the timeout, the read chooses among the members that have answered.
+            // If the wait times out, the read uses the round-trip times measured so far.
             let _ = timeout(FIRST_WAIT_MAX.min(plan.remaining() / 4), measuring).await;
         }
     }

@@ -285,8 +285,8 @@ impl Stream for Messages {
 }
 
 impl Messages {
-    /// Numbers the calls and registers them as unanswered. Returns `None` if the stream has ended: the calls
-    /// are dropped unsent.
+    /// Numbers the calls and registers them as unanswered. If the stream has ended, drops the calls without
+    /// sending them and returns `None`.
     fn message(&mut self, batch: Vec<QueuedCall>) -> Option<v1::PipelineRequest> {
         let mut unanswered = self.unanswered.lock();
         if unanswered.has_ended {
@@ -316,7 +316,7 @@ impl Client {
     /// Registers a new `KvApi` call as in flight.
     pub(super) fn kv_call_started(&self) -> InFlight {
         let count = self.inner.kv_calls.clone();
-        // The client itself has one clone, and this call has another.
+        // Exclude the client's own reference and this call's clone.
         let others = Arc::strong_count(&count) - 2;
         InFlight { _count: count, pipelined: others >= self.inner.settings.pipeline_above }
     }

@@ -4,9 +4,9 @@
 //! and which member is the leader. To select an endpoint, [`ClusterView::pick`] ranks those that the call
 //! has not tried yet.
 //!
-//! If no configured endpoint reaches a member, its advertised address is added and tried after the configured
-//! ones. Proxies and port mappings in the configuration therefore stay in effect, and a client continues to
-//! work when all members that it was configured with have been replaced.
+//! If a member has no working configured endpoint, its advertised address is added and tried after the
+//! configured ones. Proxies and port mappings in the configuration therefore stay in effect, and a client
+//! continues to work when all members that it was configured with have been replaced.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
@@ -182,7 +182,7 @@ impl ClusterView {
         Some(Rank { down, tier, round_trip, advertised: endpoint.advertised, failed, distance })
     }
 
-    /// Returns the circuit breaker of `address`. An address that is not an endpoint gets a new one each time.
+    /// Returns the circuit breaker of `address`. An unknown address gets a new breaker on every call.
     pub fn breaker(&mut self, address: &str) -> Arc<Breaker> {
         self.endpoint(address).map(|endpoint| endpoint.breaker.clone()).unwrap_or_default()
     }
@@ -231,7 +231,7 @@ impl ClusterView {
         Err(Error::WrongCluster(why))
     }
 
-    /// Records that some member answered at `address`.
+    /// Records that `address` is reachable, without recording which member answered.
     pub fn learn_up(&mut self, address: &str) {
         if let Some(endpoint) = self.endpoint(address) {
             endpoint.down_until = None;

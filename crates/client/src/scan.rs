@@ -133,8 +133,8 @@ pub(super) struct Opened<T> {
     stream: Streaming<T>,
 }
 
-/// Waits for the first message of a stream. That message is part of the attempt, because the member sends an
-/// error in its place if it cannot meet the consistency level.
+/// Waits for the first message of a stream. The wait is part of the retried attempt, because a member that
+/// cannot meet the consistency level sends an error instead of that message.
 pub(super) async fn read_first<T>(response: Response<Streaming<T>>) -> Result<Response<Opened<T>>, Status> {
     let mut stream = response.into_inner();
     let first = stream.message().await?;

@@ -165,7 +165,7 @@ impl Client {
         Ok(session)
     }
 
-    /// Opens a session. A retry may open a second one, which expires unused.
+    /// Opens a session. A retry may leave an extra session behind, which expires unused.
     async fn open_session(&self, deadline: Instant) -> Result<LeaseId, Error> {
         let timeout = Some(deadline.saturating_duration_since(Instant::now()));
         let options = CallOptions { timeout, ..CallOptions::default() };

@@ -384,7 +384,7 @@ async fn a_write_is_not_sent_to_a_frozen_member() {
     assert!(matches!(error, Error::Connection { maybe_committed: false, .. }), "{error:?}");
 }
 
-/// A network in which the name `two:1` has these addresses.
+/// A network that resolves every name, such as `two:1`, to these two addresses.
 struct TwoAddresses([String; 2]);
 
 impl Net for TwoAddresses {

@@ -127,7 +127,7 @@ impl Certificates {
 }
 
 /// Returns the crypto provider. It is chosen explicitly because a program that embeds this library may link
-/// others.
+/// other providers too.
 #[allow(deprecated, reason = "`aws-lc-rs` has post-quantum algorithms but builds a large C library")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())

@@ -1,8 +1,8 @@
 //! Child processes of `lock`, `elect` and `watch`.
 //!
 //! A command under a lock runs in its own process group, along with its descendants. If the lock
-//! cannot be renewed, the group gets SIGTERM, and then SIGKILL before the lease expires. If this
-//! process is stopped or killed, the [supervisor](super::supervisor) of the group does the same.
+//! cannot be renewed, the group gets SIGTERM, and then SIGKILL before the lease expires. If this process is
+//! stopped or killed, the group's [supervisor](super::supervisor) sends these signals.
 
 use std::{
     convert::Infallible, ffi::OsString, future::Future, io, os::unix::process::ExitStatusExt,
@@ -85,8 +85,8 @@ pub(super) async fn run_locked(
 }
 
 /// Reports the lock's remaining time to the supervisor. Gives the terminal to the command whenever this
-/// process has it: at the start, and when the shell moves the job to the foreground. After each handover the
-/// command gets SIGCONT, in case it was stopped for accessing the terminal.
+/// process is in the foreground: at the start, and when the shell moves the job there. After each handover
+/// the command gets SIGCONT, in case it was stopped for accessing the terminal.
 async fn serve(
     supervised: &Supervised,
     guard: &LockGuard<Client>,

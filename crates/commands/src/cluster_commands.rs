@@ -277,7 +277,7 @@ fn print_errors<T>(out: &mut dyn Write, answers: &Answers<T>) -> io::Result<()> 
 }
 
 /// Fails if no endpoint answered, or if the endpoints belong to different clusters. The error names all
-/// unreachable endpoints. It has no JSON object, because the answers have been printed.
+/// unreachable endpoints. It has no JSON object, because the per-endpoint results were already printed.
 fn require_one<T>(answers: Answers<T>) -> Result<(), Failure> {
     if let Some(error) = foreign_cluster(&answers) {
         return Err(Failure::new(3, error));

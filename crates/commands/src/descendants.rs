@@ -14,8 +14,8 @@ use tokio::time::sleep;
 const KILL_INTERVAL: Duration = Duration::from_millis(20);
 const KILLS_MAX: u32 = 50;
 
-/// The processes of this session that were running before the command. Some may be children of this process
-/// that it inherited from the shell, such as `gzip` in `quorate lock … > >(gzip)`.
+/// The processes of this session that were running before the command. This process may have inherited some
+/// of them as children from the shell, such as `gzip` in `quorate lock … > >(gzip)`.
 pub(super) struct Unrelated(Vec<Process>);
 
 impl Unrelated {
@@ -100,7 +100,7 @@ fn processes_in_session() -> Vec<Process> {
     let parse = |pid: &str| Pid::from_raw(pid.parse().ok()?);
     let read = |entry: fs::DirEntry| {
         let pid = parse(entry.file_name().to_str()?)?;
-        // The name can contain any bytes.
+        // The process name in `stat` may not be valid UTF-8.
         let stat = fs::read(entry.path().join("stat")).ok()?;
         let stat = String::from_utf8_lossy(&stat);
         // The fields after the name, counted from 0: parent is 1, session 3, start time 19 (proc_pid_stat(5)).

@@ -53,8 +53,8 @@ impl From<Error> for Failure {
     }
 }
 
-/// Converts an I/O error that occurred while printing the answer. A closed pipe is not an error: the reader
-/// has seen enough.
+/// Converts an I/O error that occurred while printing the answer. A closed pipe gives exit code 0, because a
+/// reader such as `head` may stop early.
 impl From<io::Error> for Failure {
     fn from(error: io::Error) -> Failure {
         let code = if error.kind() == io::ErrorKind::BrokenPipe { 0 } else { 3 };

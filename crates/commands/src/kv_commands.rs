@@ -25,8 +25,8 @@ use super::{
     txn::{json, text},
 };
 
-/// The maximum number of bytes read from standard input. It bounds memory use, and is more than
-/// members accept by default.
+/// The maximum number of bytes read from standard input. It bounds memory use, and exceeds the members'
+/// default request limit.
 const STDIN_BYTES_MAX: usize = 64 << 20;
 
 impl KeyArgs {

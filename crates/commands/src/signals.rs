@@ -11,8 +11,8 @@ use std::{
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-/// A signal that follows another within this interval is ignored, because a terminal and a supervisor may
-/// both forward the same request.
+/// A signal that follows another within this interval is ignored, because a single interrupt may arrive
+/// twice: from the terminal and from a process supervisor.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The signals that terminate this process by default, excluding real-time and crash signals.

@@ -1,5 +1,5 @@
-//! The supervisor of a command that runs under a lock. It terminates the command if the lock holder
-//! cannot, because the holder was stopped, or killed with SIGKILL.
+//! The supervisor of a command that runs under a lock. It terminates the command when the lock holder cannot
+//! do so, having been stopped or killed with SIGKILL.
 //!
 //! The holder (`lock` or `elect`) spawns this binary twice:
 //!
@@ -88,7 +88,7 @@ impl Supervised {
             .args(["--ttl", &format!("{}ms", guard.ttl().as_millis())])
             .args(["--group", &group.as_raw_nonzero().to_string()])
             .args(["--marker", &marker])
-            // The supervisor of an enclosing lock must not kill this one.
+            // Remove the markers, so that an enclosing lock's supervisor does not kill this supervisor.
             .env_clear()
             .envs(
                 std::env::vars_os()

@@ -34,7 +34,7 @@ impl Terminal {
         let Some(terminal) = self.0.as_ref().filter(|terminal| tcgetpgrp(terminal) == Ok(from)) else {
             return false;
         };
-        // A process in the background gets SIGTTOU for this call, unless it blocks the signal.
+        // A background process that calls `tcsetpgrp` gets SIGTTOU, unless it blocks the signal.
         let _ = SigSet::from(Signal::SIGTTOU).thread_block();
         tcsetpgrp(terminal, to).is_ok()
     }

@@ -1,7 +1,7 @@
 //! The messages and servers of etcd's v3 API. `make proto` generates them from `proto/etcd`.
 //!
 //! The services are implemented in `src/api/etcd` of the `quorate` package. The generated code has its own
-//! crate so that the compiler does not check it again after every edit there.
+//! crate so that it is not recompiled after every edit to that package.
 
 mod codec;
 mod convert;

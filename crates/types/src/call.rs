@@ -21,8 +21,8 @@ pub struct CallOptions {
     /// [`Error::Deadline`](crate::Error::Deadline). `None` uses the default of the client or
     /// member, which is 5 s unless configured otherwise.
     pub timeout: Option<Duration>,
-    /// An id that every member writes to its log when it handles the request: 1 to 64 printable
-    /// ASCII characters without spaces. `None` generates one.
+    /// An id under which every member that handles the request logs it: 1 to 64 printable ASCII characters
+    /// without spaces. `None` generates one.
     pub request_id: Option<String>,
     /// Makes it safe to retry a write. A client that has a session sets this itself.
     pub session: Option<SessionSeq>,

@@ -168,7 +168,7 @@ pub struct Put {
     /// The lease to attach the key to, or 0 for none. The key is deleted when the lease expires or is
     /// revoked.
     pub lease: LeaseId,
-    /// Returns the pair that this put replaces.
+    /// Whether to return the pair that this put replaces.
     pub prev_kv: bool,
 }
 
@@ -184,7 +184,7 @@ pub struct Put {
 pub struct Delete {
     /// The keys to delete.
     pub keys: KeyRange,
-    /// Returns the deleted pairs.
+    /// Whether to return the deleted pairs.
     pub prev_kv: bool,
 }
 
@@ -490,7 +490,7 @@ impl Op {
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Txn {
-    /// The conditions. Without any, `then_ops` run.
+    /// The conditions. If there are none, `then_ops` run.
     pub compares: Vec<Compare>,
     /// The operations to run if all conditions hold.
     pub then_ops: Vec<Op>,

@@ -59,8 +59,8 @@ pub struct Granted {
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Revoked {
-    /// The number of keys that were deleted at the revision of the answer. If the lease has more
-    /// than 10,000 keys, the rest are deleted shortly afterwards, 10,000 at a time.
+    /// The number of keys that were deleted immediately, at the revision in the answer's header. If the lease
+    /// has more than 10,000 keys, the rest are deleted shortly afterwards, 10,000 at a time.
     pub deleted: u64,
 }
 
@@ -279,7 +279,7 @@ pub struct Held {
     /// The create revision of that key. Each grant of a lock has a larger token than the grants
     /// before it.
     pub fencing_token: Revision,
-    /// The member that confirmed the grant, and the revision at which the lock was free.
+    /// The member that confirmed the grant, and the revision at which no other entry blocked the holder.
     pub header: Header,
 }
 

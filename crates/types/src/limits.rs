@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 /// the message's size is not enough, because an empty part takes two bytes on the wire but 150 in memory.
 pub const MESSAGE_PARTS_MAX: usize = 32 << 10;
 
-/// The names that [`Error::TooLarge`](crate::Error::TooLarge) reports for the per-write work limits. These
-/// limits are fixed, because all members must make the same decision.
+/// The names that [`Error::TooLarge`](crate::Error::TooLarge) reports for the limits on the work of one
+/// write. These limits are not configurable, because all members must refuse the same writes.
 pub mod work {
     /// The limit on existing keys visited by a transaction's compares and reads.
     pub const KEYS_VISITED: &str = "of keys visited by one write";

@@ -33,8 +33,8 @@ pub enum Mutant {
     ExpiredByOldLeader,
     /// Snapshots omit the stored responses of sessions.
     SessionsForgotten,
-    /// The age of a staleness bound is counted from the receipt of the leader's answer, not from
-    /// the request.
+    /// The age of a staleness bound is counted from when the leader's answer arrived, not from when the
+    /// request was sent.
     StalenessFromReceipt,
     /// Writes are applied without checking their guards.
     GuardIgnored,
@@ -83,10 +83,10 @@ pub enum Mutant {
     RequestCountsAsQuorum,
     /// Quorums are counted among the founding members, although the membership has since changed.
     FoundersCounted,
-    /// During joint consensus, a leader skips the heartbeats for a follower's read if the two of them are a
-    /// quorum of the new voters, regardless of the old voters.
+    /// During joint consensus, a leader confirms a follower's read without heartbeats if it and the follower
+    /// form a quorum of the new voters, even if they are not a quorum of the old voters.
     OldVotersIgnored,
-    /// A leader assumes that all voters promise the same lease duration as it does itself.
+    /// A leader assumes that every voter promises the same lease duration as the leader does.
     PromisesIgnored,
     /// A member whose log has lost entries rebuilds its state from the remaining ones instead of refusing to
     /// start.

@@ -267,7 +267,7 @@ pub enum Mechanism {
     LeaderLease,
     /// Nothing was confirmed: the member returned its locally applied state.
     Local,
-    /// The member had a staleness bound, measured on its own clock.
+    /// The member proved a bound on the staleness of its data, measured on its own clock.
     StalenessBound,
 }
 

@@ -37,7 +37,7 @@ pub struct Call {
     pub context: RpcContext,
     consistency: Option<Consistency>,
     session: Option<SessionSeq>,
-    /// Whether the client wants to open a session with the lease that it requests.
+    /// Whether the lease that the client requests should be a session.
     pub opens_session: bool,
     guards: Vec<Guard>,
 }
@@ -107,7 +107,7 @@ impl Call {
 fn status(context: &RpcContext, error: EtcdError) -> Status {
     let has_passed = |end: Instant| end <= Instant::now();
     let EtcdError { code, text, cause } = match &error.cause {
-        // The client's deadline has passed, so return the error that its own timer is about to report.
+        // The client's deadline has passed, so return the same error that the client's timer would report.
         Some(cause)
             if matches!(**cause, Error::Deadline { .. })
                 && context.own_deadline().is_some_and(has_passed) =>

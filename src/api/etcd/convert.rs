@@ -71,7 +71,7 @@ pub fn range(request: pb::RangeRequest) -> Result<EtcdRange, EtcdError> {
         max_create_revision: non_negative(request.max_create_revision),
     };
     if request.max_mod_revision < 0 || request.max_create_revision < 0 {
-        // No revision is negative, so set a filter that matches nothing.
+        // Every revision exceeds a negative maximum, so set a filter that matches nothing.
         range.min_mod_revision = u64::MAX;
     }
     let has_no_order = order == SortOrder::None && target != SortTarget::Key;

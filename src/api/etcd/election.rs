@@ -90,8 +90,8 @@ struct Observer {
     /// be read first.
     changes: Option<WatchStream>,
     has_leader: bool,
-    /// Leader values not yet reported. The queue is refilled only when it is empty, and with the events of a
-    /// single revision, so it stays short.
+    /// Values that the leader has proclaimed and that have not been reported yet. The queue is refilled only
+    /// when it is empty, and with the events of a single revision, so it stays short.
     values: VecDeque<(Header, KeyValue)>,
 }
 

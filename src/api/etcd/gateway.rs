@@ -138,7 +138,8 @@ async fn parse(
     let bytes = body.len() + json::parsed_bytes(&body)?;
     memory.check(bytes).map_err(refused)?;
     let messages = translate(memory.clone(), bytes, move || json::parse(&body, &method)).await??;
-    // The charge for the request body now covers the encoded messages, so charge only for the vector.
+    // The memory already charged for the request body covers the encoded messages, so charge only for the
+    // vector that holds them.
     memory.hold(messages.capacity() * size_of::<Bytes>());
     Ok(messages)
 }

@@ -27,7 +27,8 @@ use super::{
 /// The maximum size of a write. etcd has the same limit.
 const REQUEST_BYTES_MAX: usize = 1536 << 10;
 
-/// The maximum total size of the pairs in a response. etcd has no limit, so its clients might ignore `more`.
+/// The maximum total size of the pairs in a response. It is generous because etcd has no such limit, so its
+/// clients might not check `more`.
 const RANGE_BYTES_MAX: usize = 16 << 20;
 
 /// The maximum number of pairs in a response. The size limit alone is not enough, because every pair has a
@@ -191,8 +192,8 @@ impl Etcd {
         Ok(with_deduplication(response, &write))
     }
 
-    /// Puts a key, but keeps its value or its lease. If both the key and the new lease are missing,
-    /// the lease error takes precedence, as in etcd.
+    /// Puts a key, but keeps its value or its lease. If neither the key nor the new lease exists, the missing
+    /// lease is reported, as in etcd.
     async fn amend(&self, put: pb::PutRequest, call: &Call) -> Result<WriteAnswer<Vec<OpResult>>, Error> {
         let lease = put.lease as u64;
         let answer = self.run(EtcdOp::Put(txn::etcd_put(put)), call).await;
@@ -225,7 +226,7 @@ impl Etcd {
         Ok(with_deduplication(response, &write))
     }
 
-    /// Runs an operation that only transactions support.
+    /// Runs one operation as a transaction, for cases that a plain put or delete does not support.
     async fn run(&self, op: EtcdOp, call: &Call) -> Result<WriteAnswer<Vec<OpResult>>, Error> {
         let txn = EtcdTxn { then_ops: vec![op], ..EtcdTxn::default() };
         let WriteAnswer { header, result, write } =

@@ -44,7 +44,8 @@ const VERSION: &str = "3.6.5";
 /// The path prefix of [`KvService`].
 pub const KV_PATH: &str = "/etcdserverpb.KV/";
 
-/// The unary calls that wait for other clients. Only the client's own deadline applies to them.
+/// The unary calls that wait for other clients to release a lock or resign. Only the client's own deadline
+/// applies to them.
 const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
 
 /// The full names of all services.

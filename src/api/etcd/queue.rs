@@ -55,7 +55,7 @@ pub fn is_entry(key: Bytes, revision: Revision) -> Compare {
 }
 
 /// A client's entry in a queue. Dropping it while the client is still waiting deletes the key in the
-/// background, unless the key predates this call or a retry may already hold the lock through it.
+/// background, unless the key existed before this call or a retry may have acquired the lock with that key.
 pub struct Entry {
     node: Node,
     keys: KeyRange,
@@ -162,8 +162,8 @@ impl Entry {
         Ok((answer.header, newest.next()))
     }
 
-    /// Waits until `blocker` or this entry is deleted. A poll reads only `blocker`: if every waiter read the
-    /// whole queue, the work would grow with the square of its length.
+    /// Waits until `blocker` or this entry is deleted. Each poll reads only `blocker`: if every waiter read
+    /// the whole queue, the total work would be quadratic in the queue's length.
     async fn wait_for_deletion(
         &self,
         blocker: Bytes,

@@ -15,7 +15,7 @@ use super::{super::Messages, Etcd, VERSION, call::Call, error::EtcdError, pb};
 /// The approximate size of a part.
 const PART_BYTES: usize = 1 << 20;
 
-/// The snapshot's size without its checksum is a multiple of this.
+/// The snapshot is padded to a multiple of this size before the checksum is appended.
 const BLOCK_BYTES: u64 = 512;
 
 /// A snapshot that is being sent.

@@ -40,7 +40,7 @@ fn unchecked(request: pb::TxnRequest, ops_max: usize) -> Result<EtcdTxn, EtcdErr
 
 fn op(op: pb::RequestOp, ops_max: usize) -> Result<EtcdOp, EtcdError> {
     Ok(match op.request.ok_or(KEY_NOT_FOUND)? {
-        // Negative revisions count as compacted.
+        // A negative revision is reported as compacted.
         Request::RequestRange(range) if range.revision < 0 => return Err(COMPACTED),
         Request::RequestRange(range) => EtcdOp::Range(convert::range(range)?),
         Request::RequestPut(put) => {

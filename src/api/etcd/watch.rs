@@ -78,10 +78,10 @@ struct Multiplexer {
     call: Call,
     requests: stream::Fuse<Messages<pb::WatchRequest>>,
     outputs: FuturesUnordered<StreamFuture<Outputs>>,
-    /// The watch that must send next. It is not in `outputs`.
+    /// The watch that has kept its turn and must send the next item. Meanwhile it is not in `outputs`.
     turn: Option<Outputs>,
     watches: BTreeMap<i64, OpenWatch>,
-    /// The lowest id that the member may choose next.
+    /// The next id to try when the client lets the member choose a watch id.
     next_id: i64,
     /// Responses waiting to be sent.
     ready: VecDeque<pb::WatchResponse>,

@@ -1,6 +1,6 @@
 //! Prevents a single connection from exhausting the cluster's leases or sessions.
 //!
-//! The last quarter of each limit is reserved for clients that have asked for only a few. The effective limit
+//! The last quarter of each limit is reserved for clients that have requested few grants. The effective limit
 //! for a request is stored in its command, so all members make the same decision.
 
 use std::collections::HashMap;

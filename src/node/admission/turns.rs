@@ -35,7 +35,7 @@ impl Turns {
         Turns::with_origin_limit(count, count)
     }
 
-    /// Creates turns of which one origin can hold only some, even if the rest are free.
+    /// Creates a queue in which one origin holds at most `turns_per_origin_max` turns, even if more are free.
     pub fn with_origin_limit(turns_max: usize, turns_per_origin_max: usize) -> Arc<Turns> {
         let waiting =
             Waiting { turns_max, turns_per_origin_max, holders: Vec::new(), clients: VecDeque::new() };
@@ -71,7 +71,7 @@ impl Waiting {
         turn
     }
 
-    /// Passes a turn of `from` to the next waiting request, whose client goes to the end of the queue.
+    /// Passes a turn held by `from` to the next waiting client, which then moves to the end of the queue.
     /// Clients at their limit are skipped and keep their position.
     fn pass_on(&mut self, from: Origin) -> Option<(Origin, oneshot::Sender<Turn>)> {
         let held = self.holders.iter().position(|holder| *holder == from).expect("every turn has a holder");

@@ -6,7 +6,7 @@
 //! reserves the slot, and makes the backup. If it fails or stops, another member takes over in the next slot,
 //! within a quarter of the interval.
 //!
-//! Two members may make a backup at the same time, for example if one takes longer than a slot. This is
+//! Two members may make a backup at the same time, for example if a backup outlasts its slot. This is
 //! harmless, because each writes its own file. If the members do not share the directory, each makes its own
 //! backups.
 

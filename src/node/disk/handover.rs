@@ -7,9 +7,11 @@ use tokio::time::Instant;
 /// The pause between attempts to transfer leadership because of low disk space. Requests wait during an
 /// attempt.
 const INTERVAL: Duration = Duration::from_secs(10);
-/// A leader above its reserve pauses longer. It still accepts most writes, so a failed attempt costs more.
+/// The pause between attempts while free space is still above the reserve. It is longer because such a leader
+/// still accepts most writes, so a failed attempt costs more.
 const INTERVAL_ABOVE_RESERVE: Duration = Duration::from_mins(5);
-/// How long a leader above its reserve waits before the first attempt. A purge of the log may be enough.
+/// The delay before the first attempt while free space is above the reserve. Purging the log may end the
+/// shortage in the meantime.
 const DELAY_ABOVE_RESERVE: Duration = Duration::from_secs(5);
 
 /// Spaces out the attempts to hand over leadership.
@@ -48,8 +50,8 @@ mod tests {
 
     use super::*;
 
-    /// Records the same measurement every second, and makes every attempt that is due. Returns the seconds at
-    /// which it did.
+    /// Records the same measurement every second, and makes every attempt that is due. Returns the time of
+    /// each attempt, in seconds.
     async fn attempts(
         schedule: &mut HandoverSchedule,
         seconds: u32,

@@ -311,8 +311,8 @@ impl Inner {
 /// Decides how much of the disk reserve a change may use.
 fn purpose(change: &MemberChange) -> Purpose {
     match change {
-        // These changes may use the whole reserve. A removal or promotion can be repeated only after a member
-        // is added or demoted, which requires free space.
+        // These changes may use the whole reserve because their number is bounded: further removals or
+        // promotions require adding or demoting a member, which needs free space.
         MemberChange::Remove(_) | MemberChange::Promote(_) | MemberChange::Lead(_) => Purpose::Lead,
         // Adding a member may use most of the reserve, because a member with a larger disk can resolve the
         // shortage.

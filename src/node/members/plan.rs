@@ -69,8 +69,8 @@ impl Current<'_> {
         }
     }
 
-    /// Plans an update to a member's addresses. They may still be registered to another member, because two
-    /// members that swap addresses announce them one at a time.
+    /// Plans an update to a member's addresses. The new addresses may still belong to another member, because
+    /// two members that swap addresses announce them one at a time.
     pub fn announce(&self, id: NodeId, addresses: [&String; 2]) -> Result<Plan, Error> {
         let [peer_addr, client_addr] = addresses.map(String::clone);
         let peer = Peer { peer_addr, client_addr, ..self.member(id)?.clone() };

@@ -58,7 +58,7 @@ impl Inner {
             return self.execute_plan(completion(&stored), &call).await.map(drop);
         }
         // A member that is elected during its own demotion completes the demotion, and openraft lets it remain
-        // the leader. Without a vote, it cannot serve lease reads.
+        // the leader. As a learner it cannot serve lease reads, so it hands over.
         if membership.learner_ids().any(|id| id == self.config.id) {
             return self.hand_over(None, call.deadline).await;
         }
@@ -97,8 +97,8 @@ fn completion(stored: &StoredMembership) -> Plan {
 ///
 /// The leader may be unable to reach this member at its old address. This member then does not know who
 /// the leader is, so it sends the announcement to all of its peers. Their replies also reveal whether this
-/// member has been removed. Raft does not report that, so the announcement is repeated whenever contact is
-/// lost.
+/// member has been removed. Raft does not notify a removed member, so the announcement is repeated whenever
+/// contact is lost.
 pub async fn announce(node: Arc<Inner>) -> Infallible {
     loop {
         announce_until_accepted(&node).await;
@@ -122,7 +122,8 @@ async fn announce_until_accepted(node: &Inner) {
             }
             Err(error) => debug!(%error, "the announcement was not accepted"),
         }
-        // A new member knows no peers yet, and the peers of an old one may all have been replaced.
+        // Also try the join addresses: this member may know no peers yet, or all of them may have been
+        // replaced.
         match discover(&node.config.join).await {
             Ok(addresses) => hints.lock().extend(addresses),
             Err(error) => debug!(%error, "cannot look up the join addresses"),

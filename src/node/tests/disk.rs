@@ -150,7 +150,8 @@ fn stable_leader(config: &mut Config) {
     config.election_timeout_max = Duration::from_secs(4);
 }
 
-/// Regression: such a leader refused large writes forever, although the followers had space.
+/// Regression: a leader just above its reserve refused large writes forever, although the followers had
+/// space.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_just_above_its_reserve_transfers_leadership() {
     let cluster = Cluster::start(3, stable_leader).await;
@@ -162,7 +163,7 @@ async fn a_leader_just_above_its_reserve_transfers_leadership() {
     put_values(successor, 1, 1 << 20).await;
 }
 
-/// Regression: the leader stayed in office, so it never rewrote its state, and writes were refused forever.
+/// Regression: the leader never handed over, so it never rewrote its state, and writes were refused forever.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_frees_its_space_while_a_follower_is_down() {
     let cluster = Cluster::start(3, stable_leader).await;
@@ -182,7 +183,7 @@ async fn a_leader_frees_its_space_while_a_follower_is_down() {
     until("writes succeed again", &leader, Result::is_ok).await;
 }
 
-/// Starts three members that all have `free` space. Returns once the leader knows that.
+/// Starts three members that all have `free` space. Returns once the followers have reported it.
 async fn equally_full(free: FreeSpace) -> (Cluster, Node) {
     let cluster = Cluster::start(3, stable_leader).await;
     let (leader, others) = cluster.roles().await;

@@ -1,4 +1,4 @@
-//! Tests of the memory limit for the index of keys.
+//! Tests of the memory limit for the key index.
 
 use quorate_client::api::LeaseApi;
 use quorate_types::{Delete, Grant};

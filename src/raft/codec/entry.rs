@@ -24,8 +24,8 @@ impl From<&Entry> for pb::Entry {
     }
 }
 
-/// Decodes an entry from a peer. This is not a `TryFrom`, because openraft may add one for its own
-/// type.
+/// Decodes an entry from a peer. This is not a `TryFrom`, because `Entry` is openraft's type and openraft
+/// could add a conflicting impl.
 pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, CodecError> {
     let log_id = entry.id.ok_or(CodecError::Missing("Entry.id"))?.into();
     let payload = match entry.payload.ok_or(CodecError::Newer("entry"))? {

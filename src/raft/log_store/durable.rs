@@ -1,6 +1,6 @@
 //! Tracks which entries are on this member's disk.
 //!
-//! An index is not enough for that: entry 8 may become durable, be truncated, and be appended
+//! A log index alone cannot track this: entry 8 may become durable, be truncated, and be appended
 //! again. It may even have the same term, if a leader restores an entry that another leader had
 //! removed. Appends are therefore numbered, and an entry is durable once the last append that wrote
 //! it has been synced.

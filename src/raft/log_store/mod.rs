@@ -58,8 +58,8 @@ type OnVote = Arc<dyn Fn() -> io::Result<()> + Send + Sync>;
 struct Recent {
     cache: EntryCache,
     unsynced: Unsynced,
-    /// The appends that are not committed yet: the index of the last entry of each, and the time of
-    /// the append. Admission control bounds their number, even on a leader without a quorum.
+    /// The (last index, start time) of each uncommitted append, used to measure commit latency. Admission
+    /// control bounds their number, even on a leader without a quorum.
     uncommitted: VecDeque<(u64, Instant)>,
 }
 
@@ -75,7 +75,7 @@ impl LogStore {
         LogStore { log, recent, snapshots: None, on_vote: None, stages: Arc::default() }
     }
 
-    /// Makes the store suspend purging whenever `snapshots` has a damaged snapshot that is not yet replaced.
+    /// Makes the store stop purging while a damaged snapshot in `snapshots` awaits replacement.
     /// openraft is unaware of the damage, and would otherwise purge entries that no usable snapshot covers.
     pub fn with_snapshots(self, snapshots: Arc<SnapshotStore>) -> Self {
         LogStore { snapshots: Some(snapshots), ..self }
@@ -133,9 +133,9 @@ impl LogStore {
         !is_damaged || self.log.state().last.is_none_or(|last| last.index < upto.index())
     }
 
-    /// Whether this member is missing `entry` despite having acknowledged it to the leader in
-    /// `vote`. If the member has voted in a later term, a new leader may have replaced the entry,
-    /// so its absence proves nothing.
+    /// Whether the log has lost `entry`, which this member acknowledged to the leader identified by `vote`.
+    /// Returns false if this member has since voted in a later term, because a newer leader may have
+    /// truncated the entry.
     pub fn has_forgotten(&self, entry: RaftLogId, vote: &Vote) -> bool {
         let state = self.log.state();
         let is_outdated = state.vote.is_some_and(|own| own.term > vote.leader_id.term);

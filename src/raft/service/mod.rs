@@ -118,8 +118,8 @@ pub struct PeerContext<L> {
     pub members: Arc<Members>,
     /// How long this member refuses to vote for another candidate after hearing from its leader.
     pub promise: Duration,
-    /// Before this moment the member must not vote, because it may have promised a lease before it
-    /// restarted.
+    /// Before this moment the member must not vote, because a promise that it made to a leader before
+    /// restarting may still be in effect.
     pub vote_guard_until: Moment,
     /// Called for each message from a leader.
     pub leader_contact: Box<dyn Fn() + Send + Sync>,

@@ -18,7 +18,7 @@ pub type VoterSets = Vec<BTreeSet<NodeId>>;
 pub struct FollowerSpace {
     /// This member's id.
     me: NodeId,
-    /// A follower that has not answered for this long does not count as having space.
+    /// After this long without an answer, a follower is no longer assumed to have space.
     silence_max: Duration,
     /// Whether any follower's space is tight. This avoids taking the lock on the fast path.
     any_tight: AtomicBool,
@@ -75,8 +75,8 @@ impl FollowerSpace {
     }
 
     /// Whether a quorum could store the entries of a new leader. This member counts if `has_space` is set.
-    /// A new leader serves no reads until its first entry is committed, and that entry can share an append
-    /// with commands.
+    /// A new leader serves no reads until its first entry is committed, and that entry may be sent in the
+    /// same append as client commands.
     pub fn can_follow_successor(&self, voters: &VoterSets, has_space: bool) -> bool {
         let reports = self.reports.lock();
         let can_follow = |id: &NodeId| {

@@ -97,10 +97,11 @@ impl Reserve {
     }
 }
 
-/// What a member would accept as the leader. A greater value means more space.
+/// A coarse measure of free space: which entries a member would accept if it were the leader. A greater value
+/// means more space.
 ///
 /// Leadership moves only to a member with more headroom. The steps are coarse, so members with equally full
-/// disks do not pass it around.
+/// disks do not pass leadership back and forth.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Headroom {
     /// Entries up to this purpose fit, but a request of the largest size does not.
@@ -195,8 +196,9 @@ impl DiskSpace {
         self.free_bytes.load(Ordering::Relaxed)
     }
 
-    /// Whether this member should free space, because it would refuse a request of the largest size. That
-    /// happens above the reserve. If freeing began only below it, such requests could be refused forever.
+    /// Whether this member should free space, because it would refuse a request of the largest size. Such
+    /// refusals begin while free space is still above the reserve. If the member freed space only below the
+    /// reserve, they could continue forever.
     pub fn is_tight(&self) -> bool {
         self.reserves_minus(self.request_bytes_max).iter().any(Reserve::is_low)
     }
@@ -211,7 +213,7 @@ impl DiskSpace {
         self.scarcest(self.reserves())
     }
 
-    /// The reserve that allows the least, or `None` if there is enough of both.
+    /// Returns the more restrictive of the byte and inode reserves, or `None` if neither is short.
     fn scarcest(&self, reserves: [Reserve; 2]) -> Option<Reserve> {
         let is_short = self.is_tight() || reserves.iter().any(Reserve::is_low);
         reserves.into_iter().filter(|_| is_short).min_by_key(Reserve::allows)

@@ -80,11 +80,11 @@ impl Purpose {
         }
     }
 
-    /// The purpose of the entries of an append, and their size.
+    /// Returns the purpose of an append's entries and their total size.
     ///
-    /// A command that copies existing values writes more than its own size, so an append with such a command
-    /// is padded by enough bytes to trigger a new free-space measurement. Reserving the maximum size for each
-    /// copied value instead could keep a follower from ever accepting a long append.
+    /// A command that copies existing values writes more than its own size, so the size of an append with
+    /// such a command is overstated by enough to trigger a new free-space measurement. Reserving the maximum
+    /// size for each copied value instead could keep a follower from ever accepting a long append.
     pub fn of_append(append: &AppendEntriesRequest) -> (Purpose, usize) {
         let sized = |entry: &Entry| match &entry.payload {
             EntryPayload::Normal(proposal) => (Purpose::Follow, proposal.size()),

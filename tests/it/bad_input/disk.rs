@@ -58,7 +58,7 @@ impl SmallDisk {
         mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], disk.0.path()).then_some(disk)
     }
 
-    /// Describes a single member that uses this disk up to its last byte.
+    /// Returns the spec for a single member that runs on this disk with no free-space reserve.
     fn member_without_reserve(&self) -> Spec {
         let flags = ["--free-bytes-min", "0"].map(str::to_owned).to_vec();
         Spec { members: 1, flags, data_root: Some(self.0.path().to_owned()), ..Spec::default() }
@@ -116,7 +116,8 @@ async fn a_full_disk_loses_no_acknowledged_write() {
     })
     .await;
     cluster.kill(1);
-    // The member removes a log segment that it could not complete. That can free enough space for a restart.
+    // The member removes a log segment that it could not complete. That can free enough space for a restart,
+    // so fill the disk again.
     disk.fill();
     let refused = cli::finish(cluster.serve_command(1, &[])).expect(3).stderr;
     assert!(refused.contains("disk full under ") && refused.contains("free up space"), "{refused}");
@@ -189,7 +190,7 @@ async fn a_member_survives_a_nearly_full_disk_and_compaction_frees_space() {
         }
     }
     let free = rustix::fs::statvfs(disk.0.path()).map(|disk| disk.f_bavail * disk.f_frsize).expect("a disk");
-    // A snapshot may use the reserve.
+    // Snapshots may use the reserve, so count their size as free space.
     let snapshots = fs::read_dir(cluster.data_dir(1).join("snapshots")).expect("a directory").flatten();
     let free = free + snapshots.flat_map(|file| file.metadata()).map(|file| file.len()).sum::<u64>();
     assert!(free > 32 << 20, "{accepted} comparisons ate into the 64 MiB reserve, leaving {free} bytes");

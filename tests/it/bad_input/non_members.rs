@@ -84,7 +84,7 @@ async fn peer_calls_for_another_cluster_or_member_are_refused() {
     let append = stream::iter([internal::AppendRequest::default()]);
     bare.append(append).await.expect_err("a call without ids");
     let refusal = "refused a call at the peer port";
-    // A background thread writes the log.
+    // Log lines are written by a background thread, so wait for them.
     let log = eventually("the refusals are logged", SOON, async || {
         let log = cluster.log(1);
         if log.matches(refusal).count() >= 2 { Ok(log) } else { Err(log) }

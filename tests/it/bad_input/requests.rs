@@ -116,8 +116,8 @@ async fn invalid_transactions_are_refused_as_a_whole() {
     assert_serving(&cluster).await;
 }
 
-/// Regression: a member decoded all operations before it refused them, which delayed other clients. Only the
-/// check that precedes decoding reports the limit on parts.
+/// Regression: a member decoded all operations before it refused them, which delayed other clients. An error
+/// that names `MESSAGE_PARTS_MAX` proves that the request was refused before decoding.
 #[tokio::test(flavor = "multi_thread")]
 async fn too_many_empty_operations_are_refused_before_they_are_decoded() {
     let cluster = one_member().await;

@@ -433,7 +433,7 @@ fn a_revocation_may_return_the_revision_of_an_unknown_write() {
     read_version(during_an_unknown_write(revoke()), 3).holds();
     read_version(watched(during_an_unknown_write(revoke())), 3).holds();
     read_version(watched(during_an_unknown_write(revoke())), 2).has("t1", "wrong-version", &[0, 3, 4]);
-    // Without the unknown write, nothing can explain the third version.
+    // Without the write of `b`, nothing explains why the key is at version 3.
     let script = Script::new().ok(1, 0..1, write("k", "a")).at(2);
     let script = script.ok(3, 3..4, revoke()).at(3).ok(1, 5..6, write("k", "c")).at(4);
     read_version(script, 3).has("t1", "wrong-version", &[0, 2, 3]);

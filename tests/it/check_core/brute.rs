@@ -13,7 +13,7 @@ use super::store::{appended, elements};
 /// The parts of the answers that an order of operations must explain.
 #[derive(Clone, Copy)]
 pub enum By<'a> {
-    /// Only the values: those of the given key, or of all keys if `None`.
+    /// Only the values of the given key, or of all keys if `None`.
     Values(Option<&'a str>),
     /// All answers, with their revisions.
     Revisions,

@@ -80,7 +80,7 @@ fn values_agree_with_brute_force() {
     eprintln!("{good} valid histories, {bad} invalid");
 }
 
-/// Without revisions, keys that appear in the same operation are checked jointly by value. The
+/// If a history has no revisions, the checker checks the values of keys that share an operation together. The
 /// verdict must agree exactly with a search over the values of all keys.
 #[test]
 fn values_of_several_keys_agree_with_brute_force() {

@@ -85,7 +85,7 @@ pub fn bootstrap(config: &Config) -> Entry {
     Entry { log_id: RaftLogId::new_term_index(0, 0), payload: EntryPayload::Membership(membership) }
 }
 
-/// A disk with a durable vote and two durable entries, the second from the vote's term.
+/// Returns a disk with a durable vote and two durable entries. The second entry is from the vote's term.
 pub async fn disk_with(config: &Config, vote: log::Vote) -> Disk {
     let disk = Disk::default();
     let (log, driver) = disk.open();
@@ -142,8 +142,9 @@ pub async fn while_syncing<T>(disk: &Queue, work: impl Future<Output = T>) -> T 
     }
 }
 
-/// Peers that grant every vote and acknowledge every append immediately. They form a quorum without
-/// this member's disk. `S` is the state machine's snapshot type; no snapshot is ever sent.
+/// Peers that grant every vote and acknowledge every append immediately. They form a quorum on their own, so
+/// entries commit before this member has synced them. `S` is the state machine's snapshot type; no snapshot
+/// is ever sent.
 pub struct AgreeingPeers<S>(PhantomData<fn() -> S>);
 
 impl<S> AgreeingPeers<S> {

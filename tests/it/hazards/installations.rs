@@ -55,7 +55,7 @@ impl Follower {
         let mut appending = Box::pin(async move { raft.append_entries(request).await });
         assert!(futures::poll!(appending.as_mut()).is_pending(), "the append completed too early");
         tokio::spawn(appending);
-        // Raft handles messages in order.
+        // Raft handles messages in order, so this call returns only after the append has been handled.
         self.raft.with_raft_state(|_| ()).await.expect("Raft is running");
     }
 

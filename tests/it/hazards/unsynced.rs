@@ -242,7 +242,7 @@ impl Follower {
     /// Starts a follower that has committed entries 1 to 4 in memory, but has not synced them to disk.
     async fn start_unsynced() -> Follower {
         let follower = Follower::start().await;
-        // The answer arrives only when the entries are durable, so the test does not wait for it.
+        // Append in a separate task, because the call returns only once the entries are durable.
         let raft = follower.raft.clone();
         tokio::spawn(async move { append(&raft, 4).await });
         let wait = follower.raft.wait(Some(SOON));

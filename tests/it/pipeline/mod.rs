@@ -135,7 +135,7 @@ fn read(answer: &Answer) -> &v1::RangeResponse {
     }
 }
 
-/// A read that times out waiting for a revision that is never reached.
+/// Builds a read that times out after `wait`, because it asks for a revision that is never reached.
 fn waiting(id: u64, wait: Duration) -> v1::PipelineCall {
     let request = Some(get("k", Level::Session { min_revision: 1 << 40 }));
     v1::PipelineCall { id, timeout_ms: wait.as_millis() as u64, request, ..Default::default() }

@@ -13,7 +13,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::{Process, address, client, files::read, network, wait_for_probe};
 use crate::support::{SOON, cli, eventually};
 
-/// Starts a program with the file `$0` as its `/etc/hosts`.
+/// A shell script that mounts the file `$0` over `/etc/hosts`, then runs the remaining arguments.
 const WITH_HOSTS: &str = "mount --bind \"$0\" /etc/hosts && exec \"$@\"";
 
 struct Pods {
@@ -70,7 +70,7 @@ impl Pods {
             let value = match variable["value"].as_str() {
                 Some("/data") => self.dir.path().join(format!("data-{id}")).display().to_string(),
                 Some(value) => value.replace("0.0.0.0", &address(self.network, host)),
-                // Kubernetes fills in the variable that has no literal value from the pod's ordinal label.
+                // One variable has no literal value: Kubernetes sets it from the pod's ordinal label.
                 None => id.to_string(),
             };
             command.env(variable["name"].as_str().expect("a name"), value);

@@ -78,13 +78,13 @@ async fn lock_runs_a_command_with_key_and_token_and_returns_its_exit_code() {
     cluster.cli(&["lock", "--permits", "10000000", "job", "--", "true"]).expect(2);
     cluster.cli(&["lock", "--ttl", "0s", "job", "--", "true"]).expect(2);
     cluster.cli(&["lock"]).expect(2);
-    // This lock has the same name as a subcommand. An option before the name makes it unambiguous.
+    // This lock has the same name as a subcommand. After an option, `inspect` is parsed as a lock name.
     cluster.cli(&["lock", "--ttl", "2s", "inspect", "--", "true"]).expect(0);
     cluster.cli(&["lock", "inspect", "job"]).expect(1);
 }
 
-/// Some container runtimes start a process whose process group and session have no id in the
-/// container's PID namespace.
+/// Under some container runtimes, a process's group and session have no id inside the container's PID
+/// namespace.
 #[tokio::test]
 async fn lock_works_without_a_process_group_id_or_session_id() {
     let isolated = ["--map-root-user", "--pid", "--fork", "--mount-proc"];
@@ -269,7 +269,7 @@ async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
     assert!(!is_running(done.expect(0).stdout.trim().parse().expect("a process id")));
 }
 
-/// The shell makes `gzip` a child of `quorate` in `quorate lock … > >(gzip)`.
+/// In `quorate lock … > >(gzip)`, the shell makes `gzip` a child of `quorate`, which must not kill it.
 #[tokio::test]
 async fn a_child_that_the_command_did_not_start_outlives_the_lock() {
     let cluster = Cluster::three().await;

@@ -22,7 +22,8 @@ const TTL: Duration = Duration::from_secs(2);
 /// so the holder loses its lock.
 const SUSPENDED: Duration = Duration::from_millis(4500);
 
-/// Time between leader kills. The first comes after half of this, before any suspension can end.
+/// Time between leader kills. The first kill comes after half this interval, before any suspended holder
+/// resumes.
 const KILL_EVERY: Duration = Duration::from_secs(8);
 
 /// Statistics for one run.
@@ -69,7 +70,7 @@ async fn a_guarded_counter_is_exact_and_an_unguarded_one_loses_increments() {
     );
 }
 
-/// Runs all clients until each has made its increments of `key`.
+/// Runs all clients until each has incremented `key` the configured number of times.
 async fn run(cluster: &mut Cluster, key: &'static str, with_guard: bool) -> Outcome {
     let (clients, increments) =
         (setting("QUORATE_COUNTER_CLIENTS", 4), setting("QUORATE_COUNTER_INCREMENTS", 15));

@@ -32,7 +32,7 @@ struct Seen {
     grants: Mutex<Vec<(Revision, Revision)>>,
     lost: AtomicUsize,
     longest: Mutex<Duration>,
-    /// The guards of the clients that are taking a turn. Some may have lost the lock.
+    /// The guards of the clients that are taking a turn. Some of these clients may have lost the lock.
     inside: Mutex<Vec<Arc<LockGuard<Client>>>>,
     done: AtomicBool,
 }

@@ -39,7 +39,7 @@ pub struct Scale {
     pub kill_every: u64,
 }
 
-/// The keys of each revision's events, in order.
+/// Each revision with the keys that it changed, in order.
 type Events = Vec<(Revision, Vec<String>)>;
 
 /// Microseconds from sending a write to receiving its response or event.

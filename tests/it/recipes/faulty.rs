@@ -165,7 +165,7 @@ impl Api for Faulty {
         self.node.lock_permits_max()
     }
 
-    /// Behaves like a client of a whole cluster.
+    /// Claims to fail over between members, as a client of a whole cluster does.
     fn fails_over(&self) -> bool {
         true
     }

@@ -43,7 +43,7 @@ async fn a_lock_is_held_until_its_guard_is_released_or_dropped() {
 async fn a_holder_without_keep_alives_reports_the_loss_before_its_lease_expires() {
     let nodes = Nodes::three().await;
     let store = StalledLeases::new(nodes.node(0));
-    // The holder is notified 5% of the TTL early, which leaves 200 ms for the checks below.
+    // The holder is notified when 5% of the TTL remains, which leaves 200 ms for the checks below.
     let guard = store.lock_with(options("stalled", 4000)).await.expect("the lock");
     store.set_stalled(true);
     let began = Instant::now();

@@ -18,7 +18,7 @@ fn key_of(session: u64) -> Bytes {
     LockKey { name: "long".into(), session, mode: LockMode::Exclusive }.encode()
 }
 
-/// Creates the keys in order. The value of each is the key itself.
+/// Creates the keys in order. Each key stores its own name as its value.
 async fn create(store: &Faulty, keys: impl IntoIterator<Item = Bytes>) {
     for key in keys {
         let put = Put { key: key.clone(), value: key, lease: 0, prev_kv: false };

@@ -12,8 +12,7 @@ use quorate_types::{KeyRange, Put};
 
 use super::{apply, machine, memory, snapshot_of};
 
-/// A state with a membership, several versions of a key, a deletion, and a value that fills a
-/// block.
+/// Builds a state with a membership, several versions of a key, a deletion, and a value that fills a block.
 fn sample() -> StateMachine {
     let mut machine = machine();
     let mut batch = machine.begin();

@@ -54,7 +54,7 @@ fn everything(machine: &StateMachine) -> Vec<(Vec<KeyValue>, RevisionHash)> {
     (view.compact_revision..=view.revision).map(at).collect()
 }
 
-/// An action between two log entries.
+/// An action that the test performs between applying two log entries.
 #[derive(Clone, Debug)]
 enum Between {
     Nothing,

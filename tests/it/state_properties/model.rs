@@ -207,7 +207,7 @@ fn delete() -> impl Strategy<Value = Delete> {
     (keys(), any::<bool>()).prop_map(|(keys, prev_kv)| Delete { keys, prev_kv })
 }
 
-/// A query without a revision.
+/// Generates range queries that leave the revision unset.
 pub fn range() -> impl Strategy<Value = Range> {
     let sort_by = prop::sample::select(vec![
         SortBy::Key,

@@ -64,7 +64,7 @@ struct Member {
     peer_addr: String,
     client_addr: String,
     dir: PathBuf,
-    /// The flags that replace the bootstrap flags for a member that joined a running cluster.
+    /// For a member that joined a running cluster, the flags to use instead of the bootstrap flags.
     join: Option<Vec<String>>,
     child: Option<Child>,
 }

@@ -135,8 +135,8 @@ impl Load {
     }
 }
 
-/// A client with the default settings that writes at a fixed rate, `QUORATE_WRITES_PER_SECOND`. All of its
-/// writes must succeed.
+/// A client that uses the default settings and writes at a fixed rate, `QUORATE_WRITES_PER_SECOND`. All of
+/// its writes must succeed.
 pub struct SteadyLoad {
     acknowledged: Acknowledged,
     rate: u32,

@@ -31,7 +31,7 @@ impl<A: Api> StalledLeases<A> {
         StalledLeases { api: api.clone(), stalled: Arc::new(AtomicBool::new(false)) }
     }
 
-    /// Stalls keep-alives and revocations from now on, or lets new ones through again.
+    /// Sets whether new keep-alives and revocations stall. Calls that have already stalled never complete.
     pub fn set_stalled(&self, stalled: bool) {
         self.stalled.store(stalled, Ordering::SeqCst);
     }

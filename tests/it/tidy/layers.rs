@@ -1,6 +1,6 @@
 //! Checks the dependencies between modules in `src/`. The compiler checks those between crates.
 
-/// Each module, from the bottom up, and the modules that it may use.
+/// Each module, lowest layer first, and the modules that it may use.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("backup", &[]),
     ("config", &["backup"]),

@@ -1,7 +1,7 @@
 //! Checks the registers with `quorate check`, the same checker that is used for real clusters
-//! (tiers T0 to T2, and the guarantee of each level). T2 considers only values. It does not depend
-//! on the revisions that the other invariants trust (Herlihy and Wing, "Linearizability", 1990;
-//! Lowe, "Testing for Linearizability", 2017).
+//! (tiers T0 to T2, and the guarantee of each level). T2 considers only values, so unlike the other
+//! invariants it does not trust the reported revisions (Herlihy and Wing, "Linearizability", 1990; Lowe,
+//! "Testing for Linearizability", 2017).
 
 use std::time::Duration;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use super::replay::Replayed;
 use crate::workload::History;
 
-/// The fraction of its TTL that a lease must last in real time. A leader's clock may run fast by up
-/// to the allowed drift of 5 %.
+/// A lease must last at least this fraction of its TTL in real time. A leader's clock may run fast by up to
+/// the allowed drift of 5 %.
 const TTL_FRACTION_MIN: f64 = 0.95;
 
 /// How late an abandoned lease may expire once its TTL has elapsed and all faults are healed. This

@@ -107,7 +107,7 @@ fn happened(watched: &Watched, replayed: &Replayed) -> Vec<(Revision, Vec<Change
     happened
 }
 
-/// The pair that an event replaced or deleted, if the watch asked for it.
+/// The pair that an event replaced or deleted, or `None` if the watch did not set `prev_kv`.
 fn before(event: &Event, watched: &Watched, replayed: &Replayed) -> Option<KeyValue> {
     let revision =
         event.kv.mod_revision.checked_sub(1).filter(|before| watched.watch.prev_kv && *before > 0)?;

@@ -33,8 +33,8 @@ pub enum Kind {
     Lying { id: u64 },
     /// The member's clock runs at a different rate, within the allowed drift.
     Drifting { id: u64, rate: f64 },
-    /// The member's machine is suspended. Its messages are delayed, and its clock has advanced by
-    /// the time it resumes.
+    /// The member's machine is suspended. Its messages are delayed, and its clock jumps forward when it
+    /// resumes.
     Suspended { id: u64 },
     /// The member's clock jumps, and then stops or runs at any rate, beyond the allowed drift.
     Wild { id: u64, rate: f64, jump: Duration },

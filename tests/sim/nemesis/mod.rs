@@ -1,8 +1,8 @@
 //! Injects random, temporary faults, several at a time.
 //!
 //! The state of each link is recomputed from all active network faults whenever one starts or ends, so
-//! that the end of one fault does not undo another. One fault finds more bugs than any other: it crashes
-//! a member whose disk is slow, losing many writes, and restarts it immediately.
+//! that the end of one fault does not undo another. The fault that finds the most bugs is a slow disk
+//! followed by a crash, which loses many writes, and an immediate restart.
 
 mod kind;
 mod links;
@@ -49,7 +49,7 @@ pub struct Nemesis {
     scope: Scope,
     active: Vec<Fault>,
     links: Links,
-    /// Members whose disks may have lost synced writes or had a bit flipped. They are always a
+    /// Members whose disks may have lost synced writes or had a bit flipped. Such members are always a
     /// minority.
     damaged: BTreeSet<u64>,
     next: Duration,

@@ -71,8 +71,8 @@ impl Operator {
         member.change(change, false);
     }
 
-    /// Registers the address of a member whose known peers are all gone. Such a member has no peer to
-    /// which it could announce its new address. Called between two steps after the faults are healed.
+    /// Tells the cluster the address of a member whose known peers are all gone. Such a member cannot
+    /// announce a new address itself. Called between two steps after the faults are healed.
     pub fn rescue_stranded(&mut self, now: Duration) {
         if now < self.next || !self.has_mover {
             return;

@@ -26,8 +26,8 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// The leader and a replacement form a majority of the new voters. The other two members never learn of the
-/// change, and elect another leader. Clients read from the replacement.
+/// The leader and a new member, which replaces a follower, form a majority of the new voters. The other two
+/// members never learn of the change, and elect another leader. Clients read from the replacement.
 async fn read_shortcut(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let rest = &stage.others(leader)[..2];
@@ -47,8 +47,8 @@ async fn read_shortcut(stage: Arc<Stage>) {
     contend(&stage, NEW, Level::Linearizable, &old, &new).await;
 }
 
-/// The leader is configured with a much longer promise (the time for which a follower refuses to vote
-/// for another candidate) than the other voters. Its lease must not outlast their shorter promises.
+/// A promise is the time for which a follower refuses to vote for another candidate. The leader is configured
+/// with a much longer promise than the other voters, but its lease must not outlast theirs.
 async fn lease_promises(stage: Arc<Stage>) {
     let first = add_replica(&stage).await;
     let leader = stage.others(first)[0];
@@ -62,8 +62,8 @@ async fn lease_promises(stage: Arc<Stage>) {
     read_from_lease(&stage, leader).await;
 }
 
-/// The old and the new voters restart immediately and elect a new leader while the old leader's
-/// lease is still valid.
+/// The leader is isolated during joint consensus. All other voters, old and new, restart immediately and
+/// elect a new leader while the old leader's lease is still valid.
 async fn vote_guard(stage: Arc<Stage>) {
     let leader = add_replica(&stage).await;
     isolate_in_joint_consensus(&stage, leader).await;

@@ -56,8 +56,8 @@ fn leave(stage: &Stage, leased: Leased, alive_from: impl IntoIterator<Item = Dur
     stage.clients.history().leases.push(Leased { alive_from, left_at: now(), ..leased });
 }
 
-/// An isolated leader counts down a lease that its holder keeps alive through the new leader. Then
-/// the old leader is reconnected.
+/// A lease runs out on an isolated leader's clock while the holder keeps it alive through the new leader.
+/// Then the old leader is reconnected.
 async fn expired_by_an_old_leader(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
     let (here, there) = (stage.client_of(&[old]), stage.client_of(&stage.others(old)));

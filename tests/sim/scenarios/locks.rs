@@ -1,4 +1,4 @@
-//! Scenarios with locks: a session that ends while it waits, and a release that arrives late.
+//! Scenarios with locks: a session that ends while waiting for a lock, and a release that arrives late.
 
 use std::{sync::Arc, time::Duration};
 

@@ -44,7 +44,7 @@ pub struct Scenario {
     spares: u64,
     /// The bug that the scenario must catch. `None` if the scenario only has to pass.
     pub twin: Option<Twin>,
-    /// How long members promise not to vote against their leader; `None` selects the default.
+    /// How long a follower refuses to vote for another candidate; `None` selects the default.
     promise: Option<Duration>,
     script: Script,
 }
@@ -91,7 +91,7 @@ impl Scenario {
         Scenario { spares: 1, ..self }
     }
 
-    /// Sets how long members promise not to vote against their leader.
+    /// Sets how long a follower refuses to vote for another candidate.
     fn promising(self, promise: Duration) -> Scenario {
         Scenario { promise: Some(promise), ..self }
     }
@@ -189,7 +189,7 @@ impl Stage {
         self.order(move |sim| sim.bounce(name)).await;
     }
 
-    /// Changes the link between a member and every other one.
+    /// Applies `change` to each link between member `id` and another member.
     async fn links(&self, id: u64, change: impl Fn(&Sim<'static>, &str, &str) + Send + 'static) {
         let name = self.member(id).name();
         let others: Vec<_> = self.others(id).into_iter().map(|id| self.member(id).name()).collect();

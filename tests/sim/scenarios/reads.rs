@@ -12,8 +12,8 @@ const LINEARIZABLE: Level = Level::Linearizable;
 /// Allowed difference between the rates of two clocks, as in the default configuration.
 const DRIFT: f64 = 0.05;
 
-/// How long voters promise not to vote against their leader. The clock drift that accumulates in this
-/// time can exceed the duration of an election.
+/// How long a follower promises not to vote for another candidate. It is long enough for clocks to drift
+/// apart by more than an election takes.
 const LONG_PROMISE: Duration = Duration::from_secs(10);
 
 pub fn scenarios() -> Vec<Scenario> {
@@ -50,8 +50,8 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// The next leader has an entry, but does not know that it is committed. After its election its
-/// disk is slow, which delays the first commit of its term.
+/// The next leader has an entry, but does not know that the entry is committed. Once elected, it has a slow
+/// disk, which delays the first commit of its term.
 async fn before_the_first_commit(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
     let [successor, other] = stage.others(old)[..] else { return };

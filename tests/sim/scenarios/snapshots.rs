@@ -30,9 +30,9 @@ const SLOW: Duration = Duration::from_millis(900);
 const ROUNDS: u32 = 7;
 
 /// A follower with a slow disk receives entries, learns that they are committed, and then gets a
-/// snapshot that covers them. It need not install the snapshot, but must not acknowledge it before its
-/// log is durable. Otherwise the leader would count the entries as replicated although a crash could
-/// still lose them.
+/// snapshot that covers them. The follower need not install the snapshot, but must sync its log before
+/// acknowledging the snapshot. Otherwise the leader would count the entries as replicated although a crash
+/// could still lose them.
 async fn over_a_lost_log(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
@@ -85,8 +85,7 @@ async fn over_a_longer_log(stage: Arc<Stage>) {
     tokio::join!(write(1), write(2), write(3), write(5));
 }
 
-/// Whether the leader counts an entry as replicated to the follower although it is not on the
-/// follower's disk.
+/// Whether the leader counts an entry as replicated to the follower before the follower has synced it.
 async fn counts_too_much(stage: &Stage, leader: u64, follower: u64) -> bool {
     let Some(node) = stage.member(leader).node() else { return false };
     let lag = node.status().await.lag;
@@ -123,8 +122,8 @@ async fn behind_a_purged_log(stage: Arc<Stage>) {
     }
 }
 
-/// A follower that is serving a watch needs a snapshot. It needs another as soon as it reconnects,
-/// possibly while it is still installing the first.
+/// A follower that is serving a watch needs a snapshot. It is then isolated again and needs a second
+/// snapshot, possibly while it is still installing the first.
 async fn two_snapshots(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let follower = stage.others(leader)[0];
@@ -145,9 +144,8 @@ async fn two_snapshots(stage: Arc<Stage>) {
     watcher.wait_caught_up(&stage, &client).await;
 }
 
-/// A follower with a slow disk is still installing a snapshot when another member becomes leader, and
-/// sends it entries and the next snapshot. All the while, clients write as fast as they can (hazard
-/// S3 in ADR 0002).
+/// While a follower with a slow disk is still installing a snapshot, a new leader sends it entries and the
+/// next snapshot. All the while, clients write as fast as they can (hazard S3 in ADR 0002).
 async fn new_leaders(stage: Arc<Stage>) {
     for _ in 0..4 {
         let leader = stage.leader(None).await;

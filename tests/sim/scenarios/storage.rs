@@ -28,8 +28,8 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// The leader's disk is slow, so the others commit entries that it has not synced. It crashes,
-/// loses those entries, and restarts before the others have noticed.
+/// The leader's disk is slow, so the others commit entries that it has not synced. The leader crashes, loses
+/// those entries, and restarts before the others have noticed.
 async fn leader_loses_its_end(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let client = stage.client_of(&[leader]);
@@ -49,7 +49,7 @@ async fn leader_loses_its_end(stage: Arc<Stage>) {
     stage.put_until_acked(&all_members, "k").await;
 }
 
-/// Of five members, the leader and two others have slow disks, so the two fast ones do not form a
+/// Three of five members, including the leader, have slow disks. The two with fast disks do not form a
 /// quorum. The slow members crash and lose what they had in memory.
 async fn acknowledged_before_durable(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
@@ -163,8 +163,8 @@ async fn synced_entries_are_lost(stage: Arc<Stage>) {
     stage.order(move |sim| sim.repair(names[0].as_str(), names[1].as_str())).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     if stage.world().ledger.elections() > 1 {
-        // The new leader may lack entries that the old leader committed. Keep the old leader down,
-        // because openraft would panic when they reconnect.
+        // The new leader may lack entries that the old leader committed. Keep the old leader down, because
+        // openraft would panic if the two reconnected.
         stage.crash(leader, Loss::Some, false).await;
     }
 }

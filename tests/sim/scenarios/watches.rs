@@ -19,7 +19,7 @@ use crate::{
 /// How long a watch may take to deliver the last events.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Number and size of the values in a large revision. Together they exceed the 1 MiB at which a
+/// Number and size of the values that one large transaction writes. Together they exceed the 1 MiB at which a
 /// watch splits its messages.
 const LARGE_VALUES: usize = 12;
 const LARGE_BYTES: usize = 100 << 10;

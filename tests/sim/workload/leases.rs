@@ -37,7 +37,7 @@ async fn live(client: &Client, rng: &mut SmallRng, serial: u64) -> Result<Leased
     let granted = client.grant(Grant { id: 0, ttl, session: false }, options()).await?.result;
     let id = granted.id;
     let put = Put { key: format!("lease/{serial}").into(), value: "here".into(), lease: id, prev_kv: false };
-    // The lease is checked even if its key could not be written.
+    // Ignore errors: the invariants check the lease even if its key could not be written.
     let _ = client.put_with(put, options()).await;
     for _ in 0..rng.random_range(0..4) {
         pause(rng, 10, ttl.as_millis() as u64 / 2).await;

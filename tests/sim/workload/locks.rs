@@ -66,9 +66,9 @@ pub fn parse_count(value: &[u8]) -> u64 {
     text.split(' ').next().and_then(|count| count.parse().ok()).unwrap_or(0)
 }
 
-/// Reads the counter, and writes the next number if the lock is still held. Returns false if the
-/// outcome is unknown. The client must then give up the lock, since its next read might precede the
-/// pending write.
+/// Reads the counter, and writes the next number if the lock is still held. Returns false if the write's
+/// outcome is unknown. The client must then give up the lock, since that write might be applied after the
+/// client's next read.
 async fn add(
     clients: &Clients,
     client: &Client,

@@ -18,7 +18,7 @@ use crate::world::{ms, now};
 /// Number of registers. There are few, so that clients often use the same one.
 const KEYS: u64 = 3;
 
-/// Offset of the worker numbers, so that the random choices differ from those of other clients.
+/// Added to a worker's number when seeding its generator, so that its choices differ from other clients'.
 const WORKERS_FROM: u64 = 100;
 
 /// Number of process ids per worker. A worker takes a new one after each unknown outcome.

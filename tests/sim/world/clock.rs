@@ -17,7 +17,7 @@ pub struct SimClock {
 #[derive(Clone, Copy)]
 struct State {
     rate: f64,
-    /// Simulated time at which the clock's reading was `shown`.
+    /// The simulated time at which the clock had the value in `shown`.
     since: Duration,
     shown: Duration,
     suspended: Duration,

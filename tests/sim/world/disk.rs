@@ -205,9 +205,9 @@ impl SimDisk {
         self.health.refused()
     }
 
-    /// Records a write that Raft waits on (an append or a vote). If the disk is broken, the member
-    /// is now required to stop. A failed sync alone does not count, because its caller leaves the
-    /// error for Raft's next write to report.
+    /// Records a write that Raft waits on (an append or a vote). If log writes are failing, the member is now
+    /// required to stop. A failed sync alone does not require that, because the error is only reported to
+    /// Raft on its next write.
     pub fn record_log_write(&self) {
         if matches!(self.state().broken, Some(Broken::Log(_))) {
             self.health.refuse();
@@ -296,8 +296,8 @@ impl SimDisk {
     }
 }
 
-/// Whether keeping only the first `kept` pieces tears an operation. `pieces` holds the size of each
-/// queued operation; an append has one piece per entry.
+/// Whether keeping only the first `kept` pieces leaves an operation partly written. `pieces` holds the size
+/// of each queued operation; an append has one piece per entry.
 fn is_inside(pieces: &[usize], kept: usize) -> bool {
     let mut whole = 0;
     for pieces in pieces {

@@ -1,5 +1,5 @@
-//! The committed log, observed from outside. The first member to commit an entry defines it, and
-//! all others must agree.
+//! The simulator's own record of the committed log. It stores the first entry that any member commits at each
+//! index, and all other members must commit the same entry there.
 //!
 //! Three invariants of Raft are checked at every commit: state machine safety, log matching (Ongaro
 //! and Ousterhout, "In Search of an Understandable Consensus Algorithm", figure 3), and that a
@@ -91,8 +91,8 @@ impl Ledger {
         }
     }
 
-    /// Returns the memberships that may have committed an entry: the one in effect at that entry, and all
-    /// later ones in the log of the member that reports the commit.
+    /// Returns the memberships under which an entry may have been committed: the one in effect at that entry,
+    /// and all later ones in the log of the member that reports the commit.
     fn memberships(&self, log: &dyn RaftLog, record: &Record) -> Vec<VoterSets> {
         let own = voters_of(record);
         let before =
@@ -117,8 +117,8 @@ impl Ledger {
             }
             return;
         }
-        // A member whose disk lied about its syncs and lost entries still counts as a holder. It must
-        // refuse to run, so it cannot help elect a leader that lacks the entry.
+        // A member whose disk lied about its syncs and lost entries still counts as holding the entry. Such a
+        // member must refuse to run, so it cannot help elect a leader that lacks the entry.
         let holds = |disk: &SimDisk| disk.holds(record.at) || disk.has_lost_entries();
         let holders = world.members.iter().filter(|member| holds(&member.disk)).map(|member| member.id);
         let holders: BTreeSet<_> = holders.collect();

@@ -27,7 +27,7 @@ const FAIL_STOP: Duration = Duration::from_millis(500);
 /// Number of status polls between two comparisons of the state hash.
 const HASH_EVERY: u32 = 12;
 
-/// Timers leap ahead in steps of this size, so that the events they trigger can happen in between.
+/// Timers leap ahead in steps of this size, so that the tasks they wake can run between steps.
 const LEAP: Duration = Duration::from_millis(50);
 const LEAP_INTERVAL: Duration = Duration::from_millis(4);
 
@@ -187,7 +187,8 @@ impl Member {
         self.state().leap += by;
     }
 
-    /// Sets the lease promise, effective on the next start. `None` selects the default.
+    /// Sets how long the member refuses to vote for another candidate, effective on the next start. `None`
+    /// selects the default.
     pub fn set_promise(&self, promise: Option<Duration>) {
         self.state().promise = promise;
     }

@@ -39,7 +39,7 @@ pub fn now() -> Duration {
     turmoil::sim_elapsed().unwrap_or_default()
 }
 
-/// Separates a call from a concurrent fault in the names of coverage counts.
+/// Joins a call and an active fault in the name of a coverage count, as in "put ok during loss".
 pub const DURING: &str = " during ";
 
 /// The state shared by a simulation's members, clients, faults and invariants.

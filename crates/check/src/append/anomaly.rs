@@ -1,4 +1,4 @@
-//! Names and explains cycles.
+//! Classifies dependency cycles as anomalies and explains them.
 
 use std::collections::HashSet;
 

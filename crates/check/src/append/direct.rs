@@ -50,7 +50,7 @@ impl Direct<'_, '_> {
             let reader = self.name(read.txn);
             let mut seen: HashSet<&str> = HashSet::new();
             // If the store had older data, the list may begin with elements that have no recorded
-            // writer. Origins are therefore checked only from the first element that has one.
+            // writer. Origins are therefore checked starting at the first element with a recorded writer.
             let mut may_predate = self.lists.has_past;
             for element in read.elements {
                 if !seen.insert(element) {

@@ -17,9 +17,9 @@ pub(super) const RW: Kinds = 4;
 pub(super) const SESSION: Kinds = 8;
 /// The source had ended before the target began.
 pub(super) const REALTIME: Kinds = 16;
-/// An auxiliary edge from the node for the end of a list to a transaction whose appends to that list
-/// were never observed. It is not a dependency by itself. It lets a single edge into the end node stand
-/// for an edge to each of those transactions.
+/// An auxiliary edge from a list's end node to a transaction whose appends to that list were never observed.
+/// It is not a dependency by itself. It lets a single edge into the end node stand for an edge to each of
+/// those transactions.
 pub(super) const LIST_END: Kinds = 32;
 
 #[derive(Clone, Copy, Debug)]

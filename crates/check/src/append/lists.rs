@@ -43,7 +43,7 @@ pub(super) struct Read<'a> {
     pub txn: usize,
     /// The elements that were found.
     pub elements: &'a [Text],
-    /// The number of elements at the end that the transaction itself had appended.
+    /// The number of trailing elements that the reading transaction had appended itself.
     pub own: usize,
 }
 
@@ -168,7 +168,7 @@ impl<'a> Lists<'a> {
     }
 }
 
-/// The steps of a transaction on one list so far.
+/// What a transaction has read from and appended to one list so far.
 #[derive(Default)]
 struct Progress<'a> {
     read: Option<&'a [Text]>,

@@ -109,7 +109,7 @@ fn each_anomaly_is_reported_under_the_right_name() {
 fn an_unknown_transaction_counts_as_committed_once_observed() {
     // The transaction was not observed, so it may have taken effect at any time, or never.
     assert_eq!(anomalies(&history("0 0 9 info x+1 \n 1 10 15 ok x= \n 2 20 25 ok x=")), [""; 0]);
-    // An observation in one list proves that the transaction also appended to the other.
+    // Reading the transaction's append to x proves that it also appended to y.
     let half = "0 0 9 info x+1 y+1 \n 1 10 15 ok x=1 y= ";
     assert_eq!(anomalies(&history(half)), ["G-single"]);
     // The transaction may take effect after its client gave up.

@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use super::Malformed;
 use crate::history::History;
 
-/// The line of each operation.
+/// The line number of each operation in the file, for error messages.
 #[derive(Default)]
 pub(super) struct LineNumbers {
     /// Index and line of each operation. Sorted by [`finish`].

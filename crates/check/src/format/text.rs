@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use crate::history::Text;
 
-/// The strings that a reader has seen so far.
+/// The strings read so far, kept so that equal strings can share memory.
 #[derive(Default)]
 pub(super) struct Interner {
     seen: HashSet<Text>,

@@ -67,7 +67,7 @@ pub struct About {
     /// Maximum difference in clock rates that leases tolerate, as a fraction: 0.02 is 2 %.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub clock_bound: Option<f64>,
-    /// Whether the history contains every change since the store was empty, so that each revision
-    /// belongs to an operation in it.
+    /// Whether the history contains every change since the store was empty, so that every revision was
+    /// created by a recorded operation.
     pub complete: bool,
 }

@@ -37,7 +37,7 @@ pub struct Operation {
 /// Outcome of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The operation was applied and answered.
+    /// The operation was executed and answered, even if a comparison in it failed.
     Ok,
     /// The operation was definitely not applied. Contains the reason.
     Fail(Text),
@@ -235,7 +235,7 @@ pub enum Step {
 }
 
 impl Operation {
-    /// Returns whether the operation was applied and answered.
+    /// Returns whether the operation was executed and answered, even if a comparison in it failed.
     pub fn is_ok(&self) -> bool {
         self.outcome == Outcome::Ok
     }

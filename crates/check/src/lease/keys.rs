@@ -1,6 +1,6 @@
 //! Keys attached to leases, and when they were observed to exist or to be gone.
 //!
-//! A key is considered only if nothing but its lease could have deleted it.
+//! A key is tracked only if the end of its lease is the only thing that could have deleted it.
 
 use std::{
     collections::{BTreeMap, HashMap},
@@ -48,7 +48,7 @@ pub(super) struct Observations<'a> {
 /// The lease that a key is attached to.
 #[derive(Default)]
 struct Attachment<'a> {
-    /// The first attachment that was acknowledged.
+    /// The first acknowledged operation that attached the key.
     attached: Option<&'a Operation>,
     lease: Option<u64>,
     /// Whether another operation or another lease may have changed the key.

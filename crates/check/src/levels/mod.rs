@@ -25,7 +25,7 @@ use super::{
 
 pub const TIER: &str = "levels";
 
-/// The name under which writes are counted.
+/// The name that takes the place of a level when guarantees of writes are counted.
 const WRITE: &str = "write";
 
 /// Tests every guarantee at every level. O(n log n).
@@ -73,7 +73,7 @@ struct Breach<'a> {
     /// The level under which it is counted.
     level: &'static str,
     guarantee: &'static str,
-    /// Name of the anomaly if the level promises the guarantee.
+    /// The anomaly to report if the level promises the guarantee.
     anomaly: &'static str,
     operation: &'a Operation,
     why: String,
@@ -131,7 +131,7 @@ struct Recency {
     promised: bool,
 }
 
-/// Checks the staleness of each read: against zero, against its `max_age`, and against the
+/// Checks the staleness of each read against three limits: zero (linearizability), its `max_age`, and the
 /// staleness bound in its answer.
 fn check_recency(judge: &mut Judge<'_, '_>) {
     let history = judge.index.history;

@@ -14,7 +14,7 @@ pub fn linearizable(read: &Operation) -> bool {
 /// session has read or written.
 pub fn session(read: &Operation, known: Revision) -> bool {
     match read.level {
-        // The level guarantees only the revision that the caller passed.
+        // A session read is only guaranteed to see the `min_revision` that the caller passed.
         Some(Level::Session { min_revision }) => min_revision >= known,
         _ => linearizable(read),
     }

@@ -86,7 +86,7 @@ fn check_read<'a>(
     }
 }
 
-/// Checks that a write creates a higher revision than its session has written or read.
+/// Checks that a write's revision is higher than any that its session has written or read.
 fn check_write<'a>(
     judge: &mut Judge<'a, '_>,
     write: &'a Operation,

@@ -54,8 +54,7 @@ impl Explainer<'_> {
         found
     }
 
-    /// Returns the value that the operation writes to the key of `value`, if it differs from
-    /// `value`.
+    /// If the operation writes a different value to the key that `value` belongs to, returns that value.
     fn replacement(&self, op: &Op<'_>, value: ValueId) -> Option<ValueId> {
         let mut found = None;
         op.update.values(&mut |own| {

@@ -188,16 +188,16 @@ impl<'a, 'b> Pool<'a, 'b> {
         KeyVerdict::Violated(Violation { tier: TIER, anomaly, level: None, why, operations })
     }
 
-    /// Returns the possible states at the beginning of the history. There are several only if the store
-    /// may have held older data. That is inferred from revisions, and a history with revisions is
-    /// checked one key at a time.
+    /// Returns the possible states at the beginning of the history. There are several only if the store may
+    /// have held older data. In that case the history has revisions, so it is checked one key at a time and
+    /// each state is a single value.
     fn initial(&self, ops: &[Op<'a>], values: &mut Values<'a>) -> Vec<StateId> {
         let mut initial = vec![values.nothing()];
         if !self.index.has_past() {
             return initial;
         }
-        // Only reads that begin before the first write returns can show the initial value. The
-        // initial value of a list is what precedes the elements that the history appends.
+        // Only reads that begin before the first write returns can show the initial value. For a list, the
+        // initial value is the part before the elements that the history appends.
         let replaces = ops.iter().filter(|op| matches!(op.update, Update::Set(_)));
         let until = replaces.map(|op| op.ret).min().unwrap_or(op::NEVER);
         let mut added: HashSet<Element<'_>> = HashSet::new();

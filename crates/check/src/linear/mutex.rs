@@ -17,7 +17,7 @@ use crate::{
 /// Whether a valid order exists.
 pub enum Answer<'a> {
     Valid,
-    /// No order explains why this call succeeded.
+    /// There is no valid order in which this call could have succeeded.
     Violation(&'a Operation),
     Unknown(&'static str),
 }

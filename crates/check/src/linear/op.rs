@@ -9,8 +9,8 @@ use crate::{effect, history::Nanos};
 /// Position of a key in its projection.
 pub type Slot = u32;
 
-/// Id of a value. Values of different keys have different ids. The id for a missing key, and for an
-/// empty list, is the key's [`Slot`].
+/// Id of a value. Values of different keys have different ids. If a key is missing or its list is empty, the
+/// id is the key's [`Slot`].
 pub type ValueId = u32;
 
 /// The value of a missing key in a single-key projection.
@@ -171,7 +171,7 @@ pub struct Values<'a> {
     /// For each key, whether its values are lists.
     lists: Vec<bool>,
     next: HashMap<(ValueId, &'a str), ValueId>,
-    /// All values except those of missing keys.
+    /// All values, except the placeholders that represent missing keys.
     known: Vec<Value<'a>>,
     states: States,
 }

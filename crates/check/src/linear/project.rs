@@ -70,7 +70,7 @@ impl<'a> Projector<'a, '_> {
                 });
             }
             Action::Attach { key, value, .. } => {
-                // The lease may delete the key at some later time, but only once.
+                // Model the end of the lease as one deletion that may happen at any later time, or never.
                 let end = Op { ret: NEVER, ..op.clone() };
                 self.push(op, key, |values, slot| {
                     (Precondition::Any, Update::Set(values.of_text(slot, value)))
@@ -193,7 +193,7 @@ fn read_precondition<'a>(values: &mut Values<'a>, slot: Slot, found: Option<&'a 
     Precondition::Is(found.map_or(slot, |found| values.of_text(slot, &found.value)))
 }
 
-/// Returns whether the condition expects a specific revision, not a missing key.
+/// Returns whether the condition expects a non-zero revision. Revision 0 means that the key is missing.
 fn is_by_revision(condition: &Condition) -> bool {
     matches!(condition.expected, Expected::ModRevision(revision) if revision > 0)
 }

@@ -7,8 +7,7 @@
 //!
 //! - An operation that changes nothing takes effect as soon as it can: moving it earlier never
 //!   invalidates an order.
-//! - Of several equal open operations ([`Op::is_open`]), the one that was called first is
-//!   linearized first.
+//! - Identical open operations ([`Op::is_open`]) are linearized in call order.
 //! - A value is not replaced while an answer still requires it and no remaining operation can
 //!   restore it.
 
@@ -74,7 +73,7 @@ struct Search<'a, 'b> {
     /// For each operation, its bit in `taken` or, if it is open, in `open`.
     bits: Vec<usize>,
     remaining_ops: Remaining,
-    /// For each open operation, the previous one that is equal to it.
+    /// For each open operation, the previous open operation with the same precondition and update.
     previous_equal: Vec<Option<u32>>,
     taken: OpSet,
     open: OpSet,
@@ -226,8 +225,8 @@ impl<'a, 'b> Search<'a, 'b> {
         }
     }
 
-    /// Undoes operations up to the last one that has alternatives. Returns the position at which to
-    /// continue.
+    /// Undoes operations back to and including the most recent one that was not forced. Returns the list
+    /// position at which to continue.
     fn backtrack(&mut self) -> Option<u32> {
         loop {
             let Frame { op, state, forced } = self.stack.pop()?;

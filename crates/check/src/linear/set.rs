@@ -1,10 +1,10 @@
 //! Checks keys that are written once and then only read, such as the elements of a set.
 //!
 //! Such keys need no search: a key appears once and never disappears. A read takes effect after the
-//! writes of the keys that it found, and before the writes of the keys that it missed. A valid order
-//! exists if and only if each read has such a point between its call and its return, and the results are
-//! nested: for any two reads, one result is a subset of the other. The check takes `O(n log n)` time,
-//! even if each read returns many keys.
+//! writes of the keys that it found, and before the writes of the keys that it missed. A valid order exists
+//! if and only if each read can take effect this way between its call and its return, and the results are
+//! nested: for any two reads, one result is a subset of the other. The check takes `O(n log n)` time, even if
+//! each read returns many keys.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -227,8 +227,8 @@ impl<'a, 'b> Elements<'a, 'b> {
         })
     }
 
-    /// Returns the number of acknowledged keys that were written after the last read. Their
-    /// presence was not tested.
+    /// Returns the number of keys whose write was acknowledged after the last read began. Their presence was
+    /// not tested.
     fn never_read(&self) -> usize {
         let last = self.reads().map(|read| read.call).max().unwrap_or(0);
         let acknowledged = |element: &&Element<'_>| effect::effect(element.writer) == Effect::Applied;

@@ -64,8 +64,8 @@ impl<'a> Counterexample<'a, '_> {
         }
     }
 
-    /// Drops all preconditions of writes that are not just equality tests, or none if the violation would
-    /// disappear. Weaker preconditions cannot create a violation, and they allow more
+    /// Drops the precondition of each write unless it consists only of equality tests. Changes nothing if the
+    /// violation would disappear. Weaker preconditions cannot create a violation, and they allow more
     /// operations to be removed.
     fn weaken(&mut self) {
         let mut ops = self.ops.clone();
@@ -147,8 +147,8 @@ impl<'a> Counterexample<'a, '_> {
     }
 }
 
-/// Returns the operations called up to `until`. Those that had not returned by then may not have
-/// taken effect.
+/// Returns the operations called up to `until`. Writes that had not returned by then become open, and reads
+/// that had not returned are dropped.
 fn prefix<'a>(ops: &[Op<'a>], until: Nanos) -> Vec<Op<'a>> {
     let mut early: Vec<Op<'a>> = ops.iter().filter(|op| op.call <= until).cloned().collect();
     early.iter_mut().filter(|op| op.ret > until && !op.is_pure()).for_each(|op| op.ret = NEVER);

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 /// Identifies a state, that is, the values of all keys in a projection. Equal states have equal
-/// ids. If there is only one key, its state is the id of its value.
+/// ids. If there is only one key, the state id is the id of that key's value.
 pub type StateId = u32;
 
 /// The states that a search has reached.
@@ -19,7 +19,7 @@ pub struct States {
     ids: HashMap<(u32, u32), u32>,
 }
 
-/// Approximate size of a tree, including its share of a hash map that is half full.
+/// Approximate size of a tree node, including its share of a hash map that is half full.
 const TREE_BYTES: usize = size_of::<(u32, u32)>() + 2 * (size_of::<((u32, u32), u32)>() + 1);
 
 impl States {

@@ -90,8 +90,8 @@ struct Entry {
     start: u64,
 }
 
-/// Approximate size of an entry apart from its words, including its share of a hash map that is
-/// half full.
+/// Approximate size of an entry without its data in `words`, including its share of a hash map that is half
+/// full.
 const ENTRY_BYTES: usize = size_of::<Entry>() + 2 * (size_of::<(u64, u32)>() + 1);
 
 impl Visited {

@@ -32,8 +32,8 @@ pub fn check(name: &str, mut calls: Vec<&Operation>, options: &Options, promises
     }
 }
 
-/// Explains why `call` cannot have succeeded: the last successful call before it was of the same
-/// kind.
+/// Explains why `call` cannot have succeeded. Cites the previous successful call of the same kind (acquire or
+/// release), if there is one.
 fn broken(name: &str, calls: &[&Operation], call: &Operation) -> Broken {
     let is_acquire = |call: &Operation| matches!(call.action, Action::Acquire { .. });
     let before = calls.iter().filter(|other| {

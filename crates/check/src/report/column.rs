@@ -2,7 +2,7 @@
 
 use serde::{Serialize, Serializer, ser::SerializeMap};
 
-/// Digits for numbers below 64. None of them needs to be escaped in JSON or HTML.
+/// The base-64 digits. None of these characters needs to be escaped in JSON or HTML.
 const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
 
 /// The values of one field across many rows. It is serialized in the shortest of three forms: a

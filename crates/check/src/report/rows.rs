@@ -11,7 +11,7 @@ use crate::history::{Nanos, Operation};
 /// Displayed duration of an operation that never returned, in nanoseconds.
 const NEVER_RETURNED: Nanos = 100_000_000;
 
-/// A row with one session, or with several sessions of the same class that do not overlap.
+/// A timeline row. It shows one session, or several non-overlapping sessions of the same class.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 pub struct Row {
     /// Number of the first session.

@@ -142,7 +142,7 @@ fn an_operation_counts_in_each_phase_that_it_overlaps() {
             // Overlaps the start of both faults.
             read(1, 9_990..10_000, failed()),
             read(2, 10_500..10_600, Outcome::Unknown("deadline".into())),
-            // The kill's one-second window has passed, so only the partition is still active.
+            // The kill counts as lasting one second, so only the partition is still active here.
             read(3, 11_500..11_600, Outcome::Ok),
             read(4, 20_001..20_002, Outcome::Ok),
         ],

@@ -45,7 +45,7 @@ pub struct Timeline {
     pub deliveries_total: usize,
     /// Periods in which locks were held.
     pub holds: Vec<Hold>,
-    /// Time, leader and term of each observation.
+    /// The observed leaders, each as time, member id and term.
     pub leaders: Vec<(u64, u64, u64)>,
     /// The stale reads among the drawn operations.
     pub stale: Stale,
@@ -84,7 +84,7 @@ pub struct Operations {
     roles: Interner,
     mechanism: Column,
     mechanisms: Interner,
-    /// Class of the level that was served, plus 1; 0 if unknown.
+    /// Index of the served level in `glossary::CLASSES`, plus 1; 0 if unknown.
     served: Column,
     /// Staleness bound in microseconds, plus 1; 0 if there is none.
     bound: Column,

@@ -202,11 +202,11 @@ impl<'a, 'b, 'c> WatchChecker<'a, 'b, 'c> {
         }
     }
 
-    /// Reports known changes that the watch has not delivered, from its start to the last revision
-    /// that must be complete.
+    /// Reports known changes that the watch has not delivered, from its start revision to the last revision
+    /// that it must have delivered in full.
     fn end_of_segment(&mut self) {
         let Some(start) = self.start else { return };
-        // The rest of the last revision may still arrive.
+        // Exclude the last delivered revision: more of its events may still arrive.
         let end = self.progress.max(self.last.saturating_sub(1));
         let mut missing: BTreeMap<Revision, Vec<Change<'a>>> = BTreeMap::new();
         let mut expected = 0;

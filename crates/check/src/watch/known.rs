@@ -50,7 +50,8 @@ impl<'a> KnownChanges<'a> {
                 watch: Some(delivery.watch),
             }));
         }
-        // Sort operations before watches, so that merged changes name the operation.
+        // Sort changes from operations before those from watches, so that merging keeps the operation's
+        // index.
         changes.sort_by_key(|change| (change.revision, change.key, change.watch));
         promises.checked("consistent", changes.len() as u64);
         let mut kept: Vec<Change> = Vec::with_capacity(changes.len());
@@ -115,7 +116,7 @@ fn changes_of(operation: &Operation) -> Vec<Change<'_>> {
 fn step_change<'a>(operation: &'a Operation, step: &'a Step) -> Option<Change<'a>> {
     match step {
         Step::Write(key, _) => Some(change(operation, key, last_value(operation, key))),
-        // The new value is the whole list, which the operation does not contain.
+        // The new value is unknown: the step contains only the appended element, not the whole list.
         Step::Append(key, _) => Some(change(operation, key, None)),
         Step::Read(..) | Step::List(..) => None,
     }

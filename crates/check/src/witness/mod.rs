@@ -7,9 +7,9 @@
 //! linearization as defined by Herlihy and Wing (1990), or a strict serialization if transactions
 //! involve several keys. Otherwise the store or its revisions are wrong.
 //!
-//! A write with an unknown outcome belongs to the revision at which its value was observed. Writes
-//! that were never observed may have created revisions without a known writer (gaps). Around a gap,
-//! an answer is accepted if such a write can explain it.
+//! A write with an unknown outcome is assigned to the revision at which its value was observed. Writes that
+//! were never observed may have created revisions without a known writer (gaps). Around a gap, an answer is
+//! accepted if such a write can explain it.
 
 mod gaps;
 mod real_time;

@@ -183,7 +183,7 @@ impl<'a> Replayer<'a, '_> {
         let may_have_changed = self.may_have_changed(key, origin.revision);
         let state = &mut self.states[key as usize];
         let known = state.known && !may_have_changed;
-        // Leave a placeholder, because `State::set` must see that the key exists.
+        // Move the list out but leave a placeholder, because `State::set` must see that the key exists.
         let before = state.value.as_mut().map(|value| std::mem::replace(value, Value::Text("")));
         let mut value = before.unwrap_or(Value::List(vec![]));
         value.push(element);
@@ -325,7 +325,7 @@ impl<'a> Replayer<'a, '_> {
         self.has_unobserved_write(key, gap, fits)
     }
 
-    /// Returns whether an unobserved write may have made a change in the gap that satisfies `fits`.
+    /// Returns whether an unobserved write may have changed the key in the gap, in a way that `fits` accepts.
     fn has_unobserved_write(
         &self,
         key: Key,

@@ -31,8 +31,8 @@ pub struct RevisionOrder<'a> {
     pub has_leases: bool,
 }
 
-/// A range of revisions without a known writer. Gaps are split at every revision that an answer
-/// reports, so only `to` can be such a revision.
+/// A range of revisions without a known writer. Gaps are split at every revision that an answer reports, so
+/// an answer can report only a gap's last revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Gap {
     pub from: Revision,
@@ -178,7 +178,8 @@ impl Writers {
     }
 
     /// Adds acknowledged writes whose responses do not say whether anything changed. Such a write created the
-    /// revision in its answer, unless the revision has another writer or was known before the call.
+    /// revision in its answer, unless that revision has another writer or had been acknowledged before the
+    /// call.
     fn add_uncertain(&mut self, index: &Index<'_>) {
         let is_uncertain =
             |operation: &Operation| operation.is_ok() && effect::effect(operation) == Effect::Unknown;
@@ -265,8 +266,8 @@ impl<'a> Attribution<'a, '_> {
         changes
     }
 
-    /// Assigns each change to its writer, if exactly one operation could have made it. The others
-    /// stay unattributed.
+    /// Assigns each change to its writer, if exactly one operation could have made it. All other changes stay
+    /// unattributed.
     fn assign_writers(&mut self, changes: HashMap<ObservedChange<'a>, Option<u32>>) {
         let mut writers: HashMap<(Key, &str), Vec<u32>> =
             changes.keys().map(|(key, value, _)| ((*key, self.identifying(*key, value)), vec![])).collect();

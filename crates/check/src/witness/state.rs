@@ -91,7 +91,7 @@ impl<'a> State<'a> {
         self.attached = false;
     }
 
-    /// Returns whether the last change may have been at this revision. An unknown revision always matches.
+    /// Returns whether the last change may have been at this revision. Always true if `modified` is unknown.
     fn is_modified_at(&self, revision: Revision) -> bool {
         self.modified == 0 || self.modified == revision
     }

@@ -147,7 +147,8 @@ impl dyn Net {
             .keep_alive_timeout(self.keepalive())
             .initial_stream_window_size(STREAM_WINDOW_BYTES)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            // Disable the limit: late answers to cancelled calls count towards it and would close the connection.
+            // Disable the limit on stream resets: late answers to cancelled calls count towards it, and
+            // reaching it would close the connection.
             .http2_max_local_error_reset_streams(None);
         // The HTTP/2 library uses the real clock to decide when to forget a reset stream. To stay
         // deterministic, a simulation keeps reset streams for its entire run.
@@ -190,10 +191,10 @@ const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The HTTP/2 flow-control windows: how many unread bytes the peer can send per stream and per connection.
 ///
-/// The HTTP/2 library closes a connection if too many small frames are waiting to be read. Each unread frame
-/// shorter than 256 bytes costs 256 minus its length, out of a budget of half the connection window. A watch
-/// with a slow reader stays within that budget even if it fills its stream window with the smallest possible
-/// events, which take 60 bytes each.
+/// The HTTP/2 library closes a connection if too many small frames are waiting to be read. It has a budget of
+/// half the connection window, and charges 256 bytes minus the frame's length for each unread frame under 256
+/// bytes. A watch with a slow reader stays within that budget even if it fills its stream window with the
+/// smallest possible events, which take 60 bytes each.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 

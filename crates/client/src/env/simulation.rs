@@ -1,5 +1,5 @@
 //! Makes random numbers and blocking work deterministic in code that cannot be given an [`Env`](super::Env),
-//! such as third-party libraries. A simulation runs on a single thread, identified by a thread-local seed.
+//! such as third-party libraries. A simulation runs on a single thread and keeps its seed in a thread-local.
 //! Other threads are not affected.
 
 use std::cell::Cell;

@@ -32,7 +32,7 @@ struct Skew {
     /// behind.
     lead: i64,
     since: Instant,
-    /// The latest time returned by [`process_time`], which must not go backwards.
+    /// The latest time returned by [`process_time`], kept so that time never goes backwards.
     latest: Duration,
 }
 

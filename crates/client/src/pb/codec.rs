@@ -239,9 +239,9 @@ mod tests {
     fn values_and_invalid_messages_are_left_to_the_decoder() {
         let value = v1::PutRequest { value: vec![0x12; 1 << 20].into(), ..v1::PutRequest::default() };
         assert_eq!(excess(&value), None);
-        // Transactions nested all the way to the end of the message.
-        let endless: Vec<u8> = [0x0a, 0xff, 0xff, 0x03].repeat(100_000);
-        assert_eq!(check(&endless, &TXN_REQUEST), Ok(()));
+        // The length of the first nested part exceeds that of its parent.
+        let malformed: Vec<u8> = [0x0a, 0xff, 0xff, 0x03].repeat(100_000);
+        assert_eq!(check(&malformed, &TXN_REQUEST), Ok(()));
         assert_eq!(check(&[0xff; 100], &TXN_REQUEST), Ok(()));
     }
 

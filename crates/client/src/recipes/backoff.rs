@@ -52,7 +52,7 @@ impl Backoff {
         let pause = PAUSE_MIN.saturating_mul(1 << self.failures.min(10)).min(PAUSE_MAX);
         self.failures = self.failures.saturating_add(1);
         match error {
-            // A breaker's refusal concerns one member, which may be down. The next call can go to another.
+            // Ignore `retry_after`: a circuit breaker blocks one member, and the retry can use another.
             _ if breaker::is_refusal(error) => pause,
             Error::Overloaded { retry_after, .. } => pause.max(*retry_after),
             _ => pause,

@@ -19,7 +19,7 @@ use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use crate::{api::Api, env::Moment};
 
-/// The safety margin is the time to live divided by this: 5%, to allow for clock drift.
+/// The safety margin for clock drift is the time to live divided by this number (5%).
 const MARGIN_DIVISOR: u32 = 20;
 /// The smallest safety margin. It covers the time between checking the clock and acting.
 const MARGIN_MIN: Duration = Duration::from_millis(50);
@@ -200,8 +200,8 @@ impl<A: Api> KeptLease<A> {
         self.shared.ended.cancelled().await;
     }
 
-    /// Revokes the lease and waits for the answer. If the cluster does not answer, the lease
-    /// expires.
+    /// Revokes the lease and waits for the answer. If the cluster does not answer, the lease is left to
+    /// expire.
     ///
     /// ```no_run
     /// # async fn example(lease: quorate_client::recipes::KeptLease<quorate_client::Client>)

@@ -59,12 +59,12 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
 
 /// The number of entries that a waiter reads first, counting back from its own. It reads the rest only if
-/// none of these blocks it. In a long queue that is rare: the entries must all be shared, or the lock must
-/// have at least this many permits.
+/// none of these blocks it. In a long queue that is rare: it happens only if they are all shared, or if the
+/// lock has at least this many permits.
 const NEWEST_ENTRIES: u64 = 64;
 
-/// The number of attempts to delete an abandoned entry. If all fail, the entry is deleted along with its
-/// session.
+/// The number of attempts to delete an abandoned entry. If all fail, the entry remains until its session
+/// ends.
 const DELETE_ATTEMPTS: u32 = 5;
 
 /// The maximum number of entries that [`inspect`] returns.
@@ -120,7 +120,7 @@ pub async fn try_acquire<A: Api>(
     check(&acquire, api.lock_permits_max())?;
     let queue = match read_ahead(api, &acquire, &options).await {
         // The lock's name is too long. Prefer the error from reading the session's entry: that read uses a
-        // longer key, so its error shows better how far the name exceeds the limit.
+        // longer key, so its error reports the excess length more accurately.
         Err(error @ Error::TooLarge { .. }) => {
             return Err(own_entry(api, &acquire, options).await.err().unwrap_or(error));
         }
@@ -159,7 +159,7 @@ async fn read_ahead<A: Api>(api: &A, acquire: &Acquire, options: &CallOptions) -
     queue::read(api, &query, options.clone()).await
 }
 
-/// Returns whether the session's entry, or a new one if it has none, must wait.
+/// Returns whether the session must wait. A session without an entry counts as last in the queue.
 fn is_blocked(queue: &Queue, acquire: &Acquire) -> bool {
     let ahead = queue.entries.iter().take_while(|entry| entry.session != acquire.session).count();
     queue::blocker(acquire.mode, &queue.entries[..ahead]).is_some()
@@ -451,8 +451,8 @@ impl<A: Api> Waiter<A> {
         })
     }
 
-    /// Leaves the queue. Returns once the entry is deleted. If the cluster does not answer, the entry is
-    /// deleted along with its session.
+    /// Leaves the queue. Returns once the entry is deleted. If the cluster does not answer, the entry remains
+    /// until its session ends.
     ///
     /// ```no_run
     /// # async fn example(mut waiter: quorate_client::recipes::lock::Waiter<quorate_client::Client>)

@@ -76,8 +76,8 @@ pub(super) struct Queue {
     pub header: Header,
     /// Ordered by create revision.
     pub entries: Vec<Entry>,
-    /// The number of keys before `entries` that were not read: see [`Query::newest`]. It includes
-    /// keys that are not entries.
+    /// The number of keys before `entries` that were not read: see [`Query::newest`]. The count includes
+    /// unrelated keys under the lock's prefix.
     pub skipped: u64,
     /// Whether keys after `entries` were not read: see [`Query::entries_max`].
     pub more: bool,
@@ -187,8 +187,8 @@ pub(super) enum Blocker {
     Count(usize),
 }
 
-/// Finds what blocks an entry with this mode, or returns `None` if the entry holds the lock. `ahead` can be
-/// just the newest entries: a blocker among them is also a blocker in the whole queue.
+/// Finds what blocks an entry with this mode, or returns `None` if the entry holds the lock. `ahead` may omit
+/// older entries: a blocker among the newest ones is also a blocker in the whole queue.
 pub(super) fn blocker(mode: LockMode, ahead: &[Entry]) -> Option<Blocker> {
     let last_except = |is_compatible: fn(&LockMode) -> bool| {
         let last = ahead.iter().rev().find(|entry| !is_compatible(&entry.mode))?;

@@ -65,7 +65,7 @@ impl Cursor {
             return Ok(is_first.then_some(WatchUpdate::Created(header)));
         }
         if response.progress {
-            // Reporting the last revision again is allowed, because it shows that the watch is alive.
+            // Progress may repeat the last delivered revision: it still shows that the watch is alive.
             let is_current = revision + 1 >= self.next;
             self.next = self.next.max(revision + 1);
             return Ok((is_current && self.wants_progress).then_some(WatchUpdate::Progress(header)));

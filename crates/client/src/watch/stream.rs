@@ -171,8 +171,8 @@ impl MemberStream {
     /// member.
     ///
     /// # Errors
-    /// `WrongCluster`; `NotReady` if the member has lost contact with the cluster and therefore cannot send
-    /// new events.
+    /// `WrongCluster` if the member belongs to another cluster; `NotReady` if the member has lost contact
+    /// with the cluster and therefore cannot send new events.
     fn deliver(&self, client: &Client, response: v1::WatchResponse) -> Result<(), Error> {
         let id = response.watch_id;
         if let Some(header) = response.header.as_ref().filter(|_| response.created) {

@@ -23,7 +23,7 @@ const RENEW_INTERVAL: Duration = Duration::from_millis(100);
 const LIST_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum number of concurrent grants or renewals.
 const CONCURRENCY: usize = 64;
-/// The time to live for a lease that is already gone from etcd. The watch will deliver its keys' deletion.
+/// The time to live for a lease that is already gone from etcd. The watch will delete its keys later.
 const ENDED_TTL: Duration = Duration::from_secs(60);
 
 /// The leases that this run has copied.
@@ -89,7 +89,7 @@ impl<'a> Leases<'a> {
         }
     }
 
-    /// Renews the leases, even while etcd is unreachable. Returns only if a lease expires anyway.
+    /// Renews the leases, even while etcd is unreachable. Returns only if a lease is gone from Quorate.
     pub async fn renew(&self) -> Failure {
         loop {
             sleep(RENEW_INTERVAL).await;

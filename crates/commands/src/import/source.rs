@@ -32,7 +32,8 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// look like an idle cluster.
 const SILENCE_MAX: Duration = Duration::from_secs(6);
 
-/// The number of attempts per endpoint. With the pause after each failure, the retries outlast an election.
+/// The number of attempts per endpoint. The attempts and the pauses between them take longer than an
+/// election.
 const ROUNDS: usize = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
@@ -45,7 +46,7 @@ pub enum Change {
     Delete(Bytes),
 }
 
-/// Some of the keys at one revision, in order.
+/// One page of the pairs at a revision, in key order.
 pub struct Page {
     pub puts: Vec<Put>,
     pub more: bool,

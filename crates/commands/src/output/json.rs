@@ -1,5 +1,5 @@
 //! JSON objects for the key-value and cluster commands. Scripts rely on the names, types and meanings of
-//! their fields. Integers above 2^53 are strings of digits; a key or value that is not UTF-8 appears under
+//! their fields. Integers from 2^53 are strings of digits; a key or value that is not UTF-8 appears under
 //! `key_base64` or `value_base64`; an unknown value is `null`.
 
 use std::{collections::BTreeMap, time::Duration};
@@ -45,7 +45,7 @@ impl ErrorObject {
 #[derive(Serialize)]
 pub struct Unreachable<'a> {
     pub endpoint: &'a str,
-    /// Why the command failed.
+    /// Why the request to this endpoint failed.
     pub error: ErrorObject,
 }
 
@@ -93,7 +93,7 @@ impl<T> AnswerObject<T> {
     }
 }
 
-/// An answer with a list of `T` as its only field.
+/// Returns an answer whose body is a single field, `name`, that holds a list of `T`.
 pub fn list_object<T: From<I> + Serialize, I>(
     header: Header,
     name: &'static str,

@@ -107,7 +107,7 @@ impl Keys {
         }
     }
 
-    /// Draws a value. Values are random, and hence incompressible, and share the pool's memory.
+    /// Draws a value. Values are slices of the random pool, so they are incompressible and need no copy.
     pub fn draw_value(&self, random: &mut Random) -> Bytes {
         let start = random.below(POOL_BYTES as u64) as usize;
         self.pool.slice(start..start + self.value_bytes)

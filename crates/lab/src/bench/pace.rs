@@ -43,7 +43,7 @@ pub(super) struct Pace {
 /// A schedule in which operations become due at fixed intervals, whether or not a client is free.
 struct OpenLoop {
     interval: Duration,
-    /// A permit for each operation that is due but has not started.
+    /// Holds one permit for each operation that is due but has not started.
     due: Semaphore,
     started: AtomicU64,
     released: AtomicU64,

@@ -110,8 +110,8 @@ fn chart(runs: &[(&str, &Report)]) -> String {
     svg + "</svg>"
 }
 
-/// Returns the horizontal position and the latency in milliseconds of each point. The curve ends at
-/// the percentile that the slowest operation represents.
+/// Returns the horizontal position and the latency in milliseconds of each point. The curve ends at the
+/// highest percentile that the number of samples can resolve.
 fn points(run: &Report) -> impl Iterator<Item = (f64, f64)> {
     let seen = (run.latencies.len() as f64).max(1.0).log10().min(NINES);
     (0..=POINTS).map(move |step| {

@@ -31,7 +31,8 @@ pub const BLOBS: &str = "hostile/";
 /// The number of idle connections opened to each port.
 pub const SILENT_CONNECTIONS: usize = 200;
 
-/// The number of calls that a connection leaves half sent (in total) or unread (per method).
+/// The number of stuck calls on a connection: `send_half` opens this many in total, and `read_nothing` this
+/// many per method.
 const STUCK_CALLS: usize = 40;
 
 /// The number of clients that repeatedly read all the large values.

@@ -47,8 +47,8 @@ pub struct LiveStats {
     pub failed: u64,
     /// Operations whose outcome is unknown.
     pub unknown: u64,
-    /// Stale answers to `linearizable` and `log` reads: older than a revision that was acknowledged
-    /// before the call. The checker finds other violations at the end.
+    /// Stale `linearizable` and `log` reads, whose answer is older than a revision acknowledged before the
+    /// read began. The checker finds other violations at the end.
     pub stale: u64,
     /// Faults that have ended.
     pub faults: u64,

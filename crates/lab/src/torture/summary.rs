@@ -129,8 +129,7 @@ impl Summary {
         summary
     }
 
-    /// Sets the verdict. A violation outweighs a void run, and a void run outweighs an undecided
-    /// one.
+    /// Sets the verdict. `Violated` takes precedence over `Void`, and `Void` over `Unknown`.
     fn decide(&mut self, checked: Verdict, live: &LiveStats, convergence: Convergence, void: Vec<String>) {
         let lost = self.lost_with_fencing.unwrap_or(0);
         let diverged = matches!(convergence, Convergence::Diverged(_));

@@ -1,8 +1,8 @@
 //! An in-memory log with the crash semantics of a disk: changes are readable immediately, but survive a crash
 //! only after a sync.
 //!
-//! It serves `--log-store memory`, tests, and the simulator. The simulator owns the [`Disk`] of
-//! each member, decides through the [`Queue`] when a sync completes, and crashes members.
+//! It is used by `--log-store memory`, tests, and the simulator. The simulator owns the [`Disk`] of each
+//! member, decides through the [`Queue`] when a sync completes, and crashes members.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 

@@ -119,8 +119,8 @@ pub trait RaftLog: Send + Sync + 'static {
 
     /// Removes the entries up to and including `upto`.
     ///
-    /// After a snapshot is installed, `upto` may be beyond the last entry. The last entry may even have a
-    /// later term than `upto`, which means that the entry was never committed.
+    /// After a snapshot is installed, `upto` may be beyond the last entry. In that case the last entry may
+    /// even have a later term than `upto`, which means that it was never committed.
     fn purge(&self, upto: LogId) -> io::Result<()>;
 
     /// Reports when everything submitted so far is durable.

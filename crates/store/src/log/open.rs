@@ -126,7 +126,7 @@ fn kind_of(dir: &Path, asked: Kind) -> io::Result<Option<Kind>> {
     }
 }
 
-/// Creates a directory that survives a power failure.
+/// Creates a directory and syncs its parent, so that the new directory survives a power failure.
 fn create_dir(dir: &Path) -> io::Result<()> {
     fs::create_dir_all(dir)?;
     // Sync even if the directory already existed: the process that created it may have been killed before it

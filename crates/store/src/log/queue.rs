@@ -279,7 +279,7 @@ impl Inner {
         self.items.push_back(Item::Op(op));
     }
 
-    /// Takes the first `ops_max` operations, and the completions up to the next operation.
+    /// Dequeues up to `ops_max` operations, and every completion that precedes the first operation left.
     fn take(&mut self, ops_max: usize) -> Group {
         let (mut ops, mut completions) = (Vec::new(), Vec::new());
         while let Some(item) = self.items.pop_front() {
@@ -351,8 +351,8 @@ impl QueuedLog {
     fn drain(&self) {
         let writer = self.writer.lock().take();
         match writer {
-            // A completion dropped the last handle, so this is the writer thread. It cannot join itself, and
-            // will exit on its own.
+            // We are on the writer thread, because a completion dropped the last handle to the log. The
+            // thread cannot join itself, and will exit on its own.
             Some(writer) if writer.thread().id() == thread::current().id() => {}
             // The result can be ignored: if a completion panicked, the log has already failed.
             Some(writer) => drop(writer.join()),

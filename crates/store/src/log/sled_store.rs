@@ -16,8 +16,8 @@
 //! pack = crc32:u32 { term:u64 index:u64 length:u32 payload }*
 //! ```
 //!
-//! The packs of a log are consecutive. A purge deletes those that it covers completely. The file never
-//! shrinks, because sled does not support shrinking it.
+//! The packs of a log are consecutive. A purge deletes a pack only if all its entries are purged. The file
+//! never shrinks, because sled does not support shrinking it.
 
 use std::{
     fs::File,
@@ -44,8 +44,8 @@ use crate::sled_lock;
 const SEGMENT_BYTES: usize = 8 << 20;
 /// The maximum size of a chunk.
 const CHUNK_BYTES: usize = 32 << 10;
-/// The maximum size of a pack with several entries. It fits into one chunk, so that reading a single entry
-/// stays cheap.
+/// The maximum size of a pack with several entries. Such a pack fits into one chunk, so that reading a single
+/// entry stays cheap.
 const PACK_BYTES: usize = 31 << 10;
 /// The size of sled's page cache. It is small, because the layer above caches recent entries.
 const CACHE_BYTES: u64 = 16 << 20;

@@ -73,8 +73,8 @@ impl View {
         }
     }
 
-    /// Applies an operation that [`Self::check`] has accepted. `number` identifies it in
-    /// [`Self::stored`].
+    /// Applies an operation that [`Self::check`] has accepted. `number` is the operation's sequence number,
+    /// which is later passed to [`Self::stored`].
     pub fn apply(&mut self, number: u64, op: &Op) {
         match op {
             Op::Append(records) => {

@@ -11,8 +11,8 @@
 //! SYNCED                     how far the log was synced (see `watermark`)
 //! ```
 //!
-//! A segment begins with the state of the log at that point. It is removed, oldest first, once a durable
-//! purge covers all of its entries. The `recover` module distinguishes a torn write from damage.
+//! Each segment begins with the state of the log at that point. Segments are removed, oldest first, once a
+//! durable purge covers all of their entries. The `recover` module distinguishes a torn write from damage.
 //!
 //! Segment files are never reused, because a leftover frame could not be distinguished from a torn one.
 //! `docs/adr/0011-write-ahead-log.md` explains why Quorate does not use an existing crate.
@@ -175,7 +175,7 @@ impl OpenFrame {
         frame::put_op(&mut self.body, op)
     }
 
-    /// Whether an entry can be added. The entries of a frame are consecutive.
+    /// Whether an entry can be added: it must directly follow the frame's last entry, and there must be room.
     fn fits(&self, record: &Record) -> bool {
         let bytes = self.body.len() + ENTRY_BYTES + record.payload.len();
         let follows = self.entries.is_none_or(|(_, last)| last.checked_add(1) == Some(record.at.index));

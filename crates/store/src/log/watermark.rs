@@ -24,7 +24,7 @@ pub(super) const FILE: &str = "SYNCED";
 /// sector.
 const BYTES: usize = 28;
 
-/// The extent of a log on disk.
+/// How far a log has been synced to disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Synced {
     /// The number of physical records (WAL frames or sled groups) ever written. It only grows, since

@@ -285,7 +285,7 @@ impl Execution<'_> {
     fn expired_lease(&self, expired: &ExpiredLease) -> Option<LeaseRecord> {
         let record = self.batch.leases.record(expired.lease)?;
         // A `granted_at` of 0 means unknown, because older versions did not store it. One member may know the
-        // value while another does not, so 0 on either side must count as a match.
+        // value while another does not, so a 0 in either the command or the record must count as a match.
         let (expected, granted_at) = (expired.granted_at, record.granted_at);
         (expected == 0 || granted_at == 0 || expected == granted_at).then_some(record)
     }
@@ -311,8 +311,9 @@ impl Execution<'_> {
     /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0
     /// means the newest, including this command's earlier changes.
     ///
-    /// A range at an old revision also has to skip keys that did not exist then. To account for that work, it
-    /// is charged in advance for every key in the range, including deleted keys that are not yet compacted.
+    /// A range at an old revision also has to skip keys that did not exist then. To account for that work,
+    /// the command is charged in advance for every key in the range, including deleted keys that are not yet
+    /// compacted.
     pub(super) fn visit<'a>(
         &'a self,
         keys: &'a KeyRange,
@@ -363,7 +364,7 @@ impl Execution<'_> {
         Ok(result)
     }
 
-    /// Reads the pair that a change is about to replace, for the answer.
+    /// Reads the pair that a change is about to replace, to return it as `prev_kv`.
     fn previous_pair(&mut self, found: &FoundKey) -> Result<KeyValue, Abort> {
         let pair = self.read(&mut self.batch.record_reader(), found)?.into_pair();
         if self.reserve(&pair) {

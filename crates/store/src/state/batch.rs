@@ -30,8 +30,8 @@ pub struct ApplyBatch {
     pub(super) changes: Vec<Record>,
     /// The changes to each key, as indexes into `changes`, in order.
     by_key: BTreeMap<Bytes, Vec<usize>>,
-    /// The keys in `by_key` that are attached to a lease. Makes expiring a lease O(its keys) instead of
-    /// O(batch): a member that is catching up can expire many leases in one batch.
+    /// The keys in `by_key` that are attached to a lease. With this index, expiring a lease visits only its
+    /// own keys, not the whole batch. A member that is catching up can expire many leases in one batch.
     leased: LeasedKeys,
     /// The lease table after the batch.
     pub(super) leases: Leases,
@@ -169,7 +169,7 @@ impl ApplyBatch {
         }
     }
 
-    /// Returns a key that this batch has changed, or `None` if it was deleted.
+    /// Returns a key's version after the last of `changes`, or `None` if that change deleted the key.
     fn found(&self, key: &Bytes, changes: &[usize]) -> Option<FoundKey> {
         let change = *changes.last()?;
         let meta = self.changes[change].meta;
@@ -209,7 +209,7 @@ impl ApplyBatch {
         })
     }
 
-    /// Returns the existing keys in a range, unordered, or `None` if it has more than `limit` keys.
+    /// Returns the existing keys in a range, unordered, or `None` if the range has more than `limit` keys.
     /// Deleted keys count until they are compacted: see [`ApplyBatch::uncompacted`].
     pub(super) fn find_up_to(&self, keys: &KeyRange, limit: usize) -> Option<Vec<(Bytes, RecordMeta)>> {
         let published = self.core.published.read();

@@ -1,7 +1,7 @@
 //! Records, and the blocks that the engine stores them in.
 //!
-//! A record is one change to one key. The engine has a fixed cost per pair, so records are packed into
-//! blocks. A block holds records in order of id, and its own id is that of its first record. To find a
+//! A record is one change to one key. The engine has a fixed cost per key-value pair, so records are packed
+//! into blocks. A block holds records in order of id, and its own id is that of its first record. To find a
 //! record, read the last block whose id is at or below the record's.
 //!
 //! ```text

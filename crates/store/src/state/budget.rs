@@ -71,7 +71,7 @@ fn delete_cost(key: &[u8]) -> u64 {
     (key.len() as u64).div_ceil(DELETED_KEY_BYTES).clamp(1, KEYS_DELETED_MAX)
 }
 
-/// Takes as many keys as a command can delete with `deletes_left`, and the first key that it cannot.
+/// Yields the keys that fit in the `deletes_left` budget, followed by the first key that does not fit.
 pub(super) fn deletable_and_next(
     keys: impl Iterator<Item = Bytes>,
     deletes_left: u64,
@@ -122,8 +122,8 @@ fn check_etcd_ops(core: &Core, ops: &[EtcdOp], budget: &Budget) -> Result<(), Re
                 visit(core, &read.range.keys, |_| budget.visit(1))?
             }
             EtcdOp::Delete(delete) => return visit(core, &delete.keys, |key| budget.delete(key)),
-            // Leave these to apply. A requested revision may be compacted, in which case the client must get
-            // `Compacted` rather than `TooMuchWork`.
+            // These are checked during apply instead. A requested revision may be compacted, in which case
+            // the client must get `Compacted` rather than `TooMuchWork`.
             EtcdOp::Range(_) | EtcdOp::Txn(_) => return Ok(()),
         }
     }

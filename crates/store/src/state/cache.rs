@@ -40,7 +40,7 @@ struct Set {
     /// Partial key hashes, which avoid most full key comparisons.
     tags: [u32; WAYS],
     records: [Option<Box<CachedRecord>>; WAYS],
-    /// The way that was evicted last.
+    /// The position in `records` that was evicted last.
     last_evicted: u8,
 }
 

@@ -40,7 +40,7 @@ pub enum Operation {
     Grant(GrantLease),
     Revoke(LeaseId),
     Expire(Expire),
-    /// Records the leader's time, in milliseconds since the Unix epoch, for the newest revision.
+    /// Timestamps the newest revision with the leader's clock, in milliseconds since the Unix epoch.
     Time {
         unix_ms: u64,
     },
@@ -64,8 +64,8 @@ impl Operation {
         }
     }
 
-    /// Whether the operation contains a range of keys. The work of such an operation is bounded, but it can
-    /// take much longer than one that names individual keys.
+    /// Whether the operation contains a range of keys. Such an operation does bounded work, but can take much
+    /// longer than an operation on individual keys.
     pub fn has_ranges(&self) -> bool {
         match self {
             Operation::Delete(delete) => is_range(&delete.keys),

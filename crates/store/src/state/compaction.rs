@@ -5,8 +5,8 @@
 //! pace. Neither answers nor state hashes depend on its progress.
 //!
 //! A step runs concurrently with apply and with reads. That is correct because:
-//! - Its target is a revision that has been applied. Later commands only add records above it, so
-//!   whether a record at or below it is superseded never changes.
+//! - Its target revision has already been applied. Later commands only add records above the target, so they
+//!   cannot change which records are superseded as of the target.
 //! - It rewrites only blocks that begin at or below the target, and apply only adds blocks above it. The
 //!   engine batches of compaction and apply therefore have no keys in common.
 //! - It replaces a block in one engine batch. A lookup finds the remaining records both before and after the
@@ -106,7 +106,7 @@ pub enum Step {
     /// The current pass is not complete.
     More,
     /// The compact revision has advanced since the pass began, so another pass must follow. The caller should
-    /// speed up: compaction must reclaim records as fast as clients write them.
+    /// run steps faster: compaction must reclaim records as fast as clients write them.
     Lagging,
     /// Everything is compacted up to the compact revision.
     Idle,

@@ -239,7 +239,8 @@ pub(super) struct Walk<'a> {
     chunk: vec::IntoIter<FoundKey>,
     /// Whether `chunk` is the last one.
     done: bool,
-    /// Whether a hold keeps the revision readable. Never set for commands: holds differ between members.
+    /// Whether the walk may read a compacted revision that is held. Never set when applying a command,
+    /// because holds differ between members.
     uses_holds: bool,
 }
 

@@ -7,8 +7,8 @@
 //! Each digest is written in the same engine batch as the change it describes and has a single writer, so
 //! apply and compaction need no ordering between them.
 //!
-//! The digests do not cover the head, the membership or the compaction progress. Their keys are adjacent, and
-//! they are on the page that is written last.
+//! The digests do not cover the head, the membership or the compaction progress. These three have adjacent
+//! engine keys, on the page that is written last.
 
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -21,7 +21,7 @@ pub struct HistoryPage {
     pub view: View,
 }
 
-/// Approximate limits on one read of the history. They never split a revision.
+/// Limits on one read of the history. They are approximate, because a read never stops within a revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HistoryBounds {
     /// Bytes of records to scan.

@@ -175,8 +175,9 @@ impl Index {
 
     /// Estimates the memory of a key and its history.
     ///
-    /// Keys that were deleted at the compacted revision count as free. Only a compaction to a later revision
-    /// removes them, and there may never be one if they keep the leader from accepting puts.
+    /// A key that was deleted at the compact revision counts as 0 bytes. Only a compaction to a later
+    /// revision removes it. If such keys counted, they could make the leader refuse puts, and that later
+    /// revision might never be created.
     fn key_bytes(&self, key: &[u8], slot: Slot) -> usize {
         match self.histories.get(slot) {
             None | Some(KeyHistory::One(RecordMeta { tombstone: true, .. })) => 0,

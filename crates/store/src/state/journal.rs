@@ -30,7 +30,7 @@ const SEGMENT_BYTES: usize = 4 << 10;
 /// Minimum size of the journal before it is replaced by a new one.
 const REWRITE_BYTES_MIN: u64 = 1 << 20;
 
-/// The end of the journal, where the next commit appends.
+/// The writer's position in the journal: where the next commit appends its operations.
 #[derive(Clone, Debug)]
 pub(super) struct Journal {
     first: u64,

@@ -127,7 +127,7 @@ mod tests {
     const FIRST: RecordMeta =
         RecordMeta { main: 2, create: 2, version: 1, lease: 0, sub: 0, tombstone: false };
 
-    /// Returns a change that can follow `last`. Most values of `kind` only replace the value.
+    /// Returns a change that can follow `last`. For most `kind`s, it is a plain update of the key's value.
     fn next(last: RecordMeta, kind: u8) -> RecordMeta {
         let main = last.main + if kind == 0 { 1 << 32 } else { 2 };
         let update = RecordMeta { main, version: last.version + 1, ..last };

@@ -53,8 +53,8 @@ const KIND_ALARM: u8 = 6;
 /// cluster stays far below this limit.
 const ALARMS_MAX: u64 = 256;
 
-/// The ids that the state machine generates: numbers that JavaScript and other JSON parsers represent
-/// exactly. A client must not choose any of them; the proposer checks that.
+/// The ids that the state machine generates. They are small enough for JavaScript and other JSON parsers to
+/// represent exactly. A client must not choose any of them; the proposer checks that.
 pub const GENERATED_IDS: Range<LeaseId> = 1 << 52..1 << 53;
 /// The lowest id that older versions generated.
 const GENERATED_ID_MIN_V1: LeaseId = GENERATED_IDS_V1.start;
@@ -227,8 +227,8 @@ impl Leases {
         check_below("limits.sessions_max", grant.sessions_max, sessions)
     }
 
-    /// Looks up whether a request was applied before, and returns the stored response. If there is
-    /// none, checks that the session is within its own limits.
+    /// Looks up whether a request was applied before, and if so returns the stored response. Otherwise,
+    /// checks that the session is within its own limits.
     pub fn look_up(&self, request: &SessionSeq) -> Result<Option<Applied>, Abort> {
         let SessionSeq { id, seq, ack_below } = *request;
         let Some(session) = self.by_id.get(&id).and_then(|lease| lease.session.as_ref()) else {

@@ -85,12 +85,12 @@ impl StateMachine {
         Ok(StateMachine { shared: Arc::new(SharedCore { core }), journal })
     }
 
-    /// Returns a handle for reads. It works on any thread, concurrently with apply.
+    /// Returns a handle for reads. It can be used on any thread, concurrently with apply.
     pub fn reader(&self) -> StateReader {
         StateReader { shared: self.shared.clone() }
     }
 
-    /// Returns a handle that removes compacted records. It works on any thread, concurrently with
+    /// Returns a handle that removes compacted records. It can be used on any thread, concurrently with
     /// apply.
     pub fn compactor(&self) -> Compactor {
         Compactor { shared: self.shared.clone() }

@@ -55,8 +55,8 @@ pub(super) fn select<E>(
         }
         held_bytes += candidate.held_bytes();
         heap.push(candidate);
-        // Drop the candidate that sorts last for as long as the others are enough to reach the pair limit or
-        // the byte limit.
+        // Keep dropping the last candidate in sort order while the others alone reach the pair limit or the
+        // byte limit.
         while let Some(last) = heap.peek().map(Candidate::held_bytes)
             && (heap.len() > limit || (heap.len() > 1 && held_bytes - last >= limits.bytes))
         {

@@ -141,8 +141,8 @@ impl StateReader {
         !core.engine.has_slow_reads() || !may_need_engine(&core, key, range.revision)
     }
 
-    /// Returns whether applying an operation to the current state may read the value of a single key slowly.
-    /// Ranges and copied values are left to [`Operation::is_expensive`].
+    /// Returns whether applying an operation to the current state may need a slow engine read for a single
+    /// key's value. Ranges and copied values are covered by [`Operation::is_expensive`].
     pub fn may_read_slowly(&self, op: &Operation) -> bool {
         let core = self.shared.core();
         core.engine.has_slow_reads()
@@ -156,7 +156,7 @@ impl StateReader {
     }
 
     /// Reads a range like [`StateReader::range`], but stops with [`ReadError::Cancelled`] once `is_cancelled`
-    /// returns true. It is checked for each key and each value, unless the range is a single key.
+    /// returns true. The callback is called for each key and each value, unless the range is a single key.
     pub fn cancellable_range(
         &self,
         range: &Range,
@@ -182,8 +182,8 @@ impl StateReader {
         })
     }
 
-    /// Protects a revision (0 means the newest) from compaction for the duration of a scan. Returns the view
-    /// at the same instant.
+    /// Protects a revision (0 means the newest) from compaction for the duration of a scan. Also returns the
+    /// view at the moment the hold was taken.
     pub fn hold(&self, requested: Revision) -> Result<(Hold, View), ReadError> {
         let core = self.shared.core();
         let mut published = core.published.write();

@@ -15,8 +15,8 @@ use crate::storage::{Batch, Engine, Key};
 
 const VERSION: u8 = 1;
 
-/// The maximum number of recorded times. Beyond it, the time whose two neighbours are closest together is
-/// removed. The times of a long history therefore stay roughly evenly spaced.
+/// The maximum number of recorded times. When there are more, the time whose removal leaves the smallest gap
+/// is dropped. The times of a long history therefore stay roughly evenly spaced.
 const TIMES_MAX: usize = 1024;
 
 /// A revision, and a time at which it was the newest.

@@ -2,7 +2,7 @@
 //!
 //! Each member removes compacted tombstones at its own pace, so a command's [budget](super::budget) cannot
 //! count them. Skipping them must therefore be cheap. Tombstones are grouped into sorted chunks, and a range
-//! skips a whole chunk if even its newest tombstone is too old.
+//! read skips a whole chunk if even its newest tombstone is too old to affect the result.
 
 use std::{
     collections::BTreeMap,

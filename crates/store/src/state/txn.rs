@@ -1,4 +1,4 @@
-//! Transactions: compares, then one of two branches.
+//! Executes transactions: evaluates the compares, then runs one of the two branches.
 //!
 //! Every operation sees the effects of the earlier ones in the same command. So do the compares of
 //! a nested transaction.

@@ -199,15 +199,14 @@ impl Effects {
         Ok(())
     }
 
-    /// Returns a key that this branch puts and `other` deletes.
+    /// Returns a key that `self` puts and `other` deletes.
     fn conflict<'a>(&'a self, other: &Effects) -> Option<&'a Bytes> {
         let put_in = |range: &KeyRange| self.puts.range(range.start.clone()..).next();
         let puts = other.deletes.iter().filter_map(|range| put_in(range).filter(|key| range.contains(key)));
         puts.min()
     }
 
-    /// Adds the effects of the other branch. They cannot conflict, because only one branch is
-    /// executed.
+    /// Adds the effects of the other branch. The two branches cannot conflict, because only one runs.
     fn merge(&mut self, mut other: Effects) {
         // Not `append`, which would rebuild the whole set for each operation.
         self.puts.extend(other.puts);

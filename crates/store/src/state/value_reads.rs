@@ -1,14 +1,14 @@
-//! Finds the single keys whose values an operation may read, without applying it.
+//! Inspects an operation, without applying it, for reads of a single key's value.
 
 use quorate_types::{Compare, CompareTarget, Delete, KeyRange, Op, Put, Range, Revision, SortBy, Txn};
 
 use super::{EtcdOp, EtcdTxn, Operation};
 
-/// Selects reads of values by their key and revision (0 means the newest).
+/// A predicate on value reads. It receives the key and the revision (0 means the newest).
 pub(super) struct ValueReads<'a>(pub &'a dyn Fn(&[u8], Revision) -> bool);
 
 impl ValueReads<'_> {
-    /// Whether the operation has a selected get, value compare or `prev_kv`, in any branch.
+    /// Whether any get, value compare or `prev_kv` in the operation matches the predicate, in any branch.
     pub fn any_in(&self, op: &Operation) -> bool {
         match op {
             Operation::Put(put) => self.in_put(put),

@@ -9,7 +9,7 @@ use crate::storage::EngineError;
 /// A membership, encoded by the Raft layer, with the id of the log entry that set it.
 pub type Membership = (LogId, Bytes);
 
-/// The position of the state at one instant.
+/// A summary of the state at one instant: its revisions, log position and key count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct View {
     pub revision: Revision,
@@ -48,7 +48,7 @@ pub enum Corruption {
     /// A log entry does not directly follow the last one applied.
     #[error("log gap: entry {index} of term {term} does not follow {applied:?}")]
     LogGap { term: u64, index: u64, applied: Option<LogId> },
-    /// A batch was committed after the state had moved on from where the batch began.
+    /// A batch cannot be committed, because the applied log position has changed since the batch began.
     #[error("cannot commit a batch that began at {begun:?}: the state is now at {applied:?}")]
     StaleBatch {
         /// The last log entry applied before the batch.

@@ -35,8 +35,8 @@ pub struct Evictor {
 }
 
 impl Evictor {
-    /// Creates the decoys if they are missing. Call it before anything else is written, so that their pages
-    /// get consecutive ids and cover all shards.
+    /// Creates the decoys if they are missing. Call this before anything else is written, so that the decoy
+    /// pages get consecutive ids and cover all shards.
     pub fn open(db: &Db, cache_bytes: u64) -> sled::Result<Evictor> {
         let decoys = db.open_tree("decoys")?;
         let last = SHARDS * KEYS_PER_PAGE;

@@ -51,16 +51,16 @@ pub trait Generations: Send + Sync + 'static {
     /// After an error, call [`Generations::set_aside`] and rebuild the state.
     fn open_current(&self) -> Result<Arc<dyn Engine>, EngineError>;
 
-    /// Creates an empty generation next to the current one. It is removed when its engine is
-    /// dropped without having been adopted.
+    /// Creates an empty generation next to the current one. Unless the new generation is adopted, it is
+    /// removed when its engine is dropped.
     fn create_fresh(&self) -> Result<FreshGeneration, EngineError>;
 
     /// Makes a generation the current one, atomically. The previous one is removed when its engine
     /// is dropped.
     fn adopt(&self, fresh: FreshGeneration) -> Result<Arc<dyn Engine>, EngineError>;
 
-    /// Moves the damaged current generation aside and returns its new path. Afterwards there is no
-    /// current one.
+    /// Moves the damaged current generation aside and returns its new path. Afterwards no generation is
+    /// current.
     fn set_aside(&self) -> Result<Option<PathBuf>, EngineError>;
 }
 

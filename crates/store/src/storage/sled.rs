@@ -13,8 +13,8 @@
 //! would abort.
 //!
 //! If sled cannot write the file of a large page, it never releases its log reservation. The next flush or
-//! uncached read can then wait forever, and holds a lock that all sled databases of the process share. After a
-//! failed write, this engine therefore refuses all reads, writes and flushes.
+//! uncached read can then block forever while holding a lock that all sled databases in the process share.
+//! After a failed write, this engine therefore refuses all reads, writes and flushes.
 
 use std::{
     fs, io, mem,
@@ -41,7 +41,7 @@ const SEGMENT_BYTES: usize = 2 << 20;
 /// sled reads whole pages. Reading a page with values above this size can take a millisecond or more.
 const LARGE_VALUE_BYTES: usize = 32 << 10;
 
-/// The ratio between the size of large values and the padding written for them: see [`SledEngine::pad_log`].
+/// One byte of padding is written per this many bytes of large values: see [`SledEngine::pad_log`].
 const BYTES_PER_PADDING_BYTE: usize = 4;
 
 /// The maximum size of one padding write. sled could move a larger value to a separate file, where it would
@@ -202,14 +202,15 @@ impl Engine for SledEngine {
 }
 
 impl Drop for SledEngine {
-    /// Leaks the database after a failed write, because sled's destructor flushes. Its files then stay locked
-    /// until the process exits. No leak is needed if sled has recorded the error too: its flush then fails at once.
+    /// Leaks the database after a failed write, because sled's destructor flushes and could block forever.
+    /// The files then stay locked until the process exits. No leak is needed if sled has recorded the error
+    /// too, because the flush then fails at once.
     fn drop(&mut self) {
         if self.failure.get_mut().is_none() || self.db.context.global_error().is_err() {
             return;
         }
         mem::forget(self.db.clone());
-        // Removing a file that is still open does not free its space.
+        // Truncate the file: it is still open, so removing it would not free its space.
         if self.directory.remove.load(Ordering::SeqCst)
             && let Err(error) = fs::File::create(self.directory.path.join("db"))
         {

@@ -13,7 +13,7 @@
 //!
 //! Memtables hold no deletions. A batch that contains deletions waits until all earlier ones are written, and
 //! is then written directly. Such batches come from compaction, which runs concurrently with apply, and from
-//! rewriting the lease journal, which apply does only after the journal has grown to a megabyte or more.
+//! rewrites of the lease journal, which happen only once the journal has grown to a megabyte or more.
 
 use std::{
     cmp::Ordering,

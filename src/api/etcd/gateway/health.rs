@@ -11,7 +11,7 @@ use super::{
     respond,
 };
 
-/// Returns the page at a path, or `None` if there is none.
+/// Returns the page at `path`, or `None` if the path is unknown.
 pub async fn page(etcd: &Etcd, path: &str, query: &str) -> Option<http::Response<Body>> {
     let json = |status, value: Value| respond(status, Body::new(value.to_string()));
     match path {

@@ -25,7 +25,7 @@ pub enum Item {
         revision: Revision,
         /// All events up to this revision have been sent.
         complete_until: Revision,
-        /// Whether the next events belong to the same response, which was split.
+        /// Whether the response was split and continues in the next item.
         fragment: bool,
         /// Whether the stream must take the next item from the same watch. Clients cannot reassemble
         /// fragments that are interleaved with other responses. Keeping the turn also bounds memory, because
@@ -71,7 +71,7 @@ impl Batcher {
         }
     }
 
-    /// Appends further ready events for as long as they fit.
+    /// Builds an item from `events`, plus any further events that are ready and fit in the same response.
     fn join(&mut self, mut events: Vec<WatchEvent>, mut revision: Revision, mut more: bool) -> Item {
         let mut bytes = size(&events);
         while self.turn_bytes < TURN_BYTES_MAX

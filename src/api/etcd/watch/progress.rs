@@ -1,8 +1,8 @@
 //! Answers progress requests, where possible with a single response for all watches on a stream.
 //!
-//! The revision of that response must not be lower than that of any earlier response, or clients such as the
-//! Kubernetes API server would go back in time. Under load, the watches of a stream can reach different
-//! revisions, and each watch then reports its own.
+//! That response must not carry a lower revision than any earlier response, or clients such as the Kubernetes
+//! API server would go back in time. Under load, the watches of a stream can reach different revisions, and
+//! each watch then reports its own.
 //!
 //! A client resumes a watch after the last reported revision. If that revision is ahead of the events sent so
 //! far, the client misses events. If it is too far back, the client receives events from before the start of
@@ -18,7 +18,7 @@ use super::NO_ID;
 /// The progress of the watches of one stream.
 #[derive(Debug, Default)]
 pub struct Progress {
-    /// For each watch, the revision up to which all events have been sent, but at least its floor.
+    /// For each watch, the revision up to which all events have been sent, or its floor if that is higher.
     reached: BTreeMap<i64, Revision>,
     /// The floor of each watch that has not yet reported reaching it.
     floors: BTreeMap<i64, Revision>,

@@ -161,7 +161,7 @@ impl Converter {
         Ok(Action::Write { key: self.texts.get(&format!("{prefix}{value}")), value })
     }
 
-    /// Returns the prefix of the keys of a set.
+    /// Returns the key prefix under which a set's elements are stored.
     fn prefix(&mut self, key: Option<&Node>) -> Result<Text, Malformed> {
         let Some(key) = key else { return Ok(self.texts.get(SET)) };
         let name = self.name(Some(key))?;

@@ -9,7 +9,8 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Nemesis {
     faults: Vec<Fault>,
-    /// The kind of fault that the previous row ended. The next row may be that operation's completion.
+    /// Set if the previous row invoked an operation that ends a fault of this kind. The next row may be that
+    /// operation's completion.
     ending: Option<FaultKind>,
 }
 
@@ -43,7 +44,7 @@ impl Nemesis {
     }
 }
 
-/// Prefixes of operations that end a fault.
+/// Name prefixes of the operations that end a fault.
 const ENDS: [&str; 4] = ["stop", "heal", "resume", "reset"];
 
 /// Returns the kind of fault for the name of an operation.

@@ -90,7 +90,8 @@ fn lists_survive_an_export() {
         panic!()
     };
     assert_eq!(steps[1], Step::List("2".into(), Some(vec!["5".into(), "6".into()])));
-    // The export omits conditions. This one held, so adding it must not change the output.
+    // The export omits conditions. The transaction was applied, so adding a condition must not change the
+    // output.
     when.push(Condition { key: "2".into(), expected: Expected::ModRevision(7) });
     let mut out = vec![];
     write_lists(&history, &mut out).expect("the export succeeds");

@@ -43,7 +43,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for Str<'a> {
     }
 }
 
-/// A field that distinguishes an explicit `null` (`Some(None)`) from being omitted (`None`).
+/// A field for which an explicit `null` (`Some(None)`) differs from an omitted value (`None`).
 pub(super) type Nullable<T> = Option<Option<T>>;
 
 fn nullable<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
@@ -184,7 +184,7 @@ pub(super) struct ConditionRow<'a> {
     pub mod_revision: Option<u64>,
 }
 
-/// A step. One of `read`, `write`, `list` and `append` contains the key.
+/// A transaction step. Exactly one of `read`, `write`, `list` and `append` is set, and holds the key.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub(super) struct StepRow<'a> {

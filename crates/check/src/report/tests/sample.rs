@@ -37,7 +37,7 @@ struct Run {
     state: u64,
     history: History,
     findings: Findings,
-    /// Commit time, key and value of each change. Its revision is its index plus 2.
+    /// Commit time, key and value of each change. A change's revision is its index plus 2.
     log: Vec<(Nanos, u64, String)>,
     processes: u64,
     process: BTreeMap<u64, u64>,

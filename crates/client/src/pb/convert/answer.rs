@@ -15,9 +15,9 @@ use crate::pb::v1;
 /// The kind of request, which determines whether a lost answer leaves the outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RequestKind {
-    /// Changes nothing.
+    /// A request that changes nothing.
     Read,
-    /// May have been applied even without an answer.
+    /// A request that may have been applied even if no answer arrives.
     Write,
 }
 

@@ -87,7 +87,7 @@ pub fn from_status(status: &Status, endpoint: &str, kind: RequestKind) -> Error 
     }
 }
 
-/// Converts an error into a failure inside a pipeline answer.
+/// Converts an error into the `Failure` message that a pipeline answer carries.
 pub fn to_failure(error: &Error, request_id: &str) -> v1::Failure {
     let status = to_status(error, request_id);
     let details = Bytes::copy_from_slice(status.details());
@@ -167,7 +167,7 @@ fn reason(error: &Error) -> Reason {
     Reason::from_str_name(&error.reason().to_ascii_uppercase()).unwrap_or_default()
 }
 
-/// Converts an error into details, for a status or for an answer that contains errors.
+/// Converts an error into details, to be sent in a status or embedded in an answer.
 pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
     let base = v1::ErrorDetail {
         reason: reason(error).into(),

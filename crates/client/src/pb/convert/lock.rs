@@ -39,7 +39,7 @@ impl TryFrom<v1::LockAcquireRequest> for Acquire {
 
     fn try_from(request: v1::LockAcquireRequest) -> Result<Self, Error> {
         let v1::LockAcquireRequest { name, session_id: session, mode, value } = request;
-        // A missing mode is the default: exclusive.
+        // The mode defaults to exclusive.
         Ok(Acquire { name, session, mode: mode.unwrap_or_default().try_into()?, value })
     }
 }

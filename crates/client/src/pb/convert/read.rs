@@ -192,8 +192,8 @@ impl From<Evidence> for v1::Evidence {
     }
 }
 
-/// Converts the evidence of an answer. `asked` is the level of the request. It supplies the level's
-/// parameters, such as `max_age`, because answers contain only the level's name.
+/// Converts the evidence of an answer. `asked` is the level of the request. Answers contain only the level's
+/// name, so parameters such as `max_age` are taken from `asked`.
 ///
 /// # Errors
 /// `Invalid` if a field is missing or unknown, or if the answer is for another level.

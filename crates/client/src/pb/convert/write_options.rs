@@ -5,7 +5,7 @@ use quorate_types::{CallOptions, Guard, SessionSeq, same_fields};
 use super::each;
 use crate::pb::v1;
 
-/// Extracts the options that are sent inside the message. `None` if there are none.
+/// Extracts the session and guards, which are sent in the request message. `None` if there are neither.
 pub fn write_options(options: &CallOptions) -> Option<v1::WriteOptions> {
     let guards: Vec<v1::Guard> = each(options.guards.clone());
     let session = options.session.map(Into::into);

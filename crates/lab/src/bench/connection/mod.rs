@@ -207,8 +207,8 @@ pub(super) async fn connect(options: &Options) -> Result<Vec<Connection>, BenchE
     }
 }
 
-/// Creates a Rust client. If any member can serve all operations, the client is given a single
-/// endpoint, which spreads the connections evenly.
+/// Creates a Rust client. If every member can serve the workload, each client is given a single endpoint, so
+/// that the connections are spread evenly.
 fn connect_rust(options: &Options, number: usize) -> Result<Connection, BenchError> {
     let is_read_only = matches!(options.workload, Workload::Get | Workload::Scan);
     let is_retrying = options.driver == Driver::Retrying;

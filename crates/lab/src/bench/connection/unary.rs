@@ -227,7 +227,7 @@ mod tests {
     struct Server {
         address: String,
         connections: Arc<AtomicUsize>,
-        /// A permit for each call that the client has reset.
+        /// Gains a permit whenever the client resets a call.
         reset_calls: Arc<Semaphore>,
     }
 

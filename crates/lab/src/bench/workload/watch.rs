@@ -97,7 +97,7 @@ pub(super) fn start(
 
 struct Watcher {
     shared: Arc<Shared>,
-    /// A permit for each event that a watcher has received.
+    /// Counts received events: each watcher adds one permit per event.
     received: Arc<Semaphore>,
     client: Client,
     number: usize,

@@ -31,7 +31,7 @@ use quorate_types::NodeId;
 /// How long a member has to become ready after it starts.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The file in a member's directory from which it reads its clock skew.
+/// The file from which a member reads its clock skew. It is in the member's directory.
 const CLOCK_FILE: &str = "clock";
 
 /// The options for a cluster.

@@ -10,8 +10,8 @@ use std::{
 const FIRST_PORT: u32 = 10_000;
 /// Number of ports. The last one is below 32768, where the kernel's ephemeral range starts.
 const PORTS: u32 = 20_000;
-/// Each process starts its search at an offset of its process id times this stride, so that concurrent
-/// processes are unlikely to pick the same port.
+/// Each process starts its search at the offset `pid * PROCESS_STRIDE`, so that concurrent processes are
+/// unlikely to pick the same port.
 const PROCESS_STRIDE: u32 = 50;
 
 static NEXT: AtomicU32 = AtomicU32::new(0);

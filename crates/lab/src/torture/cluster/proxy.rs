@@ -1,9 +1,8 @@
 //! A network with fault injection: TCP proxies between the members, and between clients and
 //! members.
 //!
-//! There is one proxy for each ordered pair of members. The `peer_dial` setting routes the dialling
-//! member through it. Each member also has a client proxy, and advertises that proxy's
-//! address.
+//! There is one proxy for each ordered pair of members. The `peer_dial` setting makes a member dial its peers
+//! through these proxies. Each member also has a client proxy, and advertises that proxy's address.
 //!
 //! Faults are independent: ending one does not heal another. A cut behaves like a network that
 //! drops packets: traffic stalls, connections stay open, and the delayed bytes arrive once the cut
@@ -89,7 +88,7 @@ impl Faults {
         effect
     }
 
-    /// Returns the number of resets in either direction.
+    /// Returns the number of resets in this direction and its reverse, combined.
     fn resets(&self, (from, to): Direction) -> u64 {
         let resets = |direction| self.resets.get(&direction).copied().unwrap_or_default();
         resets((from, to)) + resets((to, from))

@@ -17,7 +17,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 impl FaultInjector {
     /// Attacks a member with hostile clients for the duration of the fault. The fault counts as effective if
-    /// the member has at least half of [`SILENT_CONNECTIONS`] open at some point.
+    /// the member's client connection count reaches half of [`SILENT_CONNECTIONS`].
     pub(super) async fn attack(&self, planned: &PlannedFault, nodes: &[NodeId]) -> Injected {
         let id = nodes[0];
         let cluster = self.cluster.lock().await;

@@ -22,8 +22,8 @@ const SKEW_WITHIN_BOUND: f64 = 0.02;
 /// The number of revisions that a compaction keeps.
 const REVISIONS_KEPT: u64 = 500;
 
-/// A disk with less free space than this counts as full. [`FaultInjector::fill_disk`] always fills the disk
-/// past this point.
+/// A disk with less free space than this counts as full. [`FaultInjector::fill_disk`] always leaves less than
+/// this free.
 const FULL_BELOW_BYTES: u64 = 8 << 20;
 
 impl FaultInjector {

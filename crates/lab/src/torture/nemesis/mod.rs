@@ -200,7 +200,7 @@ struct Injected {
     what: String,
     nodes: Vec<NodeId>,
     landed: bool,
-    /// The assumption that the fault broke.
+    /// The assumption that this fault deliberately violated, if any.
     breaks: Option<String>,
 }
 

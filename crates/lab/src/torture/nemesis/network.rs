@@ -104,10 +104,10 @@ impl Disturbance {
         }
     }
 
-    /// Chooses a random partition. Three members are split into the target and the others. Five
-    /// members can also be split into groups of two and three, or form a ring in which each reaches only its
-    /// neighbours. Only founding members determine the shape. Those that joined later are on the larger side
-    /// of a split, and keep their links in a ring.
+    /// Chooses a random partition. Three members are split into the target and the others. Five members can
+    /// also be split into groups of two and three, or form a ring in which each reaches only its neighbours.
+    /// Only founding members determine the shape. Members that joined later go on the larger side of a split.
+    /// A ring does not cut their links.
     fn partition(rng: &mut SmallRng, target: NodeId, founders: u64, nodes: u64) -> Disturbance {
         let mut members: Vec<NodeId> = (1..=founders).collect();
         let shape = if founders > 3 { rng.random_range(0..3) } else { 0 };

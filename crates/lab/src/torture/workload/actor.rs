@@ -87,7 +87,7 @@ impl Actor {
         format!("{}/{rest}", self.root)
     }
 
-    /// Returns the key prefix of another part in this run.
+    /// Returns the key prefix that another part of the workload uses in this run.
     pub fn prefix_of(&self, part: Part) -> String {
         let tag = self.root.rsplit('/').next().unwrap_or_default();
         format!("{part}/{tag}/")

@@ -38,7 +38,7 @@ pub enum Part {
     Txn,
     /// Transactions that read lists and append to them, as Elle expects.
     Append,
-    /// A growing set: each key is written once, and all are read at once.
+    /// A growing set: each key is written once, and a range read fetches the whole set.
     Set,
     /// A key whose version counts its writes. The client retries after any error, and each write
     /// must count exactly once.
@@ -146,7 +146,7 @@ type Role = Box<dyn FnOnce(Actor) -> BoxFuture<'static, ()> + Send>;
 /// Collects the actors of a run before it starts.
 struct ActorList {
     nodes: Vec<NodeId>,
-    /// The part to which actors are added.
+    /// The part that newly added actors belong to.
     part: Part,
     specs: Vec<ActorSpec>,
 }

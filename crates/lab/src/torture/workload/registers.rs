@@ -50,9 +50,9 @@ async fn write(mut actor: Actor) {
     }
 }
 
-/// Reads at one level. Each read goes to one member, without failover, so the share of failed reads shows
-/// the availability of a single member. Only a leader answers `leader-local`, so those
-/// readers stay with the member that last answered.
+/// Reads at one level. Each read goes to one member, without failover, so the share of failed reads shows the
+/// availability of a single member. Only a leader answers `leader-local`, so a reader at that level keeps
+/// using the same member until a read fails.
 async fn read(mut actor: Actor, level: Level, nodes: Vec<NodeId>, also_writes: bool) {
     let mut member = nodes.choose(&mut actor.rng).copied().unwrap_or(1);
     while actor.next_turn().await {

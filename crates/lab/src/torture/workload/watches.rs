@@ -23,7 +23,7 @@ pub fn add_actors(actors: &mut ActorList) {
     }
 }
 
-/// A watch in the history, which may consist of several streams.
+/// A watch as the history records it. It can span several streams, because it resumes after each one ends.
 struct RecordedWatch {
     id: u64,
     prefix: Text,

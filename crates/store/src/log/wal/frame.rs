@@ -94,7 +94,7 @@ pub fn encode(out: &mut Vec<u8>, number: u64, group: u64, body: &[u8]) -> io::Re
 pub struct SegmentHeader {
     pub segment: u64,
     pub owner: Owner,
-    /// The state of the log before this segment, so that older segments can be removed.
+    /// The state of the log before this segment. Storing it here allows older segments to be removed.
     pub state: LogState,
 }
 

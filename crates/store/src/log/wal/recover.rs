@@ -77,7 +77,7 @@ pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Re
     recovered.check_complete()?;
     watermark.check(Synced { records: recovered.next_frame, last: recovered.state.last })?;
     recovered.rewrite_tail()?;
-    // Newest first, so that a crash in between leaves no gap.
+    // Remove the newest first, so that a crash partway through leaves no gap in the segment numbers.
     for segment in unused {
         segment.remove()?;
     }
@@ -165,8 +165,8 @@ impl Recovered {
         // Without a readable header, only the first sector is known to belong to the frame.
         let extent = header.map_or(SECTOR, |header| header.frame_size()).min(rest.len());
         let is_unwritten = |sector: &[u8]| sector.iter().all(|byte| *byte == 0);
-        // A value can contain bytes that look like a header. Ignore any whose frame number is too high for
-        // this segment.
+        // A value can contain bytes that look like a header. Ignore headers whose frame number is too high
+        // for this segment.
         let highest = self.next_frame + (rest.len() / SECTOR) as u64;
         let following = rest[extent..].chunks(SECTOR).filter_map(Header::decode);
         let mut following =
@@ -201,8 +201,8 @@ impl Recovered {
         Ok(())
     }
 
-    /// Takes the state of the log from the oldest segment. Every later segment must agree with what
-    /// was read so far.
+    /// Applies a segment header. The oldest header sets the log's initial state, and each later one must
+    /// match the state recovered so far.
     fn apply_segment_header(&mut self, segment: &Segment, header: SegmentHeader) -> io::Result<()> {
         check_owner(header.owner, self.owner)?;
         let is_oldest = self.segments.is_empty();

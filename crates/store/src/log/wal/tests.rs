@@ -237,7 +237,7 @@ fn commit_spanning_segments_can_be_torn_only_in_the_last_segment() {
 fn flipped_bit_outside_the_padding_is_an_error() {
     let group = LastGroup::new([large(3)]);
     let end = used(&group.after);
-    // Every byte of the headers, and some of the rest.
+    // Flip a bit in every header byte, and in a sample of the other bytes.
     for at in (0..end).filter(|at| at % SECTOR < HEADER_BYTES || at % 13 == 0) {
         let mut bytes = group.after.clone();
         bytes[at] ^= 0x10;

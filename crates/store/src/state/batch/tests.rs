@@ -1,5 +1,5 @@
-//! Leases and their keys in a batch: the result does not depend on how the log is divided into
-//! batches, and expiring a lease costs O(its keys).
+//! Leases and their keys in a batch: the result does not depend on how the log is divided into batches, and
+//! the cost of expiring a lease depends only on its own keys.
 
 use std::{
     sync::Arc,

@@ -241,7 +241,7 @@ fn a_write_whose_response_cannot_be_stored_is_rolled_back_and_can_be_retried() {
     assert_eq!(store.machine.reader().view().revision, before + 24);
 }
 
-/// Regression: compacted tombstones are not charged, but each range visited them until they were removed.
+/// Regression: ranges visited compacted tombstones that were not yet removed, without being charged.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "compares the duration of two runs")]
 fn compacted_tombstones_do_not_slow_down_a_transaction() {

@@ -26,7 +26,7 @@ use crate::{
 /// Target size of an engine batch while loading.
 const LOAD_BATCH_BYTES: usize = 2 << 20;
 
-/// Batches between flushes while loading. Regular flushes keep the final one short.
+/// Batches between flushes while loading. Flushing regularly keeps the final flush short.
 const LOAD_FLUSH_BATCHES: usize = 16;
 
 /// The size of the SHA-256 digest at the end of a file from `etcdctl snapshot save`.

@@ -6,7 +6,8 @@
 //! - A lease that had keys at the restored revision but has since been removed is granted again; otherwise
 //!   its keys would never be deleted. Its original time to live is unknown, so it gets
 //!   [`ENDED_LEASE_TTL_MS`].
-//! - The stored response to a later write is dropped, because that write is not part of the state.
+//! - Stored responses to writes after the restored revision are dropped, because those writes are not part of
+//!   the restored state.
 //! - A lease that was granted later remains. It has no keys and eventually expires.
 
 use std::{io::Read, sync::Arc};
@@ -38,7 +39,7 @@ pub struct Restored {
 
 impl StateMachine {
     /// Loads the state at `revision` into an empty engine. `change` turns the snapshot's header into that of
-    /// the new state. It must not lower the revision, and must mark the old history as compacted. The
+    /// the new state. `change` must not lower the revision, and must mark the old history as compacted. The
     /// recorded times are dropped, because they belong to the old revisions.
     pub fn restore(
         engine: Arc<dyn Engine>,

@@ -9,8 +9,8 @@ use crate::{
     history::{Action, Condition, Expected, Found, Step, Text},
 };
 
-/// Converts the request. Removes its fields from the row, and rejects the row if other fields
-/// remain.
+/// Converts the request and its result to an action. Takes the fields that the action uses from the row, and
+/// rejects the row if fields of other actions remain.
 pub(super) fn action(row: &mut OperationRow, ok: bool, texts: &mut Interner) -> Result<Action, FieldError> {
     let Name(f) = required(row.f, "f")?;
     let mut fields = Fields { row, ok, texts };
