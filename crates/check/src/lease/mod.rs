@@ -110,8 +110,7 @@ impl Check<'_, '_, '_> {
     /// is fast but within its bound.
     fn shortest(&self, ttl: Nanos) -> Nanos {
         let bound = self.history.about.clock_bound.unwrap_or(0.0).clamp(0.0, 1.0);
-        // The subtraction cannot underflow: the bound is at most 1, and a TTL converts to `f64` exactly.
-        ttl - ((ttl as f64) * bound) as Nanos
+        ttl.saturating_sub(((ttl as f64) * bound) as Nanos)
     }
 
     /// Checks that the lease did not expire before its TTL had elapsed.
