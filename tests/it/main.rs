@@ -1,11 +1,13 @@
 //! All integration tests in one binary, with one module for each subject.
 #![allow(clippy::unwrap_used)]
 
+mod alike;
 mod api_convert;
 mod api_server;
 mod bad_input;
 mod check;
 mod check_core;
+mod compatibility;
 mod etcd;
 mod golden;
 mod hazards;
@@ -27,10 +29,12 @@ mod process_leases;
 mod process_locks;
 mod process_log;
 mod process_members;
+mod process_one_cluster;
 mod process_overload;
 mod process_pages;
 mod process_recency;
 mod process_runbook;
+mod process_slow_links;
 mod process_snapshot;
 mod process_tls;
 mod process_torture;

@@ -91,6 +91,21 @@ pub enum Mutant {
     /// A member whose log has lost entries rebuilds its state from the remaining ones instead of refusing to
     /// start.
     LostLogRebuilt,
+    /// A member that has lost its disk, and is the only one in its own settings, serves a second cluster
+    /// although its former cluster calls it.
+    WipedFounderServes,
+    /// A new member serves local reads before it has caught up for the first time.
+    ReadBeforeCatchUp,
+    /// An append must be answered within a fixed time, whatever its size.
+    AppendDeadlineFixed,
+    /// A native lock does not see the queue entries of etcd's clients.
+    EtcdEntriesIgnored,
+    /// The late clean-up of an abandoned lock call removes the entry that its retry has taken over.
+    LateCleanupRemovesRetry,
+    /// Each new leader gives every lease its whole time to live again.
+    LeaseRestartsWithLeader,
+    /// A revocation in several steps is answered after the first, and its guards hold until their keys go.
+    RevocationAnsweredEarly,
 }
 
 impl Mutant {

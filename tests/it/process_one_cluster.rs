@@ -1,0 +1,1 @@
+//! A member never serves a cluster that its settings or its peers contradict.

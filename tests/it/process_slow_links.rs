@@ -1,0 +1,1 @@
+//! Members whose links have little bandwidth.
