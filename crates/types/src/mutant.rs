@@ -106,6 +106,10 @@ pub enum Mutant {
     LeaseRestartsWithLeader,
     /// A revocation in several steps is answered after the first, and its guards hold until their keys go.
     RevocationAnsweredEarly,
+    /// The cluster accepts, and keeps, a peer address at which a running member does not answer.
+    WrongAddressAccepted,
+    /// A member that once ran alone serves its old cluster, although its settings list other members.
+    MemberListIgnored,
 }
 
 impl Mutant {
