@@ -120,7 +120,7 @@ pub struct Config {
     pub lease_margin: Duration,
     /// Interval at which this member obtains a new staleness bound, for reads at
     /// [`Level::Bounded`](quorate_types::Level::Bounded). Default: 100 ms.
-    #[serde(with = "humantime_serde")]
+    #[serde(with = "humantime_serde", alias = "certificate_interval")]
     pub staleness_interval: Duration,
 
     /// Timeout for requests that do not specify one. Default: 5 s.

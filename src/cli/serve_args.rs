@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, fmt::Display, fs, ops, path::PathBuf};
 
 use clap::{Arg, Args};
 use quorate_store::log;
-use quorate_types::NodeId;
+use quorate_types::{Limits, NodeId};
 use serde::{
     Deserialize, Serialize, Serializer,
     de::{IntoDeserializer, value},
@@ -174,6 +174,9 @@ struct TimingFlags {
     /// Interval at which a follower updates its staleness bound [default: 100ms]
     #[arg(long, env = "QUORATE_STALENESS_INTERVAL", value_parser = duration, value_name = "TIME")]
     staleness_interval: Option<String>,
+    /// Former name of --staleness-interval
+    #[arg(long, env = "QUORATE_CERTIFICATE_INTERVAL", value_parser = duration, value_name = "TIME")]
+    certificate_interval: Option<String>,
     /// Timeout for requests that do not set one [default: 5s]
     #[arg(long, env = "QUORATE_DEFAULT_TIMEOUT", value_parser = duration, value_name = "TIME")]
     default_timeout: Option<String>,
@@ -360,7 +363,7 @@ impl ConfigArgs {
         }
         let fail = |error: &dyn Display| format!("configuration: {}", one_line(&error.to_string()));
         let flags = toml::Table::try_from(&self.fields).map_err(|error| fail(&error))?;
-        overlay(&mut table, flags);
+        overlay(&mut table, with_current_names(flags));
         // With no id or members configured, default to a single-member cluster. A member that joins an
         // existing cluster takes only the default data directory.
         if !table.contains_key("id") && !table.contains_key("members") {
@@ -375,14 +378,42 @@ impl ConfigArgs {
         // Serialize the table and parse it again. Member ids are table keys, and the `toml` crate converts
         // keys to numbers only when it parses text.
         let merged = toml::to_string(&table).map_err(|error| fail(&error))?;
-        toml::from_str(&merged).map_err(|error| fail(&error.message()))
+        let mut config: Config = toml::from_str(&merged).map_err(|error| fail(&error.message()))?;
+        if table.get("limits").and_then(|limits| limits.get("value_bytes_max")).is_none() {
+            fit_value_into_request(&mut config.limits);
+        }
+        Ok(config)
     }
 }
 
 /// Parses the file. The text is first parsed as a [`Config`], so that errors in its fields have line numbers.
 fn read_table(text: &str) -> Result<toml::Table, String> {
     toml::from_str::<Config>(text).map_err(|error| located(text, &error))?;
-    toml::from_str(text).map_err(|error| located(text, &error))
+    toml::from_str(text).map(with_current_names).map_err(|error| located(text, &error))
+}
+
+/// Settings that were renamed: the former name, and the current one.
+const RENAMED: [(&str, &str); 1] = [("certificate_interval", "staleness_interval")];
+
+/// Renames the settings of one source, so that sources override each other whichever name they use.
+fn with_current_names(mut table: toml::Table) -> toml::Table {
+    for (former, current) in RENAMED {
+        if let Some(value) = table.remove(former) {
+            table.entry(current).or_insert(value);
+        }
+    }
+    table
+}
+
+/// The default of `value_bytes_max` in the first release.
+const FIRST_VALUE_BYTES_MAX: usize = 1 << 20;
+
+/// Falls back to the smaller default of the first release if today's largest value does not fit into a
+/// request, so that the limits which that release accepted remain valid.
+fn fit_value_into_request(limits: &mut Limits) {
+    if limits.value_bytes_max.saturating_add(limits.key_bytes_max) > limits.request_bytes_max {
+        limits.value_bytes_max = FIRST_VALUE_BYTES_MAX;
+    }
 }
 
 fn located(text: &str, error: &toml::de::Error) -> String {

@@ -47,6 +47,26 @@ fn without_arguments_the_member_forms_a_cluster_of_its_own() {
 }
 
 #[test]
+fn a_renamed_setting_works_under_both_names() {
+    let interval = |flags: &[&str]| load(flags).expect("loads").staleness_interval.as_millis();
+    for name in ["certificate_interval", "staleness_interval"] {
+        let file = file(&format!("{name} = '70ms'"));
+        let path = file.path().to_str().expect("UTF-8");
+        assert_eq!(interval(&["--config", path]), 70);
+        assert_eq!(interval(&["--config", path, "--certificate-interval", "30ms"]), 30);
+        assert_eq!(interval(&["--config", path, "--staleness-interval", "30ms"]), 30);
+    }
+}
+
+#[test]
+fn a_request_limit_that_suited_the_first_release_is_still_valid() {
+    let config = load(&["--request-bytes-max", "1536KiB"]).expect("loads");
+    assert_eq!((config.validate(), config.limits.value_bytes_max), (Ok(()), 1 << 20));
+    let chosen = load(&["--request-bytes-max", "1536KiB", "--value-bytes-max", "1536KiB"]).expect("loads");
+    assert!(chosen.validate().is_err(), "a limit that was set is never lowered");
+}
+
+#[test]
 fn sizes_may_have_units() {
     let config = load(&["--snapshot-log-bytes", "64MiB", "--key-bytes-max", "9KiB"]).expect("loads");
     assert_eq!((config.snapshot_log_bytes, config.limits.key_bytes_max), (64 << 20, 9 << 10));

@@ -1,7 +1,7 @@
 //! JSON objects for locks and elections.
 
 use quorate_types::{ElectionLeader, LeaseId, LockEntry, LockMode};
-use serde::Serialize;
+use serde::{Serialize, Serializer, ser::SerializeStruct};
 
 use super::{BytesField, PairObject};
 
@@ -15,11 +15,21 @@ pub struct HeldObject {
 }
 
 /// The result of `lock inspect`.
-#[derive(Serialize)]
 pub struct LockQueueObject {
     pub entries: Vec<LockEntryObject>,
     /// Whether more waiters follow the last one.
     pub more: bool,
+}
+
+impl Serialize for LockQueueObject {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let mut object = serializer.serialize_struct("LockQueueObject", 3)?;
+        object.serialize_field("entries", &self.entries)?;
+        // The first release printed the entries under this name.
+        object.serialize_field("places", &self.entries)?;
+        object.serialize_field("more", &self.more)?;
+        object.end()
+    }
 }
 
 /// A holder or waiter: an element of the `entries` list in `lock inspect`, in queue order.
