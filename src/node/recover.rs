@@ -16,12 +16,18 @@
 //! without it, either from the state and the log or from the log alone. Otherwise the member refuses
 //! to start.
 //!
+//! **Newer formats.** Data that a newer version wrote is not damaged. The member refuses to start, and
+//! changes nothing.
+//!
 //! **I/O errors**, such as a full disk or a missing permission, say nothing about the data. The
 //! member refuses to start, and changes nothing.
+
+mod first_release;
 
 use std::{io, sync::Arc};
 
 use quorate_store::{
+    NewerFormat,
     log::{LogState, Owner, RaftLog},
     state::{Corruption, StateMachine},
     storage::{EngineError, Generations},
@@ -29,13 +35,18 @@ use quorate_store::{
 use quorate_types::{Error, LogId, mutant::Mutant};
 use tracing::{info, warn};
 
+pub use self::first_release::refuse_first_release_peers;
 use super::{
     identity::{DataDir, Identity},
     stores::{FreeSpace, Stores},
 };
 use crate::{
     config::Config,
-    raft::snapshots::{SnapshotFile, SnapshotStore, is_damage},
+    raft::{
+        format::LOG_FORMAT,
+        members::Members,
+        snapshots::{SnapshotFile, SnapshotStore, is_damage},
+    },
 };
 
 /// The free space required at startup: enough for two sled segments and the first log files.
@@ -110,12 +121,15 @@ pub fn recover(
         )));
     }
     check_first_entry(&*log)?;
-    check_reaches(&*log, identity.lost_entry, "this member")?;
     let fail = |error: io::Error| RecoverError::Other(format!("snapshots: {error}"));
     let snapshots = SnapshotStore::open(dir.join("snapshots")).map_err(fail)?;
+    refuse_newer_snapshot(&snapshots).map_err(fail)?;
+    first_release::complete_installation(&*log, &snapshots).map_err(fail)?;
+    check_reaches(&*log, identity.lost_entry, "this member")?;
     snapshots.recover_received(state.purged).map_err(fail)?;
     let generations = stores.generations(config, &dir.join("state"));
     let machine = open_state(&*generations, &snapshots, &*log)?;
+    refuse_newer_cluster(&machine)?;
     let newest = snapshots.newest().map_err(fail)?;
     let bytes_since_snapshot = bytes_since(newest.as_ref(), machine.applied(), &*log);
     info!(applied = ?machine.applied(), log = ?state, bytes_since_snapshot, "recovered");
@@ -150,6 +164,26 @@ fn check_space(dir: &DataDir) -> Result<(), String> {
     check("inodes", free.inodes, START_MIN.inodes)
 }
 
+/// Fails if the newest snapshot has a newer format. Any other error is left to the steps that need the file.
+fn refuse_newer_snapshot(snapshots: &SnapshotStore) -> io::Result<()> {
+    match snapshots.newest()?.map(|file| file.read_meta()) {
+        Some(Err(error)) if error.kind() == io::ErrorKind::Unsupported => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Fails if the cluster has been upgraded to a log format whose rules this version does not know.
+fn refuse_newer_cluster(machine: &StateMachine) -> Result<(), String> {
+    let members = Members::default();
+    members.replace(machine.membership()).map_err(|error| format!("state: {error}"))?;
+    match members.log_format() {
+        format if format > LOG_FORMAT => {
+            Err(NewerFormat(format!("a state of log format {format}")).to_string())
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Opens the state, or rebuilds it if it is damaged or ends before the log begins.
 fn open_state(
     generations: &dyn Generations,
@@ -176,7 +210,7 @@ fn open_state(
                 }
             },
         },
-        Err(Corruption::Engine(error @ EngineError::Io { .. })) => {
+        Err(error @ (Corruption::Engine(EngineError::Io { .. }) | Corruption::Newer(_))) => {
             return Err(format!("state: {error}").into());
         }
         Err(damage) => damage.to_string(),

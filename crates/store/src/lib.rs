@@ -8,6 +8,9 @@
 
 pub mod atomic_file;
 pub mod log;
+mod newer;
 mod sled_lock;
 pub mod state;
 pub mod storage;
+
+pub use self::newer::NewerFormat;

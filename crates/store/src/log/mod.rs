@@ -34,7 +34,7 @@ use quorate_types::LogId;
 
 pub use self::{
     memory::{Disk, Failure, Image},
-    open::{Kind, OpenError, open},
+    open::{Kind, OpenError, lacks_watermark, open},
     queue::Queue,
 };
 
@@ -138,6 +138,11 @@ pub trait RaftLog: Send + Sync + 'static {
     /// The size on disk in bytes, excluding preallocated space.
     fn size(&self) -> u64;
 
+    /// Whether only the first release had written to this log when it was opened.
+    fn is_of_first_release(&self) -> bool {
+        false
+    }
+
     /// Writes and syncs everything that is queued, then closes the log. Later calls fail, except for further
     /// calls to `close`, which are no-ops.
     fn close(&self) -> io::Result<()>;
@@ -192,6 +197,11 @@ trait Backend: Send + Sync + 'static {
 
     /// The size on disk in bytes.
     fn size(&self) -> u64;
+
+    /// See [`RaftLog::is_of_first_release`].
+    fn is_of_first_release(&self) -> bool {
+        false
+    }
 
     /// Closes the files. Everything has already been committed.
     fn close(&self) -> io::Result<()>;

@@ -15,12 +15,13 @@ use std::{
     sync::Arc,
 };
 
-use super::{Disk, Owner, RaftLog, damaged, sled_store, wal};
+use super::{Disk, Owner, RaftLog, damaged, sled_store, wal, watermark};
 use crate::atomic_file;
 
 const KIND_FILE: &str = "KIND";
-/// The temporary file that remains if the process dies while writing `KIND`.
-const KIND_FILE_TEMPORARY: &str = "KIND.tmp";
+/// The temporary file that remains if the process dies while writing `KIND`, and its name in the first
+/// release.
+const KIND_FILE_TEMPORARY: [&str; 2] = ["KIND.tmp", "KIND.new"];
 
 /// The implementation of a log.
 ///
@@ -65,7 +66,7 @@ pub enum OpenError {
     /// The directory contains unrelated files.
     #[error("{dir} is not empty and has no KIND file: it is either damaged or not a log directory")]
     Foreign { dir: PathBuf },
-    /// The log is damaged, in use, or cannot be read.
+    /// The log is damaged, in use, of a newer format, or cannot be read.
     #[error("cannot open the {kind} log in {dir}: {source}")]
     Log { kind: Kind, dir: PathBuf, source: io::Error },
 }
@@ -104,6 +105,13 @@ pub fn open(kind: Kind, dir: &Path, owner: Owner) -> Result<Arc<dyn RaftLog>, Op
     Ok(Arc::new(opened.map_err(log_error)?))
 }
 
+/// Whether `dir` holds a log for which no sync is recorded, without opening the log. This is true of every log
+/// that only the first release has written to.
+pub fn lacks_watermark(kind: Kind, dir: &Path) -> bool {
+    let log_dir = dir.join(kind.name());
+    log_dir.exists() && !fs::metadata(log_dir.join(watermark::FILE)).is_ok_and(|file| file.len() > 0)
+}
+
 /// Returns the kind of log that `dir` holds, or `None` if it holds unrelated files. An empty directory is
 /// initialized as the `asked` kind.
 fn kind_of(dir: &Path, asked: Kind) -> io::Result<Option<Kind>> {
@@ -116,7 +124,7 @@ fn kind_of(dir: &Path, asked: Kind) -> io::Result<Option<Kind>> {
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             let files = fs::read_dir(dir)?.collect::<io::Result<Vec<_>>>()?;
-            if files.iter().any(|file| file.file_name() != KIND_FILE_TEMPORARY) {
+            if files.iter().any(|file| KIND_FILE_TEMPORARY.iter().all(|name| file.file_name() != *name)) {
                 return Ok(None);
             }
             atomic_file::write(&dir.join(KIND_FILE), format!("{asked}\n").as_bytes())?;

@@ -370,6 +370,10 @@ impl RaftLog for QueuedLog {
         self.queue.inner.lock().view.state()
     }
 
+    fn is_of_first_release(&self) -> bool {
+        self.queue.backend.is_of_first_release()
+    }
+
     fn append(&self, records: Vec<Record>, done: Completion) -> io::Result<()> {
         self.queue.submit(Some(Op::Append(records)), Some(done))
     }

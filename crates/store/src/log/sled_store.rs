@@ -16,6 +16,8 @@
 //! pack = crc32:u32 { term:u64 index:u64 length:u32 payload }*
 //! ```
 //!
+//! The first release wrote neither "o" nor "n". A newer format adds a key, which this version refuses.
+//!
 //! The packs of a log are consecutive. A purge deletes a pack only if all its entries are purged. The file
 //! never shrinks, because sled does not support shrinking it.
 
@@ -37,7 +39,7 @@ use super::{
     queue::{Queue, QueuedLog},
     watermark::{Synced, Watermark},
 };
-use crate::sled_lock;
+use crate::{NewerFormat, sled_lock};
 
 /// The size of sled's segments. A page must fit in a quarter of a segment (2 MiB). A full page of 27 chunks
 /// takes less than 1 MiB.
@@ -63,6 +65,7 @@ fn open_store(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
     // The last writes of a killed process may exist only in the page cache.
     db.flush().map_err(io_error)?;
     file.sync_data()?;
+    refuse_newer(&db)?;
     let watermark = Watermark::open(dir)?;
     let (written, first) = recover(&db)?;
     watermark.check(Synced { records: written.groups, last: written.state.last })?;
@@ -71,7 +74,9 @@ fn open_store(dir: &Path, owner: Owner) -> io::Result<QueuedLog> {
         None => drop(db.insert(b"o", codec::owner(owner).to_vec()).map_err(io_error)?),
     }
     let state = written.state;
-    let store = SledStore { db: RwLock::new(Some(db)), file, watermark, written: Mutex::new(written) };
+    let is_of_first_release = written.groups == 0 && state.vote.is_some();
+    let (db, written) = (RwLock::new(Some(db)), Mutex::new(written));
+    let store = SledStore { db, file, watermark, written, is_of_first_release };
     QueuedLog::threaded(Queue::new(Box::new(store), state, first))
 }
 
@@ -81,6 +86,17 @@ fn open_db(dir: &Path) -> io::Result<sled::Db> {
     config.cache_capacity(CACHE_BYTES).segment_size(SEGMENT_BYTES).open().map_err(io_error)
 }
 
+/// Fails if the database has a key that this version does not know.
+fn refuse_newer(db: &sled::Db) -> io::Result<()> {
+    for key in db.range(.."e").keys().chain(db.range("f"..).keys()) {
+        let key = key.map_err(io_error)?;
+        if !matches!(*key, [b'c' | b'n' | b'o' | b'p' | b'v']) {
+            return Err(NewerFormat(format!("the key \"{}\"", key.escape_ascii())).into());
+        }
+    }
+    Ok(())
+}
+
 struct SledStore {
     /// Read-locked for reads, and write-locked while a pack is replaced. `None` after `close`.
     db: RwLock<Option<sled::Db>>,
@@ -88,6 +104,7 @@ struct SledStore {
     file: File,
     watermark: Watermark,
     written: Mutex<Written>,
+    is_of_first_release: bool,
 }
 
 /// A summary of what has been written so far.
@@ -185,6 +202,10 @@ impl Backend for SledStore {
 
     fn size(&self) -> u64 {
         self.db().and_then(|db| db.size_on_disk().map_err(io_error)).unwrap_or(0)
+    }
+
+    fn is_of_first_release(&self) -> bool {
+        self.is_of_first_release
     }
 
     fn close(&self) -> io::Result<()> {

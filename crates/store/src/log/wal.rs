@@ -71,7 +71,9 @@ pub(super) fn open(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<QueuedL
 fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState, Option<u64>)> {
     let (lock, watermark) = (lock(dir)?, Watermark::open(dir)?);
     let recovered = recover::recover(dir, owner, &watermark)?;
-    let Recovered { state, index, segments: mut older, next_frame, .. } = recovered;
+    let Recovered { state, index, segments: mut older, next_frame, lacks_owner, .. } = recovered;
+    // Later versions continue a segment of the first release, but they also raise the watermark.
+    let is_of_first_release = lacks_owner && watermark.is_unset();
     let first = index.first().map(|frame| frame.first.max(state.purged.map_or(0, |at| at.index + 1)));
     let newest = older.pop_back();
     let is_new = newest.is_none();
@@ -95,7 +97,8 @@ fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState
         writer.segments.remove_purged(&index);
     }
     let bytes = AtomicU64::new(writer.segments.used());
-    let wal = Wal { writer: Mutex::new(Some((writer, lock))), index: RwLock::new(index), bytes };
+    let writer = Mutex::new(Some((writer, lock)));
+    let wal = Wal { writer, index: RwLock::new(index), bytes, is_of_first_release };
     Ok((wal, state, first))
 }
 
@@ -114,6 +117,7 @@ struct Wal {
     index: RwLock<Index>,
     /// The total size of all frames in bytes.
     bytes: AtomicU64,
+    is_of_first_release: bool,
 }
 
 impl Backend for Wal {
@@ -132,6 +136,10 @@ impl Backend for Wal {
 
     fn size(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    fn is_of_first_release(&self) -> bool {
+        self.is_of_first_release
     }
 
     fn close(&self) -> io::Result<()> {
@@ -250,7 +258,7 @@ impl Writer {
 
     fn begin_segment(&mut self) -> io::Result<()> {
         let segment = self.segments.current.number;
-        let header = SegmentHeader { segment, owner: self.owner, state: self.frame.before };
+        let header = SegmentHeader { segment, owner: Some(self.owner), state: self.frame.before };
         let body = frame::segment_header(&header);
         frame::encode(&mut self.unwritten, self.next_frame, self.group, &body)?;
         self.next_frame += 1;

@@ -53,6 +53,11 @@ impl Watermark {
         Ok(Watermark { file, found, failed: AtomicBool::new(false) })
     }
 
+    /// Whether the file recorded no sync when it was opened.
+    pub fn is_unset(&self) -> bool {
+        self.found.is_none()
+    }
+
     /// Checks that `log` still has everything that was synced.
     ///
     /// # Errors

@@ -167,7 +167,7 @@ impl Block {
 }
 
 fn damaged(id: RecordId, why: Malformed) -> Corruption {
-    Corruption::Damaged(format!("block {}.{}: {why}", id.main, id.sub))
+    Corruption::damaged(&format!("block {}.{}", id.main, id.sub), why)
 }
 
 fn decode(input: &mut Input, block: RecordId, previous: Option<RecordId>) -> Result<RawRecord, Malformed> {
@@ -190,7 +190,7 @@ fn decode(input: &mut Input, block: RecordId, previous: Option<RecordId>) -> Res
             let meta = RecordMeta { main, sub, create, version, lease, tombstone: false };
             Ok(RawRecord { meta, key, value: input.span()? })
         }
-        _ => Err(Malformed("unknown flags")),
+        _ => Err(Malformed::NEWER),
     }
 }
 

@@ -16,6 +16,12 @@ pub(super) const ENVELOPE_BYTES: usize = 5;
 #[error("{0}")]
 pub struct Malformed(pub &'static str);
 
+impl Malformed {
+    /// A version or a kind that this version does not know. It is reported only for bytes whose checksum is
+    /// right, so it means that a newer version wrote them.
+    pub const NEWER: Malformed = Malformed("an unknown version or kind");
+}
+
 /// Returns a buffer with space reserved for the envelope's header. Append the body, then call
 /// [`seal`].
 pub(super) fn unsealed(capacity: usize) -> Vec<u8> {
@@ -36,14 +42,15 @@ pub(super) fn seal(mut buffer: Vec<u8>, version: u8) -> Bytes {
 pub(super) fn open(sealed: &Bytes, newest: u8) -> Result<(u8, Input<'_>), Malformed> {
     let mut input = Input::new(sealed);
     let version = input.u8()?;
-    if !(1..=newest).contains(&version) {
-        return Err(Malformed("unknown version"));
-    }
     let expected = u32::from_le_bytes(input.array()?);
     if crc32([&[version], &sealed[ENVELOPE_BYTES..]]) != expected {
         return Err(Malformed("wrong checksum"));
     }
-    Ok((version, input))
+    match version {
+        0 => Err(Malformed("version 0")),
+        newer if newer > newest => Err(Malformed::NEWER),
+        _ => Ok((version, input)),
+    }
 }
 
 /// Computes the CRC-32 of the concatenated parts.
@@ -193,7 +200,7 @@ mod tests {
             prop_assert!(open(&sealed.clone().into(), 1).is_ok());
             let position = position.index(sealed.len());
             sealed[position] ^= 1u8 << bit;
-            prop_assert!(open(&sealed.into(), 1).is_err());
+            prop_assert_eq!(open(&sealed.into(), 1).err(), Some(Malformed("wrong checksum")));
         }
 
         #[test]

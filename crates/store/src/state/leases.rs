@@ -387,10 +387,10 @@ impl LeaseOp {
                 LeaseOp::Respond { session: id, seq, response }
             }
             KIND_ALARM => {
-                let alarm = Alarm::from_number(input.u8()?.into()).ok_or(Malformed("unknown alarm"))?;
+                let alarm = Alarm::from_number(input.u8()?.into()).ok_or(Malformed::NEWER)?;
                 LeaseOp::SetAlarm(SetAlarm { member: id, alarm, raised: input.flag()? })
             }
-            _ => return Err(Malformed("unknown lease operation")),
+            _ => return Err(Malformed::NEWER),
         })
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use quorate_types::{Error, KeyValue, LogId, Revision};
 
 use super::{block::Record, codec::Malformed};
-use crate::storage::EngineError;
+use crate::{NewerFormat, storage::EngineError};
 
 /// A membership, encoded by the Raft layer, with the id of the log entry that set it.
 pub type Membership = (LogId, Bytes);
@@ -36,13 +36,15 @@ impl Event {
     }
 }
 
-/// The state is unusable: its data is damaged, its engine failed, or entries were applied or committed out of
+/// The state is unusable: its data is damaged or of a newer format, its engine failed, or entries were applied or committed out of
 /// order. The member must stop.
 #[derive(Debug, thiserror::Error)]
 pub enum Corruption {
     /// Stored data is damaged or missing.
     #[error("state is damaged: {0}")]
     Damaged(String),
+    #[error(transparent)]
+    Newer(NewerFormat),
     #[error(transparent)]
     Engine(#[from] EngineError),
     /// A log entry does not directly follow the last one applied.
@@ -60,7 +62,10 @@ pub enum Corruption {
 
 impl Corruption {
     pub(super) fn damaged(what: &str, why: Malformed) -> Corruption {
-        Corruption::Damaged(format!("{what}: {why}"))
+        match why {
+            Malformed::NEWER => Corruption::Newer(NewerFormat(format!("the state ({what})"))),
+            _ => Corruption::Damaged(format!("{what}: {why}")),
+        }
     }
 }
 

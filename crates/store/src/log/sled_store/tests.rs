@@ -39,6 +39,19 @@ fn all_data_is_in_the_file_that_is_synced() {
 }
 
 #[test]
+fn a_key_of_a_newer_format_is_refused_as_that() {
+    for key in ["a", "format"] {
+        let dir = tempfile::tempdir().unwrap();
+        let db = open_db(dir.path()).unwrap();
+        db.insert(key, "2").unwrap();
+        db.flush().unwrap();
+        drop(db);
+        let error = open(dir.path(), OWNER).err().expect("a refusal");
+        assert_eq!(error.kind(), io::ErrorKind::Unsupported, "{error}");
+    }
+}
+
+#[test]
 fn truncation_shortens_a_pack() {
     let dir = tempfile::tempdir().unwrap();
     let log = open(dir.path(), OWNER).unwrap();
@@ -61,7 +74,8 @@ fn failed_sync_is_fatal() {
     // Syncing this file fails with EINVAL.
     let file = File::open("/dev/null").unwrap();
     let watermark = Watermark::open(dir.path()).unwrap();
-    let store = SledStore { db: RwLock::new(Some(db)), file, watermark, written: Mutex::default() };
+    let (db, written) = (RwLock::new(Some(db)), Mutex::default());
+    let store = SledStore { db, file, watermark, written, is_of_first_release: false };
     let log = QueuedLog::threaded(Queue::new(Box::new(store), LogState::default(), None)).unwrap();
     let error = wait(|done| log.append(vec![record(0, 10)], done)).unwrap_err();
     assert!(error.to_string().starts_with("the log has failed"), "{error}");

@@ -15,10 +15,13 @@ use std::io;
 
 use bytes::Bytes;
 
-use crate::log::{
-    LogState, Op, Owner, Record,
-    codec::{self, Reader},
-    damaged,
+use crate::{
+    NewerFormat,
+    log::{
+        LogState, Op, Owner, Record,
+        codec::{self, Reader},
+        damaged,
+    },
 };
 
 /// The size of a sector. Devices write a sector completely or not at all.
@@ -26,8 +29,11 @@ pub const SECTOR: usize = 512;
 pub const HEADER_BYTES: usize = 28;
 /// The byte that pads the last sector of a frame.
 const PADDING: u8 = 0xa5;
-/// The format version. Segments with any other version are rejected.
+/// The format of new segments. Every format begins a segment with a frame whose body starts with [`SEGMENT`]
+/// and this number, so that any version can tell a newer format from damage.
 const FORMAT: u32 = 2;
+/// The format of the first release. It differs only in that a segment's header does not name the owner.
+const FORMAT_WITHOUT_OWNER: u32 = 1;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Header {
@@ -93,7 +99,8 @@ pub fn encode(out: &mut Vec<u8>, number: u64, group: u64, body: &[u8]) -> io::Re
 #[derive(Clone, Copy, Debug)]
 pub struct SegmentHeader {
     pub segment: u64,
-    pub owner: Owner,
+    /// `None` in a segment that the first release began.
+    pub owner: Option<Owner>,
     /// The state of the log before this segment. Storing it here allows older segments to be removed.
     pub state: LogState,
 }
@@ -147,9 +154,10 @@ pub fn put_op(body: &mut Vec<u8>, op: &Op) -> io::Result<()> {
 /// Encodes the body of a segment's first frame.
 pub fn segment_header(SegmentHeader { segment, owner, state }: &SegmentHeader) -> Vec<u8> {
     let mut body = vec![SEGMENT];
-    body.extend_from_slice(&FORMAT.to_be_bytes());
+    let format = if owner.is_some() { FORMAT } else { FORMAT_WITHOUT_OWNER };
+    body.extend_from_slice(&format.to_be_bytes());
     body.extend_from_slice(&segment.to_be_bytes());
-    body.extend_from_slice(&codec::owner(*owner));
+    body.extend(owner.map(codec::owner).into_iter().flatten());
     put_option(&mut body, state.vote.map(codec::vote));
     for at in [state.committed, state.purged, state.last] {
         put_option(&mut body, at.map(codec::log_id));
@@ -174,18 +182,34 @@ pub fn decode(body: Bytes) -> io::Result<Vec<Item>> {
             COMMITTED => Item::Op(Op::Committed(reader.log_id()?)),
             TRUNCATE => Item::Op(Op::Truncate(read_option(&mut reader, Reader::log_id)?)),
             PURGE => Item::Op(Op::Purge(reader.log_id()?)),
-            other => return Err(damaged(format!("unknown record type: {other}"))),
+            // The checksum of the body is right, so this is not damage.
+            other => return Err(NewerFormat(format!("a record of type {other}")).into()),
         });
     }
     Ok(items)
 }
 
-fn read_segment_header(reader: &mut Reader) -> io::Result<SegmentHeader> {
-    let format = reader.u32()?;
-    if format != FORMAT {
-        return Err(damaged(format!("the log has format {format}; this version reads {FORMAT}")));
+/// Fails if `sector`, the first of a segment, holds an intact frame of a newer format.
+pub fn refuse_newer(sector: &[u8]) -> io::Result<()> {
+    let Some(header) = Header::decode(sector) else { return Ok(()) };
+    let body = sector.get(HEADER_BYTES..HEADER_BYTES + header.length as usize);
+    match body.filter(|body| header.matches(body)) {
+        Some([SEGMENT, rest @ ..]) => read_format(&mut Reader::new(Bytes::copy_from_slice(rest))).map(drop),
+        _ => Ok(()),
     }
-    let (segment, owner) = (reader.u64()?, reader.owner()?);
+}
+
+fn read_format(reader: &mut Reader) -> io::Result<u32> {
+    match reader.u32()? {
+        0 => Err(damaged("a segment has format 0".into())),
+        known @ FORMAT_WITHOUT_OWNER..=FORMAT => Ok(known),
+        newer => Err(NewerFormat(format!("a segment of format {newer}")).into()),
+    }
+}
+
+fn read_segment_header(reader: &mut Reader) -> io::Result<SegmentHeader> {
+    let (format, segment) = (read_format(reader)?, reader.u64()?);
+    let owner = if format == FORMAT_WITHOUT_OWNER { None } else { Some(reader.owner()?) };
     let vote = read_option(reader, Reader::vote)?;
     let mut log_id = || read_option(reader, Reader::log_id);
     let state = LogState { vote, committed: log_id()?, purged: log_id()?, last: log_id()? };

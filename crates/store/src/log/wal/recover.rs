@@ -40,6 +40,8 @@ pub struct Recovered {
     /// The segments in use, oldest first. New frames are written to the last one.
     pub segments: VecDeque<Segment>,
     pub next_frame: u64,
+    /// Whether the first release began the newest segment.
+    pub lacks_owner: bool,
     /// The number of the first frame of the newest group.
     group: u64,
     tail: Tail,
@@ -55,12 +57,14 @@ struct Tail {
 /// Reads all segments, erases a torn write, and removes segments that were prepared but never used.
 ///
 /// # Errors
-/// `InvalidData`: the log is damaged. No file was changed.
+/// `InvalidData`: the log is damaged. `Unsupported`: it has a newer format. No file was changed.
 pub fn recover(dir: &Path, owner: Owner, watermark: &Watermark) -> io::Result<Recovered> {
     let mut recovered = Recovered { owner, ..Recovered::default() };
     let numbers = segment::numbers(dir, &[LOCK_FILE, watermark::FILE])?;
     let mut segments =
         numbers.iter().map(|number| Segment::open(dir, *number)).collect::<io::Result<VecDeque<_>>>()?;
+    // A newer version may have changed more than the segments that it began.
+    segments.iter().try_for_each(|segment| frame::refuse_newer(&segment.first_sector()?))?;
     let mut unused = take_unused(&mut segments)?;
     while let Some(mut segment) = segments.pop_front() {
         segment.used = recovered.read_segment(&segment, segment.read()?.into(), segments.is_empty())?;
@@ -204,7 +208,8 @@ impl Recovered {
     /// Applies a segment header. The oldest header sets the log's initial state, and each later one must
     /// match the state recovered so far.
     fn apply_segment_header(&mut self, segment: &Segment, header: SegmentHeader) -> io::Result<()> {
-        check_owner(header.owner, self.owner)?;
+        header.owner.map_or(Ok(()), |owner| check_owner(owner, self.owner))?;
+        self.lacks_owner = header.owner.is_none();
         let is_oldest = self.segments.is_empty();
         if header.segment != segment.number || !(is_oldest || header.state == self.state) {
             return Err(damaged("the segment header does not match the rest of the log".into()));

@@ -74,6 +74,13 @@ impl Segment {
         Ok(bytes)
     }
 
+    /// Reads the first sector, or as much of it as the file has.
+    pub fn first_sector(&self) -> io::Result<Vec<u8>> {
+        let mut bytes = vec![0; self.size.min(SECTOR)];
+        self.file.read_exact_at(&mut bytes, 0)?;
+        Ok(bytes)
+    }
+
     /// The number of bytes left for frames.
     pub fn free(&self) -> usize {
         self.size.saturating_sub(self.used)
@@ -121,7 +128,7 @@ fn name(number: u64) -> String {
 /// Lists the numbers of the segments in `dir`, in order.
 ///
 /// # Errors
-/// `InvalidData`: a segment is missing, or a file is neither a segment nor one of `others`.
+/// `InvalidData`: a segment is missing. `Unsupported`: a file is neither a segment nor one of `others`.
 pub fn numbers(dir: &Path, others: &[&str]) -> io::Result<Vec<u64>> {
     let mut numbers = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -132,9 +139,12 @@ pub fn numbers(dir: &Path, others: &[&str]) -> io::Result<Vec<u64>> {
             Some(number) => numbers.push(number),
             None if others.iter().any(|other| found == **other) => {}
             None => {
-                let text =
-                    format!("{} is not part of this log (written by another version?)", found.display());
-                return Err(damaged(text));
+                let text = format!(
+                    "{} is not part of this log: if it was written by a newer version of Quorate, run that \
+                     version (docs/upgrade.md); otherwise move it away",
+                    found.display()
+                );
+                return Err(io::Error::new(io::ErrorKind::Unsupported, text));
             }
         }
     }

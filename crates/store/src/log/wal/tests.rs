@@ -498,7 +498,7 @@ fn log_in_a_newer_format_is_refused() {
     let mut bytes = fs::read(&file).unwrap();
     let mut body = frame::segment_header(&SegmentHeader {
         segment: FIRST_SEGMENT,
-        owner: OWNER,
+        owner: Some(OWNER),
         state: LogState::default(),
     });
     body[4] = 9;
@@ -508,6 +508,31 @@ fn log_in_a_newer_format_is_refused() {
     fs::write(&file, bytes).unwrap();
     let error = error_of(open(dir.path(), LARGE), "another format");
     assert!(error.to_string().contains("format 9"), "{error}");
+    assert_eq!(error.kind(), io::ErrorKind::Unsupported);
+}
+
+#[test]
+fn record_of_a_newer_type_is_not_damage() {
+    let error = frame::decode(vec![99].into()).unwrap_err();
+    assert_eq!(error.kind(), io::ErrorKind::Unsupported, "{error}");
+}
+
+#[test]
+fn segment_without_an_owner_is_continued_and_the_next_one_names_the_owner() {
+    let dir = tempfile::tempdir().unwrap();
+    let header = SegmentHeader { segment: FIRST_SEGMENT, owner: None, state: LogState::default() };
+    let mut bytes = Vec::new();
+    frame::encode(&mut bytes, 0, 0, &frame::segment_header(&header)).unwrap();
+    Segment::create(dir.path(), FIRST_SEGMENT, SMALL.first).unwrap().write(&bytes).unwrap();
+    for index in 0..8 {
+        let log = open(dir.path(), SMALL).unwrap();
+        assert_eq!(log.is_of_first_release(), index == 0, "the first write ends it");
+        append(&log, [record(index)]);
+        log.close().unwrap();
+    }
+    assert_eq!(read_all_of(&dir, SMALL), (0..8).map(record).collect::<Vec<_>>());
+    let other = Owner { node_id: 2, ..OWNER };
+    error_of(super::open(dir.path(), other, SMALL), "the log of another member");
 }
 
 #[test]
@@ -515,6 +540,7 @@ fn foreign_file_is_an_error() {
     let dir = written(1, LARGE);
     fs::write(dir.path().join("r-00_000_000_000_000_000_000.wal"), "x").unwrap();
     let error = error_of(open(dir.path(), LARGE), "a foreign file");
+    assert_eq!(error.kind(), io::ErrorKind::Unsupported, "no entry is lost");
     assert!(error.to_string().contains("is not part of this log"), "{error}");
 }
 

@@ -77,7 +77,7 @@ pub fn read_head(source: &mut impl Read) -> Result<ClusterId, SnapshotError> {
     cluster_id.copy_from_slice(&rest[4..]);
     match u32::from_le_bytes(format) {
         FORMAT => Ok(u64::from_le_bytes(cluster_id)),
-        format => Err(SnapshotError::UnknownFormat { format }),
+        format => Err(SnapshotError::newer(format!("a backup of format {format}"))),
     }
 }
 

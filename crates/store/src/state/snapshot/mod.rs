@@ -32,7 +32,7 @@ use std::io;
 use quorate_types::{LogId, Revision};
 
 use super::{Corruption, Membership};
-use crate::storage::EngineError;
+use crate::{NewerFormat, storage::EngineError};
 
 const MAGIC: &[u8; 8] = b"QUORSNAP";
 const FORMAT: u32 = 1;
@@ -77,15 +77,30 @@ pub enum SnapshotError {
         /// A description of the damage.
         what: String,
     },
-    /// The snapshot was written by an incompatible version.
-    #[error("snapshot has format {format}; this version reads {FORMAT}")]
-    UnknownFormat { format: u32 },
+    /// The snapshot was written by a newer version. Keep it.
+    #[error(transparent)]
+    UnknownFormat(NewerFormat),
     /// A snapshot can only be loaded into an empty engine.
     #[error("the target engine is not empty")]
     NotEmpty,
     /// The state that the snapshot was taken from or loaded into is corrupt.
     #[error(transparent)]
-    State(#[from] Corruption),
+    State(Corruption),
+}
+
+impl SnapshotError {
+    fn newer(what: String) -> SnapshotError {
+        SnapshotError::UnknownFormat(NewerFormat(what))
+    }
+}
+
+impl From<Corruption> for SnapshotError {
+    fn from(corruption: Corruption) -> SnapshotError {
+        match corruption {
+            Corruption::Newer(newer) => SnapshotError::UnknownFormat(newer),
+            corruption => SnapshotError::State(corruption),
+        }
+    }
 }
 
 impl From<EngineError> for SnapshotError {

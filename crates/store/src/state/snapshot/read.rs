@@ -160,9 +160,10 @@ impl<R: Read> SnapshotReader<R> {
         if reader.take(MAGIC.len())? != MAGIC[..] {
             return Err(reader.damaged("the magic bytes are missing"));
         }
-        let format = reader.u32()?;
-        if format != FORMAT {
-            return Err(SnapshotError::UnknownFormat { format });
+        match reader.u32()? {
+            FORMAT => {}
+            0 => return Err(reader.damaged("the format is 0")),
+            format => return Err(SnapshotError::newer(format!("a snapshot of format {format}"))),
         }
         let (kind, body) = reader.frame()?;
         if kind != KIND_HEADER {
@@ -181,7 +182,9 @@ impl<R: Read> SnapshotReader<R> {
             (KIND_LEASES, body) => self.leases_of(&body).map(|()| Some(Vec::new())),
             (KIND_TIMES, body) => self.times_of(&body).map(|()| Some(Vec::new())),
             (KIND_FOOTER, body) => self.check_footer(&body, checksum).map(|()| None),
-            (kind, _) => Err(self.damaged(&format!("unknown frame kind {kind}"))),
+            (KIND_HEADER, _) => Err(self.damaged("a second header")),
+            // The checksum of the frame is right, so this is not damage.
+            (kind, _) => Err(SnapshotError::newer(format!("a snapshot with a frame of kind {kind}"))),
         }
     }
 
@@ -204,7 +207,7 @@ impl<R: Read> SnapshotReader<R> {
     fn leases_of(&mut self, body: &Bytes) -> Result<(), SnapshotError> {
         let mut input = Input::new(body);
         while !input.is_empty() {
-            let op = LeaseOp::decode(&mut input).map_err(|why| self.damaged(&format!("leases: {why}")))?;
+            let op = LeaseOp::decode(&mut input).map_err(|why| self.malformed("leases", why))?;
             self.leases.apply(&op);
         }
         Ok(())
@@ -259,6 +262,13 @@ impl<R: Read> SnapshotReader<R> {
         }
         self.hasher.update(&bytes);
         Ok(bytes.into())
+    }
+
+    fn malformed(&self, what: &str, why: Malformed) -> SnapshotError {
+        match why {
+            Malformed::NEWER => SnapshotError::newer(format!("the snapshot ({what})")),
+            _ => self.damaged(&format!("{what}: {why}")),
+        }
     }
 
     fn damaged(&self, what: &str) -> SnapshotError {
