@@ -406,6 +406,10 @@ pub struct HoldArgs {
     /// How long to wait for the lock; 0s fails immediately if it is taken [default: no limit]
     #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
     pub wait: Option<Duration>,
+    /// How long the processes that COMMAND leaves running may take to exit. Those that write its output
+    /// get more time while they work.
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "10s", value_name = "TIME")]
+    pub grace: Duration,
     /// Command to run while holding the lock. Without one, print the key and token, and hold the
     /// lock until interrupted.
     #[arg(last = true, value_name = "COMMAND")]

@@ -2,28 +2,39 @@
 //!
 //! A command under a lock runs in its own process group, along with its descendants. If the lock
 //! cannot be renewed, the group gets SIGTERM, and then SIGKILL before the lease expires. If this process is
-//! stopped or killed, the group's [supervisor](super::supervisor) sends these signals.
+//! stopped or killed, the group's [supervisor](super::supervisor) sends these signals. The
+//! processes that outlast the command are its [leftovers](super::leftovers).
 
 use std::{
-    convert::Infallible, ffi::OsString, future::Future, io, os::unix::process::ExitStatusExt,
-    process::ExitStatus, time::Duration,
+    convert::Infallible, future::Future, io, os::unix::process::ExitStatusExt, process::ExitStatus,
+    time::Duration,
 };
 
+use futures::FutureExt;
 use quorate_client::{Client, recipes::LockGuard};
-use rustix::process::{Signal, kill_process_group};
+use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::{
     task::{JoinError, JoinHandle, spawn_blocking},
-    time::{Instant, sleep, sleep_until},
+    time::{sleep, timeout},
 };
 
 use super::{
-    Failure, args::OutputForm, descendants, signals::Signals, supervisor::Supervised, terminal::Terminal,
+    Failure,
+    args::{HoldArgs, OutputForm},
+    descendants::{self, Descendants},
+    leftovers::Leftovers,
+    signals::Signals,
+    supervisor::Supervised,
+    terminal::Terminal,
 };
 
 /// The command gets SIGTERM when the lock has `ttl / TERM_FRACTION` left.
 const TERM_FRACTION: u32 = 4;
 /// The command gets SIGKILL when the lock has `ttl / KILL_FRACTION` left.
 pub(super) const KILL_FRACTION: u32 = 16;
+/// Leftovers get SIGKILL when the lock has `ttl / LEFTOVERS_KILL_FRACTION` left. That is earlier than for the
+/// command, because they must be found first.
+const LEFTOVERS_KILL_FRACTION: u32 = 8;
 /// How often to check the lock's remaining time. A single long timer would not count time spent suspended.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often to report to the supervisor.
@@ -51,88 +62,151 @@ pub(super) async fn terminate<T>(
 pub(super) enum Exit {
     /// The command exited with this code, either on its own or after this process received a signal.
     Code(u8),
-    /// The command was terminated because the lock was about to expire.
+    /// The command or its leftovers were terminated because the lock was about to expire.
     LockLost,
+}
+
+/// A reason to end a command and its leftovers early.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Interruption {
+    LockExpiring,
+    Signal,
+}
+
+impl Interruption {
+    /// Waits for a signal, or until less than 1/`fraction` of the lock's time to live remains.
+    async fn next(guard: &LockGuard<Client>, fraction: u32, signals: &mut Signals) -> Interruption {
+        tokio::select! {
+            () = remaining_below(guard, fraction) => Interruption::LockExpiring,
+            _ = signals.next() => Interruption::Signal,
+        }
+    }
+
+    fn reason(self) -> &'static str {
+        match self {
+            Interruption::LockExpiring => "the lock is being lost",
+            Interruption::Signal => "interrupted by a signal",
+        }
+    }
 }
 
 /// Runs a command in its own process group while holding a lock, with the lock's key and fencing token in
 /// its environment. Terminates the command if the lock is about to expire, or on a signal. When this function
 /// returns, all processes started by the command have exited, except those that created their own session.
 pub(super) async fn run_locked(
-    command: &[OsString],
+    args: &HoldArgs,
     form: OutputForm,
     guard: &LockGuard<Client>,
     signals: &mut Signals,
 ) -> Result<Exit, Failure> {
     let failed = |why: io::Error| Failure::new(3, format!("cannot run a command under a lock: {why}"));
-    let unrelated = descendants::adopt().map_err(failed)?;
-    let supervised = Supervised::start(command, form, guard).map_err(failed)?;
-    let group = supervised.group;
-    // Fails only if the group no longer exists.
-    let send = |signal| {
-        let _ = kill_process_group(group, signal);
-    };
-    let terminal = Terminal::open();
-    let mut exit = spawn_blocking(move || descendants::wait_for(group));
+    let descendants = Descendants::adopt().map_err(failed)?;
+    let supervised = Supervised::start(&args.command, form, guard).map_err(failed)?;
+    let descendants = descendants.without_supervisor(supervised.supervisor());
+    let job = Job { group: supervised.group, descendants, guard, signals };
     let exit = tokio::select! {
-        exit = wait_or_terminate(&mut exit, guard, signals, send) => exit,
-        never = serve(&supervised, guard, &terminal, send) => match never {},
+        exit = job.run(args.grace) => exit,
+        never = report(&supervised, guard) => match never {},
     };
     supervised.dismiss();
-    descendants::kill_all(group, &unrelated).await;
-    terminal.take_from(group);
     exit.map_err(failed)
 }
 
-/// Reports the lock's remaining time to the supervisor. Gives the terminal to the command whenever this
-/// process is in the foreground: at the start, and when the shell moves the job there. After each handover
-/// the command gets SIGCONT, in case it was stopped for accessing the terminal.
-async fn serve(
-    supervised: &Supervised,
-    guard: &LockGuard<Client>,
-    terminal: &Terminal,
-    send: impl Fn(Signal),
-) -> Infallible {
+/// Keeps reporting the lock's remaining time to the supervisor.
+async fn report(supervised: &Supervised, guard: &LockGuard<Client>) -> Infallible {
     loop {
-        if terminal.give_to(supervised.group) {
-            send(Signal::CONT);
-        }
         supervised.report(guard.remaining());
         sleep(REPORT_INTERVAL).await;
     }
 }
 
-/// Waits for the command to exit. Terminates its group if the lock is about to expire, or on a signal.
-async fn wait_or_terminate(
-    exit: &mut JoinHandle<io::Result<ExitStatus>>,
-    guard: &LockGuard<Client>,
-    signals: &mut Signals,
-    send: impl Fn(Signal),
-) -> io::Result<Exit> {
-    let exit_code = |exit: Result<io::Result<ExitStatus>, JoinError>| {
-        exit.map_err(io::Error::other).flatten().map(|status| Exit::Code(shell_exit_code(status)))
-    };
-    let lock_lost = tokio::select! {
-        exit = &mut *exit => return exit_code(exit),
-        () = remaining_below(guard, TERM_FRACTION) => true,
-        _ = signals.next() => false,
-    };
-    let grace = if lock_lost {
-        tracing::debug!("terminating the command: the lock is about to expire");
-        guard.remaining().saturating_sub(guard.ttl() / KILL_FRACTION)
-    } else {
-        GRACE
-    };
-    let deadline = Instant::now() + grace;
-    let give_up = async {
-        tokio::select! {
-            () = sleep_until(deadline) => {}
-            () = remaining_below(guard, KILL_FRACTION) => {}
-            _ = signals.next() => {}
+/// A command that runs under a lock, and everything that it starts.
+struct Job<'a> {
+    group: Pid,
+    descendants: Descendants,
+    guard: &'a LockGuard<Client>,
+    signals: &'a mut Signals,
+}
+
+impl Job<'_> {
+    /// Waits for the command, and then for its leftovers.
+    async fn run(mut self, grace: Duration) -> io::Result<Exit> {
+        let (terminal, group) = (Terminal::open(), self.group);
+        let (status, interruption) = tokio::select! {
+            ended = self.wait_or_terminate() => ended,
+            never = lend(&terminal, group) => match never {},
+        };
+        // From here on, Ctrl-C reaches this process, and ends the wait for the leftovers.
+        terminal.take_from(group);
+        let interruption = self.end_leftovers(interruption, grace).await;
+        self.descendants.kill_all(group).await;
+        match interruption {
+            Some(Interruption::LockExpiring) => Ok(Exit::LockLost),
+            Some(Interruption::Signal) | None => Ok(Exit::Code(shell_exit_code(status?))),
         }
-    };
-    let exit = terminate(exit, send, give_up).await;
-    if lock_lost { Ok(Exit::LockLost) } else { exit_code(exit) }
+    }
+
+    /// Waits for the command to exit. Terminates its group if the lock is about to expire, or on a signal.
+    async fn wait_or_terminate(&mut self) -> (io::Result<ExitStatus>, Option<Interruption>) {
+        let (group, guard) = (self.group, self.guard);
+        let status = |exit: Result<_, JoinError>| exit.map_err(io::Error::other).flatten();
+        let mut exit = spawn_blocking(move || descendants::wait_for(group));
+        let interruption = tokio::select! {
+            exit = &mut exit => return (status(exit), None),
+            interruption = Interruption::next(guard, TERM_FRACTION, self.signals) => interruption,
+        };
+        tracing::debug!("terminating the command: {}", interruption.reason());
+        let grace = match interruption {
+            Interruption::LockExpiring => guard.remaining().saturating_sub(guard.ttl() / KILL_FRACTION),
+            Interruption::Signal => GRACE,
+        };
+        let give_up = timeout(grace, Interruption::next(guard, KILL_FRACTION, self.signals)).map(drop);
+        let exit = terminate(&mut exit, |signal| send(group, signal), give_up).await;
+        (status(exit), Some(interruption))
+    }
+
+    /// Lets the leftovers finish, unless the command was interrupted or an interruption arrives now. Returns
+    /// that interruption.
+    async fn end_leftovers(
+        &mut self,
+        earlier: Option<Interruption>,
+        grace: Duration,
+    ) -> Option<Interruption> {
+        let leftovers = Leftovers(&self.descendants);
+        let interruption = match earlier {
+            Some(interruption) => interruption,
+            None => tokio::select! {
+                biased;
+                () = leftovers.finish(grace) => return None,
+                interruption = Interruption::next(self.guard, TERM_FRACTION, self.signals) => interruption,
+            },
+        };
+        tokio::select! {
+            biased;
+            next = Interruption::next(self.guard, LEFTOVERS_KILL_FRACTION, self.signals) => {
+                leftovers.kill(next.reason());
+            }
+            () = leftovers.cut_short(earlier.map(|_| self.group), interruption.reason()) => {}
+        }
+        Some(interruption)
+    }
+}
+
+/// Gives the terminal to the command whenever this process is in the foreground: at the start, and when the
+/// shell moves the job there. After each handover the command gets SIGCONT, in case it was stopped for
+/// accessing the terminal.
+async fn lend(terminal: &Terminal, group: Pid) -> Infallible {
+    loop {
+        if terminal.give_to(group) {
+            send(group, Signal::CONT);
+        }
+        sleep(REPORT_INTERVAL).await;
+    }
+}
+
+fn send(group: Pid, signal: Signal) {
+    // Fails only if the group no longer exists.
+    let _ = kill_process_group(group, signal);
 }
 
 /// Returns the exit code that a shell reports: 128 + N for a command killed by signal N.

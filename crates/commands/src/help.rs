@@ -120,7 +120,11 @@ QUORATE_FENCING_TOKEN in its environment. If the lock is about to expire, or if 
 stopped, killed or told to terminate, the group gets SIGTERM and then SIGKILL, before \
 another client can acquire the lock.
 
-This cannot be guaranteed if the whole machine is suspended. Protect critical writes with the fencing token: \
+When COMMAND exits, the lock stays held for the processes that it left running. After --grace they get \
+SIGTERM, and 3 s later SIGKILL. A process that reads a pipe, such as gzip in `tee >(gzip > FILE)`, may go on \
+until it has been idle for --grace, for at most 30 times that long. A signal or the loss of the lock ends the wait.
+
+That no process outlives the lock cannot be guaranteed if the whole machine is suspended. Protect critical writes with the fencing token: \
 pass it to `quorate put --guard`, or to a resource that rejects older tokens.
 
 Exit codes: that of COMMAND (128 + N if signal N ended it), 1 if the lock was not acquired within \

@@ -52,7 +52,7 @@ async fn hold(context: &mut Context<'_>, options: LockOptions, args: HoldArgs) -
     let stop = async { interrupted_by = Some(signals.next().await) };
     let acquired = acquire(&context.client, options, stop).await;
     let outcome = match acquired {
-        Ok(guard) => run_locked(context, guard, &args.command, &mut signals).await,
+        Ok(guard) => run_locked(context, guard, &args, &mut signals).await,
         Err(Error::Deadline { waiting_for, .. }) if waiting_for == lock::THE_LOCK => {
             match interrupted_by {
                 Some(signal) => note(format_args!("interrupted by {signal} while waiting for the lock")),
@@ -93,12 +93,12 @@ fn print_position(progress: &LockProgress) {
 async fn run_locked(
     context: &mut Context<'_>,
     guard: LockGuard<Client>,
-    command: &[OsString],
+    args: &HoldArgs,
     signals: &mut Signals,
 ) -> Result<ExitCode, Failure> {
-    let exit = match command {
-        [] => hold_until_signal(context, &guard, signals).await,
-        command => child::run_locked(command, context.global.output, &guard, signals).await,
+    let exit = match args.command.is_empty() {
+        true => hold_until_signal(context, &guard, signals).await,
+        false => child::run_locked(args, context.global.output, &guard, signals).await,
     };
     let Guard { owner_key, fencing_token: token } = guard.guard();
     let released = tokio::select! {

@@ -112,7 +112,12 @@ impl Supervised {
         let _ = self.lifeline.try_write(&(deadline.as_nanos() as u64).to_ne_bytes());
     }
 
-    /// Kills the supervisor once the command has exited.
+    /// The supervisor's process id.
+    pub fn supervisor(&self) -> Pid {
+        Pid::from_child(&self.supervisor)
+    }
+
+    /// Kills the supervisor once the command and its descendants have exited.
     pub fn dismiss(mut self) {
         // Fails only if the supervisor has already exited.
         let _ = self.supervisor.kill();

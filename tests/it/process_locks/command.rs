@@ -21,14 +21,14 @@ use crate::support::{
     load::connect,
 };
 
-fn quorate(cluster: &Cluster, arguments: &[&str]) -> Command {
+pub(super) fn quorate(cluster: &Cluster, arguments: &[&str]) -> Command {
     let mut command = command();
     command.args(["--endpoints", &cluster.endpoints().join(",")]).args(arguments);
     command
 }
 
 /// A running command. Dropping it kills the process.
-struct Started(Child);
+pub(super) struct Started(pub Child);
 
 impl Drop for Started {
     fn drop(&mut self) {
@@ -50,7 +50,7 @@ fn line(started: &mut Started) -> (String, BufReader<std::process::ChildStdout>)
 }
 
 /// Waits until the command has written a complete line to a file.
-async fn written_line(path: &Path) -> String {
+pub(super) async fn written_line(path: &Path) -> String {
     eventually("the command writes a line", SOON, async || match fs::read_to_string(path) {
         Ok(text) if text.ends_with('\n') => Ok(text),
         Ok(text) => Err(text),
@@ -221,7 +221,7 @@ async fn descendants_in_other_groups_do_not_outlive_a_holder_that_is_killed_or_s
     }
 }
 
-fn assert_gone_before_next_holder(cluster: &Cluster, lock: &str, pid: u32) {
+pub(super) fn assert_gone_before_next_holder(cluster: &Cluster, lock: &str, pid: u32) {
     let probe = format!("grep -s 'State:.[^Z]' /proc/{pid}/status || echo gone");
     let next = cluster.cli(&["lock", lock, "--", "sh", "-c", &probe]).expect(0);
     assert_eq!(next.stdout.trim(), "gone", "process {pid} is running alongside the next holder");
@@ -230,8 +230,9 @@ fn assert_gone_before_next_holder(cluster: &Cluster, lock: &str, pid: u32) {
 #[tokio::test]
 async fn descendants_of_a_command_do_not_outlive_the_lock() {
     let cluster = Cluster::three().await;
-    let done =
-        cluster.cli(&["lock", "left", "--", "sh", "-c", "sleep 600 >/dev/null 2>&1 & echo $!"]).expect(0);
+    let done = cluster
+        .cli(&["lock", "left", "--grace", "0s", "--", "sh", "-c", "sleep 600 >/dev/null 2>&1 & echo $!"])
+        .expect(0);
     assert!(!is_running(done.stdout.trim().parse().expect("a process id")));
 }
 
@@ -265,7 +266,17 @@ async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
     std::os::unix::fs::symlink("/bin/sh", &program).expect("a link");
     let script = r#"set -m; "$0" -c 'echo $$ > "$0.pid"; sleep 60; true' >/dev/null 2>&1 &
         until [ -s "$0.pid" ]; do sleep 0.05; done; cat "$0.pid""#;
-    let done = cluster.cli(&["lock", "name", "--", "bash", "-c", script, &program.to_string_lossy()]);
+    let done = cluster.cli(&[
+        "lock",
+        "name",
+        "--grace",
+        "0s",
+        "--",
+        "bash",
+        "-c",
+        script,
+        &program.to_string_lossy(),
+    ]);
     assert!(!is_running(done.expect(0).stdout.trim().parse().expect("a process id")));
 }
 
@@ -331,7 +342,7 @@ async fn a_command_with_a_long_lease_may_clean_up_after_a_signal() {
 }
 
 /// Whether a process exists and is not a zombie.
-fn is_running(pid: u32) -> bool {
+pub(super) fn is_running(pid: u32) -> bool {
     let state = fs::read(format!("/proc/{pid}/stat")).unwrap_or_default();
     let state = String::from_utf8_lossy(&state);
     state.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))

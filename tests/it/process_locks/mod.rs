@@ -4,4 +4,5 @@
 mod command;
 mod counter;
 mod handover;
+mod leftovers;
 mod wire;
