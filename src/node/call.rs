@@ -3,13 +3,46 @@
 use std::{future::Future, time::Duration};
 
 use futures::FutureExt;
-use quorate_client::env::{Env, Moment};
+use quorate_client::{
+    env::{Env, Moment},
+    pb::metadata::check_options,
+};
 use quorate_store::state::{Command, Operation};
 use quorate_types::{CallOptions, Error};
-use tokio::time::{Instant, timeout_at};
+use tokio::{
+    task::coop::consume_budget,
+    time::{Instant, timeout_at},
+};
 
-use super::admission::{Origin, Permit};
+use super::{
+    Node,
+    admission::{Origin, Permit},
+};
 use crate::config::Config;
+
+/// What a request costs of the 128 units that tokio gives a task between two yields. One unit suits an
+/// operation on a channel, and even a local read does many times that work.
+const BUDGET_UNITS: usize = 4;
+
+/// Lets other tasks run if the calling task has made many requests without waiting.
+///
+/// The member shares its runtime with the embedding program. Local reads and refusals never wait, so a loop
+/// of them would keep Raft from sending heartbeats.
+pub async fn cooperate() {
+    for _ in 0..BUDGET_UNITS {
+        consume_budget().await;
+    }
+}
+
+impl Node {
+    /// Begins a request. This must be the request's first step, before any check that can fail: see
+    /// [`cooperate`].
+    pub(super) async fn enter(&self, options: CallOptions) -> Result<Call, Error> {
+        cooperate().await;
+        check_options(&options)?;
+        Ok(self.begin(options))
+    }
+}
 
 #[derive(Clone)]
 pub struct Call {

@@ -13,6 +13,7 @@ use tracing::{info, warn};
 
 use super::{
     Inner, Node,
+    call::cooperate,
     leadership::Leader,
     members::{has_answered, lagging_error},
 };
@@ -46,6 +47,7 @@ impl Node {
     /// [`Error::NoLeader`] if no leader is known after `election_timeout_max` or one second, whichever is
     /// longer; the members then elect one.
     pub async fn transfer_leadership(&self) -> Result<NodeId, Error> {
+        cooperate().await;
         let call = self.inner.begin_internal(self.inner.handover_timeout());
         self.inner.hand_over_to(0, &call).await.map(|handed| handed.id)
     }

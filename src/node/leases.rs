@@ -13,7 +13,11 @@ use quorate_types::{
 use tokio::time::sleep;
 use tracing::debug;
 
-use super::{Inner, Node, call::Call, write::result_of};
+use super::{
+    Inner, Node,
+    call::{Call, cooperate},
+    write::result_of,
+};
 use crate::raft::{
     peer_clients::{LeaseTime, PeerClient},
     wire::LeaseRequest,
@@ -36,7 +40,7 @@ impl LeaseApi for Node {
 
     async fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> Result<KeptAlive, Error> {
         let node = &self.inner;
-        let call = self.begin(options);
+        let call = self.enter(options).await?;
         let _permit = node.admission.keep_alive(&call)?;
         let time = node.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
         let header = node.header(call.request_id, &node.state.view());
@@ -54,7 +58,7 @@ impl LeaseApi for Node {
         options: CallOptions,
     ) -> Result<LeaseInfo, Error> {
         let node = &self.inner;
-        let call = self.begin(options);
+        let call = self.enter(options).await?;
         let _permit = node.admission.read(&call)?;
         let LeaseTime { read_index, remaining } =
             node.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
@@ -76,7 +80,7 @@ impl LeaseApi for Node {
 
     async fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> Result<LeaseList, Error> {
         let node = &self.inner;
-        let call = self.begin(options);
+        let call = self.enter(options).await?;
         let _permit = node.admission.read(&call)?;
         node.prove_level(Level::Linearizable.into(), &call).await?;
         let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
@@ -102,6 +106,7 @@ impl Node {
         grant: Grant,
         options: CallOptions,
     ) -> Result<WriteAnswer<Granted>, Error> {
+        cooperate().await;
         if grant.session && grant.id != 0 {
             return Err(Error::Invalid(format!(
                 "id is {}: the cluster chooses session ids so that they are never reused; use 0",

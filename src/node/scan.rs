@@ -48,7 +48,7 @@ impl Node {
         options: CallOptions,
     ) -> Result<ScanAnswer, Error> {
         let node = &self.inner;
-        let call = self.begin(options);
+        let call = self.enter(options).await?;
         let page_timeout = call.left();
         let permit = node.admission.read(&call)?;
         state::validate_range(&Range::new(scan.keys.clone()), &node.config.limits)?;

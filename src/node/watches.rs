@@ -1,15 +1,19 @@
 //! The node's watch API, which adds response headers to the events from the `watch` module. A member serves
 //! watches from its applied state, so they do not require a leader.
 
-use std::{future::Future, pin::Pin};
+use std::{
+    future::Future,
+    pin::Pin,
+    task::{Poll, ready},
+};
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
-use quorate_client::api::{WatchApi, WatchStream};
+use quorate_client::api::{WatchApi, WatchStream, started_watch};
 use quorate_store::state;
 use quorate_types::{Error, Header, Range, Watch, WatchUpdate};
-use tokio::time::sleep;
+use tokio::{task::coop::poll_proceed, time::sleep};
 
-use super::{Node, Origin};
+use super::{Node, Origin, call::cooperate};
 use crate::watch::{Output, ProgressRequest, wire_bytes};
 
 /// A member counts as out of touch after this many election timeouts (or staleness intervals, if those are
@@ -37,13 +41,28 @@ pub struct RevisionLimit {
 impl WatchApi for Node {
     /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 64
     /// MiB, previous pairs included.
-    async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
+    async fn watch_with(&self, mut watch: Watch) -> Result<WatchStream, Error> {
+        cooperate().await;
+        watch.progress_interval.take_if(|interval| interval.is_zero());
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let limit = RevisionLimit { name: "of a watch with prev_kv", bytes };
         let (outputs, _) = self.open_watch(watch, Some(limit))?;
         let node = self.clone();
-        Ok(outputs.map_ok(move |output| node.watch_update(output)).boxed())
+        let mut updates = outputs.map_ok(move |output| node.watch_update(output));
+        let first = updates.next().await.unwrap_or(Err(Error::ShuttingDown));
+        started_watch(first, updates.boxed()).map(cooperative)
     }
+}
+
+/// Counts each update against the reader's cooperative budget. A watch with a backlog is always ready, so its
+/// reader would otherwise never yield to the member's tasks.
+fn cooperative(mut updates: WatchStream) -> WatchStream {
+    Box::pin(stream::poll_fn(move |cx| {
+        let budget = ready!(poll_proceed(cx));
+        let update = ready!(updates.poll_next_unpin(cx));
+        budget.made_progress();
+        Poll::Ready(update)
+    }))
 }
 
 impl RevisionLimit {

@@ -59,7 +59,7 @@ impl Node {
     ) -> Result<WriteAnswer<T>, Error> {
         let node = &self.inner;
         let (session, guards) = (options.session, mem::take(&mut options.guards));
-        let mut call = self.begin(options);
+        let mut call = self.enter(options).await?;
         let command = Command { request_id: call.request_id.clone(), session, guards, op };
         state::validate_command(&command, self.limits())?;
         call.permit = Some(node.admission.write(&call)?);

@@ -1,10 +1,10 @@
 //! The operations that [`Client`](crate::Client) and the embedded `quorate::Node` have in common.
 //! Code that is generic over these traits, such as [`recipes`](crate::recipes), runs on both.
 
-use std::{future::Future, pin::Pin};
+use std::{future::Future, pin::Pin, time::Duration};
 
 use bytes::Bytes;
-use futures::Stream;
+use futures::{Stream, StreamExt, stream};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId,
     LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Txn, TxnResult, Watch, WatchUpdate,
@@ -236,8 +236,9 @@ pub type WatchStream = Pin<Box<dyn Stream<Item = Result<WatchUpdate, Error>> + S
 /// }
 /// ```
 pub trait WatchApi: Send + Sync {
-    /// Watches a range of keys. The first update is `Created`. If a client loses its connection, it resumes
-    /// on another member without gaps or duplicates.
+    /// Watches a range of keys. The watch exists when this call returns, so the stream reports every later
+    /// change, whenever it is first read. The first update is `Created`. If a client loses its connection, it
+    /// resumes on another member without gaps or duplicates.
     ///
     /// ```no_run
     /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -249,13 +250,24 @@ pub trait WatchApi: Send + Sync {
     /// ```
     ///
     /// # Errors
-    /// `Invalid` or `TooLarge` for a bad request; a node also returns `Overloaded`, `NotReady` or
-    /// `ShuttingDown`.
+    /// `Invalid` or `TooLarge` for a bad request; `Overloaded` if the member has too many watches;
+    /// `NotReady` or `ShuttingDown` if it serves none. A client tries other members until its timeout, and
+    /// can also fail with `Connection` or `Deadline`.
     ///
-    /// The stream fails with `Compacted` if the next event has been compacted. A node's stream also fails
-    /// when the node stops. A client's stream also fails if no member starts the watch within the client's
-    /// timeout, or if a member has too many watches.
+    /// `Compacted` always comes from the stream, even if the start revision is already compacted, so that
+    /// one place handles it. A node's stream also fails when the node stops.
     fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream>;
+}
+
+/// Builds the result of [`WatchApi::watch_with`] from a watch's first update and the later ones. The client
+/// and the node both use it, so that they report each error in the same place.
+#[doc(hidden)]
+pub fn started_watch(first: Result<WatchUpdate, Error>, rest: WatchStream) -> Result<WatchStream, Error> {
+    match first {
+        Ok(created) => Ok(stream::iter([Ok(created)]).chain(rest).boxed()),
+        Err(compacted @ Error::Compacted { .. }) => Ok(stream::iter([Err(compacted)]).boxed()),
+        Err(error) => Err(error),
+    }
 }
 
 /// The combined key-value, lease and watch API on which locks and elections are built.
@@ -270,4 +282,10 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     /// Whether calls fail over to another member when one stops. True for a client; false for an embedded
     /// node, which stops with its member.
     fn fails_over(&self) -> bool;
+
+    /// The part of an [`Error::Overloaded`]'s `retry_after` that locks and elections must wait for.
+    #[doc(hidden)]
+    fn required_backoff(&self, retry_after: Duration) -> Duration {
+        retry_after
+    }
 }

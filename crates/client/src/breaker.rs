@@ -18,6 +18,8 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
+use crate::failure::Failure;
+
 /// The number of calls that can be in flight right after the breaker has tripped.
 const WINDOW_MIN: usize = 8;
 
@@ -32,14 +34,6 @@ const WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The longest backoff that a refusal asks for. Members cap `retry_after` at the same value.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(4);
-
-/// The start of the limit's name in a refusal.
-const UNANSWERED_CALLS: &str = "the number of unanswered calls to";
-
-/// Whether `error` comes from a circuit breaker rather than from a member.
-pub(super) fn is_refusal(error: &Error) -> bool {
-    matches!(error, Error::Overloaded { what, .. } if what.starts_with(UNANSWERED_CALLS))
-}
 
 /// The circuit breaker of one endpoint.
 #[derive(Debug, Default)]
@@ -83,9 +77,9 @@ impl Breaker {
     /// Waits until a call may be sent to `endpoint`. Calls pass in the order of their arrival.
     ///
     /// # Errors
-    /// `Overloaded` after [`WAIT_MAX`], or after half of the time until `deadline` if that is shorter. A call
+    /// `HeldBack` after [`WAIT_MAX`], or after half of the time until `deadline` if that is shorter. A call
     /// with little time left would only add to the load.
-    pub async fn pass(self: Arc<Self>, endpoint: &str, deadline: Instant) -> Result<Pass, Error> {
+    pub async fn pass(self: Arc<Self>, endpoint: &str, deadline: Instant) -> Result<Pass, Failure> {
         let arrived = Instant::now();
         let wait = (deadline.saturating_duration_since(arrived) / 2).min(WAIT_MAX);
         self.0.lock().calls += 1;
@@ -113,11 +107,12 @@ impl Breaker {
 
     /// Builds the error for a call that got no slot within `wait`. `retry_after` estimates how long the queue
     /// takes to drain if each call takes twice `wait`.
-    fn refusal(&self, endpoint: &str, wait: Duration) -> Error {
+    fn refusal(&self, endpoint: &str, wait: Duration) -> Failure {
         let state = self.0.lock();
         let size = state.window.as_ref().map_or(state.calls, |window| window.size);
         let retry_after = (2 * wait).mul_f64(state.calls as f64 / size as f64).min(RETRY_AFTER_MAX);
-        Error::Overloaded { what: format!("{UNANSWERED_CALLS} {endpoint}"), limit: size as u64, retry_after }
+        let what = format!("the number of unanswered calls to {endpoint}");
+        Failure::HeldBack(Error::Overloaded { what, limit: size as u64, retry_after })
     }
 }
 
@@ -171,7 +166,7 @@ mod tests {
     const UNLIMITED: usize = 200;
     const TIMEOUT: Duration = Duration::from_millis(100);
 
-    async fn pass(breaker: &Arc<Breaker>) -> Result<Pass, Error> {
+    async fn pass(breaker: &Arc<Breaker>) -> Result<Pass, Failure> {
         unconstrained(breaker.clone().pass("a:1", Instant::now() + TIMEOUT)).await
     }
 
@@ -239,7 +234,7 @@ mod tests {
         assert!(waiting.as_mut().now_or_never().is_none());
         drop(in_flight);
         advance(TIMEOUT).await;
-        assert!(waiting.await.is_err_and(|error| is_refusal(&error)));
+        assert!(matches!(waiting.await, Err(Failure::HeldBack(_))));
     }
 
     #[tokio::test(start_paused = true)]
@@ -249,7 +244,9 @@ mod tests {
         let refusals = join_all((0..24).map(|_| pass(&breaker))).await;
         assert_eq!(began.elapsed(), TIMEOUT / 2);
         let what = "the number of unanswered calls to a:1";
-        let refusal = |retry_after| Error::Overloaded { what: what.to_owned(), limit: 8, retry_after };
+        let refusal = |retry_after| {
+            Failure::HeldBack(Error::Overloaded { what: what.to_owned(), limit: 8, retry_after })
+        };
         assert_eq!(refusals[0].as_ref().err(), Some(&refusal(4 * TIMEOUT)));
         assert_eq!(refusals[16].as_ref().err(), Some(&refusal(2 * TIMEOUT)));
     }

@@ -9,18 +9,22 @@ use std::{
 
 use futures::future::BoxFuture;
 use quorate_types::{CallOptions, Error, NodeId, Route};
-use tokio::time::{Instant, sleep, timeout_at};
-use tonic::{Code, Request, Response, Status, metadata::AsciiMetadataValue};
+use tokio::{
+    task::coop::cooperative,
+    time::{Instant, sleep, timeout_at},
+};
+use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
 
 use super::{
     Client,
     channel::Connection,
+    failure::Failure,
     pipeline::Transport,
     retry::{self, Kind, Retry},
 };
 use crate::pb::{
-    convert::{self, error::ANSWER_FROM},
-    metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX, is_printable_id},
+    convert::error::ANSWER_FROM,
+    metadata::{REQUEST_ID, check_options},
 };
 
 /// Longer timeouts are clamped to this, so that they cannot overflow an `Instant`.
@@ -51,8 +55,8 @@ struct Attempts {
     pauses: u32,
     /// Whether the call gives up at the end of this round. Set by [`Retry::EachMemberOnce`].
     last_round: bool,
-    /// The most informative error so far.
-    error: Option<Error>,
+    /// The most informative failure so far.
+    failure: Option<Failure>,
     /// Unreachable endpoints, each with the cause of its first failure.
     connect_errors: BTreeMap<String, String>,
 }
@@ -61,8 +65,9 @@ impl Client {
     /// Prepares a call that starts now.
     ///
     /// # Errors
-    /// `Invalid` or `TooLarge` for a request id that members would not accept.
+    /// `Invalid` or `TooLarge` for a request id that members would not accept; `Deadline` for a timeout of zero.
     pub(super) fn plan(&self, kind: Kind, route: Route, options: CallOptions) -> Result<Plan, Error> {
+        check_options(&options)?;
         let timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
         let request_id = options.request_id.unwrap_or_else(|| self.inner.settings.env.request_id());
         let deadline = Instant::now() + timeout.min(TIMEOUT_MAX);
@@ -86,17 +91,17 @@ impl Client {
         loop {
             let endpoint = self.next_endpoint(plan, &mut attempts)?;
             let time = retry::attempt_time(plan.kind, plan.remaining(), self.untried(plan, &attempts));
-            let error = match self.attempt(plan, &endpoint, time, message(), &send).await {
+            let failure = match self.attempt(plan, &endpoint, time, message(), &send).await {
                 Ok(message) => {
                     self.inner.budget.refund();
                     self.view().learn_up(&endpoint);
                     self.refresh_if_old();
                     return Ok(Answered { endpoint, message });
                 }
-                Err(error) => error,
+                Err(failure) => failure,
             };
-            self.view().learn_error(&endpoint, &error, Instant::now());
-            self.prepare_retry(plan, &mut attempts, error).await?;
+            self.view().learn_failure(&endpoint, &failure, Instant::now());
+            self.prepare_retry(plan, &mut attempts, failure).await?;
         }
     }
 
@@ -108,7 +113,7 @@ impl Client {
         time: Duration,
         message: M,
         send: &S,
-    ) -> Result<A, Error>
+    ) -> Result<A, Failure>
     where
         S: Fn(Transport, Request<M>) -> F,
         F: Future<Output = Result<Response<A>, Status>>,
@@ -120,12 +125,12 @@ impl Client {
         let (channel, pipeline) = (connection.channel.clone(), connection.pipeline.clone());
         let sending = send(Transport { channel, pipeline, deadline }, plan.request(message, deadline));
         let result = match timeout_at(deadline, sending).await {
-            Ok(result) => result.map_err(|status| error_of(&status, endpoint, plan.kind)),
-            Err(_) => Err(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read)),
+            Ok(result) => result.map_err(|status| Failure::from_status(&status, endpoint, plan.kind)),
+            Err(_) => Err(Failure::Silence(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read))),
         };
         match &result {
-            Err(Error::Connection { .. }) => self.inner.pool.remove(&connection),
-            Err(error) if retry::is_silence(error) => {}
+            Err(Failure::Other(Error::Connection { .. })) => self.inner.pool.remove(&connection),
+            Err(Failure::Silence(_)) => {}
             _ => {
                 connection.record_answer();
                 if let Some(pass) = pass {
@@ -167,7 +172,7 @@ impl Client {
                 attempts.tried.insert(endpoint.clone());
                 Ok(endpoint)
             }
-            None => Err(no_endpoint(plan.route, attempts.error.take(), &view.members())),
+            None => Err(no_endpoint(plan.route, attempts.failure.take().map(Error::from), &view.members())),
         }
     }
 
@@ -182,23 +187,30 @@ impl Client {
     }
 
     /// Backs off before the next attempt, or returns an error if the call must not be retried.
-    async fn prepare_retry(&self, plan: &Plan, attempts: &mut Attempts, error: Error) -> Result<(), Error> {
-        let decision = retry::decide(plan.kind, &error);
+    async fn prepare_retry(
+        &self,
+        plan: &Plan,
+        attempts: &mut Attempts,
+        failure: Failure,
+    ) -> Result<(), Error> {
+        let decision = failure.retry(plan.kind);
         let others = self.untried(plan, attempts);
         attempts.last_round |= decision == Retry::EachMemberOnce;
         let pause = match decision {
             Retry::OtherMember | Retry::EachMemberOnce if others > 0 => Duration::ZERO,
             Retry::After(minimum) => attempts.next_pause(self.jitter()).max(minimum),
             Retry::OtherMember if !attempts.last_round => attempts.next_pause(self.jitter()),
-            _ if plan.kind == Kind::IdempotentWrite && retry::is_final_refusal(&error) => return Err(error),
-            _ => return Err(attempts.most_informative(error)),
+            _ if plan.kind == Kind::IdempotentWrite && retry::is_final_refusal(failure.error()) => {
+                return Err(failure.into());
+            }
+            _ => return Err(attempts.most_informative(failure).into()),
         };
-        let error = attempts.most_informative(error);
+        let failure = attempts.most_informative(failure);
         if !retry::has_time_for_another(plan.kind, pause, plan.remaining()) || !self.inner.budget.take() {
-            return Err(error);
+            return Err(failure.into());
         }
-        tracing::debug!(request_id = ?plan.request_id, %error, ?pause, "retrying");
-        attempts.error = Some(error);
+        tracing::debug!(request_id = ?plan.request_id, error = %failure.error(), ?pause, "retrying");
+        attempts.failure = Some(failure);
         sleep(pause).await;
         Ok(())
     }
@@ -206,15 +218,15 @@ impl Client {
 
 impl Attempts {
     /// The most informative error of all attempts. If no endpoint could be reached, the error lists them all.
-    fn most_informative(&mut self, last: Error) -> Error {
-        if let Error::Connection { endpoint, why, maybe_committed: false } = &last {
+    fn most_informative(&mut self, last: Failure) -> Failure {
+        if let Error::Connection { endpoint, why, maybe_committed: false } = last.error() {
             self.connect_errors.entry(endpoint.clone()).or_insert_with(|| why.clone());
         }
-        match retry::more_informative(self.error.take(), last) {
-            error @ Error::Connection { maybe_committed: false, .. } => {
-                retry::unreachable(&self.connect_errors).unwrap_or(error)
+        match last.or_more_informative(self.failure.take()) {
+            Failure::Other(error @ Error::Connection { maybe_committed: false, .. }) => {
+                Failure::Other(retry::unreachable(&self.connect_errors).unwrap_or(error))
             }
-            error => error,
+            failure => failure,
         }
     }
 
@@ -250,10 +262,12 @@ impl Plan {
 ///
 /// An `async fn` is compiled again in every crate that awaits it, along with the retry loop and tonic's
 /// request path. The function that calls `boxed` must therefore be neither `async` nor generic over a type.
+///
+/// The call counts against the task's cooperative budget, so a loop of calls that fail at once still yields.
 pub(super) fn boxed<'a, T>(
     call: impl Future<Output = Result<T, Error>> + Send + 'a,
 ) -> BoxFuture<'a, Result<T, Error>> {
-    Box::pin(call)
+    Box::pin(cooperative(call))
 }
 
 /// The error of an attempt that timed out while it waited for `what`.
@@ -261,25 +275,7 @@ fn late(what: &str, endpoint: &str, maybe_committed: bool) -> Error {
     Error::Deadline { waiting_for: format!("{what} {endpoint}"), maybe_committed }
 }
 
-/// Converts the status of a failed attempt.
-fn error_of(status: &Status, endpoint: &str, kind: Kind) -> Error {
-    if status.code() == Code::Unimplemented {
-        return Error::Protocol(format!(
-            "{endpoint} does not serve Quorate's client API: is it a peer port, or another program?"
-        ));
-    }
-    convert::from_status(status, endpoint, kind.request())
-}
-
 fn parse_request_id(id: &str) -> Result<AsciiMetadataValue, Error> {
-    if !is_printable_id(id) {
-        return Err(Error::Invalid(format!(
-            "request id {id:?} must be non-empty printable ASCII without spaces"
-        )));
-    }
-    if id.len() > REQUEST_ID_BYTES_MAX {
-        return Err(Error::too_large("request id", REQUEST_ID_BYTES_MAX, id.len()));
-    }
     let value = id.parse::<AsciiMetadataValue>();
     let mut value = value.map_err(|_| Error::Invalid(format!("request id {id:?} cannot be sent")))?;
     // Request ids do not repeat, so caching them for header compression is pointless. Marking the value as

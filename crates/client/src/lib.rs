@@ -25,7 +25,7 @@
 //!
 //! - `requests`, `kv`, `scan`, `lease`, `watch`, `cluster`, `backup`: the calls.
 //! - `call`: the retry loop. `routing` selects the member, and `retry` decides what to do after an error.
-//!   `breaker` holds calls back from a member that has stopped answering.
+//!   `breaker` holds calls back from a member that has stopped answering. `failure`: why an attempt failed.
 //! - `channel`: connections. `pipeline`: many calls on one stream. `session`: exactly-once writes.
 //! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and elections, built
 //!   on these traits.
@@ -40,6 +40,7 @@ mod call;
 mod channel;
 mod cluster;
 pub mod env;
+mod failure;
 mod kv;
 mod lease;
 mod nearest;
@@ -311,6 +312,11 @@ impl api::Api for Client {
 
     fn fails_over(&self) -> bool {
         true
+    }
+
+    /// Leaves out the backoff that only a circuit breaker asks for: the retry can use another member.
+    fn required_backoff(&self, retry_after: Duration) -> Duration {
+        retry_after.min(self.view().backoff_left(Instant::now()))
     }
 }
 

@@ -587,7 +587,8 @@ macro_rules! request_methods {
             }
 
             /// Streams the changes to one key or a range of keys. Each change arrives exactly once, in
-            /// revision order. A client resumes the stream on another member if it loses the current one.
+            /// revision order. The watch exists once the request has been awaited. A client resumes the stream
+            /// on another member if it loses the current one.
             ///
             /// ```no_run
             /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
@@ -605,8 +606,9 @@ macro_rules! request_methods {
             /// ```
             ///
             /// # Errors
-            /// The stream ends with [`Error::Compacted`]($crate::Error::Compacted) if the next
-            /// change was compacted before it was delivered.
+            /// The request fails if it is invalid, or if no member starts the watch. The stream ends with
+            /// [`Error::Compacted`]($crate::Error::Compacted) if the next change was compacted before it
+            /// was delivered.
             pub fn watch(
                 &self,
                 keys: impl Into<$crate::KeyRange>,

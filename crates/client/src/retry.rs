@@ -16,10 +16,7 @@ use std::{
 use parking_lot::Mutex;
 use quorate_types::{Error, mutant::Mutant};
 
-use crate::{
-    breaker,
-    pb::convert::{RequestKind, error::ANSWER_FROM},
-};
+use crate::pb::convert::RequestKind;
 
 /// The first pause. It doubles with each retry.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -71,7 +68,6 @@ pub(super) fn decide(kind: Kind, error: &Error) -> Retry {
     match error {
         Error::FutureRevision { .. } | Error::TooStale { .. } => Retry::EachMemberOnce,
         Error::NoLeader | Error::NoQuorum | Error::LeaseExpired => Retry::After(Duration::ZERO),
-        _ if breaker::is_refusal(error) => Retry::OtherMember,
         Error::Overloaded { retry_after, .. } => Retry::After(*retry_after),
         _ => Retry::OtherMember,
     }
@@ -97,11 +93,6 @@ fn is_unanswered(error: &Error) -> bool {
             | Error::Deadline { .. }
             | Error::WaitTimeout { .. }
     )
-}
-
-/// Whether the client timed out while it waited for an answer. A timeout that the member reports is an answer.
-pub(super) fn is_silence(error: &Error) -> bool {
-    matches!(error, Error::Deadline { waiting_for, .. } if waiting_for.starts_with(ANSWER_FROM))
 }
 
 /// The pause before retry `round`, counted from 0. It is 20 ms, doubled each round up to 500 ms, and then
@@ -143,28 +134,6 @@ pub(super) fn is_final_refusal(error: &Error) -> bool {
             | Error::LeaseExists(_)
             | Error::LockLost { .. }
     )
-}
-
-/// Selects the more informative of two errors. Prefers `last` if they are equally informative.
-pub(super) fn more_informative(earlier: Option<Error>, last: Error) -> Error {
-    match earlier {
-        Some(earlier) if error_rank(&earlier) > error_rank(&last) => earlier,
-        _ => last,
-    }
-}
-
-/// Ranks errors by how informative they are. An error saying that a write may have been applied ranks
-/// highest, followed by errors about the cluster, a single member, an unresponsive member, and an unreachable
-/// member.
-fn error_rank(error: &Error) -> u8 {
-    match error {
-        _ if error.maybe_committed() => 5,
-        Error::Connection { .. } => 0,
-        _ if is_silence(error) || breaker::is_refusal(error) => 1,
-        Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_) => 2,
-        Error::Deadline { .. } => 3,
-        _ => 4,
-    }
 }
 
 /// Combines connection failures into one error. `failed` maps each endpoint to the cause of its failure.

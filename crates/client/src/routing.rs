@@ -14,7 +14,9 @@ use quorate_types::{Consistency, Error, Level, NodeId, Route, error::LeaderHint}
 use tokio::time::Instant;
 
 use super::{
-    breaker::{self, Breaker},
+    breaker::Breaker,
+    call::TIMEOUT_MAX,
+    failure::Failure,
     retry::{self, Kind, Retry},
 };
 
@@ -91,6 +93,8 @@ pub(super) struct ClusterView {
     hinted: bool,
     /// The newest term seen.
     term: u64,
+    /// The end of the longest backoff that an overloaded member has asked for.
+    backoff_until: Option<Instant>,
 }
 
 impl ClusterView {
@@ -281,7 +285,28 @@ impl ClusterView {
         }
     }
 
-    /// Updates the view after a failed request to `address`.
+    /// Records that an overloaded member has asked for a backoff.
+    pub fn learn_backoff(&mut self, retry_after: Duration, now: Instant) {
+        self.backoff_until = self.backoff_until.max(Some(now + retry_after.min(TIMEOUT_MAX)));
+    }
+
+    /// The time until every backoff that a member has asked for is over.
+    pub fn backoff_left(&self, now: Instant) -> Duration {
+        self.backoff_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(now))
+    }
+
+    /// Updates the view after a failed attempt on `address`.
+    pub fn learn_failure(&mut self, address: &str, failure: &Failure, now: Instant) {
+        match failure {
+            Failure::HeldBack(_) | Failure::Silence(_) => {
+                self.mark_down(address, now);
+                self.learn_round_trip(address, None);
+            }
+            Failure::Other(error) => self.learn_error(address, error, now),
+        }
+    }
+
+    /// Updates the view after the member at `address` answered with an error, or could not be reached.
     pub fn learn_error(&mut self, address: &str, error: &Error, now: Instant) {
         match error {
             Error::NotLeader { leader } => self.learn_hint(address, leader.as_ref()),
@@ -297,7 +322,7 @@ impl ClusterView {
             | Error::ShuttingDown
             | Error::Stopped(_)
             | Error::Removed(_) => self.mark_down(address, now),
-            _ if breaker::is_refusal(error) => self.mark_down(address, now),
+            Error::Overloaded { retry_after, .. } => self.learn_backoff(*retry_after, now),
             _ => {}
         }
         // Discard the round-trip time after a retryable error. A partitioned or overloaded member answers

@@ -97,7 +97,8 @@ impl Client {
             let (first, rest) = answered.split_first("scan", chunk_timeout)?;
             let (header, evidence) =
                 self.begin_stream(&rest.endpoint, first.header, first.evidence, consistency.level)?;
-            let chunks = stream::once(async { Ok(pairs(first.kvs)) });
+            // The message with the header is not a chunk, unless it has pairs.
+            let chunks = stream::iter((!first.kvs.is_empty()).then(|| Ok(pairs(first.kvs))));
             let chunks = chunks.chain(rest.into_chunks().map_ok(|chunk| pairs(chunk.kvs)));
             Ok(ScanAnswer { header, evidence, chunks: Box::pin(chunks) })
         })

@@ -37,7 +37,10 @@ pub(super) async fn watch(context: &mut Context<'_>, args: WatchArgs) -> Result<
         progress_interval: args.progress,
         ..Watch::new(args.keys.range())
     };
-    let mut updates = context.client.watch_with(watch).await?;
+    let mut updates = tokio::select! {
+        updates = context.client.watch_with(watch) => updates?,
+        _ = signals.next() => return Ok(ExitCode::SUCCESS),
+    };
     if context.global.output == OutputForm::Table && args.command.is_empty() {
         writeln!(context.out, "{}", row("REVISION", "TYPE", "KEY", "VALUE"))?;
         context.out.flush()?;

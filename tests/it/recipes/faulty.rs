@@ -10,7 +10,6 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::stream;
 use quorate::Node;
 use quorate_client::{
     api::{Api, KvApi, LeaseApi, WatchApi, WatchStream},
@@ -145,12 +144,11 @@ impl LeaseApi for Faulty {
 }
 
 impl WatchApi for Faulty {
-    /// Reports a refusal as the stream's first item, as a remote member does, instead of failing the call.
     async fn watch_with(&self, watch: Watch) -> Result<WatchStream, Error> {
         if self.refuses(&self.faults.watches_full) {
             let what = "limits.watches_max".to_owned();
             let full = Error::Overloaded { what, limit: 1, retry_after: RETRY_AFTER };
-            return Ok(Box::pin(stream::iter([Err(full)])));
+            return Err(full);
         }
         self.node.watch_with(watch).await
     }

@@ -6,7 +6,7 @@ use std::{future::Future, time::Duration};
 use quorate_types::Error;
 use tokio::time::sleep;
 
-use crate::{api::Api, breaker};
+use crate::api::Api;
 
 /// The first pause. It doubles with each retry.
 pub(super) const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -44,19 +44,18 @@ impl Backoff {
             return Err(error);
         }
         tracing::debug!(%error, "waiting for the cluster");
-        sleep(self.next_pause(&error)).await;
+        let required = match error {
+            Error::Overloaded { retry_after, .. } => api.required_backoff(retry_after),
+            _ => Duration::ZERO,
+        };
+        sleep(self.next_pause().max(required)).await;
         Ok(())
     }
 
-    fn next_pause(&mut self, error: &Error) -> Duration {
+    fn next_pause(&mut self) -> Duration {
         let pause = PAUSE_MIN.saturating_mul(1 << self.failures.min(10)).min(PAUSE_MAX);
         self.failures = self.failures.saturating_add(1);
-        match error {
-            // Ignore `retry_after`: a circuit breaker blocks one member, and the retry can use another.
-            _ if breaker::is_refusal(error) => pause,
-            Error::Overloaded { retry_after, .. } => pause.max(*retry_after),
-            _ => pause,
-        }
+        pause
     }
 }
 
@@ -78,22 +77,30 @@ fn is_temporary(error: &Error, fails_over: bool) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tokio::time::Instant;
+
     use super::*;
+    use crate::{Client, failure::Failure};
 
     #[test]
-    fn pauses_double_up_to_a_limit_and_respect_retry_after() {
+    fn pauses_double_up_to_a_limit() {
         let mut backoff = Backoff::default();
-        let pauses: Vec<_> = (0..8).map(|_| backoff.next_pause(&Error::NoLeader).as_millis()).collect();
+        let pauses: Vec<_> = (0..8).map(|_| backoff.next_pause().as_millis()).collect();
         assert_eq!(pauses, [20, 40, 80, 160, 320, 640, 1000, 1000]);
-        let retry_after = Duration::from_secs(5);
-        let overloaded = Error::Overloaded { what: "limits.watches_max".into(), limit: 1, retry_after };
-        assert_eq!(backoff.next_pause(&overloaded), retry_after);
-        assert_eq!(Backoff::default().next_pause(&overloaded), retry_after);
-        let what = "the number of unanswered calls to a:1".into();
-        assert_eq!(
-            Backoff::default().next_pause(&Error::Overloaded { what, limit: 8, retry_after }),
-            PAUSE_MIN
-        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn retry_after_is_respected_if_it_comes_from_a_member_and_not_from_a_breaker() {
+        let retry_after = Duration::from_secs(4);
+        let overloaded = || Error::Overloaded { what: "calls".into(), limit: 8, retry_after };
+        for (failure, pause) in
+            [(Failure::Other(overloaded()), retry_after), (Failure::HeldBack(overloaded()), PAUSE_MIN)]
+        {
+            let (client, began) = (Client::connect(["a:1"]).expect("a client"), Instant::now());
+            client.view().learn_failure("a:1", &failure, began);
+            Backoff::default().pause_after(&client, failure.into()).await.expect("a temporary error");
+            assert_eq!(began.elapsed(), pause);
+        }
     }
 
     #[test]

@@ -15,7 +15,7 @@ use std::future::Future;
 
 use bytes::Bytes;
 use futures::{
-    StreamExt,
+    StreamExt, TryFutureExt,
     stream::{self, Stream},
 };
 use quorate_types::{
@@ -421,7 +421,7 @@ impl<A: Api> Waiter<A> {
                 return Ok(LockProgress::Granted(self.granted(header)));
             };
             self.state = State::Queued;
-            self.wait = Some(self.wait_for(blocker, header.revision, position).await?);
+            self.wait = Some(self.wait_for(blocker, header.revision, position));
             if self.reported.replace(position) != Some(position) {
                 return Ok(LockProgress::Queued { owner_key: self.key.clone(), position });
             }
@@ -505,27 +505,30 @@ impl<A: Api> Waiter<A> {
     }
 
     /// Watches the blocker and the waiter's entry for deletions after `revision`.
-    async fn wait_for(&mut self, blocker: Blocker, revision: Revision, position: u64) -> Result<Wait, Error> {
+    fn wait_for(&self, blocker: Blocker, revision: Revision, position: u64) -> Wait {
         let (keys, deletions_left) = match blocker {
             Blocker::Key(key) => (KeyRange::key(key), 1),
             Blocker::Count(count) => (LockKey::queue(&self.acquire.name), count),
         };
-        let own_deletion = self.watch_deletions(KeyRange::key(self.key.clone()), revision).await?;
-        let deletions = self.watch_deletions(keys, revision).await?;
+        let own_deletion = self.watch_deletions(KeyRange::key(self.key.clone()), revision);
+        let deletions = self.watch_deletions(keys, revision);
         let intervals = u32::try_from(position).map_or(u32::MAX, |position| position.saturating_add(1));
-        Ok(Wait {
+        Wait {
             own_key: self.key.clone(),
             own_deletion,
             name: self.acquire.name.clone(),
             deletions_left,
             deletions,
             poll_at: Instant::now() + POLL_INTERVAL.saturating_mul(intervals).min(POLL_INTERVAL_MAX),
-        })
+        }
     }
 
-    async fn watch_deletions(&mut self, keys: KeyRange, after: Revision) -> Result<WatchStream, Error> {
+    /// The stream starts the watch when it is first read, so that a watch that cannot start does not keep the
+    /// waiter from polling the queue.
+    fn watch_deletions(&self, keys: KeyRange, after: Revision) -> WatchStream {
         let watch = Watch { start_revision: after + 1, no_put: true, ..Watch::new(keys) };
-        retry(&self.api, || self.api.watch_with(watch.clone())).await
+        let api = self.api.clone();
+        async move { api.watch_with(watch).await }.try_flatten_stream().boxed()
     }
 
     /// Finds out why the waiter's entry is gone: its session ended, or its key was deleted.

@@ -105,25 +105,6 @@ fn a_write_is_not_retried_just_before_the_deadline() {
 }
 
 #[test]
-fn the_caller_gets_the_most_informative_error() {
-    let earlier = || Some(Error::NoQuorum);
-    assert_eq!(more_informative(earlier(), connection(false)), Error::NoQuorum);
-    assert_eq!(more_informative(earlier(), deadline(false)), Error::NoQuorum);
-    assert_eq!(more_informative(earlier(), deadline(true)), deadline(true));
-    assert_eq!(more_informative(earlier(), Error::NoLeader), Error::NoLeader);
-    assert_eq!(more_informative(None, connection(false)), connection(false));
-    assert_eq!(more_informative(Some(connection(false)), deadline(false)), deadline(false));
-    let silent = || Error::Deadline { waiting_for: format!("{ANSWER_FROM} a:1"), maybe_committed: false };
-    assert_eq!(
-        more_informative(Some(deadline(false)), silent()),
-        deadline(false),
-        "a member's deadline error is more specific than the client's"
-    );
-    assert_eq!(more_informative(Some(silent()), deadline(false)), deadline(false));
-    assert_eq!(more_informative(Some(Error::ShuttingDown), connection(false)), Error::ShuttingDown);
-}
-
-#[test]
 fn the_budget_runs_dry_and_is_refilled_by_answers() {
     let budget = Budget::new(2);
     assert_eq!([budget.take(), budget.take(), budget.take()], [true, true, false]);
@@ -136,12 +117,4 @@ fn the_budget_runs_dry_and_is_refilled_by_answers() {
     }
     assert_eq!([budget.take(), budget.take(), budget.take()], [true, true, false], "the budget is capped");
     assert!(!Budget::new(0).take());
-}
-
-#[test]
-fn a_refusal_by_the_circuit_breaker_concerns_one_member() {
-    let what = "the number of unanswered calls to a:1".into();
-    let refusal = Error::Overloaded { what, limit: 8, retry_after: Duration::from_secs(4) };
-    assert_eq!(decide(Kind::Write, &refusal), Retry::OtherMember);
-    assert_eq!(more_informative(Some(Error::NoLeader), refusal), Error::NoLeader);
 }

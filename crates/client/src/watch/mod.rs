@@ -10,8 +10,8 @@
 //! - A silent member is sent a progress request. The stream moves to another member if there is no answer, or
 //!   if the member has lost contact with the cluster.
 //!
-//! A watch that cannot start within the client's timeout fails. Once it has started, it retries
-//! temporary errors forever.
+//! The call returns once a member has started the watch, and fails if none does within the client's timeout.
+//! From then on, the watch retries temporary errors forever.
 
 mod cursor;
 mod mailbox;
@@ -21,17 +21,18 @@ use std::time::Duration;
 
 use futures::stream::try_unfold;
 use quorate_types::{Error, Watch, WatchUpdate};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 
 pub(super) use self::stream::SharedStream;
 use self::{cursor::Cursor, mailbox::Interruption, stream::Subscription};
 use super::{
     Client,
-    call::{TIMEOUT_MAX, boxed},
+    call::boxed,
+    failure::Failure,
     retry::{self, Kind, Retry},
 };
 use crate::{
-    api::{AsyncResult, WatchApi, WatchStream},
+    api::{AsyncResult, WatchApi, WatchStream, started_watch},
     pb::v1,
 };
 
@@ -42,8 +43,9 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 impl WatchApi for Client {
     fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream> {
         boxed(async move {
-            let watch = ResumingWatch::new(self.clone(), watch);
-            Ok(watch.into_stream())
+            let mut watch = ResumingWatch::new(self.clone(), watch);
+            let first = watch.start().await;
+            started_watch(first, watch.into_stream())
         })
     }
 }
@@ -54,17 +56,26 @@ struct ResumingWatch {
     watch: Watch,
     cursor: Cursor,
     subscription: Option<Subscription>,
-    /// The watch fails if it has not started by then.
-    start_deadline: Instant,
+    /// The most informative reason why the watch has not started yet.
+    start_failure: Option<Failure>,
     /// Failures since the last response.
     failures: u32,
 }
 
 impl ResumingWatch {
-    fn new(client: Client, watch: Watch) -> ResumingWatch {
-        let start_deadline = Instant::now() + client.inner.settings.timeout.min(TIMEOUT_MAX);
+    fn new(client: Client, mut watch: Watch) -> ResumingWatch {
+        watch.progress_interval.take_if(|interval| interval.is_zero());
         let cursor = Cursor::new(&watch);
-        ResumingWatch { client, watch, cursor, subscription: None, start_deadline, failures: 0 }
+        ResumingWatch { client, watch, cursor, subscription: None, start_failure: None, failures: 0 }
+    }
+
+    /// Waits for `Created`, at most for the client's timeout.
+    async fn start(&mut self) -> Result<WatchUpdate, Error> {
+        let first = timeout(self.client.inner.settings.timeout, self.next()).await;
+        let failure = self.start_failure.take();
+        first.unwrap_or_else(|_| {
+            Err(failure.map_or_else(|| Error::deadline("the watch to start"), Error::from))
+        })
     }
 
     fn into_stream(self) -> WatchStream {
@@ -90,7 +101,10 @@ impl ResumingWatch {
                 self.subscription.insert(subscription)
             }
         };
-        let response = subscription.mailbox.pop().await?;
+        let response = match self.cursor.created {
+            true => subscription.mailbox.pop().await?,
+            false => subscription.first_response().await?,
+        };
         self.failures = 0;
         self.cursor.advance(response).map_err(Interruption::Cancelled)
     }
@@ -129,9 +143,13 @@ impl ResumingWatch {
             Retry::After(minimum) => minimum,
             Retry::OtherMember | Retry::EachMemberOnce => Duration::ZERO,
         };
-        let is_full = matches!(error, Error::Overloaded { .. });
-        if !self.cursor.created && (is_full || Instant::now() >= self.start_deadline) {
-            return Err(error);
+        if !self.cursor.created {
+            if let Error::Overloaded { retry_after, .. } = error {
+                self.client.view().learn_backoff(retry_after, Instant::now());
+                return Err(error);
+            }
+            self.start_failure =
+                Some(Failure::from(error.clone()).or_more_informative(self.start_failure.take()));
         }
         // Each endpoint is tried once before the first pause.
         let rounds = self.failures / self.client.endpoints().len().max(1) as u32;
@@ -143,19 +161,5 @@ impl ResumingWatch {
         tracing::debug!(%error, ?pause, next = self.cursor.next, "resuming a watch");
         sleep(pause.max(minimum)).await;
         Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use quorate_types::KeyRange;
-
-    use super::*;
-    use crate::ClientBuilder;
-
-    #[tokio::test]
-    async fn a_huge_timeout_does_not_overflow_the_start_deadline() {
-        let client = ClientBuilder::new(["127.0.0.1:1"]).timeout(Duration::MAX).build().expect("a client");
-        assert!(client.watch_with(Watch::new(KeyRange::all())).await.is_ok());
     }
 }

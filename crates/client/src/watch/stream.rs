@@ -44,6 +44,8 @@ const IDLE_INTERVALS_MAX: u32 = 5;
 /// How long a failure to open a stream is cached, so that the other watches do not each repeat the attempt.
 const FAILURE_CACHE_TTL: Duration = Duration::from_millis(20);
 
+const NOT_RESPONDING: &str = "the member is not responding";
+
 /// The client's most recently opened stream, or the time and cause of the failure to open it.
 pub(crate) type SharedStream = Option<Result<Arc<MemberStream>, (Instant, Error)>>;
 
@@ -59,6 +61,8 @@ pub(crate) struct MemberStream {
 struct Watches {
     mailboxes: BTreeMap<u64, Arc<Mailbox>>,
     last_id: u64,
+    /// The number of responses so far, for all watches.
+    responses: u64,
     /// The error that closed the stream, or `None` while it is open.
     ended: Option<Error>,
 }
@@ -185,6 +189,7 @@ impl MemberStream {
         }
         let is_cancelled = response.canceled;
         let mut watches = self.watches.lock();
+        watches.responses += 1;
         let accepted = watches.mailboxes.get(&id).is_some_and(|mailbox| mailbox.push(response));
         if is_cancelled || !accepted {
             watches.mailboxes.remove(&id);
@@ -212,7 +217,7 @@ impl MemberStream {
         };
         drop(watches);
         if silent_intervals > PROGRESS_REQUESTS_MAX {
-            return Err(self.connection_error("the member is not responding"));
+            return Err(self.connection_error(NOT_RESPONDING));
         }
         let progress = watch_request::Request::Progress(v1::WatchProgress { watch_id: id });
         // If the queue is full, skip this request: an answer to any queued request also shows that the member
@@ -252,6 +257,20 @@ pub(crate) struct Subscription {
 }
 
 impl Subscription {
+    /// Waits for the first response to a new watch. Gives up on a member that sends nothing at all for
+    /// [`SILENCE_MAX`]: the stream's own check takes longer than the default timeout of the waiting caller.
+    pub async fn first_response(&self) -> Result<v1::WatchResponse, Interruption> {
+        let responses = || self.stream.watches.lock().responses;
+        loop {
+            let before = responses();
+            match timeout(SILENCE_MAX, self.mailbox.pop()).await {
+                Ok(response) => return response,
+                Err(_) if responses() > before => {}
+                Err(_) => return Err(Interruption::Cancelled(self.stream.connection_error(NOT_RESPONDING))),
+            }
+        }
+    }
+
     /// Moves all watches to another member, after the current member has cancelled this watch with `error`.
     pub fn leave_member(self, client: &Client, error: &Error) {
         client.view().learn_error(&self.stream.endpoint, error, Instant::now());

@@ -1,0 +1,137 @@
+//! Why one attempt of a call failed.
+//!
+//! The caller's [`Error`] does not say whether a member or the client itself produced it: both report
+//! `Overloaded` and `Deadline`. Routing and retries depend on that difference, so attempts carry it.
+
+use quorate_types::Error;
+use tonic::{Code, Status};
+
+use crate::{
+    pb::convert,
+    retry::{self, Kind, Retry},
+};
+
+/// A failed attempt, with the error that the caller would see.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Failure {
+    /// The circuit breaker did not let the call through, so nothing was sent.
+    HeldBack(Error),
+    /// The call was sent, and the client timed out. A timeout that the member reports is an answer.
+    Silence(Error),
+    /// The member answered with an error, or could not be reached.
+    Other(Error),
+}
+
+impl Failure {
+    /// Converts the status of a failed attempt.
+    pub fn from_status(status: &Status, endpoint: &str, kind: Kind) -> Failure {
+        if status.code() == Code::Unimplemented {
+            return Failure::Other(Error::Protocol(format!(
+                "{endpoint} does not serve Quorate's client API: is it a peer port, or another program?"
+            )));
+        }
+        match convert::from_status(status, endpoint, kind.request()) {
+            // Every error from a member has details.
+            late @ Error::Deadline { .. } if status.details().is_empty() => Failure::Silence(late),
+            error => Failure::Other(error),
+        }
+    }
+
+    pub fn error(&self) -> &Error {
+        let (Failure::HeldBack(error) | Failure::Silence(error) | Failure::Other(error)) = self;
+        error
+    }
+
+    /// Decides what a call of this kind does next.
+    pub fn retry(&self, kind: Kind) -> Retry {
+        match self {
+            // A breaker guards one member, so its `retry_after` does not apply to the others.
+            Failure::HeldBack(_) => Retry::OtherMember,
+            Failure::Silence(error) | Failure::Other(error) => retry::decide(kind, error),
+        }
+    }
+
+    /// Returns this failure, unless `earlier` is more informative.
+    pub fn or_more_informative(self, earlier: Option<Failure>) -> Failure {
+        earlier.filter(|earlier| earlier.rank() > self.rank()).unwrap_or(self)
+    }
+
+    /// Ranks failures by how informative they are. One saying that a write may have been applied ranks
+    /// highest, followed by those about the cluster, a single member, an unresponsive member, and an
+    /// unreachable member.
+    fn rank(&self) -> u8 {
+        match self {
+            _ if self.error().maybe_committed() => 5,
+            Failure::Other(Error::Connection { .. }) => 0,
+            Failure::HeldBack(_) | Failure::Silence(_) => 1,
+            Failure::Other(Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_)) => 2,
+            Failure::Other(Error::Deadline { .. }) => 3,
+            Failure::Other(_) => 4,
+        }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure::Other(error)
+    }
+}
+
+impl From<Failure> for Error {
+    fn from(failure: Failure) -> Error {
+        let (Failure::HeldBack(error) | Failure::Silence(error) | Failure::Other(error)) = failure;
+        error
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    const RETRY_AFTER: Duration = Duration::from_secs(4);
+
+    fn overloaded() -> Error {
+        let what = "the number of unanswered calls to a:1".into();
+        Error::Overloaded { what, limit: 8, retry_after: RETRY_AFTER }
+    }
+
+    fn deadline(maybe_committed: bool) -> Error {
+        Error::Deadline { waiting_for: "an answer from a:1".into(), maybe_committed }
+    }
+
+    #[test]
+    fn a_refusal_by_the_breaker_concerns_one_member_and_the_same_text_from_a_member_does_not() {
+        assert_eq!(Failure::HeldBack(overloaded()).retry(Kind::Write), Retry::OtherMember);
+        assert_eq!(Failure::Other(overloaded()).retry(Kind::Write), Retry::After(RETRY_AFTER));
+    }
+
+    #[test]
+    fn a_timeout_that_a_member_reports_is_not_silence() {
+        let failure = |status| Failure::from_status(&status, "a:1", Kind::Read);
+        assert_eq!(failure(convert::to_status(&deadline(false), "id")), Failure::Other(deadline(false)));
+        assert!(matches!(failure(Status::deadline_exceeded("late")), Failure::Silence(_)));
+    }
+
+    #[test]
+    fn the_caller_gets_the_most_informative_error() {
+        let lost = Error::Connection { endpoint: "a:1".into(), why: "gone".into(), maybe_committed: false };
+        let ascending = [
+            vec![Failure::Other(lost)],
+            vec![Failure::HeldBack(overloaded()), Failure::Silence(deadline(false))],
+            vec![Failure::Other(Error::ShuttingDown)],
+            vec![Failure::Other(deadline(false))],
+            vec![Failure::Other(Error::NoQuorum), Failure::Other(overloaded())],
+            vec![Failure::Silence(deadline(true)), Failure::Other(deadline(true))],
+        ];
+        let ranked =
+            || ascending.iter().enumerate().flat_map(|(rank, all)| all.iter().map(move |f| (rank, f)));
+        for (earlier_rank, earlier) in ranked() {
+            for (last_rank, last) in ranked() {
+                let expected = if earlier_rank > last_rank { earlier } else { last };
+                assert_eq!(&last.clone().or_more_informative(Some(earlier.clone())), expected);
+            }
+        }
+    }
+}
