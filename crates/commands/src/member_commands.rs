@@ -28,8 +28,8 @@ pub(super) async fn run(context: &mut Context<'_>, command: MemberCommand) -> Re
         MemberCommand::Promote { id, force } => change(context, MemberChange::Promote(id), force).await,
         MemberCommand::Demote { id, force } => change(context, MemberChange::Demote(id), force).await,
         MemberCommand::Remove { id, force } => change(context, MemberChange::Remove(id), force).await,
-        MemberCommand::Update { id, addresses: MemberAddrArg { peer_addr, client_addr } } => {
-            change(context, MemberChange::Update { id, peer_addr, client_addr }, false).await
+        MemberCommand::Update { id, addresses: MemberAddrArg { peer_addr, client_addr }, force } => {
+            change(context, MemberChange::Update { id, peer_addr, client_addr }, force).await
         }
     }
 }
