@@ -5,10 +5,10 @@ use std::{future::Future, time::Duration};
 use futures::FutureExt;
 use quorate_client::{
     env::{Env, Moment},
-    pb::metadata::check_options,
+    pb::{metadata::check_options, v1},
 };
 use quorate_store::state::{Command, Operation};
-use quorate_types::{CallOptions, Error};
+use quorate_types::{CallOptions, Consistency, Error};
 use tokio::{
     task::coop::consume_budget,
     time::{Instant, timeout_at},
@@ -32,6 +32,11 @@ pub async fn cooperate() {
     for _ in 0..BUDGET_UNITS {
         consume_budget().await;
     }
+}
+
+/// Refuses a consistency that the gRPC API refuses, so that a program gets the same answer from a client.
+pub fn check_consistency(consistency: Consistency) -> Result<(), Error> {
+    Consistency::try_from(v1::Consistency::from(consistency)).map(drop)
 }
 
 impl Node {
