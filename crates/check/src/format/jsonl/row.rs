@@ -55,6 +55,8 @@ fn nullable<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
 /// A value that is serialized by name.
 pub(super) trait Named: Copy + 'static {
     const ALL: &'static [Self];
+    /// The names that earlier releases wrote, each with its value.
+    const FORMER: &'static [(&'static str, Self)] = &[];
     fn name(self) -> &'static str;
 }
 
@@ -71,7 +73,8 @@ impl<T: Named> Serialize for Name<T> {
 impl<'de, T: Named> Deserialize<'de> for Name<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let found = Str::deserialize(deserializer)?.0;
-        T::ALL.iter().find(|value| value.name() == found).map(|value| Name(*value)).ok_or_else(|| {
+        let mut known = T::ALL.iter().map(|value| (value.name(), *value)).chain(T::FORMER.iter().copied());
+        known.find(|(name, _)| *name == found).map(|(_, value)| Name(value)).ok_or_else(|| {
             let names: Vec<_> = T::ALL.iter().map(|value| value.name()).collect();
             de::Error::custom(format!("expected {}, found {found:?}", one_of(&names)))
         })
@@ -88,6 +91,7 @@ impl Named for Level {
 }
 
 impl Named for Mechanism {
+    const FORMER: &[(&str, Mechanism)] = &[("certificate", Mechanism::StalenessBound)];
     const ALL: &[Mechanism] = &[
         Mechanism::ReadIndex,
         Mechanism::LogEntry,
