@@ -92,6 +92,19 @@ fn hostile_clients_cause_no_violation_and_their_impact_is_reported() {
 }
 
 #[test]
+fn a_grown_cluster_survives_slow_links_and_a_wiped_founder() {
+    // With an odd seed, the wipe comes first. The links of the replacement are therefore limited too.
+    let arguments = ["--nemesis", "bandwidth,wipe", "--workload", "register,lock", "--rate", "100"];
+    let (done, answer, dir) = torture(&[&arguments[..], &["--duration", "20s", "--seed", "1"]].concat());
+    done.expect(0);
+    for drill in ["bandwidth", "wipe"] {
+        assert!(answer["faults_by_kind"][drill][1].as_u64() >= Some(1), "{drill}: {answer:#}");
+    }
+    let ids: Vec<_> = history(dir.path()).finals.iter().map(|state| state.node).collect();
+    assert!(ids.len() == 3 && !ids.contains(&1), "the founder was not replaced: {ids:?}");
+}
+
+#[test]
 fn a_run_without_enough_traffic_is_void() {
     let (done, answer, _) =
         torture(&["--duration", "5s", "--nemesis", "none", "--rate", "1", "--workload", "set"]);

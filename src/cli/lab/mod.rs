@@ -68,6 +68,7 @@ not finish, or there was too little traffic), 3 the run failed.
 Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyond):
   kill kill-all restart rolling-restart pause partition one-way slow drop reset client clock
   disk-full corrupt compact hostile members
+  bandwidth and wipe run alone, and must end in a large write and in a refused start
   clock-beyond exceeds the clock drift that leases assume; its violations are excused
 Workloads (--workload, comma-separated, or `all`):
   register cas txn append set counter lock lease watch election

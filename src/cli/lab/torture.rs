@@ -14,7 +14,9 @@ use std::{
 use clap::Args;
 use quorate_client::env::random;
 use quorate_commands::{Failure, GlobalArgs, OutputForm, output, progress::Progress, signals::Signals};
-use quorate_lab::torture::{self, LiveStats, Nemesis, Options, Part, Phase, Script, Summary, TortureError};
+use quorate_lab::torture::{
+    self, Drill, LiveStats, Nemesis, Options, Part, Phase, Script, Summary, TortureError,
+};
 
 use super::duration_from;
 use crate::telemetry::{self, LogFormat};
@@ -83,14 +85,14 @@ fn parse_names<T: Copy + Ord + FromStr<Err = String>>(
 const OPERATIONS_MAX: u64 = 20_000_000;
 
 impl TortureArgs {
-    fn options(&self, global: &GlobalArgs) -> Result<Options, Failure> {
+    fn options(&self, global: &GlobalArgs) -> Result<(Options, Vec<Drill>), Failure> {
         let program = env::current_exe().map_err(Failure::usage)?;
         let endpoints = if global.endpoints_explicit { global.endpoints.clone() } else { Vec::new() };
         let parts = parse_names(&self.workload, &Part::ALL)?;
         if parts.is_empty() {
             return Err(Failure::usage("--workload selects nothing"));
         }
-        let nemeses = self.nemeses(&endpoints)?;
+        let (nemeses, drills) = self.faults(&endpoints)?;
         let target = self.duration.as_secs() * u64::from(self.rate);
         if target > OPERATIONS_MAX {
             return Err(Failure::usage(format!(
@@ -98,7 +100,7 @@ impl TortureArgs {
             )));
         }
         let command = env::args().skip(1).collect::<Vec<_>>().join(" ");
-        Ok(Options {
+        let options = Options {
             program,
             nodes: self.nodes.unwrap_or(3),
             endpoints,
@@ -112,20 +114,25 @@ impl TortureArgs {
             rate: self.rate,
             out: self.out.clone(),
             command: format!("quorate {command}"),
-        })
+        };
+        Ok((options, drills))
     }
 
     /// Returns the faults to inject. Faults require a cluster that this command has started itself.
-    fn nemeses(&self, endpoints: &[String]) -> Result<Vec<Nemesis>, Failure> {
+    fn faults(&self, endpoints: &[String]) -> Result<(Vec<Nemesis>, Vec<Drill>), Failure> {
         let all = ["all".to_owned()];
         let own = endpoints.is_empty();
         let names = if self.nemesis.is_empty() && own { &all[..] } else { &self.nemesis[..] };
-        let nemeses = parse_names(names, &Nemesis::ALL)?;
-        if !own && (!nemeses.is_empty() || self.script.is_some() || self.nodes.is_some()) {
+        let is_chosen = |drill: &Drill| names.iter().any(|name| name == "all" || name == drill.name());
+        let drills: Vec<Drill> = Drill::ALL.iter().copied().filter(is_chosen).collect();
+        let others = names.iter().filter(|name| drills.iter().all(|drill| drill.name() != *name));
+        let nemeses = parse_names(&others.cloned().collect::<Vec<_>>(), &Nemesis::ALL)?;
+        let has_faults = !nemeses.is_empty() || !drills.is_empty();
+        if !own && (has_faults || self.script.is_some() || self.nodes.is_some()) {
             let why = "--nemesis, --script and --nodes cannot be combined with --endpoints: faults need a cluster started by this command";
             return Err(Failure::usage(why.to_owned()));
         }
-        Ok(nemeses)
+        Ok((nemeses, drills))
     }
 }
 
@@ -134,14 +141,14 @@ pub(super) async fn torture(
     global: &GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    let options = args.options(global)?;
+    let (options, drills) = args.options(global)?;
     telemetry::init(LogFormat::Human, Some("off,quorate_lab::torture=warn")).map_err(Failure::usage)?;
     let (seed, duration, dir) = (options.seed, options.duration, options.out.display());
     let _ = writeln!(io::stderr(), "seed {seed}, {duration:?}, output in {dir}");
     let progress = &Progress::new(PROGRESS_INTERVAL);
     let (started, last_phase) = (Instant::now(), Cell::new(None));
     let mut signals = Signals::new()?;
-    let run = torture::run(&options, move |phase, live| {
+    let run = torture::run_with_drills(&options, &drills, move |phase, live| {
         let elapsed = format!("{:3.0}/{:.0}s", started.elapsed().as_secs_f64(), duration.as_secs_f64());
         let is_new = last_phase.replace(Some(phase)) != Some(phase);
         progress.print(&progress_line(phase, &elapsed, live), is_new);

@@ -11,9 +11,10 @@
 //! The modules:
 //!
 //! - `cluster`: the processes, the network between them, and their disks.
-//! - `nemesis`: the faults, and when they happen.
+//! - `nemesis`: the faults and drills, and when they happen.
 //! - `hostile`: clients that try to exhaust a member's resources.
 //! - `workload`: the clients.
+//! - `locker`: the ways in which they take a lock.
 //! - `monitor`: status requests to each member, bypassing the faulty network.
 //! - `recorder`: the history, with one clock for all clients.
 //! - `run`: the phases of a run.
@@ -25,6 +26,7 @@
 
 pub mod cluster;
 pub mod hostile;
+pub mod locker;
 mod monitor;
 mod nemesis;
 mod recorder;
@@ -35,9 +37,9 @@ mod workload;
 use std::{io, path::PathBuf, time::Duration};
 
 pub use self::{
-    nemesis::{Nemesis, Script},
+    nemesis::{Drill, Nemesis, Script},
     recorder::LiveStats,
-    run::{Phase, run},
+    run::{Phase, run, run_with_drills},
     summary::{HostileImpact, LevelCounts, Outcome, Summary},
     workload::Part,
 };

@@ -1,9 +1,10 @@
 //! Status requests to individual members, over direct connections that injected network faults do
 //! not affect.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::future::join_all;
+use parking_lot::Mutex;
 use quorate_check::history::FinalState;
 use quorate_client::{Client, ClientBuilder, TlsFiles, pb::v1::StatusResponse};
 use quorate_types::{CallOptions, Error, NodeId, Revision};
@@ -16,11 +17,15 @@ const STATUS_TIMEOUT: Duration = Duration::from_millis(500);
 /// Timeout for hashing a member's whole state.
 const HASH_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A client that queries each member's status directly.
+/// A client that queries each member's status directly. A member that has replaced another at the same
+/// address is known here by the id of the first member at that address.
 #[derive(Clone)]
 pub struct Monitor {
     client: Client,
+    tls: Option<TlsFiles>,
     members: BTreeMap<NodeId, String>,
+    /// The latest replacement of each member that was replaced.
+    replacements: Arc<Mutex<BTreeMap<NodeId, NodeId>>>,
 }
 
 impl Monitor {
@@ -29,8 +34,9 @@ impl Monitor {
     /// # Errors
     /// `Invalid` if an address is malformed.
     pub fn new(members: BTreeMap<NodeId, String>, tls: Option<TlsFiles>) -> Result<Monitor, Error> {
-        let client = ClientBuilder::new(members.values().cloned()).tls(tls).sessions(false).build()?;
-        Ok(Monitor { client, members })
+        let client =
+            ClientBuilder::new(members.values().cloned()).tls(tls.clone()).sessions(false).build()?;
+        Ok(Monitor { client, tls, members, replacements: Arc::default() })
     }
 
     /// Creates a monitor for an existing cluster by querying the members for their ids.
@@ -38,18 +44,37 @@ impl Monitor {
     /// # Errors
     /// Fails if a member does not answer.
     pub async fn discover(endpoints: &[String], tls: Option<TlsFiles>) -> Result<Monitor, Error> {
-        let client = ClientBuilder::new(endpoints.to_vec()).tls(tls).sessions(false).build()?;
+        let client = ClientBuilder::new(endpoints.to_vec()).tls(tls.clone()).sessions(false).build()?;
         let mut members = BTreeMap::new();
         for endpoint in endpoints {
             let status = client.status(endpoint, timeout(DISCOVERY_TIMEOUT)).await?;
             members.insert(status.id, endpoint.clone());
         }
-        Ok(Monitor { client, members })
+        Ok(Monitor { client, tls, members, replacements: Arc::default() })
     }
 
     /// The ids of all members.
     pub fn ids(&self) -> Vec<NodeId> {
         self.members.keys().copied().collect()
+    }
+
+    /// The id in the cluster of the member that now runs at the address of member `id`.
+    pub(crate) fn member_at(&self, id: NodeId) -> NodeId {
+        self.replacements.lock().get(&id).copied().unwrap_or(id)
+    }
+
+    pub(crate) fn record_replacement(&self, id: NodeId, replacement: NodeId) {
+        self.replacements.lock().insert(id, replacement);
+    }
+
+    /// Creates a client that knows only one member's address, and nothing about its cluster.
+    pub(crate) fn new_client_of(&self, id: NodeId) -> Result<Client, Error> {
+        ClientBuilder::new([self.addr(id)?]).tls(self.tls.clone()).sessions(false).build()
+    }
+
+    fn addr(&self, id: NodeId) -> Result<&str, Error> {
+        let unknown = || Error::Invalid(format!("there is no member {id}"));
+        self.members.get(&id).map(String::as_str).ok_or_else(unknown)
     }
 
     /// Returns the underlying client.
@@ -62,16 +87,16 @@ impl Monitor {
     /// # Errors
     /// Fails if the member does not answer within half a second.
     pub async fn status(&self, id: NodeId) -> Result<StatusResponse, Error> {
-        let unknown = || Error::Invalid(format!("there is no member {id}"));
-        self.client.status(self.members.get(&id).ok_or_else(unknown)?, timeout(STATUS_TIMEOUT)).await
+        self.client.status(self.addr(id)?, timeout(STATUS_TIMEOUT)).await
     }
 
     /// Returns the current leader and its term. If several members claim leadership, the one with the
     /// highest term wins.
     pub async fn leader(&self) -> Option<(NodeId, u64)> {
         let answers = join_all(self.members.keys().map(|id| self.status(*id))).await;
-        let leaders = answers.into_iter().flatten().filter(|status| status.leader_id == status.id);
-        let terms = leaders.map(|status| (status.id, status.header.map_or(0, |header| header.term)));
+        let answers = self.members.keys().zip(answers).filter_map(|(id, status)| Some((*id, status.ok()?)));
+        let leaders = answers.filter(|(_, status)| status.leader_id == status.id);
+        let terms = leaders.map(|(id, status)| (id, status.header.map_or(0, |header| header.term)));
         terms.max_by_key(|(_, term)| *term)
     }
 
@@ -123,7 +148,7 @@ impl Monitor {
         let mut states = Vec::new();
         for (id, addr) in &self.members {
             let hash = self.client.state_hash(addr, revision, timeout(HASH_TIMEOUT)).await?.hash;
-            states.push(FinalState { node: *id, revision, hash });
+            states.push(FinalState { node: self.member_at(*id), revision, hash });
         }
         Ok(states)
     }

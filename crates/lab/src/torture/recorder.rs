@@ -1,6 +1,7 @@
 //! Records the history of a run, with one clock for all clients.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::Path,
     sync::atomic::{AtomicU64, Ordering},
@@ -33,6 +34,16 @@ struct Inner {
     /// The first write error. Once it is set, nothing more is written to the file.
     file_error: Option<io::Error>,
     live: LiveStats,
+    tally: Tally,
+}
+
+/// What a run observes beyond its history and its [`LiveStats`].
+#[derive(Clone, Debug, Default)]
+pub struct Tally {
+    /// For each name of a fault or drill, how many were injected and how many had an effect.
+    pub faults: BTreeMap<&'static str, (u64, u64)>,
+    /// Drills that did not have their required outcome.
+    pub violations: Vec<String>,
 }
 
 /// The number of warnings to keep. Later ones are usually repeats.
@@ -73,7 +84,8 @@ impl Recorder {
         let file = io::BufWriter::new(std::fs::File::create(path)?);
         let file = jsonl::Writer::new(file, &about)?;
         let history = History { about, ..History::default() };
-        let inner = Inner { history, file, file_error: None, live: LiveStats::default() };
+        let inner =
+            Inner { history, file, file_error: None, live: LiveStats::default(), tally: Tally::default() };
         Ok(Recorder {
             start: Instant::now(),
             next_index: AtomicU64::new(0),
@@ -128,9 +140,12 @@ impl Recorder {
         inner.history.deliveries.push(delivery);
     }
 
-    /// Records a fault that has ended.
-    pub fn fault(&self, fault: Fault) {
+    /// Records a fault that has ended. The summary counts it under `name`.
+    pub fn fault(&self, name: &'static str, fault: Fault) {
         let mut inner = self.inner.lock();
+        let (injected, landed) = inner.tally.faults.entry(name).or_default();
+        *injected += 1;
+        *landed += u64::from(fault.landed);
         inner.live.faults += 1;
         inner.live.landed += u64::from(fault.landed);
         inner.write(|file| file.fault(&fault));
@@ -166,6 +181,15 @@ impl Recorder {
     /// Reports a member that exited on its own.
     pub fn crash(&self, description: String) {
         self.inner.lock().live.crashes.push(description);
+    }
+
+    /// Reports a drill that did not have its required outcome.
+    pub fn violation(&self, description: String) {
+        self.inner.lock().tally.violations.push(description);
+    }
+
+    pub fn tally(&self) -> Tally {
+        self.inner.lock().tally.clone()
     }
 
     /// Reports a problem with the run itself, to be shown in the summary.

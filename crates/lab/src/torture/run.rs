@@ -21,7 +21,7 @@ use super::{
     CLOCK_BOUND, Options, TortureError,
     cluster::{Certificates, Cluster, Spec},
     monitor::Monitor,
-    nemesis::{FaultInjector, Nemesis, Plan, SharedCluster},
+    nemesis::{Drill, FaultInjector, Nemesis, Plan, SharedCluster},
     recorder::{LiveStats, Recorder},
     summary::Summary,
     workload::Workload,
@@ -78,28 +78,43 @@ pub async fn run(
     options: &Options,
     on_progress: impl Fn(Phase, &LiveStats) + Send,
 ) -> Result<Summary, TortureError> {
-    run_boxed(options, &on_progress).await
+    run_with_drills(options, &[], on_progress).await
+}
+
+/// Like [`run`], with these drills between the faults. A run with a script or an existing cluster has no
+/// drills.
+///
+/// # Errors
+/// The same as for [`run`].
+pub async fn run_with_drills(
+    options: &Options,
+    drills: &[Drill],
+    on_progress: impl Fn(Phase, &LiveStats) + Send,
+) -> Result<Summary, TortureError> {
+    run_boxed(options, if options.script.is_none() { drills } else { &[] }, &on_progress).await
 }
 
 /// Boxes the run, so that its code is compiled once, in this crate, rather than in each caller.
 fn run_boxed<'a>(
     options: &'a Options,
+    drills: &'a [Drill],
     on_progress: &'a dyn Fn(Phase, &LiveStats),
 ) -> LocalBoxFuture<'a, Result<Summary, TortureError>> {
-    Box::pin(run_phases(options, on_progress))
+    Box::pin(run_phases(options, drills, on_progress))
 }
 
 async fn run_phases(
     options: &Options,
+    drills: &[Drill],
     on_progress: &dyn Fn(Phase, &LiveStats),
 ) -> Result<Summary, TortureError> {
     create_out_dir(&options.out)?;
     on_progress(Phase::Starting, &LiveStats::default());
-    let testbed = Testbed::prepare(options).await?;
+    let testbed = Testbed::prepare(options, drills).await?;
     let about = about(options, testbed.monitor.ids().len());
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
     let recorder = Arc::new(recorder.map_err(TortureError::io("cannot create the history file"))?);
-    testbed.inject_faults(options, &recorder, on_progress).await?;
+    testbed.inject_faults(options, drills, &recorder, on_progress).await?;
     on_progress(Phase::Converging, &recorder.live());
     let convergence = testbed.converge(options, &recorder).await;
     on_progress(Phase::Checking, &recorder.live());
@@ -107,12 +122,12 @@ async fn run_phases(
     let recorder = Arc::into_inner(recorder).ok_or_else(|| {
         TortureError::Broken("a client is still running after the end of the run".to_owned())
     })?;
-    let live = recorder.live();
+    let (live, tally) = (recorder.live(), recorder.tally());
     let history = recorder.finish().map_err(TortureError::io("cannot write the history"))?;
     let (history, findings) = check_history(history).await?;
     report::save(&history, &findings, &options.out.join("report.html"))
         .map_err(TortureError::io("cannot write the report"))?;
-    let summary = Summary::new(options, &history, &findings, &live, convergence);
+    let summary = Summary::new(options, &history, &findings, &live, tally, convergence);
     summary.write(&options.out.join("summary.json")).map_err(TortureError::io("cannot write the summary"))?;
     Ok(summary)
 }
@@ -145,7 +160,7 @@ struct Testbed {
 
 impl Testbed {
     /// Starts a cluster, or connects to the existing one.
-    async fn prepare(options: &Options) -> Result<Testbed, TortureError> {
+    async fn prepare(options: &Options, drills: &[Drill]) -> Result<Testbed, TortureError> {
         let tag = format!("{:08x}", random() as u32);
         if !options.endpoints.is_empty() {
             let (endpoints, tls) = (options.endpoints.clone(), options.client_tls.clone());
@@ -166,7 +181,8 @@ impl Testbed {
             certificates,
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
-        let cluster = Cluster::start(spec).await?;
+        let founders = if drills.contains(&Drill::Wipe) { 1 } else { options.nodes };
+        let cluster = Cluster::found(spec, founders).await?;
         let (monitor, endpoints) = (cluster.monitor().clone(), cluster.endpoints());
         Ok(Testbed { cluster: Some(Arc::new(Mutex::new(cluster))), monitor, endpoints, tls, tag })
     }
@@ -178,7 +194,7 @@ impl Testbed {
             seed: options.seed,
             endpoints: self.endpoints.clone(),
             tls: self.tls.clone(),
-            nodes: self.monitor.ids(),
+            monitor: self.monitor.clone(),
             tag: self.tag.clone(),
         }
     }
@@ -187,6 +203,7 @@ impl Testbed {
     async fn inject_faults(
         &self,
         options: &Options,
+        drills: &[Drill],
         recorder: &Arc<Recorder>,
         on_progress: &dyn Fn(Phase, &LiveStats),
     ) -> Result<(), TortureError> {
@@ -207,7 +224,8 @@ impl Testbed {
                 Some(script) => Plan::scripted(script, options.duration),
                 None => Plan::random(&options.nemeses, options.duration, options.seed),
             };
-            faults.spawn(async move { injector.run(plan).await });
+            let (drills, seed) = (drills.to_vec(), options.seed);
+            faults.spawn(async move { injector.run(plan, &drills, seed).await });
         }
         report_until(options.duration, recorder, |live| on_progress(Phase::Faults, live)).await;
         heal.cancel();

@@ -17,7 +17,12 @@ use quorate_types::json;
 use serde::Serialize;
 
 pub use self::hostile::HostileImpact;
-use super::{Options, recorder::LiveStats, run::Convergence, workload::count_in};
+use super::{
+    Options,
+    recorder::{LiveStats, Tally},
+    run::Convergence,
+    workload::count_in,
+};
 
 /// The verdict of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -101,6 +106,7 @@ impl Summary {
         history: &History,
         findings: &Findings,
         live: &LiveStats,
+        tally: Tally,
         convergence: Convergence,
     ) -> Summary {
         let mut summary = Summary {
@@ -111,7 +117,7 @@ impl Summary {
             unknown: live.unknown,
             faults: live.faults,
             faults_landed: live.landed,
-            faults_by_kind: BTreeMap::new(),
+            faults_by_kind: tally.faults,
             violations: findings.tiers.values().map(|tier| tier.violations).sum(),
             assumptions: history.faults.iter().filter_map(|fault| fault.breaks.clone()).collect(),
             levels: levels(history, findings),
@@ -120,12 +126,8 @@ impl Summary {
             hostile: HostileImpact::measure(history, live.peak_mib),
             out: options.out.clone(),
         };
-        for fault in &history.faults {
-            let (injected, landed) = summary.faults_by_kind.entry(fault.kind.name()).or_default();
-            *injected += 1;
-            *landed += u64::from(fault.landed);
-        }
         summary.decide(findings.verdict(), live, convergence, void_reasons(options, history, live));
+        summary.add_violations(tally.violations);
         summary
     }
 
@@ -156,6 +158,14 @@ impl Summary {
         self.reasons.extend(void);
     }
 
+    fn add_violations(&mut self, violations: Vec<String>) {
+        if !violations.is_empty() {
+            self.verdict = Outcome::Violated;
+        }
+        self.violations += violations.len() as u64;
+        self.reasons.extend(violations);
+    }
+
     /// Writes the summary to a JSON file.
     ///
     /// # Errors
@@ -175,7 +185,7 @@ fn void_reasons(options: &Options, history: &History, live: &LiveStats) -> Vec<S
             live.ok
         ));
     }
-    let has_faults = !options.nemeses.is_empty() || options.script.is_some();
+    let has_faults = !options.nemeses.is_empty() || options.script.is_some() || live.faults > 0;
     if options.endpoints.is_empty() && has_faults && live.landed * 2 < live.faults.max(1) {
         reasons.push(format!("too few faults had an effect: {} of {}", live.landed, live.faults));
     }

@@ -2,6 +2,7 @@
 //! and disrupt the network between them.
 
 mod certificates;
+mod command;
 mod disk;
 pub mod ports;
 mod process;
@@ -11,13 +12,13 @@ use std::{
     collections::BTreeMap,
     fs,
     io::{self, Read, Seek, SeekFrom},
-    path::PathBuf,
-    process::Command,
+    path::{Path, PathBuf},
     time::Duration,
 };
 
 use tokio::time::{Instant, sleep};
 
+pub(crate) use self::command::Admission;
 use self::proxy::Network;
 pub use self::{
     certificates::Certificates,
@@ -25,7 +26,7 @@ pub use self::{
     process::{Process, peak_mib},
 };
 use super::{TortureError, monitor::Monitor};
-use quorate_client::env::CLOCK_VARIABLE;
+use quorate_client::pb::v1::MemberRole;
 use quorate_types::NodeId;
 
 /// How long a member has to become ready after it starts.
@@ -33,6 +34,13 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The file from which a member reads its clock skew. It is in the member's directory.
 const CLOCK_FILE: &str = "clock";
+
+/// The member that can be replaced: the first founder. Its replacements get new ids from the cluster. They
+/// keep its directory and addresses, and this module keeps calling them by the founder's id.
+pub(crate) const REPLACEABLE: NodeId = 1;
+
+/// The number of replacements for which members know the proxy. It lasts for a run of several hours.
+const REPLACEMENTS_MAX: usize = 256;
 
 /// The options for a cluster.
 #[derive(Clone, Debug)]
@@ -59,6 +67,7 @@ struct Member {
     peer_addr: String,
     client_addr: String,
     dir: PathBuf,
+    admission: Admission,
     /// `None` after the member was killed or stopped.
     process: Option<Process>,
     disk: Option<SmallDisk>,
@@ -70,6 +79,8 @@ pub struct Cluster {
     members: BTreeMap<NodeId, Member>,
     network: Network,
     monitor: Monitor,
+    /// How often [`REPLACEABLE`] has been replaced.
+    replacements: usize,
 }
 
 impl Cluster {
@@ -79,25 +90,36 @@ impl Cluster {
     /// Fails if a directory, port or process cannot be created, or a member is not ready within a
     /// minute.
     pub async fn start(spec: Spec) -> Result<Cluster, TortureError> {
+        let founders = spec.nodes;
+        Cluster::found(spec, founders).await
+    }
+
+    /// Like [`Cluster::start`], but only the first `founders` members found the cluster. The other voters join
+    /// it.
+    pub(crate) async fn found(spec: Spec, founders: u64) -> Result<Cluster, TortureError> {
         let mut members = BTreeMap::new();
         for id in 1..=spec.nodes + spec.replicas {
-            members.insert(id, Member::prepare(&spec, id)?);
+            let admission = match id {
+                _ if id <= founders => Admission::Founder { of: founders },
+                _ if id <= spec.nodes => Admission::Voter,
+                _ => Admission::Replica,
+            };
+            members.insert(id, Member::prepare(&spec, id, admission)?);
         }
         let peer_addrs = members.iter().map(|(id, member)| (*id, member.peer_addr.clone())).collect();
         let client_addrs = members.iter().map(|(id, member)| (*id, member.client_addr.clone())).collect();
         let network = Network::start(&peer_addrs, &client_addrs).await;
         let network = network.map_err(TortureError::io("cannot start the proxies"))?;
         let monitor = Monitor::new(client_addrs, spec.certificates.as_ref().map(Certificates::for_clients))?;
-        let mut cluster = Cluster { spec, members, network, monitor };
-        let founders = 1..=cluster.spec.nodes;
-        for id in founders.clone() {
+        let mut cluster = Cluster { spec, members, network, monitor, replacements: 0 };
+        for id in 1..=founders {
             cluster.launch(id)?;
         }
-        for id in founders {
+        for id in 1..=founders {
             cluster.wait_ready(id).await?;
         }
         // The cluster assigns ids in the order in which members join.
-        for id in cluster.spec.nodes + 1..=cluster.spec.nodes + cluster.spec.replicas {
+        for id in founders + 1..=cluster.spec.nodes + cluster.spec.replicas {
             cluster.launch(id)?;
             cluster.wait_ready(id).await?;
         }
@@ -201,41 +223,39 @@ impl Cluster {
         Ok(())
     }
 
-    fn command(&self, id: NodeId) -> Result<Command, TortureError> {
-        let member = self.members.get(&id).ok_or_else(|| unknown(id))?;
-        let config = member.dir.join("peer-dial.toml");
-        fs::write(&config, self.network.peer_dial_config(id))
-            .map_err(TortureError::io("cannot write a member's configuration"))?;
-        let mut command = Command::new(&self.spec.program);
-        command.args(["serve", "--listen-client", &member.client_addr]);
-        command.arg("--data-dir").arg(self.data_dir(id)).arg("--config").arg(config);
-        let client_addr = |id| self.network.client_addr(id).unwrap_or_default();
-        if id > self.spec.nodes {
-            command.args(["--learner", "--advertise-peer", &member.peer_addr]);
-            command.args(["--advertise-client", client_addr(id), "--join"]);
-            command.args(self.members.values().map(|member| member.peer_addr.as_str()).take(1));
-        } else {
-            command.args(["--id", &id.to_string()]);
-            for (id, member) in self.members.iter().filter(|(id, _)| **id <= self.spec.nodes) {
-                command.args(["--member", &format!("{id}={},{}", member.peer_addr, client_addr(*id))]);
-            }
-        }
-        command.args(["--log-format", "json"]).args(&self.spec.flags);
-        if let Some(certificates) = &self.spec.certificates {
-            certificates.add_to(&mut command);
-        }
-        command.env(CLOCK_VARIABLE, member.dir.join(CLOCK_FILE));
-        Ok(command)
+    /// Kills a member and deletes everything in its data directory.
+    pub(crate) fn wipe(&mut self, id: NodeId) -> Result<(), TortureError> {
+        self.kill(id)?;
+        empty_dir(&self.data_dir(id)).map_err(TortureError::io("cannot wipe a member's disk"))
     }
 
-    /// Waits until a member reports that it is ready.
+    /// Fails if [`REPLACEABLE`] cannot be replaced once more.
+    pub(crate) fn check_replaceable(&self) -> Result<(), TortureError> {
+        match self.replacements < REPLACEMENTS_MAX {
+            true => Ok(()),
+            false => Err(TortureError::Invalid(format!("a run replaces at most {REPLACEMENTS_MAX} members"))),
+        }
+    }
+
+    /// Starts a new member at the addresses of [`REPLACEABLE`], which must have been wiped.
+    pub(crate) fn launch_replacement(&mut self, admission: Admission) -> Result<(), TortureError> {
+        self.replacements += 1;
+        self.member(REPLACEABLE)?.admission = admission;
+        self.launch(REPLACEABLE)
+    }
+
+    /// Waits until a member reports that it is ready, and has been promoted if it joins as a voter.
     ///
     /// # Errors
     /// Fails if the member is not ready within a minute, or its process exits.
     async fn wait_ready(&mut self, id: NodeId) -> Result<(), TortureError> {
         let deadline = Instant::now() + READY_TIMEOUT;
+        let is_voter = id <= self.spec.nodes;
         loop {
             let why = match self.monitor.status(id).await {
+                Ok(status) if status.role() == MemberRole::RoleLearner && is_voter => {
+                    "it is not a voter yet".to_owned()
+                }
                 Ok(status) if status.ready => return Ok(()),
                 Ok(_) => "it responds but is not ready".to_owned(),
                 Err(error) => error.to_string(),
@@ -302,8 +322,16 @@ fn unknown(id: NodeId) -> TortureError {
     TortureError::Invalid(format!("there is no member {id}"))
 }
 
+/// Deletes the contents of a directory, which may be a mount point.
+fn empty_dir(dir: &Path) -> io::Result<()> {
+    fs::read_dir(dir)?.try_for_each(|entry| {
+        let path = entry?.path();
+        if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
+    })
+}
+
 impl Member {
-    fn prepare(spec: &Spec, id: NodeId) -> Result<Member, TortureError> {
+    fn prepare(spec: &Spec, id: NodeId, admission: Admission) -> Result<Member, TortureError> {
         let dir = spec.dir.join(format!("node-{id}"));
         let data = dir.join("data");
         fs::create_dir_all(&data).map_err(TortureError::io("cannot create a member's directory"))?;
@@ -312,6 +340,6 @@ impl Member {
             let none = || io::Error::new(io::ErrorKind::AddrInUse, "no free port on the loopback interface");
             ports::free_addr().ok_or_else(none).map_err(TortureError::io("cannot choose a member's address"))
         };
-        Ok(Member { peer_addr: addr()?, client_addr: addr()?, dir, process: None, disk })
+        Ok(Member { peer_addr: addr()?, client_addr: addr()?, dir, admission, process: None, disk })
     }
 }

@@ -20,6 +20,7 @@ use std::{
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::{
@@ -43,7 +44,7 @@ pub enum LinkFault {
     Cut,
     /// All traffic is delayed by this duration.
     Delay(Duration),
-    /// The bandwidth is limited to this many bytes per second.
+    /// The bandwidth is limited to this many bytes per second, which all connections in a direction share.
     Throttle(u64),
     /// The connection is closed with this probability each time the proxy reads a chunk of bytes.
     Lossy(f64),
@@ -101,6 +102,8 @@ struct TrafficCounters {
     held: AtomicU64,
     delayed: AtomicU64,
     closed: AtomicU64,
+    /// When a throttled direction has transmitted all chunks that it has accepted.
+    busy_until: Mutex<Option<Instant>>,
 }
 
 /// Cumulative traffic counters for a set of directions. If a counter does not grow during a fault,
@@ -166,6 +169,11 @@ impl Network {
     /// such proxy.
     pub fn client_addr(&self, member: NodeId) -> Option<&str> {
         self.proxies.get(&(CLIENTS, member)).map(String::as_str)
+    }
+
+    /// Returns the proxy through which member `from` dials member `to`.
+    pub(super) fn peer_addr(&self, from: NodeId, to: NodeId) -> Option<&str> {
+        self.proxies.get(&(from, to)).map(String::as_str)
     }
 
     /// Returns the total traffic in the given directions.
@@ -248,6 +256,17 @@ struct Flow {
 }
 
 impl Flow {
+    /// Queues a chunk behind those of all connections in this direction. Returns when it is transmitted.
+    fn transmit(&self, transmission: Duration) -> Instant {
+        let now = Instant::now();
+        if transmission.is_zero() {
+            return now;
+        }
+        let mut busy_until = self.counters.busy_until.lock();
+        let done = busy_until.map_or(now, |busy_until| busy_until.max(now)) + transmission;
+        *busy_until.insert(done)
+    }
+
     /// Waits while the direction is cut.
     async fn wait_uncut(&self, faults: &mut watch::Receiver<Faults>) -> io::Result<()> {
         if faults.borrow().effect(self.direction).is_cut {
@@ -309,6 +328,10 @@ const CHUNKS_MAX: usize = 1024;
 
 const CHUNK_BYTES: usize = 16 << 10;
 
+/// How far a connection may queue ahead on a throttled link. The queue is short, so that a busy connection
+/// does not starve the others. Its remaining bytes wait in the sender's socket.
+const QUEUE_TIME: Duration = Duration::from_millis(40);
+
 /// Bytes in transit, and when they arrive.
 struct Chunk {
     arrives_at: Instant,
@@ -341,7 +364,7 @@ async fn read_chunks(
     // Losses cannot be reproduced from the run's seed, because chunk boundaries depend on timing.
     let (from, to) = flow.direction;
     let mut rng = SmallRng::seed_from_u64(from ^ to.rotate_left(32) ^ connection.rotate_left(16));
-    let (mut busy_until, mut last_arrival) = (Instant::now(), Instant::now());
+    let mut last_arrival = Instant::now();
     loop {
         let mut bytes = Vec::with_capacity(CHUNK_BYTES);
         if source.read_buf(&mut bytes).await? == 0 {
@@ -356,11 +379,14 @@ async fn read_chunks(
         if !(transmission + delay).is_zero() {
             flow.counters.delayed.fetch_add(1, Ordering::Relaxed);
         }
-        busy_until = busy_until.max(Instant::now()) + transmission;
+        let transmitted = flow.transmit(transmission);
         // Chunks stay in order even if a delay ends between them.
-        last_arrival = last_arrival.max(busy_until + delay);
+        last_arrival = last_arrival.max(transmitted + delay);
         if chunks.send(Chunk { arrives_at: last_arrival, bytes }).await.is_err() {
             return Ok(());
+        }
+        if transmitted > Instant::now() + QUEUE_TIME {
+            tokio::time::sleep_until(transmitted - QUEUE_TIME).await;
         }
     }
 }

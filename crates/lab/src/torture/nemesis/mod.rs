@@ -1,16 +1,19 @@
 //! Injects faults into a cluster of real processes. A plan, random or scripted, decides which
-//! faults happen when. Faults may overlap.
+//! faults happen when. Faults may overlap, except for drills.
 //!
 //! Each fault records whether it *landed*, which means that it had a visible effect: the process
 //! died or stopped, traffic was blocked, or the disk was full. A run whose faults have no effect
 //! proves nothing.
 
+mod bandwidth;
+mod drill;
 mod hostile;
 mod machine;
 mod members;
 mod network;
 mod plan;
 mod processes;
+mod wipe;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -24,7 +27,10 @@ use parking_lot::Mutex;
 use tokio::{task::JoinSet, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-pub use self::plan::{Plan, PlannedFault, Script};
+pub use self::{
+    drill::Drill,
+    plan::{Plan, PlannedFault, Script},
+};
 use super::{cluster::Cluster, recorder::Recorder};
 use quorate_check::history::{Fault, FaultKind};
 use quorate_types::NodeId;
@@ -162,7 +168,8 @@ impl FromStr for Nemesis {
         let mut all = Nemesis::ALL.into_iter().chain([Nemesis::ClockBeyond]);
         all.find(|nemesis| nemesis.name() == text).ok_or_else(|| {
             let names = Nemesis::ALL.map(Nemesis::name).join(", ");
-            format!("unknown nemesis {text:?}: expected one of all, none, {names}, clock-beyond")
+            let drills = Drill::ALL.iter().map(|drill| drill.name()).collect::<Vec<_>>().join(", ");
+            format!("unknown nemesis {text:?}: expected one of all, none, {names}, {drills}, clock-beyond")
         })
     }
 }
@@ -220,11 +227,11 @@ impl FaultInjector {
         FaultInjector { cluster, recorder, heal, affected: Arc::default(), nodes }
     }
 
-    /// Injects the faults of a plan until `heal` is cancelled. Returns when all injected faults
+    /// Injects faults, each at its time, until `heal` is cancelled. Returns when all injected faults
     /// have ended.
-    pub async fn run(&self, plan: Plan) {
+    async fn inject_all(&self, plan: Vec<PlannedFault>) {
         let mut faults = JoinSet::new();
-        for planned in plan.faults {
+        for planned in plan {
             let wait = planned.start.saturating_sub(self.recorder.elapsed());
             if self.heal.run_until_cancelled(sleep(wait)).await.is_none() {
                 break;
@@ -260,7 +267,7 @@ impl FaultInjector {
         let Injected { what, nodes, landed, breaks } = injected;
         let kind = planned.nemesis.fault_kind();
         let to = Some(self.recorder.now());
-        self.recorder.fault(Fault { kind, what, nodes, from, to, landed, breaks });
+        self.recorder.fault(kind.name(), Fault { kind, what, nodes, from, to, landed, breaks });
     }
 
     /// Chooses the members that a fault affects, and marks them as affected until
@@ -327,8 +334,7 @@ impl FaultInjector {
         }
     }
 
-    /// Heals the network, resumes paused members and restarts stopped ones. Called after
-    /// [`FaultInjector::run`].
+    /// Heals the network, resumes paused members and restarts stopped ones. No fault may be active.
     pub async fn heal_all(&self) {
         let nodes = {
             let cluster = self.cluster.lock().await;

@@ -82,7 +82,7 @@ const CLOCK: [ScriptedFault; 6] = [
 ];
 
 /// The fault-free period at the start of a run.
-const QUIET_TIME: Duration = Duration::from_secs(3);
+pub(super) const QUIET_TIME: Duration = Duration::from_secs(3);
 
 impl Plan {
     /// Generates a random plan of overlapping faults, chosen from `nemeses`, that spans

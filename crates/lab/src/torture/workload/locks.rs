@@ -1,49 +1,89 @@
 //! Counters protected by locks. Holders sometimes sleep until after their lease expires, like a
 //! paused process, and then write as if they still held the lock.
 //!
+//! Each acquisition uses one of the APIs for locks, all on the same names. Some calls are abandoned, and
+//! retried on another member with the same lease.
+//!
 //! One counter is written with a guard, the other without. The unguarded counter is expected to lose
 //! increments. That is not a violation, but the summary shows how many were lost.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use quorate_check::history::{Action, Nanos, Seen, Text, nanos};
-use quorate_client::api::LeaseApi;
-use quorate_client::recipes::lock;
-use quorate_types::{
-    Acquire, CallOptions, Error, Grant, Guard, Held, LeaseId, Level, LockMode, LockProgress,
-};
-use rand::RngExt;
+use quorate_client::{api::LeaseApi, env::Net};
+use quorate_types::{Error, Grant, Guard, Held, LeaseId, Level};
+use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{
-    ActorList,
-    actor::{Actor, bytes},
-    options,
+use super::{ActorList, actor::Actor, options};
+use crate::torture::{
+    CLOCK_BOUND,
+    locker::{LockApi, Locker},
 };
-use crate::torture::CLOCK_BOUND;
 
 /// The time to live of a holder's lease.
 const TTL: Duration = Duration::from_millis(1500);
 
-/// How long an actor waits for the lock.
-const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long an actor waits for one member before it hangs up. It is shorter than [`TTL`], so that a retry can
+/// get the lock while a paused member still has the first call.
+const PATIENCE: Duration = Duration::from_millis(700);
+
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The number of actors that compete for each lock.
+const ACTORS_PER_LOCK: usize = 3;
 
 pub fn add_actors(actors: &mut ActorList) {
-    for _ in 0..2 {
-        actors.add(|actor| use_lock(actor, true));
-        actors.add(|actor| use_lock(actor, false));
+    for is_fenced in [true, false].repeat(ACTORS_PER_LOCK) {
+        let (net, endpoints) = (actors.net.clone(), actors.endpoints.clone());
+        actors.add(move |actor| use_lock(actor, net, endpoints, is_fenced));
     }
 }
 
-async fn use_lock(mut actor: Actor, is_fenced: bool) {
+async fn use_lock(mut actor: Actor, net: Arc<dyn Net>, endpoints: Vec<String>, is_fenced: bool) {
     let name = actor.key(if is_fenced { "fenced" } else { "unfenced" });
     while actor.next_turn().await {
+        let locker = Locker::new(actor.client.clone(), net.clone(), LockApi::draw(&mut actor.rng), &name);
+        let lock = Lock { name: &name, locker, endpoints: &endpoints };
         let start = actor.recorder.now();
         let Some(lease) = grant(&mut actor, TTL).await else { continue };
-        if let Some(guard) = acquire(&mut actor, &name, lease, lease_end(start, TTL)).await {
+        if let Some(guard) = lock.acquire(&mut actor, lease, lease_end(start, TTL)).await {
             increment(&mut actor, &name, lease, &guard, is_fenced).await;
-            release(&mut actor, &name, guard).await;
+            lock.release(&mut actor, guard).await;
         }
         revoke(&mut actor, lease).await;
+    }
+}
+
+/// A lock, and the API through which an actor uses it this time.
+struct Lock<'a> {
+    name: &'a str,
+    locker: Locker,
+    endpoints: &'a [String],
+}
+
+impl Lock<'_> {
+    /// Acquires the lock with a lease that is guaranteed to be valid until `lease_end`. The history has one
+    /// operation for all attempts.
+    async fn acquire(&self, actor: &mut Actor, lease: LeaseId, lease_end: Nanos) -> Option<Guard> {
+        let mut rng = SmallRng::from_rng(&mut actor.rng);
+        let granted = self.locker.acquire_anywhere(self.endpoints, lease, PATIENCE, &mut rng);
+        let action = Action::Acquire { lock: self.name.into(), token: None, sure_until: None };
+        let held = actor.record(action, None, granted, |held: &Held, action| {
+            if let Action::Acquire { token, sure_until, .. } = action {
+                (*token, *sure_until) = (Some(held.fencing_token), Some(lease_end));
+            }
+            Seen::from(&held.header)
+        });
+        held.await.map(|held| held.guard())
+    }
+
+    async fn release(&self, actor: &mut Actor, guard: Guard) {
+        let endpoint = &self.endpoints[actor.rng.random_range(0..self.endpoints.len())];
+        let action = Action::Release { lock: self.name.into(), token: guard.fencing_token };
+        let call = self.locker.release(endpoint, guard, RELEASE_TIMEOUT);
+        actor
+            .record(action, None, call, |header, _| header.as_ref().map(Seen::from).unwrap_or_default())
+            .await;
     }
 }
 
@@ -92,36 +132,6 @@ pub async fn keep_alive(actor: &mut Actor, lease: LeaseId) -> bool {
     kept.await.flatten().is_some()
 }
 
-/// Acquires the lock with a lease that is guaranteed to be valid until `lease_end`.
-async fn acquire(actor: &mut Actor, name: &str, session: LeaseId, lease_end: Nanos) -> Option<Guard> {
-    let client = actor.client.clone();
-    let value = bytes(&actor.session().to_string());
-    let acquire = Acquire { name: bytes(name), session, mode: LockMode::Exclusive, value };
-    let granted = async move {
-        let mut waiter = lock::acquire(&client, acquire, CallOptions::default()).await?;
-        loop {
-            match waiter.next().await {
-                Ok(LockProgress::Granted(held)) => return Ok(held),
-                Ok(LockProgress::Queued { .. }) => {}
-                // The actor is still in the queue and may get the lock later.
-                Err(error) => return Err(Error::UnknownOutcome(error.to_string())),
-            }
-        }
-    };
-    let granted = async {
-        let late = |_| Error::Deadline { waiting_for: lock::THE_LOCK.into(), maybe_committed: true };
-        tokio::time::timeout(ACQUIRE_TIMEOUT, granted).await.map_err(late)?
-    };
-    let action = Action::Acquire { lock: name.into(), token: None, sure_until: None };
-    let held = actor.record(action, None, granted, |held: &Held, action| {
-        if let Action::Acquire { token, sure_until, .. } = action {
-            (*token, *sure_until) = (Some(held.fencing_token), Some(lease_end));
-        }
-        Seen::from(&held.header)
-    });
-    held.await.map(|held| held.guard())
-}
-
 /// Reads the counter and writes back the incremented value. In between, the actor either renews the
 /// lease or sleeps until after it expires.
 async fn increment(actor: &mut Actor, name: &str, lease: LeaseId, guard: &Guard, is_fenced: bool) {
@@ -156,11 +166,4 @@ pub async fn record_renewal(actor: &mut Actor, name: &str, guard: &Guard, sure_u
     let (lock, token) = (name.into(), guard.fencing_token);
     let action = Action::Renew { lock, token, sure_until: Some(sure_until) };
     actor.record(action, None, async { Ok(()) }, |(), _| Seen::default()).await;
-}
-
-async fn release(actor: &mut Actor, name: &str, guard: Guard) {
-    let client = actor.client.clone();
-    let action = Action::Release { lock: name.into(), token: guard.fencing_token };
-    let call = lock::release(&client, guard, options());
-    actor.record(action, None, call, |answer, _| Seen::from(&answer.header)).await;
 }

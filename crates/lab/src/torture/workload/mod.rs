@@ -22,10 +22,14 @@ use tokio_util::sync::CancellationToken;
 
 use self::actor::{Actor, Context};
 pub use self::{actor::options, locks::count_in};
-use super::recorder::Recorder;
+use super::{monitor::Monitor, recorder::Recorder};
 use quorate_check::history::{Text, text};
-use quorate_client::{Client, ClientBuilder, TlsFiles};
-use quorate_types::{Error, KeyRange, Level, NodeId, Scan};
+use quorate_client::{
+    Client, ClientBuilder, TlsFiles,
+    env::{Net, Tcp},
+    tls::TlsNet,
+};
+use quorate_types::{Error, KeyRange, Level, Scan};
 
 /// A part of the workload, as chosen with `--workload`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -43,8 +47,8 @@ pub enum Part {
     /// A key whose version counts its writes. The client retries after any error, and each write
     /// must count exactly once.
     Counter,
-    /// Two counters protected by locks, one written with a guard and one without. Some holders
-    /// sleep until after their lease expires.
+    /// Two counters protected by locks, one written with a guard and one without. The holders use
+    /// every API for locks, and some sleep until after their lease expires.
     Lock,
     /// Leases that are kept alive for a while, and their keys.
     Lease,
@@ -122,7 +126,7 @@ impl FromStr for Part {
 }
 
 /// The workload of a run.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Workload {
     /// The active parts.
     pub parts: Vec<Part>,
@@ -134,8 +138,8 @@ pub struct Workload {
     pub endpoints: Vec<String>,
     /// The TLS files, or `None` for plaintext connections.
     pub tls: Option<TlsFiles>,
-    /// The ids of the members.
-    pub nodes: Vec<NodeId>,
+    /// Knows the ids of the members.
+    pub monitor: Monitor,
     /// A tag that identifies the run. Every key contains it.
     pub tag: String,
 }
@@ -145,7 +149,11 @@ type Role = Box<dyn FnOnce(Actor) -> BoxFuture<'static, ()> + Send>;
 
 /// Collects the actors of a run before it starts.
 struct ActorList {
-    nodes: Vec<NodeId>,
+    monitor: Monitor,
+    /// The client addresses of the members.
+    endpoints: Vec<String>,
+    /// The network for calls that do not use the Rust client.
+    net: Arc<dyn Net>,
     /// The part that newly added actors belong to.
     part: Part,
     specs: Vec<ActorSpec>,
@@ -192,7 +200,13 @@ impl Workload {
     /// # Errors
     /// `Invalid` if an endpoint is malformed.
     pub fn start(&self, recorder: &Arc<Recorder>, stop: &CancellationToken) -> Result<JoinSet<()>, Error> {
-        let mut actors = ActorList { nodes: self.nodes.clone(), part: Part::Register, specs: Vec::new() };
+        let mut actors = ActorList {
+            monitor: self.monitor.clone(),
+            endpoints: self.endpoints.clone(),
+            net: self.net()?,
+            part: Part::Register,
+            specs: Vec::new(),
+        };
         for part in &self.parts {
             actors.part = *part;
             part.add_actors(&mut actors);
@@ -241,6 +255,11 @@ impl Workload {
             actor.range_with_retries(&prefix).await?;
         }
         Ok(())
+    }
+
+    fn net(&self) -> Result<Arc<dyn Net>, Error> {
+        let Some(files) = self.tls.clone() else { return Ok(Arc::new(Tcp)) };
+        Ok(Arc::new(TlsNet::new(Arc::new(Tcp), files).map_err(Error::Invalid)?))
     }
 
     fn client(&self, sessions: bool) -> Result<Client, Error> {

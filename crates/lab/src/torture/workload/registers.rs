@@ -7,6 +7,7 @@ use super::{
     ActorList,
     actor::{Actor, at_member},
 };
+use crate::torture::monitor::Monitor;
 
 /// The number of keys in use at any time.
 const KEYS: u32 = 3;
@@ -27,8 +28,8 @@ pub fn add_actors(actors: &mut ActorList) {
         // A write to an isolated leader blocks until it times out. One reader per level never writes, so that
         // it keeps reading while stale answers are possible.
         for also_writes in [true, false] {
-            let nodes = actors.nodes.clone();
-            actors.add(move |actor| read(actor, level, nodes, also_writes));
+            let monitor = actors.monitor.clone();
+            actors.add(move |actor| read(actor, level, monitor, also_writes));
         }
     }
 }
@@ -36,6 +37,10 @@ pub fn add_actors(actors: &mut ActorList) {
 fn draw_key(actor: &mut Actor) -> String {
     let key = actor.rng.random_range(0..KEYS);
     actor.rotating_key(KEY_PERIOD_S, key)
+}
+
+fn draw_member(actor: &mut Actor, monitor: &Monitor) -> NodeId {
+    monitor.member_at(monitor.ids().choose(&mut actor.rng).copied().unwrap_or(1))
 }
 
 async fn write(mut actor: Actor) {
@@ -53,8 +58,8 @@ async fn write(mut actor: Actor) {
 /// Reads at one level. Each read goes to one member, without failover, so the share of failed reads shows the
 /// availability of a single member. Only a leader answers `leader-local`, so a reader at that level keeps
 /// using the same member until a read fails.
-async fn read(mut actor: Actor, level: Level, nodes: Vec<NodeId>, also_writes: bool) {
-    let mut member = nodes.choose(&mut actor.rng).copied().unwrap_or(1);
+async fn read(mut actor: Actor, level: Level, monitor: Monitor, also_writes: bool) {
+    let mut member = draw_member(&mut actor, &monitor);
     while actor.next_turn().await {
         let key = draw_key(&mut actor);
         if also_writes && actor.rng.random_ratio(1, OPERATIONS_PER_OWN_WRITE) {
@@ -64,7 +69,7 @@ async fn read(mut actor: Actor, level: Level, nodes: Vec<NodeId>, also_writes: b
         }
         let answer = actor.read(at_member(actor.with_parameter(level), member), &key).await;
         if level != Level::LeaderLocal || answer.is_none() {
-            member = nodes.choose(&mut actor.rng).copied().unwrap_or(1);
+            member = draw_member(&mut actor, &monitor);
         }
     }
 }

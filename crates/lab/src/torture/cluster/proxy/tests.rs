@@ -78,3 +78,24 @@ async fn a_reset_and_a_lossy_link_close_the_connection() {
     assert!(!matches!(far.read(&mut byte).await, Ok(1..)), "a lost chunk closes the connection");
     assert_eq!(network.traffic(&[(1, 2)]).closed, 1);
 }
+
+#[tokio::test]
+async fn connections_share_the_bandwidth_of_a_link() {
+    let target = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let addr = target.local_addr().expect("a bound port").to_string();
+    let peers = BTreeMap::from([(1, "127.0.0.1:1".to_owned()), (2, addr)]);
+    let network = Network::start(&peers, &BTreeMap::new()).await.expect("ports");
+    network.inject([(1, 2)], LinkFault::Throttle(100_000));
+    let transfer = async || {
+        let mut near = TcpStream::connect(&network.proxies[&(1, 2)]).await.expect("the proxy accepts");
+        near.write_all(&[0; 20_000]).await.expect("a write");
+        near
+    };
+    let start = Instant::now();
+    let _senders = [transfer().await, transfer().await];
+    for _ in 0..2 {
+        let (mut far, _) = target.accept().await.expect("the proxy dials the target");
+        far.read_exact(&mut [0; 20_000]).await.expect("all bytes arrive");
+    }
+    assert!(start.elapsed() >= Duration::from_millis(399), "40 KB took {:?}", start.elapsed());
+}

@@ -1,0 +1,103 @@
+//! Drills: faults with a required outcome. All other faults end before a drill, because they could excuse
+//! another outcome. The clients keep working.
+
+use std::{fmt, iter, time::Duration};
+
+use quorate_check::history::{Fault, FaultKind};
+use rand::{SeedableRng, rngs::SmallRng};
+
+use super::{FaultInjector, Injected, Plan, plan::QUIET_TIME};
+
+/// The time between two drills, during which the other faults happen.
+const ROUND: Duration = Duration::from_secs(18);
+
+/// A fault that would start less than this long before a drill is skipped, because it might have no effect.
+const FAULT_TIME_MIN: Duration = Duration::from_secs(1);
+
+/// How long the members may take to recover from the faults before a drill.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// A fault with a required outcome. Like a [`Nemesis`](super::Nemesis), it is chosen with `--nemesis`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Drill {
+    /// Limits the bandwidth of all links between members. The largest values must still be written.
+    Bandwidth,
+    /// Wipes a member's disk in a cluster that has grown from one member. The member must not serve a second
+    /// cluster, and is then replaced.
+    Wipe,
+}
+
+impl Drill {
+    /// The drills that `--nemesis all` selects.
+    pub const ALL: &[Drill] = &[Drill::Bandwidth, Drill::Wipe];
+
+    /// The name on the command line and in the summary.
+    pub fn name(self) -> &'static str {
+        match self {
+            Drill::Bandwidth => "bandwidth",
+            Drill::Wipe => "wipe",
+        }
+    }
+
+    /// The kind under which this drill is recorded in the history.
+    fn fault_kind(self) -> FaultKind {
+        match self {
+            Drill::Bandwidth => FaultKind::Slow,
+            Drill::Wipe => FaultKind::Corrupt,
+        }
+    }
+}
+
+impl fmt::Display for Drill {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name())
+    }
+}
+
+impl FaultInjector {
+    /// Alternates between the faults of `plan` and each of `drills` in turn, until `heal` is cancelled. Faults
+    /// that are due during a drill are skipped. A drill that has begun is completed.
+    pub async fn run(&self, plan: Plan, drills: &[Drill], seed: u64) {
+        if drills.is_empty() {
+            return self.inject_all(plan.faults).await;
+        }
+        let length = if plan.faults.is_empty() { QUIET_TIME } else { ROUND };
+        let (mut faults, mut rng) = (plan.faults.into_iter().peekable(), SmallRng::seed_from_u64(seed));
+        for drill in drills.iter().cycle().skip(seed as usize % drills.len()) {
+            let start = self.recorder.elapsed();
+            let due = iter::from_fn(|| faults.next_if(|fault| fault.start + FAULT_TIME_MIN < start + length));
+            let due = due.filter(|fault| fault.start >= start).collect();
+            let round = FaultInjector { heal: self.heal.child_token(), ..self.clone() };
+            let end = async {
+                self.wait(length).await;
+                round.heal.cancel();
+            };
+            tokio::join!(round.inject_all(due), end);
+            if self.heal.is_cancelled() {
+                return;
+            }
+            self.drill(*drill, &mut rng).await;
+        }
+    }
+
+    /// Runs and records a drill, once all members are ready.
+    async fn drill(&self, drill: Drill, rng: &mut SmallRng) {
+        self.heal_all().await;
+        let monitor = self.cluster.lock().await.monitor().clone();
+        let recovered = monitor.wait_converged(RECOVERY_TIMEOUT).await;
+        let from = self.recorder.now();
+        let injected = match (recovered, drill) {
+            (Err(why), _) => Err(why),
+            (Ok(_), Drill::Bandwidth) => Ok(self.limit_bandwidth(rng).await),
+            (Ok(_), Drill::Wipe) => self.wipe(rng).await.map_err(|error| error.to_string()),
+        };
+        let Injected { what, nodes, landed, breaks } = injected.unwrap_or_else(|why| {
+            let what = format!("the {drill} drill was not completed: {why}");
+            self.recorder.warn(what.clone());
+            Injected::new(what, &[], false)
+        });
+        let (kind, to) = (drill.fault_kind(), Some(self.recorder.now()));
+        self.recorder.fault(drill.name(), Fault { kind, what, nodes, from, to, landed, breaks });
+    }
+}
