@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 34] = [
+const ALL: [Mutant; 43] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::SnapshotBeforeDurable,
@@ -54,6 +54,15 @@ const ALL: [Mutant; 34] = [
     Mutant::OldVotersIgnored,
     Mutant::PromisesIgnored,
     Mutant::LostLogRebuilt,
+    Mutant::WipedFounderServes,
+    Mutant::ReadBeforeCatchUp,
+    Mutant::AppendDeadlineFixed,
+    Mutant::EtcdEntriesIgnored,
+    Mutant::LateCleanupRemovesRetry,
+    Mutant::LeaseRestartsWithLeader,
+    Mutant::RevocationAnsweredEarly,
+    Mutant::WrongAddressAccepted,
+    Mutant::MemberListIgnored,
 ];
 
 /// Number of seeds for each scenario.
@@ -70,8 +79,9 @@ const REGISTERS: Parts = Parts { registers: true, ..NOTHING };
 
 /// Bugs that random faults find. Each entry names the expected violation, and the part of the
 /// workload that is enough to find it.
-const RANDOM: [(Mutant, &str, Parts); 9] = [
+const RANDOM: [(Mutant, &str, Parts); 10] = [
     (Mutant::GuardIgnored, "guards: ", LOCKS),
+    (Mutant::EtcdEntriesIgnored, "mutual exclusion: ", LOCKS),
     (Mutant::AppliedPositionSeparate, "states differ", KV),
     (Mutant::AppliedTwice, "states differ", KV),
     (Mutant::WatchGap, "watch of", WATCHED),
@@ -103,7 +113,8 @@ impl MutantCase {
 
     fn random((mutant, violation, parts): (Mutant, &'static str, Parts)) -> MutantCase {
         let play = move |seed, protected: bool| {
-            run(&Setup { mutant: Some(mutant).filter(|_| !protected), parts, joiners: 0, ..Setup::of(seed) })
+            let mutant = Some(mutant).filter(|_| !protected);
+            run(&Setup { mutant, parts, joiners: 0, grown: false, bandwidth: None, ..Setup::of(seed) })
         };
         let by = format!("random, {}", part_names(parts));
         MutantCase { twin: Twin { mutant, violation }, by, seeds: RANDOM_SEEDS, play: Box::new(play) }

@@ -14,9 +14,9 @@ use turmoil::Sim;
 
 use crate::{
     invariants,
-    nemesis::{CLIENTS, Nemesis, Operator, Scope},
+    nemesis::{CLIENTS, Nemesis, Operator, Scope, WIPE, Wipe},
     workload::{self, Clients, LIVENESS, Parts, Plan},
-    world::{Member, WireHash, World, host, ms},
+    world::{BANDWIDTH_MIN, Layout, Member, WireHash, World, host, ms},
 };
 
 /// The parameters of a simulation.
@@ -26,6 +26,11 @@ pub struct Setup {
     pub nodes: u64,
     /// Number of additional members that join while others are removed. If 0, the membership never changes.
     pub joiners: u64,
+    /// Whether one member founds the cluster, and the other `nodes` join it. One of them then loses its disk,
+    /// and is replaced by one of the `joiners`.
+    pub grown: bool,
+    /// The bytes per second that one member can send to another. With a limit, a client writes large values.
+    pub bandwidth: Option<u64>,
     /// Simulated time until all faults are healed.
     pub seconds: u64,
     pub faults: bool,
@@ -47,13 +52,23 @@ pub struct Setup {
 
 impl Setup {
     /// The default parameters for a seed. Every fourth seed has five members instead of three. Every
-    /// third seed includes membership changes.
+    /// third seed includes membership changes. Every ninth seed has a grown cluster, and every eleventh
+    /// seed has slow links.
     pub fn of(seed: u64) -> Setup {
         let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };
+        let grown = seed % 9 == 8;
         Setup {
             seed,
             nodes,
-            joiners: if seed % 3 == 1 { 3 } else { 0 },
+            joiners: if seed % 3 == 1 {
+                3
+            } else if grown {
+                2
+            } else {
+                0
+            },
+            grown,
+            bandwidth: (seed % 11 == 8).then_some(BANDWIDTH_MIN * [1, 1, 2, 4][(seed / 11 % 4) as usize]),
             seconds: 30,
             faults: true,
             without: &[],
@@ -65,6 +80,11 @@ impl Setup {
             dump_wire: false,
             exit_on_panic: false,
         }
+    }
+
+    fn layout(&self) -> Layout {
+        let founders = if self.grown { 1 } else { self.nodes };
+        Layout { founders, joiners: self.nodes - founders + self.joiners, bandwidth: self.bandwidth }
     }
 }
 
@@ -123,7 +143,7 @@ fn simulate(setup: &Setup) -> Report {
 
 /// Runs a random workload under random faults.
 fn random(setup: &Setup) -> Report {
-    let world = World::new(setup.seed, setup.nodes, setup.joiners, setup.lines);
+    let world = World::new(setup.seed, setup.layout(), setup.lines);
     if setup.exit_on_panic {
         world.trace.print_on_panic();
     }
@@ -133,13 +153,19 @@ fn random(setup: &Setup) -> Report {
     let mut sim = build(&world, setup.seed);
     sim.client(CLIENTS, workload::run(clients.clone()));
     let healed = length.saturating_sub(Duration::from_secs(2));
-    let scope = Scope { ends: healed, without: setup.without.to_vec(), clocks: setup.clocks };
+    let without = setup.without.iter().cloned().chain((!setup.faults).then(|| WIPE.to_owned())).collect();
+    let scope = Scope { ends: healed, without, clocks: setup.clocks };
     let mut nemesis = Nemesis::new(world.clone(), setup.seed, scope);
     let mut operator = Operator::new(world.clone(), setup.seed);
+    let mut wipe = Wipe::new(world.clone(), setup.seed, setup.nodes);
     clients.history().healed = healed;
     let ended = drive(&mut sim, |sim| {
-        if setup.faults {
+        wipe.tick(sim, &mut nemesis, &mut operator);
+        if setup.faults && wipe.allows_faults() {
             nemesis.tick(sim);
+        }
+        if !wipe.is_over() {
+            return;
         }
         if sim.elapsed() < healed {
             operator.tick(sim);

@@ -13,10 +13,10 @@ use std::{
     time::Instant,
 };
 
-use crate::world::DURING;
+use crate::{nemesis::WIPE, world::DURING};
 
 /// Events that a large sweep must cover, in addition to every fault.
-const CELLS: [&str; 39] = [
+const CELLS: [&str; 45] = [
     "lease ok",
     "put ok",
     "put unknown",
@@ -35,6 +35,12 @@ const CELLS: [&str; 39] = [
     "read session ok",
     "read eventual ok",
     "lock ok",
+    "lock by Recipe ok",
+    "lock by Service ok",
+    "lock by Etcd ok",
+    "large put ok",
+    "graceful shutdown",
+    "stray refused",
     "add ok",
     "add failed",
     "late refused",
@@ -58,7 +64,7 @@ const CELLS: [&str; 39] = [
     "register read ok",
 ];
 
-const FAULTS: [&str; 22] = [
+const FAULTS: [&str; 23] = [
     "isolated",
     "pair",
     "one-way",
@@ -71,6 +77,7 @@ const FAULTS: [&str; 22] = [
     "loss",
     "stalled",
     "down",
+    "restart",
     "drifting",
     "suspended",
     "transfer",
@@ -203,9 +210,10 @@ impl Sweep {
         for part in PARTS {
             try_more(vec!["--leave-out".to_owned(), part.to_owned()]);
         }
-        for fault in FAULTS {
+        for fault in FAULTS.into_iter().chain([WIPE]) {
             try_more(vec!["--without".to_owned(), fault.to_owned()]);
         }
+        try_more(vec!["--bandwidth".to_owned(), "0".to_owned()]);
         // `--seconds` cannot be given twice, so do not shorten the run if the sweep already sets it.
         let has_seconds = self.arguments.iter().any(|argument| argument.starts_with("--seconds"));
         for seconds in [5, 10, 15, 20, 25] {

@@ -72,6 +72,10 @@ struct One {
     /// Simulated seconds until all faults are healed.
     #[arg(long)]
     seconds: Option<u64>,
+    /// Bytes per second between two members, or 0 for no limit. With a limit, a client writes large values.
+    /// Default: 1 to 4 MB/s for every eleventh seed.
+    #[arg(long)]
+    bandwidth: Option<u64>,
     /// Disables a kind of fault. May be repeated.
     #[arg(long)]
     without: Vec<String>,
@@ -131,6 +135,7 @@ fn setup(one: &One) -> Result<Setup, String> {
     Ok(Setup {
         nodes: one.nodes.unwrap_or(default.nodes),
         seconds: one.seconds.unwrap_or(default.seconds),
+        bandwidth: one.bandwidth.or(default.bandwidth).filter(|bandwidth| *bandwidth > 0),
         faults: !one.no_faults,
         // This leaks only once per process.
         without: Vec::leak(one.without.clone()),

@@ -7,7 +7,7 @@ use quorate_store::state::Operation;
 use quorate_types::{Op as TxnOp, Txn};
 
 use super::replay::{Replay, Replayed};
-use crate::workload::{Call, History, Outcome};
+use crate::workload::{Call, History, Outcome, PADDING};
 
 /// Returns the log indexes at which each write was applied, keyed by its mark (the unique value that it
 /// writes). A retry that was answered from a stored response does not count.
@@ -22,7 +22,10 @@ pub fn applications(replayed: &Replayed) -> BTreeMap<String, Vec<u64>> {
 }
 
 fn mark(replay: &Replay) -> Option<String> {
-    let of = |value: &[u8]| Some(String::from_utf8_lossy(value).into_owned());
+    let of = |value: &[u8]| {
+        let mark = value.split(|byte| *byte == PADDING as u8).next()?;
+        Some(String::from_utf8_lossy(mark).into_owned())
+    };
     match &replay.command.op {
         Operation::Put(put) => of(&put.value),
         Operation::Txn(Txn { then_ops, .. }) => match then_ops.first() {

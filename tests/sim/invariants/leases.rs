@@ -1,41 +1,53 @@
-//! A lease lasts for at least its TTL after the last successful keep-alive was sent. Abandoned leases
-//! eventually expire.
+//! A lease lasts for at least its TTL after the last successful keep-alive was sent. An abandoned lease
+//! expires soon after its TTL, however often the leader changes. Only time in which the cluster commits counts.
 
 use std::time::Duration;
 
 use super::replay::Replayed;
-use crate::workload::History;
-
-/// A lease must last at least this fraction of its TTL in real time. A leader's clock may run fast by up to
-/// the allowed drift of 5 %.
-const TTL_FRACTION_MIN: f64 = 0.95;
+use crate::{
+    workload::{History, Leased, TTL_FRACTION_MIN},
+    world::LedgerEntry,
+};
 
 /// How late an abandoned lease may expire once its TTL has elapsed and all faults are healed. This
-/// allows for the leader's check interval and for elections. Each election resets the TTL, which is at most
-/// two seconds in this workload.
+/// allows for elections, and for keep-alives that a fault has delayed.
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(8);
 
-pub fn check(history: &History, replayed: &Replayed) -> Vec<String> {
-    let mut violations = Vec::new();
-    for leased in &history.leases {
-        let least = leased.alive_from + leased.ttl.mul_f64(TTL_FRACTION_MIN);
-        match replayed.ended.get(&leased.id) {
-            Some(ended) if *ended < least => violations.push(format!(
-                "leases: lease {} with TTL {:?}, renewed at {:?}, ended early at {ended:?}",
-                leased.id, leased.ttl, leased.alive_from
-            )),
-            None => violations.push(format!(
-                "leases: lease {} with TTL {:?}, abandoned at {:?}, never ended",
-                leased.id, leased.ttl, leased.left_at
-            )),
-            Some(ended) if *ended > (leased.left_at + leased.ttl).max(history.healed) + EXPIRY_DELAY_MAX => {
-                violations.push(format!(
-                    "leases: lease {} with TTL {:?}, abandoned at {:?}, did not end until {ended:?}",
-                    leased.id, leased.ttl, leased.left_at
-                ));
-            }
-            Some(_) => {}
-        }
-    }
-    violations
+/// How long a working cluster may keep an abandoned lease beyond its TTL.
+const WORKING_DELAY_MAX: Duration = Duration::from_secs(3);
+
+/// A cluster counts as working between two commits of the same term that are at most this far apart.
+const COMMIT_GAP_MAX: Duration = Duration::from_millis(400);
+
+pub fn check(history: &History, replayed: &Replayed, entries: &[LedgerEntry]) -> Vec<String> {
+    let violation = |leased: &Leased| {
+        let why = match replayed.ended.get(&leased.id) {
+            Some(ended) => early(leased, *ended).or_else(|| late(leased, *ended, history.healed, entries))?,
+            None => format!("abandoned at {:?}, never ended", leased.left_at),
+        };
+        Some(format!("leases: lease {} with TTL {:?}, {why}", leased.id, leased.ttl))
+    };
+    history.leases.iter().filter_map(violation).collect()
+}
+
+fn early(leased: &Leased, ended: Duration) -> Option<String> {
+    let least = leased.alive_from + leased.ttl.mul_f64(TTL_FRACTION_MIN);
+    (ended < least).then(|| format!("renewed at {:?}, ended early at {ended:?}", leased.alive_from))
+}
+
+fn late(leased: &Leased, ended: Duration, healed: Duration, entries: &[LedgerEntry]) -> Option<String> {
+    let Leased { left_at, ttl, is_in_doubt, .. } = *leased;
+    let worked = working_time(entries, left_at, ended);
+    let is_late = ended > (left_at + ttl).max(healed) + EXPIRY_DELAY_MAX
+        || !is_in_doubt && worked > ttl + WORKING_DELAY_MAX;
+    is_late.then(|| format!("abandoned at {left_at:?}, ended late at {ended:?}, after {worked:?} of commits"))
+}
+
+/// The time between `from` and `to` in which the cluster was working.
+fn working_time(entries: &[LedgerEntry], from: Duration, to: Duration) -> Duration {
+    let pairs = entries.iter().zip(entries.iter().skip(1));
+    let within = pairs
+        .filter(|(one, next)| one.at.term == next.at.term && from <= one.committed && next.committed <= to);
+    let gaps = within.map(|(one, next)| next.committed.saturating_sub(one.committed));
+    gaps.filter(|gap| *gap <= COMMIT_GAP_MAX).sum()
 }

@@ -16,7 +16,8 @@ use crate::workload::Clients;
 /// drift, the guarantees that depend on them are not checked: leases, mutual exclusion, lease reads
 /// and staleness bounds.
 pub fn check(clients: &Clients) {
-    let replayed = match replay::replay(&clients.world.ledger.entries()) {
+    let entries = clients.world.ledger.entries();
+    let replayed = match replay::replay(&entries) {
         Ok(replayed) => replayed,
         Err(why) => {
             return clients.world.trace.violation(format!("the committed log cannot be replayed: {why}"));
@@ -27,8 +28,9 @@ pub fn check(clients: &Clients) {
     let violations = [
         exactly_once::check(&history, &replayed),
         reads::check(&history, &replayed, clocks),
+        reads::check_new_members(&history, &clients.world),
         fencing::check(&history, &replayed, clocks),
-        if clocks { leases::check(&history, &replayed) } else { Vec::new() },
+        if clocks { leases::check(&history, &replayed, &entries) } else { Vec::new() },
         watches::check(&history, &replayed),
         checker::check(&history, clocks),
     ];

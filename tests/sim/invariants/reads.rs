@@ -10,7 +10,10 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_types::{Level, Limits, Range, Revision};
 
 use super::replay::Replayed;
-use crate::workload::{Call, History, Op, Outcome};
+use crate::{
+    workload::{Call, History, Op, Outcome},
+    world::World,
+};
 
 /// Allowed difference between the rates of two clocks, as in the default configuration.
 pub(super) const DRIFT: f64 = 0.05;
@@ -40,10 +43,6 @@ impl Floor {
 /// Returns the violations of the read guarantees. If `clocks` is false, clocks may have exceeded the
 /// allowed drift, so reads at clock-dependent levels are not checked for staleness.
 pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String> {
-    let written = |op: &Op| match op.outcome {
-        Outcome::Written { revision, .. } => Some((op.ended, revision)),
-        _ => None,
-    };
     let strong = |op: &Op| match (&op.call, &op.outcome) {
         (Call::Read { level, .. }, Outcome::Read(read)) if is_strong(*level) => {
             Some((op.ended, read.revision))
@@ -59,6 +58,28 @@ pub fn check(history: &History, replayed: &Replayed, clocks: bool) -> Vec<String
         .collect();
     violations.extend(monotonic(history));
     violations
+}
+
+/// Checks that a member that has joined serves, at any level, every write that was acknowledged before it began
+/// to join. Otherwise its clients would see keys vanish.
+pub fn check_new_members(history: &History, world: &World) -> Vec<String> {
+    let writes = Floor::of(history.ops.iter().filter_map(written));
+    let too_early = |op: &Op| {
+        let Outcome::Read(read) = &op.outcome else { return None };
+        let floor = writes.before(world.member(read.member).joined()?);
+        let what =
+            || format!("new member: {} {}, although it joined after revision {floor}", op.call, op.outcome);
+        (read.revision < floor).then(what)
+    };
+    history.ops.iter().filter_map(too_early).collect()
+}
+
+/// When a write was acknowledged, and its revision.
+fn written(op: &Op) -> Option<(Duration, Revision)> {
+    match op.outcome {
+        Outcome::Written { revision, .. } => Some((op.ended, revision)),
+        _ => None,
+    }
 }
 
 fn is_strong(level: Level) -> bool {

@@ -23,6 +23,8 @@ pub enum Kind {
     Stalled { id: u64, by: Duration },
     /// The member is down.
     Down { id: u64 },
+    /// The member shuts down gracefully, and is restarted as soon as it has stopped.
+    Restarting { id: u64 },
     /// The member's disk fails, so the member must stop. It is restarted with a working disk.
     Failing { id: u64, what: Broken },
     /// The member's disk is full. With `hard`, even log writes fail.
@@ -62,6 +64,7 @@ impl Kind {
         match self {
             Kind::Stalled { id, .. }
             | Kind::Down { id }
+            | Kind::Restarting { id }
             | Kind::Failing { id, .. }
             | Kind::Full { id, .. }
             | Kind::Lying { id }
@@ -81,6 +84,7 @@ impl Kind {
             Kind::Loss => "loss",
             Kind::Stalled { .. } => "stalled",
             Kind::Down { .. } => "down",
+            Kind::Restarting { .. } => "restart",
             Kind::Failing { what: Broken::Log(_), .. } => "failing-log",
             Kind::Failing { what: Broken::Engine, .. } => "failing-engine",
             Kind::Full { .. } => "full",
@@ -99,7 +103,7 @@ impl Kind {
 /// Draws a random fault. If `clocks` is true, clock faults stay within the allowed drift.
 pub fn draw(rng: &mut SmallRng, names: &[String], clocks: bool) -> Kind {
     let id = rng.random_range(1..=names.len() as u64);
-    match rng.random_range(0..27) {
+    match rng.random_range(0..29) {
         0..10 => network_fault(rng, names, id),
         10..12 => Kind::Stalled { id, by: ms(rng.random_range(30..600)) },
         12..15 => Kind::Down { id },
@@ -117,6 +121,7 @@ pub fn draw(rng: &mut SmallRng, names: &[String], clocks: bool) -> Kind {
             Kind::Wild { id, rate: *rates.choose(rng).unwrap_or(&0.0), jump: ms(rng.random_range(0..4000)) }
         }
         25 | 26 => Kind::Lying { id },
+        27 | 28 => Kind::Restarting { id },
         22 => Kind::Drifting { id, rate: rng.random_range(0.976..1.024) },
         _ => Kind::Transfer,
     }

@@ -7,21 +7,28 @@
 mod kind;
 mod links;
 mod operator;
+mod wipe;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 use turmoil::Sim;
 
-pub use self::operator::Operator;
 use self::{
     kind::{Kind, Part, draw},
     links::Links,
+};
+pub use self::{
+    operator::Operator,
+    wipe::{WIPE, Wipe},
 };
 use crate::world::{Flip, Loss, World, ms};
 
 /// Maximum number of concurrent faults.
 const ACTIVE_FAULTS_MAX: usize = 3;
+
+/// A member that is still shutting down after this long is crashed.
+const SHUTDOWN_MAX: Duration = Duration::from_secs(12);
 
 /// Name of the host on which all clients run.
 pub const CLIENTS: &str = "clients";
@@ -77,17 +84,34 @@ impl Nemesis {
             return;
         }
         if now >= self.scope.ends {
-            self.end(sim, |_| true);
+            self.end_all(sim);
             self.healed = true;
             return self.note(sim, "all faults are healed");
         }
-        self.end(sim, |fault| fault.ends <= now);
+        let world = self.world.clone();
+        let has_stopped =
+            |kind: &Kind| matches!(kind, Kind::Restarting { id } if world.member(*id).node().is_none());
+        self.end(sim, |fault| fault.ends <= now || has_stopped(&fault.kind));
         if now >= self.next {
             self.next = now + ms(self.rng.random_range(200..2500));
             if self.active.len() < ACTIVE_FAULTS_MAX {
                 self.begin(sim);
             }
         }
+    }
+
+    /// Ends all active faults.
+    pub fn end_all(&mut self, sim: &mut Sim<'_>) {
+        self.end(sim, |_| true);
+    }
+
+    pub fn is_enabled(&self, fault: &str) -> bool {
+        self.scope.without.iter().all(|without| without != fault)
+    }
+
+    /// Counts a member among those that may be lost, because another fault will wipe its disk.
+    pub fn expect_loss_of(&mut self, id: u64) {
+        self.damaged.insert(id);
     }
 
     fn note(&self, sim: &Sim<'_>, what: &str) {
@@ -104,7 +128,10 @@ impl Nemesis {
         if !self.is_possible(&kind) {
             return;
         }
-        let lasts = ms(self.rng.random_range(100..5000));
+        let lasts = match kind {
+            Kind::Restarting { .. } => SHUTDOWN_MAX,
+            _ => ms(self.rng.random_range(100..5000)),
+        };
         self.world.cover(format!("fault {}", kind.name()));
         self.note(sim, &format!("{kind:?} for {lasts:?}"));
         self.inject(sim, &kind);
@@ -115,7 +142,7 @@ impl Nemesis {
 
     /// Whether a fault is enabled, and compatible with the active ones.
     fn is_possible(&self, kind: &Kind) -> bool {
-        if self.scope.without.iter().any(|without| without == kind.name()) {
+        if !self.is_enabled(kind.name()) {
             return false;
         }
         let lossy = self.active.iter().any(|fault| matches!(fault.kind, Kind::Loss));
@@ -153,6 +180,7 @@ impl Nemesis {
                 self.damaged.insert(*id);
             }
             Kind::Transfer => self.world.members.iter().for_each(|member| member.hand_over()),
+            Kind::Restarting { id } => self.world.member(*id).leave(),
             Kind::Down { id } => match self.rng.random_range(0..4) {
                 0 => self.world.member(*id).leave(),
                 1 => (1..=self.world.members.len() as u64).for_each(|id| self.crash(sim, id, true)),
@@ -205,7 +233,11 @@ impl Nemesis {
                 self.world.member(id).clock.set_rate(1.0, now);
             }
             Kind::Suspended { id } => self.world.member(id).clock.resume(now),
-            Kind::Down { id } | Kind::Flipped { id, .. } | Kind::Lying { id } | Kind::Failing { id, .. } => {
+            Kind::Down { id }
+            | Kind::Restarting { id }
+            | Kind::Flipped { id, .. }
+            | Kind::Lying { id }
+            | Kind::Failing { id, .. } => {
                 self.crash(sim, id, true);
             }
             // The member only refused writes while the disk was full, so it needs no restart.

@@ -91,6 +91,29 @@ impl Operator {
         }
     }
 
+    /// Lets members join, one at a time, until there are `voters` voters. Returns whether there are.
+    pub fn grow(&mut self, sim: &mut Sim<'_>, voters: u64) -> bool {
+        let next = (1..=voters).map(|id| self.world.member(id)).find(|member| !member.is_voter()).cloned();
+        if let Some(new) = next.as_ref().filter(|member| !member.is_admitted()) {
+            self.start(sim, new, false, 0);
+        }
+        next.is_none()
+    }
+
+    /// Lets the next member join in place of the voter `old`.
+    pub fn replace(&mut self, sim: &mut Sim<'_>, old: u64) {
+        if let Some(new) = self.world.members.iter().find(|member| !member.is_admitted()) {
+            self.dismissed.insert(old);
+            self.start(sim, new, false, old);
+        }
+    }
+
+    fn start(&self, sim: &mut Sim<'_>, new: &Member, learner: bool, replaces: u64) {
+        new.admit(learner, replaces);
+        self.world.trace.event_at(sim.elapsed(), "operator", format!("lets {} join", new.name()));
+        sim.bounce(new.name());
+    }
+
     /// Admits the next member. The cluster assigns ids in order, so members must join one at a time for their
     /// ids to match their host numbers.
     fn admit(&mut self, sim: &mut Sim<'_>) {
@@ -103,8 +126,7 @@ impl Operator {
         let replaced =
             earlier.choose(&mut self.rng).filter(|old| self.rng.random_bool(0.5) && old.has_final_id());
         self.dismissed.extend(replaced.map(|member| member.id));
-        new.admit(replaced.is_none() && self.rng.random_bool(0.3), replaced.map_or(0, |member| member.id));
-        self.world.trace.event_at(sim.elapsed(), "operator", format!("lets {} join", new.name()));
-        sim.bounce(new.name());
+        let learner = replaced.is_none() && self.rng.random_bool(0.3);
+        self.start(sim, new, learner, replaced.map_or(0, |member| member.id));
     }
 }

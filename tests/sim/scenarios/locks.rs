@@ -35,22 +35,22 @@ pub fn scenarios() -> Vec<Scenario> {
     ]
 }
 
-/// Reports a script error as a violation. These scripts inject no faults, so every call must succeed.
-fn report_error(stage: &Stage, done: Result<(), Error>) {
+/// Reports a script error as a violation. The script must inject no fault that can fail the call.
+pub fn report_error(stage: &Stage, done: Result<(), Error>) {
     if let Err(error) = done {
         stage.world().trace.violation(format!("liveness: the script failed: {error}"));
     }
 }
 
 /// Waits until the cluster is ready, and returns a client.
-async fn client(stage: &Stage) -> Client {
+pub async fn client(stage: &Stage) -> Client {
     stage.leader(None).await;
     let client = stage.client_for(&[1, 2, 3], Duration::from_secs(3));
     stage.put_until_acked(&client, "k").await;
     client
 }
 
-async fn session(client: &Client) -> Result<LeaseId, Error> {
+pub async fn session(client: &Client) -> Result<LeaseId, Error> {
     let grant = Grant { id: 0, ttl: TTL, session: false };
     Ok(client.grant(grant, CallOptions::default()).await?.result.id)
 }

@@ -5,9 +5,12 @@
 //! A script runs on the clients' host. It queues crashes and partitions, which the simulation loop (the
 //! driver) executes between steps.
 
+mod bandwidth;
 mod joint;
 mod leases;
+mod lock_calls;
 mod locks;
+mod members;
 mod reads;
 mod snapshots;
 mod storage;
@@ -27,8 +30,8 @@ use turmoil::Sim;
 use crate::{
     nemesis::CLIENTS,
     run::{Report, build, drive, judge, simulating},
-    workload::{self, Call, Clients, Op, Outcome, Parts, Plan},
-    world::{Loss, Member, World, client_addr, ms, now},
+    workload::{self, Call, Clients, LIVENESS, Op, Outcome, Parts, Plan, padded},
+    world::{BANDWIDTH_MIN, Layout, Loss, Member, World, client_addr, ms, now},
 };
 
 type Script = fn(Arc<Stage>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -42,6 +45,8 @@ pub struct Scenario {
     joiners: u64,
     /// Number of additional members that the script can admit.
     spares: u64,
+    /// The bytes per second that one member can send to another. `None` means no limit.
+    bandwidth: Option<u64>,
     /// The bug that the scenario must catch. `None` if the scenario only has to pass.
     pub twin: Option<Twin>,
     /// How long a follower refuses to vote for another candidate; `None` selects the default.
@@ -65,6 +70,9 @@ pub fn all() -> Vec<Scenario> {
         joint::scenarios(),
         leases::scenarios(),
         locks::scenarios(),
+        lock_calls::scenarios(),
+        members::scenarios(),
+        bandwidth::scenarios(),
         watches::scenarios(),
     ];
     all.into_iter().flatten().collect()
@@ -73,7 +81,7 @@ pub fn all() -> Vec<Scenario> {
 impl Scenario {
     /// A scenario that only has to pass.
     fn new(name: &'static str, nodes: u64, script: Script) -> Scenario {
-        Scenario { name, nodes, joiners: 0, spares: 0, twin: None, promise: None, script }
+        Scenario { name, nodes, joiners: 0, spares: 0, bandwidth: None, twin: None, promise: None, script }
     }
 
     /// Adds the bug that the scenario must catch, and the expected violation.
@@ -91,6 +99,11 @@ impl Scenario {
         Scenario { spares: 1, ..self }
     }
 
+    /// Limits the links between members to the lowest supported bandwidth.
+    fn on_slow_links(self) -> Scenario {
+        Scenario { bandwidth: Some(BANDWIDTH_MIN), ..self }
+    }
+
     /// Sets how long a follower refuses to vote for another candidate.
     fn promising(self, promise: Duration) -> Scenario {
         Scenario { promise: Some(promise), ..self }
@@ -100,7 +113,8 @@ impl Scenario {
     pub fn play(&self, seed: u64, protected: bool) -> Report {
         let mutant = self.twin.filter(|_| !protected).map(|twin| twin.mutant);
         simulating(seed, mutant, || {
-            let world = World::new(seed, self.nodes, self.joiners + self.spares, true);
+            let (founders, joiners) = (self.nodes, self.joiners + self.spares);
+            let world = World::new(seed, Layout { founders, joiners, bandwidth: self.bandwidth }, true);
             world.members.iter().for_each(|member| member.set_promise(self.promise));
             let parts = Parts { kv: false, locks: false, leases: false, watches: false, registers: false };
             let clients =
@@ -171,15 +185,16 @@ impl Stage {
     /// Adds `count` members, one at a time, and waits for each to become a voter.
     async fn grow(&self, count: usize) {
         for member in self.world().members.iter().filter(|member| !member.is_admitted()).take(count) {
-            member.admit(false, 0);
-            self.start(member.id).await;
-            let votes = || {
-                let listed = member.node().map(|node| node.members()).unwrap_or_default();
-                listed.iter().any(|listed| listed.id == member.id && listed.voter)
-            };
-            while !votes() {
-                tokio::time::sleep(ms(5)).await;
-            }
+            self.add_voter(member.id, 0).await;
+        }
+    }
+
+    /// Lets member `id` join in place of the voter `replaces`, or of none if that is 0. Waits until it votes.
+    async fn add_voter(&self, id: u64, replaces: u64) {
+        self.member(id).admit(false, replaces);
+        self.start(id).await;
+        while !self.member(id).is_voter() {
+            tokio::time::sleep(ms(5)).await;
         }
     }
 
@@ -263,11 +278,13 @@ impl Stage {
 
     /// Waits until a member other than `not` is the leader and has a quorum. Returns its id.
     pub async fn leader(&self, not: Option<u64>) -> u64 {
+        let deadline = now() + LIVENESS;
         loop {
+            assert!(now() < deadline, "liveness: no leader is ready");
             for member in &self.world().members {
                 let Some(node) = member.node().filter(|_| Some(member.id) != not) else { continue };
                 let status = node.status().await;
-                if status.leader_id == Some(member.id) && status.ready {
+                if status.leader_id == Some(member.id) && (status.ready || member.is_ready_after_restart()) {
                     return member.id;
                 }
             }
@@ -300,8 +317,8 @@ impl Stage {
     /// Writes a unique value, followed by `padding` bytes. Returns whether the write was
     /// acknowledged.
     pub async fn put(&self, client: &Client, key: &str, padding: usize) -> bool {
-        let mark = format!("{}{}", self.mark(), ".".repeat(padding));
-        let put = Put { key: key.to_owned().into(), value: mark.clone().into(), ..Put::default() };
+        let mark = self.mark();
+        let put = Put { key: key.to_owned().into(), value: padded(&mark, padding), ..Put::default() };
         let began = now();
         let outcome = Outcome::written(client.put_with(put, CallOptions::default()).await);
         self.note(began, Call::Write { mark, session: false }, outcome)
@@ -338,7 +355,7 @@ impl Stage {
 
     fn note(&self, began: Duration, call: Call, outcome: Outcome) -> bool {
         let ok = outcome.name() == "ok";
-        self.world().trace.event("script", format!("{}: {outcome}", shortened(&call.to_string())));
+        self.world().trace.event("script", format!("{call}: {outcome}"));
         let op = Op { client: 0, began, ended: now(), call, outcome };
         self.clients.history().ops.push(op);
         ok
@@ -351,8 +368,4 @@ impl Stage {
             tokio::time::sleep(ms(2)).await;
         }
     }
-}
-
-fn shortened(text: &str) -> String {
-    text.trim_end_matches('.').to_owned()
 }

@@ -97,6 +97,8 @@ pub struct Leased {
     pub alive_from: Duration,
     /// When the last keep-alive completed, whether or not it succeeded.
     pub left_at: Duration,
+    /// Whether a keep-alive was not answered. It may still be on its way at `left_at`.
+    pub is_in_doubt: bool,
 }
 
 impl fmt::Display for Call {

@@ -39,14 +39,15 @@ async fn live(client: &Client, rng: &mut SmallRng, serial: u64) -> Result<Leased
     let put = Put { key: format!("lease/{serial}").into(), value: "here".into(), lease: id, prev_kv: false };
     // Ignore errors: the invariants check the lease even if its key could not be written.
     let _ = client.put_with(put, options()).await;
+    let mut is_in_doubt = false;
     for _ in 0..rng.random_range(0..4) {
         pause(rng, 10, ttl.as_millis() as u64 / 2).await;
         let sent = now();
         match client.keep_alive(id, options()).await {
             Ok(_) => alive_from = sent,
             Err(Error::LeaseNotFound(_)) => break,
-            Err(_) => {}
+            Err(_) => is_in_doubt = true,
         }
     }
-    Ok(Leased { id, ttl, alive_from, left_at: now() })
+    Ok(Leased { id, ttl, alive_from, left_at: now(), is_in_doubt })
 }

@@ -3,6 +3,7 @@
 
 mod history;
 mod kv;
+mod large;
 mod leases;
 mod locks;
 mod registers;
@@ -13,6 +14,7 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use quorate_client::{Client, ClientBuilder};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
@@ -23,13 +25,20 @@ use crate::world::{World, client_addr, ms, now};
 /// The time allowed for a healed cluster to recover.
 pub const LIVENESS: Duration = Duration::from_secs(40);
 
-/// How long to wait for all abandoned leases to expire. The TTL is at most two seconds. A leader
-/// elected just before expiry resets the TTL, and then needs a check interval and a commit.
+/// A lease must last at least this fraction of its TTL in real time. A leader's clock may run fast by up to
+/// the allowed drift of 5 %.
+pub const TTL_FRACTION_MIN: f64 = 0.95;
+
+/// The byte with which a mark is padded to a large value.
+pub const PADDING: char = '~';
+
+/// How long to wait for all abandoned leases to expire. The TTL is at most two seconds, and the expiry may need
+/// an election, a check interval and a commit.
 const LEASES_END: Duration = Duration::from_secs(8);
 
 /// Number of concurrent clients of each kind.
 const KV_CLIENTS: u64 = 4;
-const LOCK_CLIENTS: u64 = 2;
+const LOCK_CLIENTS: u64 = 3;
 const REGISTER_CLIENTS: u64 = 3;
 
 /// The parameters of a simulation's clients.
@@ -79,10 +88,14 @@ impl Clients {
         now() < self.plan.length
     }
 
+    /// The client addresses of all members, including those that are not in the cluster.
+    pub fn endpoints(&self) -> Vec<String> {
+        self.world.members.iter().map(|member| client_addr(member.id)).collect()
+    }
+
     /// Creates a client, with or without sessions.
     pub fn client(&self, sessions: bool) -> Client {
-        let endpoints = self.world.members.iter().map(|member| client_addr(member.id));
-        ClientBuilder::new(endpoints)
+        ClientBuilder::new(self.endpoints())
             .timeout(ms(2000))
             .connect_timeout(ms(300))
             .sessions(sessions)
@@ -110,6 +123,9 @@ pub async fn run(clients: Arc<Clients>) -> turmoil::Result {
     }
     for number in (1..=REGISTER_CLIENTS).filter(|_| registers) {
         workers.push(tokio::spawn(registers::work(clients.clone(), number)));
+    }
+    if kv && clients.world.layout.bandwidth.is_some() {
+        workers.push(tokio::spawn(large::work(clients.clone())));
     }
     if leases {
         workers.push(tokio::spawn(leases::work(clients.clone())));
@@ -168,6 +184,11 @@ async fn unsettled(world: &World, index: u64) -> Option<String> {
     }
     let equal = applied.iter().all(|at| *at >= index && Some(at) == applied.first());
     if equal { None } else { Some(format!("the applied indexes are {applied:?} (target {index})")) }
+}
+
+/// Returns a value that consists of a write's mark and `padding` more bytes.
+pub fn padded(mark: &str, padding: usize) -> Bytes {
+    [mark.as_bytes(), &vec![PADDING as u8; padding]].concat().into()
 }
 
 /// Waits between two requests.

@@ -1,20 +1,27 @@
 //! A simulated member: its disk and clock, which survive a crash, and each run of its host.
 
+mod stray;
+mod watched_log;
+
 use std::{
     collections::VecDeque,
     path::{Path, PathBuf},
+    pin::pin,
     sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak},
     time::Duration,
 };
 
 use quorate::{Config, Node, config::MemberAddr, server};
-use quorate_client::env::Env;
-use quorate_store::log::{Completion, LogState, RaftLog, Record, Vote};
+use quorate_client::env::{Env, Net};
+use quorate_store::log::RaftLog;
 use quorate_types::{CallOptions, Error, LogId, MemberChange, MemberRole};
 use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
 
+pub use self::stray::Stray;
+use self::watched_log::WatchedLog;
 use super::{
-    SimClock, SimNet, World,
+    Layout, SimClock, SimNet, World,
     disk::{Flip, Loss, Lost, SimDisk, SimStores},
 };
 
@@ -37,7 +44,7 @@ pub struct Member {
     pub id: u64,
     pub disk: Arc<SimDisk>,
     pub clock: Arc<SimClock>,
-    founders: u64,
+    layout: Layout,
     /// Whether the member uses wide-area network timings. This is true for even-numbered seeds.
     wide: bool,
     dir: PathBuf,
@@ -66,7 +73,15 @@ struct State {
     started: bool,
     /// Whether the member has ever applied an entry.
     has_applied: bool,
+    /// Whether the member was ready when its status was last polled.
+    ready: bool,
     removed: bool,
+    /// When the member's host first ran, if the member is not a founder.
+    joined: Option<Duration>,
+    /// Set once the member's data is lost. Its next run is that of a stray.
+    stray: Option<Stray>,
+    /// Whether the member has run as a stray. Its host then stays idle.
+    retired: bool,
     /// Whether the member gets a new peer address on every start.
     moves: bool,
     /// Pending membership changes, each with its `force` flag.
@@ -81,12 +96,12 @@ struct Admission {
 }
 
 impl Member {
-    pub fn new(id: u64, founders: u64, seed: u64, dir: &Path) -> Arc<Member> {
+    pub fn new(id: u64, layout: Layout, seed: u64, dir: &Path) -> Arc<Member> {
         Arc::new(Member {
             id,
             disk: Arc::new(SimDisk::new(seed ^ (id << 32))),
             clock: Arc::default(),
-            founders,
+            layout,
             wide: seed.is_multiple_of(2),
             dir: dir.join(id.to_string()),
             world: OnceLock::new(),
@@ -152,7 +167,7 @@ impl Member {
 
     /// Whether the member is a founder or has been allowed to join.
     pub fn is_admitted(&self) -> bool {
-        self.id <= self.founders || self.state().admitted.is_some()
+        self.id <= self.layout.founders || self.state().admitted.is_some()
     }
 
     /// Whether the member's id can no longer change. A member that is removed before Raft has run on it
@@ -166,19 +181,48 @@ impl Member {
         self.state().started
     }
 
+    /// Whether the member lists itself as a voter.
+    pub fn is_voter(&self) -> bool {
+        let listed = self.node().map(|node| node.members()).unwrap_or_default();
+        listed.iter().any(|listed| listed.id == self.id && listed.voter)
+    }
+
+    /// Whether the member has restarted and is ready. Another host cannot tell from the member's status: a
+    /// restart sets back the timers of a host, so that its last contact with a quorum seems long ago.
+    pub fn is_ready_after_restart(&self) -> bool {
+        let state = self.state();
+        state.incarnation > 1 && state.ready
+    }
+
+    /// When the member began to join. `None` for a founder.
+    pub fn joined(&self) -> Option<Duration> {
+        self.state().joined
+    }
+
+    /// Replaces the disk of a member that is down. The member must refuse its next start.
+    pub fn make_stray(&self, stray: Stray) {
+        self.state().stray = Some(stray);
+    }
+
+    /// Whether the member's run as a stray has ended.
+    pub fn is_retired(&self) -> bool {
+        self.state().retired
+    }
+
     /// Flips a bit on the disk while the member is down. Returns false if there was nothing to
     /// damage.
     pub fn flip(&self, what: Flip) -> bool {
         self.disk.flip(what, &self.dir)
     }
 
-    /// Whether the member is out of the cluster because it was removed, refuses to start on a damaged disk,
-    /// or has not joined yet.
+    /// Whether the member is out of the cluster because it was removed, has lost its data, refuses to start on a
+    /// damaged disk, or has not joined yet.
     pub fn is_gone(&self) -> bool {
         let state = self.state();
         state.removed
+            || state.stray.is_some()
             || (state.refuses && self.disk.is_damaged())
-            || !state.started && self.id > self.founders
+            || !state.started && self.id > self.layout.founders
     }
 
     /// Moves the member's timers ahead by `by`, in steps. This has the same effect as suspending
@@ -206,11 +250,13 @@ impl Member {
     fn config(&self) -> Config {
         let addr = |id: u64| MemberAddr { peer: format!("n{id}:{PEER_PORT}"), client: client_addr(id) };
         let default = self.timings();
-        let founders = (1..=self.founders).map(|id| (id, addr(id)));
+        let founders = (1..=self.layout.founders).map(|id| (id, addr(id)));
+        // A sole founder may be gone, so a member that joins its cluster also asks the earlier ones.
+        let known = if self.layout.founders == 1 { self.id - 1 } else { self.layout.founders };
         let identity = match self.state().admitted {
             None => Config { id: self.id, members: founders.collect(), ..default.clone() },
             Some(Admission { learner, replaces }) => Config {
-                join: founders.map(|(_, addr)| addr.peer).collect(),
+                join: (1..=known).map(|id| addr(id).peer).collect(),
                 learner,
                 replace: replaces,
                 advertise_client: client_addr(self.id),
@@ -227,6 +273,12 @@ impl Member {
             election_timeout_max: self.state().promise.unwrap_or(default.election_timeout_max),
             ..identity
         }
+    }
+
+    /// The member's clock, its network to the other members, and random numbers.
+    fn env(&self) -> Env {
+        let net = SimNet::limited_to(self.layout.bandwidth);
+        Env::new(self.clock.clone(), Arc::new(net), Arc::new(quorate_client::env::random))
     }
 
     fn timings(&self) -> Config {
@@ -268,12 +320,19 @@ pub fn client_addr(id: u64) -> String {
 /// Runs a member from its start to its shutdown or failure.
 pub async fn host(member: Arc<Member>) -> turmoil::Result {
     let Some(world) = member.world() else { return Ok(()) };
-    if !member.is_admitted() {
+    if !member.is_admitted() || member.is_retired() {
         return std::future::pending().await;
+    }
+    let stray = member.state().stray;
+    if let Some(stray) = stray {
+        stray::run(&world, &member, stray).await?;
+        member.state().retired = true;
+        return Ok(());
     }
     let leave = {
         let mut state = member.state();
-        state.incarnation += 1;
+        (state.incarnation, state.ready) = (state.incarnation + 1, false);
+        state.joined = state.joined.or(state.admitted.map(|_| super::now()));
         world.trace.event(&member.name(), format!("starts, incarnation {}", state.incarnation));
         (state.leave, state.hand_over, state.reported) = (Arc::default(), Arc::default(), None);
         state.leave.clone()
@@ -281,10 +340,7 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
     let rebuilt = member.disk.generations().set_aside_count();
     tokio::spawn(member.disk.clone().run());
     tokio::spawn(leap(member.clone()));
-    let (watching, env) = (
-        member.clone(),
-        Env::new(member.clock.clone(), Arc::new(SimNet), Arc::new(quorate_client::env::random)),
-    );
+    let (watching, env) = (member.clone(), member.env());
     let watch = move |log: Arc<dyn RaftLog>| -> Arc<dyn RaftLog> {
         let watched = Arc::new(WatchedLog { log, member: watching.clone() });
         watching.state().log = Some(watched.clone());
@@ -319,21 +375,32 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
     let observing = tokio::spawn(observe(member.clone(), node.clone()));
     tokio::spawn(transfer(member.clone(), node.clone()));
     tokio::spawn(change_members(member.clone(), node.clone()));
-    let listening = env.net().listen(client_addr(member.id)).await?;
+    serve(&world, &member, &node, &leave).await?;
+    observing.abort();
+    member.state().node = None;
+    Ok(())
+}
+
+/// Serves clients until the node fails, or has shut down because `leave` was notified.
+async fn serve(world: &World, member: &Member, node: &Node, leave: &Notify) -> turmoil::Result {
+    let (listening, stop) =
+        (SimNet::default().listen(client_addr(member.id)).await?, CancellationToken::new());
+    let mut serving = pin!(server::serve_clients(node.clone(), None, listening.incoming, stop.cancelled()));
     tokio::select! {
-        () = server::serve_clients(node.clone(), None, listening.incoming, std::future::pending()) => {}
+        () = &mut serving => {}
         why = node.failed() => match node.is_removed() {
-            true => was_removed(&world, &member),
-            false => has_failed(&world, &member, &why),
+            true => was_removed(world, member),
+            false => has_failed(world, member, &why),
         },
         () = leave.notified() => {
             world.trace.event(&member.name(), "is asked to shut down");
-            let ended = node.shutdown().await;
+            // Like `quorate serve`, the member drains its connections while the node shuts down.
+            stop.cancel();
+            let (ended, ()) = tokio::join!(node.shutdown(), serving);
+            world.cover("graceful shutdown");
             world.trace.event(&member.name(), format!("has shut down: {ended:?}"));
         }
     }
-    observing.abort();
-    member.state().node = None;
     Ok(())
 }
 
@@ -459,6 +526,7 @@ async fn observe(member: Arc<Member>, node: Node) {
         for (what, _) in went_back.into_iter().filter(|(_, went_back)| *went_back) {
             world.trace.violation(format!("monotonic: {what} went backwards on n{}", member.id));
         }
+        member.state().ready = status.ready;
         member.state().has_applied |= status.header.applied_index > 0;
         (commit, applied) = (status.commit_index, status.header.applied_index);
         polls += 1;
@@ -474,74 +542,4 @@ pub async fn compare(world: &World, id: u64, node: &Node) -> Option<u64> {
     let hash = format!("{:032x} {:032x}", state.hash, state.leases_hash);
     world.ledger.state(id, state.header.applied_index, hash);
     Some(state.header.applied_index)
-}
-
-/// A log that reports commits and elections to the ledger.
-struct WatchedLog {
-    log: Arc<dyn RaftLog>,
-    member: Arc<Member>,
-}
-
-impl RaftLog for WatchedLog {
-    fn state(&self) -> LogState {
-        self.log.state()
-    }
-
-    fn append(&self, records: Vec<Record>, done: Completion) -> std::io::Result<()> {
-        self.member.disk.record_log_write();
-        self.log.append(records, done)
-    }
-
-    /// A member that stores a committed vote for itself has been elected. Recording it here catches
-    /// even very short terms.
-    fn save_vote(&self, vote: Vote, done: Completion) -> std::io::Result<()> {
-        if let Some(world) = self.member.world()
-            && vote.committed
-            && vote.node_id == self.member.id
-        {
-            world.ledger.record_leader(self.member.id, vote.term, &*self.log);
-        }
-        self.member.disk.record_log_write();
-        self.log.save_vote(vote, done)
-    }
-
-    fn save_committed(&self, at: LogId) -> std::io::Result<()> {
-        self.member.saw_commit(&*self.log, at);
-        self.log.save_committed(at)
-    }
-
-    fn truncate_after(&self, last: Option<LogId>) -> std::io::Result<()> {
-        self.log.truncate_after(last)
-    }
-
-    fn purge(&self, upto: LogId) -> std::io::Result<()> {
-        let is_new = self.log.state().purged.is_none_or(|purged| purged.index < upto.index);
-        if let Some(world) = self.member.world().filter(|_| is_new) {
-            let beyond = self.log.state().last.is_none_or(|last| last.index < upto.index);
-            world.cover(if beyond { "snapshot installed" } else { "log purged" });
-            let what = format!(
-                "purges its log up to {}{}",
-                upto.index,
-                if beyond { " (the whole log)" } else { "" }
-            );
-            world.trace.event(&self.member.name(), what);
-        }
-        self.log.purge(upto)
-    }
-
-    fn sync(&self, done: Completion) -> std::io::Result<()> {
-        self.log.sync(done)
-    }
-
-    fn read(&self, range: std::ops::Range<u64>, bytes_max: usize) -> std::io::Result<Vec<Record>> {
-        self.log.read(range, bytes_max)
-    }
-
-    fn size(&self) -> u64 {
-        self.log.size()
-    }
-
-    fn close(&self) -> std::io::Result<()> {
-        self.log.close()
-    }
 }

@@ -1,6 +1,7 @@
 //! The simulated world: members with their disks and clocks, the network, and the records from
 //! which invariants are checked.
 
+mod bandwidth;
 mod clock;
 mod disk;
 mod engine;
@@ -22,10 +23,11 @@ use std::{
 use quorate_client::env::Env;
 
 pub use self::{
+    bandwidth::BANDWIDTH_MIN,
     clock::SimClock,
     disk::{Broken, Flip, Loss},
     ledger::{Entry as LedgerEntry, Ledger},
-    member::{Member, client_addr, compare, host},
+    member::{Member, Stray, client_addr, compare, host},
     net::SimNet,
     trace::{Trace, WireHash},
 };
@@ -42,13 +44,23 @@ pub fn now() -> Duration {
 /// Joins a call and an active fault in the name of a coverage count, as in "put ok during loss".
 pub const DURING: &str = " during ";
 
+/// The members of a world, and the links between them.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout {
+    pub founders: u64,
+    /// Number of members that may join the cluster later.
+    pub joiners: u64,
+    /// The bytes per second that one member can send to another. `None` means no limit.
+    pub bandwidth: Option<u64>,
+}
+
 /// The state shared by a simulation's members, clients, faults and invariants.
 pub struct World {
     pub trace: Trace,
     pub ledger: Ledger,
     /// The founding members, and those that may join later.
     pub members: Vec<Arc<Member>>,
-    founders: u64,
+    pub layout: Layout,
     coverage: Mutex<BTreeMap<String, u64>>,
     /// The faults that are active now.
     faults: Mutex<BTreeSet<&'static str>>,
@@ -56,18 +68,18 @@ pub struct World {
 }
 
 impl World {
-    /// Creates a world of `founders` members that have never run, and `joiners` that may join their
-    /// cluster later. `keep_lines` records the timeline for printing.
-    pub fn new(seed: u64, founders: u64, joiners: u64, keep_lines: bool) -> Arc<World> {
+    /// Creates a world of members that have never run. `keep_lines` records the timeline for printing.
+    pub fn new(seed: u64, layout: Layout, keep_lines: bool) -> Arc<World> {
         let trace = Trace::new(keep_lines);
         let dir = fresh_dir(seed);
         let ledger = Ledger::new(trace.clone());
-        let members = (1..=founders + joiners).map(|id| Member::new(id, founders, seed, &dir)).collect();
+        let members =
+            (1..=layout.founders + layout.joiners).map(|id| Member::new(id, layout, seed, &dir)).collect();
         let world = Arc::new(World {
             trace,
             ledger,
             members,
-            founders,
+            layout,
             coverage: Mutex::default(),
             faults: Mutex::default(),
             dir,
@@ -107,12 +119,12 @@ impl World {
 
     /// How many members can be lost permanently. Membership changes can leave as few as three voters.
     pub fn losses_max(&self) -> usize {
-        if self.grows() { 1 } else { self.founders as usize / 2 }
+        if self.grows() { 1 } else { self.layout.founders as usize / 2 }
     }
 
     /// Whether members may join.
     pub fn grows(&self) -> bool {
-        self.members.len() as u64 > self.founders
+        self.layout.joiners > 0
     }
 
     pub fn member(&self, id: u64) -> &Arc<Member> {
@@ -121,7 +133,11 @@ impl World {
 
     /// The clock, network and random numbers of a client.
     pub fn client_env(&self) -> Env {
-        Env::new(Arc::new(SimClock::default()), Arc::new(SimNet), Arc::new(quorate_client::env::random))
+        Env::new(
+            Arc::new(SimClock::default()),
+            Arc::new(SimNet::default()),
+            Arc::new(quorate_client::env::random),
+        )
     }
 }
 

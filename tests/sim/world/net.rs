@@ -1,30 +1,53 @@
 //! Adapts turmoil's network to the `Net` interface that the node and the client use.
 
-use std::{future::Future, io, pin::Pin, time::Duration};
+use std::{future::Future, io, pin::Pin, sync::Arc, time::Duration};
 
 use futures::stream;
 use quorate_client::env::{BoxIo, Listener, Net};
+use turmoil::net::TcpStream;
+
+use super::bandwidth::{Bandwidth, Paced};
 
 /// The simulated network. Addresses use the host names of members and clients. A member listens on
 /// all addresses of its host.
-pub struct SimNet;
+#[derive(Clone, Default)]
+pub struct SimNet {
+    /// Limits what the connections of this network receive.
+    bandwidth: Option<Arc<Bandwidth>>,
+}
+
+impl SimNet {
+    /// Creates one host's network, which receives at most `bytes_per_second` from each other host.
+    pub fn limited_to(bytes_per_second: Option<u64>) -> SimNet {
+        SimNet { bandwidth: bytes_per_second.map(Bandwidth::new) }
+    }
+
+    fn wrap(&self, stream: TcpStream) -> BoxIo {
+        match &self.bandwidth {
+            Some(bandwidth) => BoxIo::new(Paced::new(stream, bandwidth.clone())),
+            None => BoxIo::new(stream),
+        }
+    }
+}
 
 type BoxFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 impl Net for SimNet {
     fn dial(&self, addr: String) -> BoxFuture<io::Result<BoxIo>> {
-        Box::pin(async move { turmoil::net::TcpStream::connect(addr).await.map(BoxIo::new) })
+        let net = self.clone();
+        Box::pin(async move { TcpStream::connect(addr).await.map(|stream| net.wrap(stream)) })
     }
 
     fn listen(&self, addr: String) -> BoxFuture<io::Result<Listener>> {
+        let net = self.clone();
         Box::pin(async move {
             let port = addr.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
             let port = port.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, addr))?;
             let listener = turmoil::net::TcpListener::bind(("0.0.0.0", port)).await?;
             let addr = listener.local_addr()?;
-            let incoming = stream::unfold(listener, |listener| async move {
-                let accepted = listener.accept().await.map(|(stream, _)| BoxIo::new(stream));
-                Some((accepted, listener))
+            let incoming = stream::unfold((listener, net), |(listener, net)| async move {
+                let accepted = listener.accept().await.map(|(stream, _)| net.wrap(stream));
+                Some((accepted, (listener, net)))
             });
             Ok(Listener { addr, incoming: Box::pin(incoming) })
         })
