@@ -6,8 +6,8 @@
 //! finds one of the lease's keys, or when a watch reports that key's deletion. A key counts only if
 //! nothing but the lease could have deleted it.
 //!
-//! **Not late.** A leader that has seen all keep-alives expires the lease on time. A new leader,
-//! however, restarts the TTL when it is elected. This guarantee is therefore tested only if the answers
+//! **Not late.** A leader that has seen all keep-alives expires the lease on time. An election,
+//! however, delays the expiry, in etcd by a whole TTL. This guarantee is therefore tested only if the answers
 //! show a single term, there are no faults, and no keep-alive has an unknown outcome. In that case, a
 //! linearizable read must not find any of the lease's keys once TTL + [`LATE_MAX`] has passed since the
 //! last grant or keep-alive response.
