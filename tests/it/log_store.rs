@@ -209,16 +209,18 @@ async fn one_message_to_a_peer_is_bounded_but_never_empty() {
     assert_eq!(all.len(), 9, "the stream must continue after each chunk");
 }
 
+/// openraft stops the member if a replication task gets an error, even one that belongs to an earlier term.
 #[tokio::test]
-async fn missing_entries_are_an_error_for_replication() {
+async fn a_deposed_leader_that_reads_removed_entries_for_replication_gets_no_error() {
     let (mut store, _log, driver) = store(0);
     append(&mut store, (0..9).map(|index| blank(1, index))).await;
     store.purge(id(1, 3)).await.unwrap();
+    store.truncate_after(Some(id(1, 6))).await.unwrap();
     driver.pump(usize::MAX);
-    for start in [2, 9] {
-        let error = store.limited_get_log_entries(start, 20).await.unwrap_err();
-        assert_eq!(error.kind(), io::ErrorKind::NotFound, "{error}");
+    for start in [2, 7, 8] {
+        assert_eq!(store.limited_get_log_entries(start, 9).await.unwrap(), [], "from entry {start}");
     }
+    // Entries to apply must never be skipped.
     let streamed: io::Result<Vec<Entry>> = store.entries_stream(2..6).await.try_collect().await;
     assert_eq!(streamed.unwrap_err().kind(), io::ErrorKind::NotFound);
 }

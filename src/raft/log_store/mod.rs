@@ -6,14 +6,14 @@
 //! its log is durable (hazard S1 in ADR 0002).
 //!
 //! Old entries are read from disk on the calling task, at most [`READ_BYTES_MAX`] at a time. There
-//! are no retries or fallbacks: a read error or a missing entry is returned as an error, never as a
+//! are no retries or fallbacks: a read error or a gap in the log is returned as an error, never as a
 //! shorter list, and stops the member.
 
 mod cache;
 mod durable;
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeSet, VecDeque},
     fmt::Debug,
     io,
     ops::{Bound, Range, RangeBounds},
@@ -34,7 +34,7 @@ use self::{cache::EntryCache, durable::Unsynced};
 use super::{
     codec::{self, log_id, log_vote, raft_log_id, raft_vote},
     snapshots::SnapshotStore,
-    types::{Entry, RaftLogId, TypeConfig, Vote},
+    types::{Entry, EntryPayload, RaftLogId, TypeConfig, Vote},
 };
 use crate::stages::{Stage, Stages};
 
@@ -155,6 +155,14 @@ impl LogStore {
         self.log.state().vote.map_or(0, |vote| vote.term)
     }
 
+    /// Returns the voters with which the cluster was founded, unless that entry has been purged.
+    pub fn founders(&self) -> Option<BTreeSet<NodeId>> {
+        match &self.read(0..1, 0).ok()?.first()?.payload {
+            EntryPayload::Membership(membership) => Some(membership.voter_ids().collect()),
+            _ => None,
+        }
+    }
+
     pub fn last(&self) -> Option<LogId> {
         self.log.state().last
     }
@@ -201,14 +209,22 @@ impl RaftLogReader<TypeConfig> for LogStore {
         if range.is_empty() { Ok(Vec::new()) } else { self.read(range, usize::MAX) }
     }
 
+    /// Reads entries for replication. Returns none if the first one has been truncated or purged.
+    ///
+    /// openraft does not wait for the replication tasks of a deposed leader before it changes the log, and
+    /// they read before they check who leads. An error would stop the member, whereas an empty answer lets the
+    /// task reach that check (hazard H12 in ADR 0002).
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         if start >= end {
             return Ok(Vec::new());
         }
-        let entries = self.read(start..end, READ_BYTES_MAX)?;
-        match entries.first() {
-            Some(entry) if entry.log_id.index() == start => Ok(entries),
-            _ => Err(io::Error::new(io::ErrorKind::NotFound, format!("entry {start} is not in the log"))),
+        let is_purged = || self.log.state().purged.is_some_and(|purged| start <= purged.index);
+        match self.read(start..end, READ_BYTES_MAX) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound && is_purged() => Ok(Vec::new()),
+            Ok(entries) if entries.first().is_some_and(|entry| entry.log_id.index() != start) => {
+                Err(io::Error::new(io::ErrorKind::NotFound, format!("entry {start} is not in the log")))
+            }
+            read => read,
         }
     }
 
