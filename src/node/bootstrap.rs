@@ -7,7 +7,8 @@
 //!
 //! A member without an identity does not take part in Raft. It may be a voter whose disk was wiped and that
 //! has forgotten votes and entries that the other members rely on. It therefore refuses to start if a peer
-//! has already started Raft.
+//! has already started Raft. The founding members may no longer be the whole cluster, so the founder also
+//! listens for calls from a cluster that it has forgotten (`wiped`).
 
 use std::{
     collections::BTreeMap,
@@ -24,12 +25,15 @@ use quorate_types::{ClusterId, Error, LogId, NodeId};
 use tokio::{sync::Notify, time::timeout};
 use tracing::{info, warn};
 
-use super::identity::{DataDir, Identity};
+use super::{
+    identity::{DataDir, Identity},
+    wiped::Strangers,
+};
 use crate::{
     config::{Config, MemberAddr},
     raft::{
-        format::LOG_FORMAT, members::Members, peer_clients::PeerClients, service::BootstrapHandler,
-        types::Peer, wire::IdentifyReply,
+        envelope::Envelope, format::LOG_FORMAT, members::Members, peer_clients::PeerClients,
+        service::BootstrapHandler, types::Peer, wire::IdentifyReply,
     },
 };
 
@@ -53,12 +57,17 @@ pub struct Bootstrap {
     process: u64,
     /// The newest log format that all founding members can read, or 0 until they have answered.
     format: AtomicU32,
+    pub strangers: Strangers,
 }
 
 impl Bootstrap {
     /// Reads the identity from the data directory, if there is one.
     pub fn open(config: &Config, dir: Arc<DataDir>) -> Result<Bootstrap, Error> {
         let identity = dir.identity(config)?;
+        let strangers = Strangers::new(dir.clone(), config.id);
+        if config.is_founder() || identity.is_some() {
+            strangers.refuse_recorded(identity.as_ref().map_or(0, |own| own.cluster_id))?;
+        }
         let cluster_id = identity.as_ref().map_or_else(OnceLock::new, |own| own.cluster_id.into());
         Ok(Bootstrap {
             config: config.clone(),
@@ -68,6 +77,7 @@ impl Bootstrap {
             joined: Notify::new(),
             process: random(),
             format: AtomicU32::new(0),
+            strangers,
         })
     }
 
@@ -92,12 +102,6 @@ impl Bootstrap {
         self.founding_members().into_iter().map(|(id, peer)| (id, Peer { format, ..peer })).collect()
     }
 
-    /// Returns whether this member bootstraps the cluster. The founder is the founding member with the
-    /// lowest id.
-    pub fn is_founder(&self) -> bool {
-        self.config.join.is_empty() && self.config.members.keys().next() == Some(&self.config.id)
-    }
-
     /// Records on disk that Raft has started here. From then on, an empty log means that the log
     /// was lost.
     pub fn record_initialized(&self) -> Result<(), Error> {
@@ -114,6 +118,16 @@ impl Bootstrap {
     /// Records on disk that this member was removed from its cluster, so that it does not start again.
     pub fn record_removed(&self) -> Result<(), Error> {
         self.update(|own| own.removed = true).map(drop)
+    }
+
+    /// Records on disk that this member has caught up with its cluster once.
+    pub fn record_caught_up(&self) -> Result<(), Error> {
+        self.update(|own| own.awaits_data = false).map(drop)
+    }
+
+    /// Records on disk that these addresses have belonged to this member's cluster.
+    pub fn record_addresses(&self, addresses: Vec<String>) -> Result<(), Error> {
+        self.update(|own| own.addresses.extend(addresses)).map(drop)
     }
 
     /// Records this member's promise on disk: how long it will refuse to vote for another candidate after
@@ -151,17 +165,17 @@ impl Bootstrap {
     /// Fails if this member has no identity, but its cluster already exists: the member has lost
     /// its data.
     pub async fn join_cluster(&self, env: &Env, format_min: u32) -> Result<ClusterId, Error> {
-        if self.identity().is_some_and(|own| own.initialized || !self.is_founder()) {
+        if self.identity().is_some_and(|own| own.initialized || !self.config.is_founder()) {
             return self.joined_cluster();
         }
         let peer_clients = PeerClients::new(self.config.id, 0, env.net(), self.config.peer_dial.clone());
         let mut attempts = 0;
         loop {
-            let missing = match self.is_founder() {
+            let missing = match self.config.is_founder() {
                 true => self.try_to_found(&peer_clients, env, format_min).await?,
                 false => self.check_peers(&peer_clients).await?,
             };
-            if (missing.is_empty() || !self.is_founder())
+            if (missing.is_empty() || !self.config.is_founder())
                 && let Ok(cluster_id) = self.joined_cluster()
             {
                 return Ok(cluster_id);
@@ -261,6 +275,9 @@ impl Bootstrap {
         if !missing.is_empty() {
             return Ok(missing);
         }
+        if self.identity().is_none() {
+            self.strangers.listen_before_founding(self.config.heartbeat).await?;
+        }
         let format = present.iter().map(|peer| peer.format).fold(LOG_FORMAT, u32::min);
         if format < format_min {
             let why = "a founding member runs an older version, which cannot read the restored data: upgrade it first";
@@ -304,7 +321,8 @@ impl Bootstrap {
                 )));
             }
             None => {
-                let own = Identity::new(&self.config, cluster_id);
+                let mut own = Identity::new(&self.config, cluster_id);
+                own.founded_alone = self.config.members.len() == 1;
                 self.dir.save_identity(&own)?;
                 *identity = Some(own);
             }
@@ -312,6 +330,14 @@ impl Bootstrap {
         self.cluster_id.get_or_init(|| cluster_id);
         self.joined.notify_one();
         Ok(())
+    }
+}
+
+impl Config {
+    /// Returns whether this member bootstraps the cluster. The founder is the founding member with the
+    /// lowest id.
+    pub(super) fn is_founder(&self) -> bool {
+        self.join.is_empty() && self.members.keys().next() == Some(&self.id)
     }
 }
 
@@ -325,7 +351,8 @@ pub fn founding_members(config: &Config) -> BTreeMap<NodeId, Peer> {
     config.members.iter().map(|(id, addr)| (*id, peer(addr))).collect()
 }
 
-/// Asks the member at an address for its identity. Returns `None` if member `id` does not answer there.
+/// Asks the member at an address for its identity. Returns `None` if member `id` does not answer there. If
+/// `id` is 0, any member may answer.
 pub async fn identify(peer_clients: &PeerClients, id: NodeId, addr: &str) -> Option<IdentifyReply> {
     let mut client = peer_clients.to(id, addr).ok()?;
     timeout(REQUEST_TIMEOUT, client.identify()).await.ok()?.ok()
@@ -356,5 +383,9 @@ impl BootstrapHandler for Bootstrap {
             )));
         }
         self.adopt(cluster_id)
+    }
+
+    fn called_by_stranger(&self, call: Envelope) {
+        self.strangers.note(call);
     }
 }

@@ -5,6 +5,7 @@
 //! members rely on.
 
 use std::{
+    collections::BTreeSet,
     fmt::Display,
     fs::{self, File},
     io,
@@ -36,7 +37,19 @@ const DATA: [&str; 3] = ["log", "state", "snapshots"];
 const JOIN_KEY: &str = "join.key";
 /// The files that an unused directory may contain: leftovers from an interrupted startup or recovery, and the
 /// file system's `lost+found`.
-const HARMLESS: [&str; 7] = [LOCK, JOIN_KEY, "join.tmp", "identity.tmp", "lost+found", SET_ASIDE, RECOVERY];
+const HARMLESS: [&str; 9] = [
+    LOCK,
+    JOIN_KEY,
+    "join.tmp",
+    "identity.tmp",
+    FORMER_CLUSTER,
+    "former-cluster.tmp",
+    "lost+found",
+    SET_ASIDE,
+    RECOVERY,
+];
+/// The file that records that this directory has replaced the lost data of a member (see `wiped`).
+pub const FORMER_CLUSTER: &str = "former-cluster";
 /// The subdirectory for the data that a member had before a disaster recovery.
 const SET_ASIDE: &str = "before-recovery";
 /// The subdirectory for the temporary files of a disaster recovery.
@@ -65,11 +78,31 @@ pub struct Identity {
     /// Whether the member was removed from its cluster. It never starts again.
     #[serde(default, skip_serializing_if = "ops::Not::not")]
     pub removed: bool,
+    /// Whether this member founded its cluster alone and without data. It may have lost the data of another
+    /// cluster.
+    #[serde(default, skip_serializing_if = "ops::Not::not")]
+    pub founded_alone: bool,
+    /// Whether this member has yet to receive its cluster's data for the first time.
+    #[serde(default, skip_serializing_if = "ops::Not::not")]
+    pub awaits_data: bool,
+    /// The ids of the founding members. Empty if this member joined later, or an older version created it.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub founders: BTreeSet<NodeId>,
+    /// The addresses from the settings `members` and `join` that are known to have belonged to this cluster.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub addresses: BTreeSet<String>,
+}
+
+/// The one field that `identity.toml` has in every format.
+#[derive(Deserialize)]
+struct Version {
+    format: u32,
 }
 
 impl Identity {
     /// Creates the identity of a member that has not started Raft yet.
     pub fn new(config: &Config, cluster_id: ClusterId) -> Identity {
+        let listed = config.members.values().map(|addr| &addr.peer);
         Identity {
             format: FORMAT,
             cluster_id,
@@ -79,14 +112,15 @@ impl Identity {
             promise_ms: config.promise().as_millis() as u64,
             lost_entry: None,
             removed: false,
+            founded_alone: false,
+            awaits_data: !config.is_founder(),
+            founders: config.members.keys().copied().filter(|_| config.join.is_empty()).collect(),
+            addresses: listed.chain(&config.join).cloned().collect(),
         }
     }
 
     fn check(&self, config: &Config, path: &Path) -> Result<(), Error> {
         let refuse = |why: String| Err(Error::Invalid(format!("data directory {}: {why}", path.display())));
-        if self.format != FORMAT {
-            return refuse(format!("it has format {}, but this version reads {FORMAT}", self.format));
-        }
         if self.removed {
             return Err(Error::Removed(self.node_id));
         }
@@ -157,6 +191,15 @@ impl DataDir {
         let damaged = |error: toml::de::Error| {
             Error::Invalid(format!("{} is damaged: {}", path.display(), error.message()))
         };
+        // A newer version may have changed every other field.
+        let Version { format } = toml::from_str(&text).map_err(damaged)?;
+        if format > FORMAT {
+            return Err(Error::Invalid(format!(
+                "{} has format {format}, which was written by a newer version of Quorate: run that version \
+                 (docs/upgrade.md)",
+                path.display()
+            )));
+        }
         toml::from_str(&text).map(Some).map_err(damaged)
     }
 
@@ -225,6 +268,11 @@ impl DataDir {
                 self.path.display()
             ))),
         }
+    }
+
+    /// Whether this member has asked to join a cluster, and has not started Raft since.
+    pub fn is_joining(&self) -> bool {
+        self.join(JOIN_KEY).exists()
     }
 
     /// Returns the key that identifies this member while it joins. The first call creates it.

@@ -50,6 +50,16 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
     if let Some(own) = former.as_ref().filter(|own| own.initialized) {
         return Ok(with_id(own.node_id));
     }
+    if let Some(own) = former.as_ref().filter(|own| !own.founders.is_empty() || !dir.is_joining()) {
+        // Joining would delete the data that `restore` or `recover` has prepared.
+        return Err(Error::Invalid(format!(
+            "data directory {} was prepared for founding cluster {}, but `join` is set: start member {} with \
+             `id` and `members`, or join with an empty data directory",
+            dir.path().display(),
+            own.cluster_id,
+            own.node_id
+        )));
+    }
     let asking = ask_for_id(&config, dir.join_key(env)?, env);
     let JoinReply { cluster_id, member_id, .. } = match &former {
         None => asking.await?,
@@ -62,7 +72,7 @@ pub async fn join_if_needed(config: Config, dir: &DataDir, env: &Env) -> Result<
         },
     };
     let config = with_id(member_id);
-    if former.is_none_or(|former| former.node_id != member_id) {
+    if former.is_none_or(|former| (former.cluster_id, former.node_id) != (cluster_id, member_id)) {
         // The member may have been removed before it received any entries. Its log then belongs to the old
         // id.
         dir.remove_incomplete()

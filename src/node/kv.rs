@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use super::{
     Inner, Node,
     admission::{Permit, ReadQueue},
-    call::Call,
+    call::{Call, check_consistency},
     read_index::Proof,
     write::result_of,
 };
@@ -28,8 +28,8 @@ impl KvApi for Node {
         options: CallOptions,
     ) -> Result<RangeAnswer, Error> {
         let node = &self.inner;
+        let call = self.enter(options).await?;
         state::validate_range(&range, self.limits())?;
-        let call = self.begin(options);
         let permit = node.admission.read(&call)?;
         let proof = node.prove_level(consistency, &call).await?;
         let at_revision = range.revision != 0;
@@ -87,6 +87,7 @@ impl Inner {
     /// The futures for the less common levels are boxed, so that they do not inflate the future of
     /// every read.
     pub async fn prove_level(&self, consistency: Consistency, call: &Call) -> Result<Evidence, Error> {
+        check_consistency(consistency)?;
         self.check_route(consistency.route)?;
         let level = consistency.level;
         let (level_served, mechanism, read_index) = match level {
@@ -114,7 +115,9 @@ impl Inner {
                 (level, Mechanism::StalenessBound, None)
             }
             Level::LeaderLocal | Level::Session { .. } | Level::Eventual => {
-                self.check_recovered()?;
+                if !self.is_recovered() {
+                    Box::pin(self.await_recovery(call)).await?;
+                }
                 match level {
                     Level::LeaderLocal => self.check_is_leader()?,
                     Level::Session { min_revision } => {
@@ -247,12 +250,14 @@ impl Inner {
         })
     }
 
-    /// Rejects local reads until this member has recovered. After a restart, its state may be older
-    /// than the state it served before (hazard H9 in docs/adr/0002-openraft-alpha.md).
-    fn check_recovered(&self) -> Result<(), Error> {
-        match self.is_recovered() {
-            true => Ok(()),
-            false => Err(Error::NotReady("it is applying its log after a restart".to_owned())),
-        }
+    /// Rejects a local read unless this member [has recovered](Inner::is_recovered) in time.
+    async fn await_recovery(&self, call: &Call) -> Result<(), Error> {
+        self.await_first_catch_up(call).await;
+        let why = match (self.is_recovered(), self.awaits_first_catch_up()) {
+            (true, _) => return Ok(()),
+            (false, true) => "it is new, and has not caught up with its cluster yet",
+            (false, false) => "it is applying its log after a restart",
+        };
+        Err(Error::NotReady(why.to_owned()))
     }
 }

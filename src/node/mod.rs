@@ -5,6 +5,7 @@
 //! | a read | `kv` (what each level waits for), `read_index` (how the leader confirms it) |
 //! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
 //! | startup | `start`, `bootstrap` (a new cluster), `join` (a new member), `recover` (an existing data directory) |
+//! | what keeps a member out of the wrong cluster | `wiped` (it has lost its data), `contradictions` (it has the data of another) |
 //! | membership changes | `members` |
 //! | client leases | `leases`, `deadlines`, `expirer` |
 //! | backups | `backup`, `restore` (a new cluster from a backup), `disaster_recovery` (from the data of one member), `times` (for a point in time) |
@@ -18,6 +19,7 @@ mod backup;
 mod bootstrap;
 mod call;
 mod contact;
+mod contradictions;
 mod deadlines;
 mod disaster_recovery;
 mod disk;
@@ -47,6 +49,7 @@ mod status;
 mod stores;
 mod times;
 mod watches;
+mod wiped;
 mod write;
 
 use std::{
@@ -57,7 +60,7 @@ use std::{
 
 use quorate_client::{api::Api, env::Env};
 use quorate_store::state::{ReadError, StateReader, View};
-use quorate_types::{CallOptions, ClusterId, Error, Header, Limits, NodeId, mutant::Mutant};
+use quorate_types::{CallOptions, ClusterId, Error, Header, Limits, NodeId};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tracing::error;
 
@@ -85,6 +88,7 @@ use crate::{
         types::Raft,
     },
     stages::Stages,
+    transport::Acceptor,
     watch::Hub,
 };
 
@@ -118,6 +122,8 @@ struct Inner {
     log: LogStore,
     snapshots: Arc<SnapshotStore>,
     peer_clients: Arc<PeerClients>,
+    /// Accepts the TLS connections of peers, if they use TLS.
+    peer_tls: Option<Arc<Acceptor>>,
     members: Arc<Members>,
     /// Held while a membership change is in progress.
     changing: AsyncMutex<()>,
@@ -288,13 +294,6 @@ impl Inner {
             self.lifecycle.fail(&corruption.to_string());
         }
         error.into()
-    }
-
-    /// Whether the state is at least as new as anything that this member may have served before it
-    /// restarted. This holds once the log has been replayed or a quorum has confirmed a position. The
-    /// second condition is needed because part of the old log may never commit.
-    fn is_recovered(&self) -> bool {
-        self.applied.is_recovered() || self.lifecycle.is_ready() || Mutant::CommittedPositionForgotten.is_on()
     }
 
     /// Permanently stops serving after a failure, and shuts down Raft on this member, so that the other

@@ -29,6 +29,7 @@ use super::{
     backup::Backups,
     bootstrap::Bootstrap,
     contact::LeaderContact,
+    contradictions::{self, Stored},
     deadlines::Deadlines,
     expirer, history,
     identity::DataDir,
@@ -38,15 +39,17 @@ use super::{
     members,
     peers::NodeHandler,
     read_index::{Batcher, JoinedReads, Proof, ReadIndex, mutants},
-    recover::{RecoverError, RecoveredState, recover},
+    recover::{RecoverError, RecoveredState, recover, refuse_first_release_peers},
     staleness::StalenessBounds,
     stores::{Disks, Stores},
+    wiped,
 };
 use crate::{
     config::Config,
     raft::{
         format::LOG_FORMAT,
         log_store::LogStore,
+        members::Members,
         network::Network,
         peer_clients::PeerClients,
         promises::Promises,
@@ -60,6 +63,7 @@ use crate::{
         types::{Peer, Raft},
     },
     stages::Stages,
+    transport::Acceptor,
     watch::Hub,
 };
 
@@ -71,7 +75,8 @@ impl Node {
     /// Starts a member: recovers its data directory, listens for peers and joins the cluster.
     ///
     /// A new cluster forms once all of its members are running, and this call waits for that. If a
-    /// program runs several of them, it must start them concurrently.
+    /// program runs several of them, it must start them concurrently. Founding takes seven heartbeat
+    /// intervals, in which the founder makes sure that no existing cluster counts it as a member.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), quorate::Error> {
@@ -126,12 +131,13 @@ impl Node {
             bootstrap: bootstrap.clone(),
             context: context.clone(),
             refusals: Refusals::default(),
-            tls,
+            tls: tls.clone(),
             stop: lifecycle.stopping(),
         };
         let serving = service.serve(listening.incoming);
         lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
-        let starting = Starting { stores, env, config, dir, bootstrap, lifecycle: lifecycle.clone() };
+        let starting =
+            Starting { stores, env, config, dir, bootstrap, peer_tls: tls, lifecycle: lifecycle.clone() };
         let node = starting.start_raft(&context).await;
         if node.is_err() {
             lifecycle.stop();
@@ -147,6 +153,7 @@ struct Starting {
     config: Config,
     dir: Arc<DataDir>,
     bootstrap: Arc<Bootstrap>,
+    peer_tls: Option<Arc<Acceptor>>,
     lifecycle: Lifecycle,
 }
 
@@ -157,6 +164,7 @@ impl Starting {
             joined = self.bootstrap.join_cluster(&self.env, format_min) => joined?,
             reason = self.lifecycle.failure() => return Err(Error::Stopped(reason)),
         };
+        refuse_first_release_peers(&self.config, &self.dir, &self.env).await?;
         let recovered = self.recover().await?;
         let has_voted = recovered.log.state().vote.is_some();
         if has_voted {
@@ -165,6 +173,7 @@ impl Starting {
             self.bootstrap.record_initialized()?;
         }
         let recovered_to = recovered.log.state().last.map(|at| at.index);
+        let is_new = self.bootstrap.identity().is_some_and(|own| own.awaits_data);
         let bootstrap = self.bootstrap.clone();
         let stages = Arc::new(Stages::default());
         let log = LogStore::new(recovered.log, self.config.entry_cache_bytes)
@@ -192,7 +201,8 @@ impl Starting {
         let members = applier.members()?;
         self.bootstrap.refuse_copy(&self.env, &members).await?;
         let peer_clients = PeerClients::new(self.config.id, cluster_id, self.env.net(), dial_overrides);
-        let peer_clients = Arc::new(peer_clients.with_members(members.clone()));
+        let peer_clients =
+            Arc::new(peer_clients.with_members(members.clone()).with_heartbeat(self.config.heartbeat));
         // Count the bytes applied before the restart. Otherwise a member that restarts often would never take
         // a snapshot.
         applied_bytes.fetch_add(recovered.bytes_since_snapshot, Ordering::Relaxed);
@@ -210,6 +220,7 @@ impl Starting {
         // The promise must be on disk before Raft starts and sends it to a leader.
         let promise = self.bootstrap.record_promise()?;
         let raft = self.run_raft(has_voted, network, log.clone(), applier).await?;
+        self.check_settings(&raft, &members, &log).await?;
         let guard = self.vote_guard(has_voted, promise, &raft).await?;
         let lease = LeaderLease::new(promises, &self.config, self.env.clock());
         let reads_max = self.config.limits.inflight_reads_max;
@@ -223,7 +234,7 @@ impl Starting {
             contact: LeaderContact::new(self.env.now()),
             stages,
             committed: AtomicU64::new(0),
-            applied: ApplyProgress { progress, recovered_to },
+            applied: ApplyProgress { progress, recovered_to, is_new },
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: StalenessBounds::default() },
             space: self.disk_space(),
             followers,
@@ -238,6 +249,7 @@ impl Starting {
             log,
             snapshots: recovered.snapshots,
             peer_clients,
+            peer_tls: self.peer_tls,
             members,
             changing: AsyncMutex::default(),
         });
@@ -278,6 +290,28 @@ impl Starting {
             "the backup was restored for the members {restored:?}, but the configuration has {configured:?}: \
              restore it again with this configuration, into an empty data directory"
         )))
+    }
+
+    /// Fails, and stops Raft, if the settings describe another cluster than the data does. Only Raft knows the
+    /// newest membership in the log.
+    async fn check_settings(
+        &self,
+        raft: &Raft<Applier>,
+        members: &Members,
+        log: &LogStore,
+    ) -> Result<(), Error> {
+        let newest = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
+        let membership = newest.await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))?;
+        let Some(identity) = self.bootstrap.identity() else { return Ok(()) };
+        let stored = Stored::new(identity, &membership, members.highest_id(), log);
+        match stored.check(&self.config, &self.env).await {
+            Ok(confirmed) => self.bootstrap.record_addresses(confirmed),
+            Err(error) => {
+                // The refusal matters more than a failure to stop cleanly.
+                let _ = raft.shutdown().await;
+                Err(error)
+            }
+        }
     }
 
     fn disk_space(&self) -> Arc<DiskSpace> {
@@ -357,6 +391,7 @@ impl Inner {
             snapshots: self.snapshots.clone(),
             space: self.space.clone(),
             members: self.members.clone(),
+            peer_clients: self.peer_clients.clone(),
             promise: self.config.promise(),
             vote_guard_until: self.env.now() + guard,
             leader_contact: Box::new(move || {
@@ -373,7 +408,7 @@ impl Inner {
     async fn initialize(&self) -> Result<(), Error> {
         let bootstrap = &self.bootstrap;
         let is_initialized = bootstrap.identity().is_some_and(|identity| identity.initialized);
-        if is_initialized || !bootstrap.is_founder() {
+        if is_initialized || !self.config.is_founder() {
             return Ok(());
         }
         match self.raft.initialize(bootstrap.initial_members()).await {
@@ -396,6 +431,8 @@ impl Inner {
         lifecycle.spawn("members", members::complete_changes(self.clone()));
         lifecycle.spawn("announcement", members::announce(self.clone()));
         lifecycle.spawn_finite("removal", members::stop_when_removed(self.clone()));
+        lifecycle.spawn("peer calls", contradictions::call_peers(self.clone()));
+        lifecycle.spawn_finite("former cluster", wiped::stop_when_called(self.clone()));
         lifecycle.spawn("watches", dispatch_events(self.clone()));
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));
         if !self.config.history_kept.is_zero() {
@@ -460,6 +497,10 @@ async fn become_ready(node: Arc<Inner>) {
     loop {
         if let Ok(LogId { index, .. }) = node.read_index.by_quorum.join("").await {
             if node.applied.reaches(index).await {
+                if let Err(error) = node.bootstrap.record_caught_up() {
+                    // This is harmless: after the next start, local reads wait for a quorum again.
+                    warn!(%error, "cannot record that this member has caught up");
+                }
                 node.lifecycle.set_ready();
                 info!(index, "member is ready");
             }

@@ -10,7 +10,7 @@ use std::{
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_client::api::{WatchApi, WatchStream, started_watch};
 use quorate_store::state;
-use quorate_types::{Error, Header, Range, Watch, WatchUpdate};
+use quorate_types::{CallOptions, Error, Header, Range, Watch, WatchUpdate};
 use tokio::{task::coop::poll_proceed, time::sleep};
 
 use super::{Node, Origin, call::cooperate};
@@ -43,6 +43,7 @@ impl WatchApi for Node {
     /// MiB, previous pairs included.
     async fn watch_with(&self, mut watch: Watch) -> Result<WatchStream, Error> {
         cooperate().await;
+        self.inner.await_first_catch_up(&self.begin(CallOptions::default())).await;
         watch.progress_interval.take_if(|interval| interval.is_zero());
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let limit = RevisionLimit { name: "of a watch with prev_kv", bytes };

@@ -4,6 +4,7 @@
 pub mod codec;
 pub mod envelope;
 pub mod format;
+pub mod link;
 pub mod log_store;
 pub mod members;
 pub mod network;

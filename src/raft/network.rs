@@ -1,13 +1,13 @@
 //! Sends openraft's messages to the other members.
 //!
 //! openraft retries failed messages. Appends to one follower are sent one at a time over a
-//! [`RequestStream`]; openraft batches the entries in the meantime.
+//! [`RequestStream`]; openraft batches the entries in the meantime. Appends and snapshots are paced (`link`),
+//! and time out only when they stop making progress.
 
 use std::{
     fs::File,
     future::Future,
     io::{self, Read},
-    mem,
     pin::pin,
     sync::Arc,
     time::Duration,
@@ -19,8 +19,9 @@ use openraft::{
     network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
     raft::SnapshotResponse,
 };
+use prost::Message;
 use quorate_client::pb::convert::RequestKind;
-use quorate_types::NodeId;
+use quorate_types::{NodeId, mutant::Mutant};
 use tokio::{
     sync::mpsc::{self, error::SendTimeoutError},
     time::Instant,
@@ -37,12 +38,16 @@ use super::{
     snapshots::{SnapshotFile, SnapshotStore},
     space::FollowerSpace,
     types::{
-        AppendEntriesRequest, AppendEntriesResponse, Peer, RPCError, Snapshot, TransferLeaderRequest,
-        TransferLeaderResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendEntriesResponse, Peer, RPCError, RaftLogId, Snapshot,
+        TransferLeaderRequest, TransferLeaderResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
     },
     wire as pb,
 };
 
+/// Before an append of this size is sent out of sequence, the follower is asked whether it needs the entries.
+const ASK_FIRST_BYTES: usize = 16 << 10;
+/// A rate at which even a slow follower stores an append that it has received.
+const APPEND_STORE_BYTES_PER_SEC: f64 = 1e6;
 /// The number of snapshot bytes per message.
 const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// The number of chunks to read ahead.
@@ -67,9 +72,9 @@ pub struct Network {
     pub promises: Arc<Promises>,
     /// The disk space reported by other members.
     pub followers: Arc<FollowerSpace>,
-    /// The timeout for an append. openraft suggests one heartbeat interval, but the follower replies only
-    /// after syncing, which can take longer (hazard H6 in ADR 0002). Heartbeats still time out after one
-    /// heartbeat interval, because openraft enforces that limit itself.
+    /// How long a small append may go without progress. openraft suggests one heartbeat interval, but the
+    /// follower replies only after syncing, which can take longer (hazard H6 in ADR 0002). Heartbeats still
+    /// time out after one heartbeat interval, because openraft enforces that limit itself.
     pub append_timeout: Duration,
 }
 
@@ -78,7 +83,13 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
     async fn new_client(&mut self, target: NodeId, peer: &Peer) -> PeerNetwork {
         let addr = peer.peer_addr.clone();
-        PeerNetwork { network: self.clone(), target, addr, appends: RequestStream::default() }
+        PeerNetwork {
+            network: self.clone(),
+            target,
+            addr,
+            appends: RequestStream::default(),
+            sent_upto: None,
+        }
     }
 }
 
@@ -89,6 +100,8 @@ pub struct PeerNetwork {
     /// The member's address when openraft created this client.
     addr: String,
     appends: RequestStream<pb::AppendRequest, pb::AppendReply>,
+    /// The position after the last append that was sent in full and accepted.
+    sent_upto: Option<RaftLogId>,
 }
 
 impl PeerNetwork {
@@ -103,10 +116,20 @@ impl PeerNetwork {
         limit: Duration,
         call: impl Future<Output = Result<T, Status>>,
     ) -> Result<T, RPCError> {
+        self.answered(action, limit, tokio::time::timeout(limit, call).await.ok())
+    }
+
+    /// Converts the outcome of a call, which is `None` if it timed out after `limit`.
+    fn answered<T>(
+        &self,
+        action: RPCTypes,
+        limit: Duration,
+        outcome: Option<Result<T, Status>>,
+    ) -> Result<T, RPCError> {
         let (id, target) = (self.network.me, self.target);
-        match tokio::time::timeout(limit, call).await {
-            Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(status)) if status.code() != Code::DeadlineExceeded => {
+        match outcome {
+            Some(Ok(answer)) => Ok(answer),
+            Some(Err(status)) if status.code() != Code::DeadlineExceeded => {
                 self.client()?.failed(&status, RequestKind::Read);
                 Err(refused(&status))
             }
@@ -114,11 +137,70 @@ impl PeerNetwork {
         }
     }
 
+    /// Tries to answer an append without sending its entries. Returns `None` if the follower needs them.
+    ///
+    /// A new leader searches for the end of a follower's log with full appends, and an append whose answer
+    /// was lost is repeated. On a slow link, each of them would take seconds. An empty append that follows an
+    /// entry shows at once whether the follower has that entry.
+    async fn ask_first(
+        &mut self,
+        request: &pb::AppendRequest,
+    ) -> Result<Option<AppendEntriesResponse>, RPCError> {
+        let pb::AppendRequest { vote, prev, commit, acknowledged, .. } = *request;
+        let after = |prev| pb::AppendRequest { vote, prev, commit, acknowledged, entries: Vec::new() };
+        let has_all = self.append(after(end_of(request))).await?;
+        if !matches!(has_all, AppendEntriesResponse::Conflict) {
+            return Ok(Some(has_all));
+        }
+        let can_append = self.append(after(prev)).await?;
+        Ok(Some(can_append).filter(|response| !response.is_success()))
+    }
+
+    /// Sends an append, and records what the reply says about the follower.
+    async fn append(&mut self, request: pb::AppendRequest) -> Result<AppendEntriesResponse, RPCError> {
+        let (term, last) = (request.vote.map_or(0, |vote| vote.term), end_of(&request));
+        let sent = Instant::now();
+        let reply = self.exchange(request).await?;
+        self.record_promise(reply.promise_ms, sent);
+        self.network.followers.record(self.target, reply.low_space.map(Into::into));
+        let response = codec::append_reply(reply).map_err(garbled)?;
+        let stored = match &response {
+            AppendEntriesResponse::Success => last.map(Into::into),
+            AppendEntriesResponse::PartialSuccess(upto) => *upto,
+            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => None,
+        };
+        if let Some(entry) = stored {
+            self.network.peer_clients.record_acknowledged(self.target, term, entry);
+        }
+        Ok(response)
+    }
+
+    /// Sends an append over the stream, and waits for the reply for as long as the transfer makes progress.
+    async fn exchange(&mut self, request: pb::AppendRequest) -> Result<pb::AppendReply, RPCError> {
+        let client = self.client()?;
+        let storing = Duration::from_secs_f64(request.encoded_len() as f64 / APPEND_STORE_BYTES_PER_SEC);
+        let idle_max = self.network.append_timeout + storing;
+        let open = async |requests| client.paced().append(client.request(requests)).await;
+        // If this call times out, the stream is dropped with it, so a later append cannot mistake the late
+        // answer for its own.
+        let sending = self.appends.send(request, open);
+        let outcome = match Mutant::AppendDeadlineFixed.is_on() {
+            true => tokio::time::timeout(self.network.append_timeout, sending).await.ok(),
+            false => client.link.unless_idle(idle_max, sending).await,
+        };
+        self.answered(RPCTypes::AppendEntries, idle_max, outcome)
+    }
+
     /// Records the promise carried by an acknowledgement. Must be called before Raft counts the
     /// acknowledgement.
     fn record_promise(&self, promise_ms: u64, sent: Instant) {
         self.network.promises.record(self.target, Duration::from_millis(promise_ms), sent);
     }
+}
+
+/// Returns the position of the last entry of an append, or the position that an empty append follows.
+fn end_of(request: &pb::AppendRequest) -> Option<pb::LogId> {
+    request.entries.last().map_or(request.prev, |entry| entry.id)
 }
 
 fn refused(status: &Status) -> RPCError {
@@ -139,32 +221,21 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<AppendEntriesResponse, RPCError> {
-        let (client, sent) = (self.client()?, Instant::now());
-        let limit = option.hard_ttl().max(self.network.append_timeout);
-        let term = rpc.vote.leader_id.term;
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-        let peer_clients = &self.network.peer_clients;
-        let acknowledged = peer_clients.last_acknowledged(self.target, term).map(Into::into);
-        let request = pb::AppendRequest { acknowledged, ..rpc.into() };
-        // If this call times out, the stream is dropped with it, so a later append cannot mistake the late
-        // answer for its own.
-        let mut appends = mem::take(&mut self.appends);
-        let open = async |requests| client.grpc.clone().append(client.request(requests)).await;
-        let reply = self.within(RPCTypes::AppendEntries, limit, appends.send(request, open)).await?;
-        self.appends = appends;
-        self.record_promise(reply.promise_ms, sent);
-        self.network.followers.record(self.target, reply.low_space.map(Into::into));
-        let response = codec::append_reply(reply).map_err(garbled)?;
-        let stored = match &response {
-            AppendEntriesResponse::Success => last,
-            AppendEntriesResponse::PartialSuccess(upto) => *upto,
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => None,
-        };
-        if let Some(entry) = stored {
-            peer_clients.record_acknowledged(self.target, term, entry);
+        let is_in_sequence = self.sent_upto.take().is_some_and(|upto| Some(upto) == rpc.prev_log_id);
+        let acknowledged = self.network.peer_clients.last_acknowledged(self.target, rpc.vote.leader_id.term);
+        let request = pb::AppendRequest { acknowledged: acknowledged.map(Into::into), ..rpc.into() };
+        if !is_in_sequence
+            && request.encoded_len() >= ASK_FIRST_BYTES
+            && !Mutant::AppendDeadlineFixed.is_on()
+            && let Some(response) = self.ask_first(&request).await?
+        {
+            return Ok(response);
         }
+        let last = end_of(&request);
+        let response = self.append(request).await?;
+        self.sent_upto = last.filter(|_| response.is_success()).map(Into::into);
         Ok(response)
     }
 
@@ -233,7 +304,7 @@ async fn check_rejected(snapshots: Arc<SnapshotStore>, file: SnapshotFile) {
 
 /// Streams a snapshot file and waits for the answer.
 async fn send_snapshot(
-    mut client: PeerClient,
+    client: PeerClient,
     vote: Vote,
     snapshot: Snapshot<SnapshotFile>,
 ) -> Result<pb::SnapshotReply, Status> {
@@ -245,7 +316,8 @@ async fn send_snapshot(
     let head = codec::snapshot_head(vote, &snapshot.meta, size);
     let (chunks, stream) = mpsc::channel(SNAPSHOT_CHUNKS_AHEAD);
     let request = client.request(ReceiverStream::new(stream));
-    let mut answer = pin!(client.grpc.snapshot(request));
+    let mut grpc = client.paced();
+    let mut answer = pin!(grpc.snapshot(request));
     let reply = tokio::select! {
         // The receiver can reject the snapshot before the transfer completes.
         reply = &mut answer => reply,

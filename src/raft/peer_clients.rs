@@ -12,13 +12,17 @@ use quorate_client::{
 };
 use quorate_store::state::Applied;
 use quorate_types::{ClusterId, Error, LogId, NodeId};
-use tokio::sync::{mpsc, watch};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
 use crate::raft::{
     codec,
     envelope::{Envelope, with_request_id, with_timeout},
+    link::{Link, PacedChannel, Pacing},
     members::Members,
     types::{Peer, RaftLogId},
     wire::{self as pb, peer_client::PeerClient as GrpcClient},
@@ -27,6 +31,9 @@ use crate::raft::{
 /// The maximum size of a peer message. It is far above the batch size limit, so that an entry holding
 /// the largest request always fits.
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
+
+/// The heartbeat interval that clients assume unless they are given one.
+const HEARTBEAT: Duration = Duration::from_millis(50);
 
 /// A member's clients for all of its peers.
 pub struct PeerClients {
@@ -38,7 +45,8 @@ pub struct PeerClients {
     dial_overrides: BTreeMap<NodeId, String>,
     members: Arc<Members>,
     /// The address of each member, and the connection to it.
-    channels: Mutex<BTreeMap<NodeId, (String, Channel)>>,
+    links: Mutex<BTreeMap<NodeId, (String, Arc<Link>)>>,
+    pacing: Pacing,
     /// The last entry that each peer acknowledged to this leader, and the term in which it did so.
     acknowledged: Mutex<BTreeMap<NodeId, (u64, RaftLogId)>>,
     removed: watch::Sender<bool>,
@@ -46,8 +54,9 @@ pub struct PeerClients {
 
 #[derive(Clone)]
 pub struct PeerClient {
+    /// The client for small messages. See [`PeerClient::paced`] for large ones.
     pub grpc: GrpcClient<Channel>,
-    envelope: Envelope,
+    pub link: Arc<Link>,
     removed: watch::Sender<bool>,
 }
 
@@ -59,9 +68,15 @@ impl PeerClients {
         net: Arc<dyn Net>,
         dial_overrides: BTreeMap<NodeId, String>,
     ) -> PeerClients {
-        let (channels, acknowledged) = (Mutex::default(), Mutex::default());
+        let pacing = Pacing { heartbeat: HEARTBEAT, origin: Instant::now() };
+        let (links, acknowledged) = (Mutex::default(), Mutex::default());
         let (members, removed) = (Arc::default(), watch::Sender::default());
-        PeerClients { me, cluster_id, net, dial_overrides, members, channels, acknowledged, removed }
+        PeerClients { me, cluster_id, net, dial_overrides, members, links, pacing, acknowledged, removed }
+    }
+
+    /// Makes the clients pace large messages so that heartbeats are answered within `heartbeat`.
+    pub fn with_heartbeat(self, heartbeat: Duration) -> PeerClients {
+        PeerClients { pacing: Pacing { heartbeat, ..self.pacing }, ..self }
     }
 
     /// Makes the clients look up current addresses in `members`. The address that openraft passes can be
@@ -76,11 +91,16 @@ impl PeerClients {
         let newest = self.members.peer_addr(target);
         let addr = newest.as_deref().unwrap_or(addr);
         let addr = self.dial_overrides.get(&target).map_or(addr, String::as_str);
-        let grpc = GrpcClient::new(self.channel(target, addr)?)
+        let link = self.link(target, addr)?;
+        let grpc = GrpcClient::new(link.channel.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
-        Ok(PeerClient { grpc, envelope, removed: self.removed.clone() })
+        Ok(PeerClient { grpc, link, removed: self.removed.clone() })
+    }
+
+    /// Returns the link to a member, if this member has called it before.
+    pub fn existing_link(&self, target: NodeId) -> Option<Arc<Link>> {
+        self.links.lock().get(&target).map(|(_, link)| link.clone())
     }
 
     /// Becomes true when a peer reports that this member was removed from the cluster.
@@ -102,21 +122,29 @@ impl PeerClients {
         known.get(&member).filter(|(in_term, _)| *in_term == term).map(|(_, entry)| *entry)
     }
 
-    fn channel(&self, target: NodeId, addr: &str) -> Result<Channel, String> {
-        let mut channels = self.channels.lock();
-        if let Some((_, channel)) = channels.get(&target).filter(|(known, _)| known == addr) {
-            return Ok(channel.clone());
+    fn link(&self, target: NodeId, addr: &str) -> Result<Arc<Link>, String> {
+        let mut links = self.links.lock();
+        if let Some((_, link)) = links.get(&target).filter(|(known, _)| known == addr) {
+            return Ok(link.clone());
         }
-        let channel = self.net.clone().channel(addr)?;
-        channels.insert(target, (addr.to_owned(), channel.clone()));
-        Ok(channel)
+        let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
+        let link = Link::new(self.net.clone().channel(addr)?, envelope, self.pacing);
+        links.insert(target, (addr.to_owned(), link.clone()));
+        Ok(link)
     }
 }
 
 impl PeerClient {
     /// Creates a request addressed to this peer from a message or a stream of messages.
     pub fn request<T>(&self, message: T) -> Request<T> {
-        self.envelope.wrap(message)
+        self.link.envelope.wrap(message)
+    }
+
+    /// Returns a client for messages that may be large enough to delay heartbeats.
+    pub fn paced(&self) -> GrpcClient<PacedChannel> {
+        GrpcClient::new(PacedChannel::new(self.link.clone()))
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
     pub async fn read_index(
@@ -141,7 +169,7 @@ impl PeerClient {
         let request = with_request_id(self.request(request), request_id);
         // The leader gets a slightly shorter timeout, so that its answer arrives in time.
         let request = with_timeout(request, left.mul_f64(0.9));
-        let reply = self.grpc.propose(request).await;
+        let reply = self.paced().propose(request).await;
         let pb::ProposeReply { applied, deduplicated } =
             self.answered(reply, RequestKind::Write)?.into_inner();
         let applied = Applied::decode(&applied).map_err(|error| Error::UnknownOutcome(error.to_string()))?;
@@ -201,15 +229,15 @@ impl PeerClient {
     /// Converts the status of a failed call. Also detects whether this member has been removed from
     /// the cluster.
     pub fn failed(&self, status: &Status, kind: RequestKind) -> Error {
-        let error = from_status(status, &format!("member {}", self.envelope.to), kind);
-        if error == Error::Removed(self.envelope.from) {
+        let error = from_status(status, &format!("member {}", self.link.envelope.to), kind);
+        if error == Error::Removed(self.link.envelope.from) {
             self.removed.send_replace(true);
         }
         error
     }
 
     fn required(&self, field: &str, id: Option<pb::LogId>) -> Result<LogId, Error> {
-        let missing = || Error::Protocol(format!("member {}'s reply has no {field}", self.envelope.to));
+        let missing = || Error::Protocol(format!("member {}'s reply has no {field}", self.link.envelope.to));
         id.map(LogId::from).ok_or_else(missing)
     }
 }

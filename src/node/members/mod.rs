@@ -8,6 +8,7 @@
 //! that a previous leader started (`upkeep`). The remaining steps are recorded in the membership itself, so
 //! they survive a leader change.
 
+mod addresses;
 mod plan;
 mod upkeep;
 
@@ -34,7 +35,7 @@ pub use self::upkeep::{announce, complete_changes, stop_when_removed};
 use super::{Inner, Node, bootstrap::identify, call::Call, leadership::Leader, write};
 use crate::raft::{
     format::LOG_FORMAT,
-    peer_clients::{PeerClient, PeerClients},
+    peer_clients::PeerClient,
     space::Purpose,
     types::{Membership, StoredMembership, TypeConfig},
     wire::{JoinReply, JoinRequest},
@@ -43,6 +44,9 @@ use crate::raft::{
 /// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
 /// fraction of a second.
 const LAG_MAX: u64 = 1000;
+
+/// The first log format whose members understand membership changes.
+const MEMBERSHIP_FORMAT: u32 = 2;
 
 /// How often to check whether members have answered a heartbeat.
 const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
@@ -54,8 +58,9 @@ impl Node {
     /// Changes the cluster's membership or leader. Every member accepts this call. The answer lists the
     /// members after the change. Other members may show the change slightly later.
     ///
-    /// The change is refused unless a majority of the resulting voters is reachable and caught up. `force`
-    /// skips this check, at the risk of leaving the cluster unable to commit anything.
+    /// The change is refused unless a majority of the resulting voters is reachable and caught up. A
+    /// running member can be given only a peer address at which it answers. `force` skips these checks,
+    /// at the risk of leaving the cluster unable to commit anything.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -73,7 +78,7 @@ impl Node {
         force: bool,
         options: CallOptions,
     ) -> Result<ChangedMembers, Error> {
-        let (node, call) = (&self.inner, &self.begin(options));
+        let (node, call) = (&self.inner, &self.enter(options).await?);
         let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
         let there = |_, mut client: PeerClient| {
             let request = request.clone();
@@ -108,6 +113,9 @@ impl Inner {
         let voters: BTreeSet<_> = self.membership().voter_ids().collect();
         if !force && plan.voters != voters {
             self.check_votes(&plan, *change == MemberChange::Promote(plan.id)).await?;
+        }
+        if !force && let MemberChange::Update { peer_addr, .. } = change {
+            self.check_new_address(&plan, peer_addr).await?;
         }
         if !plan.voters.contains(&self.config.id) && voters.len() > 1 {
             self.hand_over(None, call.deadline).await?;
@@ -169,7 +177,7 @@ impl Inner {
     }
 
     /// Returns the address that this member uses for each member of the last membership in the log.
-    fn peer_addrs(&self) -> BTreeMap<NodeId, String> {
+    pub fn peer_addrs(&self) -> BTreeMap<NodeId, String> {
         let newest = |id, logged: &String| self.members.peer_addr(id).unwrap_or_else(|| logged.clone());
         self.membership().nodes().map(|(id, peer)| (*id, newest(*id, &peer.peer_addr))).collect()
     }
@@ -200,7 +208,7 @@ impl Inner {
     }
 
     /// Returns the last membership in the log, which may not be applied yet.
-    fn membership(&self) -> Membership {
+    pub fn membership(&self) -> Membership {
         let metrics = self.raft.server_metrics();
         metrics.borrow_watched().membership_config.membership().clone()
     }
@@ -235,32 +243,22 @@ impl Inner {
         self.space.check(purpose).map_err(|shortage| shortage.on(self.config.id))
     }
 
-    /// Checks that a member answers at the address that it announces.
-    async fn check_reachable(&self, id: NodeId, addr: &str) -> Result<(), Error> {
-        let (net, overrides) = (self.env.net(), self.config.peer_dial.clone());
-        // The existing peer clients would dial the old address.
-        let peers = PeerClients::new(self.config.id, self.cluster_id, net, overrides);
-        match id == self.config.id || identify(&peers, id, addr).await.is_some() {
-            true => Ok(()),
-            false => Err(Error::ChangeRefused(format!("member {id} is unreachable at {addr}"))),
-        }
-    }
-
-    /// Checks that no member runs a version too old to understand the change. An unreachable member fails the
-    /// check only if `require_all` is set, because it must remain possible to remove such a member.
-    async fn check_versions(&self, require_all: bool) -> Result<(), Error> {
+    /// Checks that no member runs a version too old to understand the change. Only an upgrade needs the
+    /// newest log format and an answer from every member. It must remain possible to remove an unreachable one.
+    async fn check_versions(&self, is_upgrade: bool) -> Result<(), Error> {
         let membership = self.membership();
-        if !require_all && membership.nodes().all(|(_, peer)| peer.format >= LOG_FORMAT) {
+        let needed = if is_upgrade { LOG_FORMAT } else { MEMBERSHIP_FORMAT };
+        if !is_upgrade && membership.nodes().all(|(_, peer)| peer.format >= needed) {
             return Ok(());
         }
         let others = membership.nodes().filter(|(id, _)| **id != self.config.id);
         let outdated = others.map(|(id, peer)| async move {
             let member = identify(&self.peer_clients, *id, &peer.peer_addr).await;
-            member.map_or(require_all, |member| member.format < LOG_FORMAT).then_some(*id)
+            member.map_or(is_upgrade, |member| member.format < needed).then_some(*id)
         });
         let outdated: BTreeSet<_> = join_all(outdated).await.into_iter().flatten().collect();
         let problem =
-            if require_all { "are unreachable or run an older version" } else { "run an older version" };
+            if is_upgrade { "are unreachable or run an older version" } else { "run an older version" };
         match outdated.is_empty() {
             true => Ok(()),
             false => Err(Error::ChangeRefused(format!("these members {problem}: {}", listed(&outdated)))),

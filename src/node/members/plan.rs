@@ -50,7 +50,7 @@ impl Current<'_> {
     /// address is too long.
     pub fn plan(&self, change: &MemberChange) -> Result<Plan, Error> {
         match change {
-            MemberChange::Add(member) => self.add(member, Joined::Expected, LOG_FORMAT),
+            MemberChange::Add(member) => self.add(member, Joined::Expected),
             MemberChange::Promote(id) => self.promote(*id),
             MemberChange::Demote(id) => self.demote(*id),
             MemberChange::Remove(id) => self.remove(*id),
@@ -82,7 +82,7 @@ impl Current<'_> {
     /// added the member, or `quorate member add` registered its address, it keeps the id assigned at that
     /// time.
     pub fn join(&self, member: &NewMember, key: u64, format: u32) -> Result<Plan, Error> {
-        if self.membership.nodes().any(|(_, peer)| format < peer.format) {
+        if format < self.format() {
             let why = "the new member runs an older version than the cluster: upgrade it first";
             return Err(Error::Invalid(why.to_owned()));
         }
@@ -93,7 +93,7 @@ impl Current<'_> {
         }
         let is_expected = |peer: &Peer| peer.joined == Joined::Expected && peer.peer_addr == member.peer_addr;
         let Some((id, peer)) = self.membership.nodes().find(|(_, peer)| is_expected(peer)) else {
-            return self.add(member, joined, format);
+            return self.add(member, joined);
         };
         let contradicts =
             member.is_replica && !peer.is_replica || member.replaces != 0 && member.replaces != peer.replaces;
@@ -104,10 +104,10 @@ impl Current<'_> {
             )));
         }
         check_syntax(&member.peer_addr, &member.client_addr)?;
-        Ok(self.set(*id, Peer { joined, format, client_addr: member.client_addr.clone(), ..peer.clone() }))
+        Ok(self.set(*id, Peer { joined, client_addr: member.client_addr.clone(), ..peer.clone() }))
     }
 
-    fn add(&self, member: &NewMember, joined: Joined, format: u32) -> Result<Plan, Error> {
+    fn add(&self, member: &NewMember, joined: Joined) -> Result<Plan, Error> {
         let NewMember { peer_addr, client_addr, is_replica, replaces } = member.clone();
         if replaces != 0 {
             self.member(replaces)?;
@@ -130,7 +130,7 @@ impl Current<'_> {
         }
         check_syntax(&peer_addr, &client_addr)?;
         self.check_unused(replaces, [&peer_addr, &client_addr])?;
-        let peer = Peer { peer_addr, client_addr, is_replica, replaces, joined, format };
+        let peer = Peer { peer_addr, client_addr, is_replica, replaces, joined, format: self.format() };
         let id = self.highest_id + 1;
         let change = Some(ChangeMembers::AddNodes([(id, peer)].into()));
         Ok(Plan { id, change, ..self.unchanged() })
@@ -188,6 +188,12 @@ impl Current<'_> {
 
     fn member(&self, id: NodeId) -> Result<&Peer, Error> {
         self.membership.get_node(&id).ok_or(Error::MemberNotFound(id))
+    }
+
+    /// Returns the cluster's log format. A new member is recorded with it, whichever version it runs, so that
+    /// only an upgrade changes the format.
+    fn format(&self) -> u32 {
+        self.membership.nodes().map(|(_, peer)| peer.format).min().unwrap_or(0)
     }
 
     fn voters(&self) -> BTreeSet<NodeId> {
@@ -330,6 +336,21 @@ mod tests {
         let current = Current { membership: &membership, log_id: None, highest_id: 3 };
         current.join(&new_member(4), 1, 2).expect("a plan");
         assert!(matches!(current.join(&new_member(4), 1, 1), Err(Error::Invalid(_))));
+    }
+
+    #[test]
+    fn a_new_member_keeps_the_log_format_of_the_cluster() {
+        let format = LOG_FORMAT - 1;
+        let peers = BTreeMap::from([(1, Peer { format, ..peer(1) })]);
+        let membership = Membership::new(vec![[1].into()], peers).expect("a membership");
+        let current = Current { membership: &membership, log_id: None, highest_id: 1 };
+        let member = new_member(2);
+        for plan in [current.join(&member, 7, LOG_FORMAT), current.plan(&MemberChange::Add(member))] {
+            let Some(ChangeMembers::AddNodes(added)) = plan.expect("a plan").change else {
+                panic!("not added")
+            };
+            assert_eq!(added[&2].format, format);
+        }
     }
 
     #[test]

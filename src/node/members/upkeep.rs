@@ -6,7 +6,7 @@ use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration}
 use futures::future::join_all;
 use openraft::{ChangeMembers, async_runtime::WatchReceiver};
 use parking_lot::Mutex;
-use quorate_types::{Error, MemberChange, NodeId};
+use quorate_types::{Error, MemberChange, NodeId, mutant::Mutant};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
@@ -39,9 +39,10 @@ const ATTEMPTS_PER_REPORT: u32 = 20;
 /// member is the leader.
 pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
     loop {
+        let committed = node.state.view().applied.map(|at| at.index);
         sleep(COMPLETION_INTERVAL).await;
         if node.leads()
-            && let Err(error) = node.complete_next().await
+            && let Err(error) = node.complete_next(committed).await
         {
             debug!(%error, "cannot complete a membership change yet");
         }
@@ -50,7 +51,10 @@ pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
 
 impl Inner {
     /// Takes the next step that is due, if there is one.
-    async fn complete_next(&self) -> Result<(), Error> {
+    ///
+    /// A learner is promoted only if it has the entry `committed`, which was committed a moment ago. On a slow
+    /// link, even a few missing entries can take minutes, and writes might have to wait for the new voter.
+    async fn complete_next(&self, committed: Option<u64>) -> Result<(), Error> {
         let stored = self.applied_membership()?;
         let (membership, call) = (stored.membership(), self.begin_internal(STEP_TIMEOUT));
         if membership.get_joint_config().len() > 1 {
@@ -65,7 +69,10 @@ impl Inner {
         let metrics = self.raft.metrics().borrow_watched().clone();
         let is_promotable = |id: &NodeId| {
             let is_replica = membership.get_node(id).is_none_or(|peer| peer.is_replica);
-            !is_replica && self.is_caught_up(&metrics, *id, self.config.election_timeout_max)
+            let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?);
+            !is_replica
+                && matched.map(|at| at.index()) >= committed
+                && self.is_caught_up(&metrics, *id, self.config.election_timeout_max)
         };
         let mut refused = Ok(());
         for id in membership.learner_ids().filter(is_promotable) {
@@ -98,13 +105,18 @@ fn completion(stored: &StoredMembership) -> Plan {
 /// The leader may be unable to reach this member at its old address. This member then does not know who
 /// the leader is, so it sends the announcement to all of its peers. Their replies also reveal whether this
 /// member has been removed. Raft does not notify a removed member, so the announcement is repeated whenever
-/// contact is lost.
+/// contact is lost. It is also repeated whenever the membership has other addresses for this member.
 pub async fn announce(node: Arc<Inner>) -> Infallible {
     loop {
         announce_until_accepted(&node).await;
-        sleep(SILENCE_MAX).await;
-        while node.staleness(&node.state.view()).is_some_and(|age| age < SILENCE_MAX) {
-            sleep(SILENCE_MAX).await;
+        let accepted = node.env.now();
+        let is_silent = || {
+            let is_stale = node.staleness(&node.state.view()).is_none_or(|age| age >= SILENCE_MAX);
+            is_stale && node.env.now().since(accepted) >= SILENCE_MAX
+        };
+        sleep(ANNOUNCE_INTERVAL).await;
+        while !is_silent() && (!node.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
+            sleep(ANNOUNCE_INTERVAL).await;
         }
     }
 }

@@ -26,15 +26,17 @@ use quorate_store::state::Applied;
 use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status, Streaming};
+use tower::ServiceExt;
 
 pub use self::refusals::Refusals;
 use self::validate::Validator;
 use super::{
     codec,
     envelope::{Envelope, request_id, timeout},
+    link::pace_response,
     log_store::LogStore,
     members::{MemberStatus, Members},
-    peer_clients::{LeaseTime, MESSAGE_BYTES_MAX},
+    peer_clients::{LeaseTime, MESSAGE_BYTES_MAX, PeerClients},
     snapshots::SnapshotStore,
     space::{DiskSpace, Purpose},
     state_machine::Applier,
@@ -52,6 +54,9 @@ const LIMITS: Limits =
 /// separate call.
 const CALLS_PER_PEER_MAX: u32 = 16 << 10;
 
+/// The answer to a forwarded write is paced if it is larger than this, for example because of previous values.
+const UNPACED_ANSWER_BYTES_MAX: usize = 4 << 10;
+
 /// Answers the calls that are allowed before Raft runs.
 pub trait BootstrapHandler: Send + Sync + 'static {
     /// This member's identity.
@@ -59,6 +64,9 @@ pub trait BootstrapHandler: Send + Sync + 'static {
 
     /// Durably records that this member is a founding member of a cluster.
     fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error>;
+
+    /// Notes that a cluster to which this member does not belong expects one of its members at this address.
+    fn called_by_stranger(&self, call: Envelope);
 }
 
 /// Answers read index requests from followers.
@@ -116,6 +124,8 @@ pub struct PeerContext<L> {
     pub snapshots: Arc<SnapshotStore>,
     pub space: Arc<DiskSpace>,
     pub members: Arc<Members>,
+    /// This member's own connections, which pace large answers.
+    pub peer_clients: Arc<PeerClients>,
     /// How long this member refuses to vote for another candidate after hearing from its leader.
     pub promise: Duration,
     /// Before this moment the member must not vote, because a promise that it made to a leader before
@@ -192,11 +202,19 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let limited = members.clone().max_decoding_message_size(non_members::MESSAGE_BYTES_MAX);
         let service = non_members::Router { cluster_id, members, non_members: limited };
+        let service = service.map_response(pace_response);
         transport::serve(Connections::new(&LIMITS), settings, service, incoming, stop).await;
     }
 
+    /// Reads the envelope of a call, and reports it if it is meant for a member of another cluster.
     fn envelope<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
-        Envelope::open(request.metadata()).map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))
+        let envelope = Envelope::open(request.metadata());
+        let envelope = envelope.map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))?;
+        let Envelope { cluster_id, to, .. } = envelope;
+        if cluster_id != 0 && to != 0 && self.cluster_id.get() != Some(&cluster_id) {
+            self.bootstrap.called_by_stranger(envelope);
+        }
+        Ok(envelope)
     }
 
     /// Checks that a call is addressed to this member and comes from another one.
@@ -213,7 +231,17 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     /// Checks that a call comes from a member of this cluster. Returns the context and the
     /// envelope.
     fn admit<T>(&self, request: &Request<T>) -> Result<(&PeerContext<L>, Envelope), Status> {
-        self.admit_caller(self.addressed(request)?)
+        let (context, envelope) = self.admit_caller(self.addressed(request)?)?;
+        // Only the first release sets this header, and it would misread the answers.
+        if request.metadata().contains_key("grpc-timeout") && context.members.log_format() == 1 {
+            let why = format!(
+                "member {} runs the first release, which cannot work with later ones: stop it and upgrade it \
+                 (docs/upgrade.md)",
+                envelope.from
+            );
+            return Err(self.refusals.refuse(Some(envelope), Error::Invalid(why)));
+        }
+        Ok((context, envelope))
     }
 
     fn admit_caller(&self, envelope: Envelope) -> Result<(&PeerContext<L>, Envelope), Status> {
@@ -377,7 +405,14 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         let (id, options) = request_options(&request);
         let applied = context.leader.propose(caller.from, request.into_inner(), options).await;
         let applied = applied.map_err(|error| to_status(&error, &id))?;
-        Ok(Response::new(pb::ProposeReply { applied: applied.encode(), deduplicated: applied.deduplicated }))
+        let reply = pb::ProposeReply { applied: applied.encode(), deduplicated: applied.deduplicated };
+        let mut response = Response::new(reply);
+        if response.get_ref().applied.len() > UNPACED_ANSWER_BYTES_MAX
+            && let Some(link) = context.peer_clients.existing_link(caller.from)
+        {
+            response.extensions_mut().insert(link);
+        }
+        Ok(response)
     }
 
     async fn lease(&self, request: Request<pb::LeaseRequest>) -> Answer<pb::LeaseReply> {
@@ -409,7 +444,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     }
 
     async fn identify(&self, request: Request<pb::IdentifyRequest>) -> Answer<pb::IdentifyReply> {
-        self.addressed(&request)?;
+        // The caller may know only the address of this member, not its id.
+        if self.envelope(&request)?.to != 0 {
+            self.addressed(&request)?;
+        }
         Ok(Response::new(self.bootstrap.identify()))
     }
 

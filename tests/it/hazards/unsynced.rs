@@ -16,6 +16,7 @@ use quorate::raft::{
     log_store::LogStore,
     network::Network,
     peer_clients::LeaseTime,
+    peer_clients::PeerClients,
     service::{BootstrapHandler, LeaderHandler, PeerContext, PeerService, ReadIndexHandler, Refusals},
     snapshots::SnapshotFile,
     space::{DiskSpace, FreeSpace},
@@ -145,6 +146,8 @@ impl BootstrapHandler for UnusedNode {
     fn found(&self, _cluster_id: u64, _members: BTreeMap<u64, Peer>) -> Result<(), Error> {
         Err(Error::ShuttingDown)
     }
+
+    fn called_by_stranger(&self, _call: Envelope) {}
 }
 
 impl ReadIndexHandler for UnusedNode {
@@ -212,8 +215,7 @@ impl Follower {
         let log = log_store(log);
         let Machine { applier, snapshots, dir: machine_dir, .. } = Machine::new(&log);
         let members = applier.members().expect("an empty state");
-        let peer_clients =
-            quorate::raft::peer_clients::PeerClients::new(1, CLUSTER, Env::real().net(), BTreeMap::new());
+        let peer_clients = PeerClients::new(1, CLUSTER, Env::real().net(), BTreeMap::new());
         let network = Network {
             peer_clients: Arc::new(peer_clients),
             me: 1,
@@ -231,6 +233,7 @@ impl Follower {
             snapshots,
             space: Arc::new(DiskSpace::new(0, 0, || Ok(FreeSpace::UNLIMITED))),
             members,
+            peer_clients: Arc::new(PeerClients::new(1, CLUSTER, Env::real().net(), BTreeMap::new())),
             promise: config.promise(),
             vote_guard_until: Env::real().now(),
             leader_contact: Box::new(|| ()),

@@ -233,13 +233,35 @@ impl Cluster {
 
     /// Like [`join`](Self::join), but does not wait.
     pub fn launch_joining(&mut self, id: NodeId, via: NodeId, flags: &[&str]) {
-        let (peer_addr, client_addr) = (ports::free_addr(), ports::free_addr());
-        let own = ["--join", self.peer_addr(via), "--advertise-peer", &peer_addr];
-        let join = own.into_iter().chain(["--advertise-client", &client_addr]).chain(flags.iter().copied());
-        let join = Some(join.map(str::to_owned).collect());
-        let dir = self.dir.path().join(format!("node-{id}"));
-        self.members.insert(id, Member { peer_addr, client_addr, dir, join, child: None });
+        self.prepare_joining(id, via, flags);
         self.launch(id, &[]);
+    }
+
+    /// Chooses ports and a directory for a member that joins through the member `via`.
+    pub fn prepare_joining(&mut self, id: NodeId, via: NodeId, flags: &[&str]) {
+        let dir = self.dir.path().join(format!("node-{id}"));
+        let (peer_addr, client_addr) = (ports::free_addr(), ports::free_addr());
+        self.insert_joining(id, via, Member { peer_addr, client_addr, dir, join: None, child: None }, flags);
+    }
+
+    /// Starts the member `new` as a replacement for the stopped member `old`, with its addresses and directory.
+    pub fn replace_in_place(&mut self, old: NodeId, new: NodeId, via: NodeId) {
+        let member = self.members.remove(&old).expect("a member of this cluster");
+        self.insert_joining(new, via, member, &["--replace", &old.to_string()]);
+        self.launch(new, &[]);
+    }
+
+    fn insert_joining(&mut self, id: NodeId, via: NodeId, member: Member, flags: &[&str]) {
+        let own = ["--advertise-peer", &member.peer_addr, "--advertise-client", &member.client_addr];
+        let join = [&["--join", self.peer_addr(via)], &own[..], flags].concat();
+        let join = Some(join.into_iter().map(str::to_owned).collect());
+        self.members.insert(id, Member { join, ..member });
+    }
+
+    /// Reduces a prepared cluster to one founding member.
+    pub fn with_only(mut self, id: NodeId) -> Cluster {
+        self.members.retain(|other, _| *other == id);
+        self
     }
 
     /// Waits until a member has exited on its own, and returns its exit code.

@@ -1,0 +1,132 @@
+//! Keeps a founder that has lost its data from founding a second cluster.
+//!
+//! A founder's settings list only the founding members, and often only the founder itself. With an empty data
+//! directory, it cannot ask the members that joined later. They call it, though: a leader sends heartbeats,
+//! and members without a leader call all their peers (`contradictions`). So the founder listens for a moment
+//! before it founds a cluster.
+//!
+//! If the former cluster is down or cut off at that time, a sole founder cannot be told from a new one, and
+//! serves. It stops at the first call for its id, unless its new cluster has had a second member. Restored and
+//! recovered members never stop, because the members of their former cluster are expected to call.
+//! `docs/adr/0005-bootstrap.md` explains these choices.
+
+use std::{fs, io, sync::Arc, time::Duration};
+
+use quorate_store::atomic_file;
+use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
+use serde::{Deserialize, Serialize};
+use tokio::{sync::watch, time::timeout};
+use tracing::warn;
+
+use super::{
+    Inner,
+    identity::{DataDir, FORMER_CLUSTER},
+};
+use crate::raft::envelope::Envelope;
+
+/// How many heartbeat intervals a founder listens. A member without a leader calls at least every fourth.
+const LISTEN_HEARTBEATS: u32 = 7;
+
+/// The calls that other clusters make to this member's address.
+pub struct Strangers {
+    dir: Arc<DataDir>,
+    me: NodeId,
+    /// The last call for any member id.
+    last: watch::Sender<Option<Envelope>>,
+    /// The first call for this member's id.
+    first_for_me: watch::Sender<Option<Envelope>>,
+}
+
+/// The contents of the file [`FORMER_CLUSTER`].
+#[derive(Serialize, Deserialize)]
+struct FormerCluster {
+    /// The cluster that the data directory belonged to at the time of the call, or 0 for none. The record
+    /// ceases to apply when the directory joins a cluster or is restored.
+    own_cluster_id: ClusterId,
+    cluster_id: ClusterId,
+    caller: NodeId,
+    called: NodeId,
+}
+
+impl Strangers {
+    pub fn new(dir: Arc<DataDir>, me: NodeId) -> Strangers {
+        Strangers { dir, me, last: watch::Sender::default(), first_for_me: watch::Sender::default() }
+    }
+
+    /// Notes a call from another cluster.
+    pub fn note(&self, call: Envelope) {
+        if Mutant::WipedFounderServes.is_on() {
+            return;
+        }
+        self.last.send_replace(Some(call));
+        if call.to == self.me {
+            self.first_for_me.send_modify(|first| *first = first.or(Some(call)));
+        }
+    }
+
+    /// Fails if a cluster calls this address within a few heartbeats.
+    pub async fn listen_before_founding(&self, heartbeat: Duration) -> Result<(), Error> {
+        // Earlier calls do not count: their cluster may have been dismantled while the founder waited.
+        let mut calls = self.last.subscribe();
+        let is_called = timeout(heartbeat * LISTEN_HEARTBEATS, calls.changed()).await.is_ok();
+        let call = *calls.borrow();
+        call.filter(|_| is_called).map_or(Ok(()), |call| Err(Error::Invalid(self.record(0, call))))
+    }
+
+    /// Fails if an earlier run found that this member has lost its data. `own_cluster_id` is the cluster that
+    /// the data directory belongs to, or 0.
+    pub fn refuse_recorded(&self, own_cluster_id: ClusterId) -> Result<(), Error> {
+        let path = self.dir.join(FORMER_CLUSTER);
+        let unreadable = |why: String| Error::Invalid(format!("cannot read {}: {why}", path.display()));
+        let text = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            text => text.map_err(|error| unreadable(error.to_string()))?,
+        };
+        let former: FormerCluster =
+            toml::from_str(&text).map_err(|error| unreadable(error.message().into()))?;
+        match former.own_cluster_id == own_cluster_id {
+            true => Err(Error::Invalid(self.explain(&former))),
+            false => Ok(()),
+        }
+    }
+
+    /// Records a call on disk, so that this member does not start again. Returns the reason for the operator.
+    fn record(&self, own_cluster_id: ClusterId, call: Envelope) -> String {
+        let Envelope { cluster_id, from: caller, to: called } = call;
+        let former = FormerCluster { own_cluster_id, cluster_id, caller, called };
+        let text = toml::to_string(&former).map_err(io::Error::other);
+        if let Err(error) =
+            text.and_then(|text| atomic_file::write(&self.dir.join(FORMER_CLUSTER), text.as_bytes()))
+        {
+            warn!(%error, "cannot record that this member has lost its data");
+        }
+        self.explain(&former)
+    }
+
+    fn explain(&self, former: &FormerCluster) -> String {
+        let FormerCluster { cluster_id, caller, called, .. } = former;
+        format!(
+            "data directory {} does not belong to cluster {cluster_id}, but member {caller} of that cluster \
+             called this address as its member {called}: member {called} has lost its data and must not come \
+             back under its old id. Replace it: start it on an empty directory with --join and --replace \
+             {called} (docs/runbook.md, \"Wiped voter\"). If that cluster is obsolete, stop its members and \
+             delete {}",
+            self.dir.path().display(),
+            self.dir.join(FORMER_CLUSTER).display()
+        )
+    }
+}
+
+/// Permanently stops a member that founded a cluster alone, once another cluster calls it by its id.
+pub async fn stop_when_called(node: Arc<Inner>) {
+    if !node.bootstrap.identity().is_some_and(|own| own.founded_alone) {
+        return;
+    }
+    let strangers = &node.bootstrap.strangers;
+    let mut calls = strangers.first_for_me.subscribe();
+    let call = calls.wait_for(Option::is_some).await.ok().and_then(|call| *call);
+    let has_grown = node.members.highest_id() > node.config.id || node.membership().nodes().count() > 1;
+    if let Some(call) = call.filter(|_| !has_grown) {
+        node.lifecycle.fail(&strangers.record(node.cluster_id, call));
+    }
+}
