@@ -24,7 +24,7 @@ pub struct Watch {
     /// Includes the previous key-value pair in each event, unless it has been compacted.
     pub prev_kv: bool,
     /// Sends [`WatchUpdate::Progress`] when the watch has been idle for this long (minimum 100 ms). `None`
-    /// sends it only on request.
+    /// or zero sends it only on request.
     pub progress_interval: Option<Duration>,
 }
 

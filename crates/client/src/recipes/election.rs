@@ -12,6 +12,7 @@ use quorate_types::{
     CallOptions, ElectionLeader, Error, Guard, KeyValue, LockKey, Put, Revision, Watch, WatchUpdate,
     WriteAnswer,
 };
+use tokio::task::coop::consume_budget;
 
 use super::{
     backoff::{Backoff, retry},
@@ -54,6 +55,7 @@ pub async fn proclaim<A: Api>(
     value: Bytes,
     mut options: CallOptions,
 ) -> Result<WriteAnswer<()>, Error> {
+    consume_budget().await;
     let lease = lock::session_of(&leader.owner_key)?;
     let key = leader.owner_key.clone();
     options.guards.push(leader);
@@ -77,6 +79,7 @@ pub async fn proclaim<A: Api>(
 /// # Errors
 /// `Invalid` for an empty name; any error from a linearizable read.
 pub async fn leader<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<ElectionLeader, Error> {
+    consume_budget().await;
     lock::check_name(name)?;
     let (header, leader) = queue::first(api, name, 0, options).await?;
     Ok(ElectionLeader { header, leader })
@@ -109,6 +112,7 @@ pub async fn observe<A: Api>(
     after: Revision,
     options: CallOptions,
 ) -> Result<LeaderStream, Error> {
+    consume_budget().await;
     lock::check_name(name)?;
     let (header, leader) = queue::first(api, name, after, options).await?;
     let seen = if after == 0 { header.revision } else { after };

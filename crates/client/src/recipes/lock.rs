@@ -25,6 +25,7 @@ use quorate_types::{
 };
 use tokio::{
     runtime::Handle,
+    task::coop::consume_budget,
     time::{Duration, Instant, sleep, sleep_until},
 };
 
@@ -92,6 +93,7 @@ const INSPECT_BYTES_MAX: usize = 2 << 20;
 /// mode; `TooLarge` for more permits than `limits.lock_permits_max` or a name that makes the key too long;
 /// `LeaseNotFound` if the session does not exist; any error from a write.
 pub async fn acquire<A: Api>(api: &A, acquire: Acquire, options: CallOptions) -> Result<Waiter<A>, Error> {
+    consume_budget().await;
     check(&acquire, api.lock_permits_max())?;
     Waiter::enqueue(api, acquire, options).await
 }
@@ -117,6 +119,7 @@ pub async fn try_acquire<A: Api>(
     acquire: Acquire,
     options: CallOptions,
 ) -> Result<(Header, Option<Held>), Error> {
+    consume_budget().await;
     check(&acquire, api.lock_permits_max())?;
     let queue = match read_ahead(api, &acquire, &options).await {
         // The lock's name is too long. Prefer the error from reading the session's entry: that read uses a
@@ -185,6 +188,7 @@ pub async fn release<A: Api>(
     guard: Guard,
     mut options: CallOptions,
 ) -> Result<WriteAnswer<()>, Error> {
+    consume_budget().await;
     session_of(&guard.owner_key)?;
     let keys = KeyRange::key(guard.owner_key.clone());
     options.guards.extend(Some(guard).filter(|_| !Mutant::UnlockWithoutToken.is_on()));
@@ -208,6 +212,7 @@ pub async fn release<A: Api>(
 /// # Errors
 /// `Invalid` for an empty name; any error from a linearizable read.
 pub async fn inspect<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<LockState, Error> {
+    consume_budget().await;
     check_name(name)?;
     let (entries_max, value_bytes_max) = (Some(INSPECT_ENTRIES_MAX), Some(INSPECT_BYTES_MAX));
     let query = Query { values: true, entries_max, value_bytes_max, ..Query::new(name) };

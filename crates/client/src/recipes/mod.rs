@@ -9,6 +9,9 @@
 //!
 //! Locks use only the store's keys, leases and guards, so any client can implement them. Safety rests on the
 //! guards, which the store checks, and never on another machine's clock.
+//!
+//! An operation that can fail before its first request begins with `consume_budget`, so that a loop of such
+//! failures still yields to the tasks of an embedded member.
 
 mod backoff;
 pub mod election;

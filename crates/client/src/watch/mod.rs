@@ -64,6 +64,7 @@ struct ResumingWatch {
 
 impl ResumingWatch {
     fn new(client: Client, mut watch: Watch) -> ResumingWatch {
+        // On the wire, zero means no interval.
         watch.progress_interval.take_if(|interval| interval.is_zero());
         let cursor = Cursor::new(&watch);
         ResumingWatch { client, watch, cursor, subscription: None, start_failure: None, failures: 0 }

@@ -1,0 +1,78 @@
+//! `lock`, `elect` and `observe`.
+
+use std::time::Duration;
+
+use quorate::{
+    Error, LockMode,
+    recipes::{LockOptions, Recipes, election, lock},
+};
+
+use super::start;
+use crate::{
+    alike::member::{WATCHES_MAX, assert_refused, error, next, options, soon},
+    support::{SOON, eventually},
+};
+
+#[tokio::test]
+async fn a_lock_excludes_others_and_guards_writes_until_it_is_released() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let held = store.lock("job").value("first").await?;
+    store.put("a", "1").guarded(&held).await?;
+    assert!(store.try_lock(LockOptions::new("job")).await?.is_none());
+    let impatient = store.lock("job").wait(Duration::from_millis(100));
+    assert_eq!(error(impatient.await), Error::deadline(lock::THE_LOCK));
+    let entries = lock::inspect(&store, &"job".into(), options()).await?.entries;
+    assert!(matches!(&entries[..], [entry] if entry.holds && entry.kv.value == "first"), "{entries:?}");
+    let guard = held.guard();
+    held.release().await?;
+    assert_refused(store.put("a", "2").guarded(guard.clone()).await, "lock_lost", "job");
+    assert_refused(store.delete("a").guarded(guard.clone()).await, "lock_lost", "job");
+    assert!(store.lock("job").await?.token() > guard.fencing_token);
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_waiter_gets_the_lock_even_if_it_cannot_watch() -> Result<(), Error> {
+    let (store, member) = start().await;
+    let held = store.lock("job").await?;
+    let mut watches = Vec::new();
+    for _ in 0..WATCHES_MAX {
+        watches.push(member.node.watch("other").await?);
+    }
+    let release = async {
+        eventually("a waiter", SOON, async || match lock::inspect(&store, &"job".into(), options()).await {
+            Ok(state) if state.entries.len() == 2 => Ok(()),
+            state => Err(format!("{state:?}")),
+        })
+        .await;
+        held.release().await
+    };
+    tokio::try_join!(soon(store.lock("job")), release).map(drop)
+}
+
+#[tokio::test]
+async fn an_observer_sees_every_change_after_its_call() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let mut leaders = store.observe("boss", 0).await?;
+    let leadership = store.elect("boss").value("ann").await?;
+    leadership.proclaim("bob").await?;
+    let leader = election::leader(&store, &"boss".into(), options()).await?.leader;
+    assert_eq!(leader.map(|kv| kv.value), Some("bob".into()));
+    leadership.resign().await?;
+    for expected in [None, Some("ann".into()), Some("bob".into()), None] {
+        assert_eq!(next(&mut leaders).await.leader.map(|kv| kv.value), expected);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn bad_requests_fail_in_the_call() {
+    let (store, _member) = start().await;
+    assert_refused(store.lock("").await, "invalid", "name is empty");
+    assert_refused(store.elect("").await, "invalid", "name is empty");
+    assert_refused(store.observe("", 0).await, "invalid", "name is empty");
+    assert_refused(store.observe("boss", 1000).await, "future_revision", "1000");
+    assert_refused(store.lock("job").ttl(Duration::ZERO).await, "invalid", "lease_ttl_min");
+    assert_refused(store.lock("job").mode(LockMode::Permits(0)).await, "invalid", "permits is 0");
+    assert_refused(store.lock("job").mode(LockMode::Permits(u32::MAX)).await, "too_large", "permits_max");
+}
