@@ -1,13 +1,21 @@
 //! Reads and writes backup files.
 //!
-//! A [`Location`] is a local path or the URL of an object store. Both are accessed through the
-//! `object_store` crate, which makes a file visible only once it is complete.
+//! A [`Location`] is a local path (`local`) or the URL of an object store (`object`). [`save`] writes a backup
+//! to a [`Sink`], and a [`Source`] reads one. A file or an object appears under its name only once it is
+//! complete.
 
+mod local;
 mod location;
+mod object;
 mod reader;
 mod save;
+mod sink;
+mod source;
 
 pub use self::{
+    local::{private, unfinished_target},
     location::{Location, StorageError},
     save::{SaveError, save},
+    sink::Sink,
+    source::Source,
 };

@@ -1,22 +1,13 @@
-//! Streams a backup to a file or an object store as it arrives.
+//! Verifies and writes a backup as it arrives.
 
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt;
-use object_store::{MultipartUpload, ObjectStoreExt};
 use quorate_client::{BackupStream, env::blocking};
 use quorate_store::state::snapshot::SnapshotError;
 use quorate_types::Error;
 use tokio::sync::mpsc;
 
-use super::{Location, StorageError, reader::PartReader};
-
-/// The part size for multipart uploads. Object stores accept up to 10,000 parts, so a backup can be
-/// up to 156 GiB. About one part is held in memory.
-const PART_BYTES: usize = 16 << 20;
-
-/// The part size for local files. Each part is fsynced, because one large fsync would stall the log
-/// of a member on the same disk.
-const LOCAL_PART_BYTES: usize = 512 << 10;
+use super::{Sink, StorageError, reader::PartReader};
 
 /// The maximum number of received parts awaiting verification. Each is at most 1 MiB.
 const UNVERIFIED_PARTS_MAX: usize = 4;
@@ -24,12 +15,18 @@ const UNVERIFIED_PARTS_MAX: usize = 4;
 /// Why a backup was not saved.
 #[derive(Debug, thiserror::Error)]
 pub enum SaveError {
+    /// The location cannot take a backup.
+    #[error("cannot save a backup to {location}: {why}")]
+    Unsuitable { location: String, why: &'static str },
     /// The member did not send the whole backup.
     #[error(transparent)]
     Receive(#[from] Error),
     /// The backup failed verification.
     #[error("the member sent a damaged backup: {0}")]
-    Damaged(#[from] SnapshotError),
+    Damaged(SnapshotError),
+    /// The member is newer than this program.
+    #[error("cannot verify the member's backup: {0}")]
+    UnknownFormat(SnapshotError),
     /// The backup could not be written to its location.
     #[error(transparent)]
     Store(#[from] StorageError),
@@ -38,46 +35,46 @@ pub enum SaveError {
     Stopped(String),
 }
 
-/// Writes the parts of a backup to `location`, and returns the result of `verify`.
-///
-/// `verify` reads the parts as they are uploaded. The backup appears at `location` only after verification
-/// succeeds. After a failure, `location` still has its previous content, if any. If `stop` resolves first,
-/// the backup is abandoned, and the error contains the reason that `stop` returned.
-pub async fn save<T: Send + 'static>(
-    parts: BackupStream,
-    location: &Location,
-    verify: impl FnOnce(PartReader) -> Result<T, SnapshotError> + Send + 'static,
-    stop: impl Future<Output = String>,
-) -> Result<T, SaveError> {
-    let upload = location.store.put_multipart(&location.path).await;
-    let mut upload = upload.map_err(|why| location.error("write", why))?;
-    let written = tokio::select! {
-        written = write(parts, location, &mut *upload, verify) => written,
-        reason = stop => Err(SaveError::Stopped(reason)),
-    };
-    match written {
-        Ok(verified) => {
-            upload.complete().await.map_err(|why| location.error("write", why))?;
-            Ok(verified)
-        }
-        Err(error) => {
-            // Report the original error, not one from the abort. If the abort fails too, uploaded parts
-            // remain in the store until its lifecycle rules delete them.
-            let _ = upload.abort().await;
-            Err(error)
+impl From<SnapshotError> for SaveError {
+    fn from(error: SnapshotError) -> SaveError {
+        match error {
+            SnapshotError::UnknownFormat { .. } => SaveError::UnknownFormat(error),
+            error => SaveError::Damaged(error),
         }
     }
 }
 
+/// Writes the parts of a backup to `sink`, and returns the result of `verify`.
+///
+/// `verify` reads the parts as they are written. A file or an object appears only after verification
+/// succeeds, and a stream gets its last part only then. After a failure, the location still has its previous
+/// content, if any. If `stop` resolves first, the backup is abandoned, and the error contains the reason that
+/// `stop` returned.
+pub async fn save<T: Send + 'static>(
+    parts: BackupStream,
+    mut sink: Sink,
+    verify: impl FnOnce(PartReader) -> Result<T, SnapshotError> + Send + 'static,
+    stop: impl Future<Output = String>,
+) -> Result<T, SaveError> {
+    let written = tokio::select! {
+        written = write(parts, &mut sink, verify) => written,
+        reason = stop => Err(SaveError::Stopped(reason)),
+    };
+    match written {
+        Ok(_) => sink.complete().await?,
+        Err(_) => sink.abort().await,
+    }
+    written
+}
+
 async fn write<T: Send + 'static>(
     mut parts: BackupStream,
-    location: &Location,
-    upload: &mut dyn MultipartUpload,
+    sink: &mut Sink,
     verify: impl FnOnce(PartReader) -> Result<T, SnapshotError> + Send + 'static,
 ) -> Result<T, SaveError> {
     let (unverified, mut received) = mpsc::channel::<Bytes>(UNVERIFIED_PARTS_MAX);
     let verified = blocking(move || verify(PartReader::new(move || Ok(received.blocking_recv()))));
-    let part_bytes = if location.local.is_some() { LOCAL_PART_BYTES } else { PART_BYTES };
+    let part_bytes = sink.part_bytes();
     let mut waiting = BytesMut::new();
     while let Some(part) = parts.try_next().await? {
         waiting.extend_from_slice(&part);
@@ -85,14 +82,12 @@ async fn write<T: Send + 'static>(
             // Verification failed. The error is returned below.
             break;
         }
-        while waiting.len() >= part_bytes {
-            let full = waiting.split_to(part_bytes).freeze();
-            upload.put_part(full.into()).await.map_err(|why| location.error("write", why))?;
-            location.sync_unfinished().await;
+        while waiting.len() > part_bytes {
+            sink.put(waiting.split_to(part_bytes).freeze()).await?;
         }
     }
     drop(unverified);
     let verified = verified.await.map_err(|panic| Error::Stopped(panic.to_string()))??;
-    upload.put_part(waiting.freeze().into()).await.map_err(|why| location.error("write", why))?;
+    sink.put(waiting.freeze()).await?;
     Ok(verified)
 }

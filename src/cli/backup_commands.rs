@@ -17,11 +17,11 @@ use quorate_store::state::snapshot::{
     ENDED_LEASE_TTL_MS,
     backup::{self, BackupSummary},
 };
-use quorate_types::Error;
+use quorate_types::{Consistency, Error, Evidence};
 
 use super::args::{BackupCommand, RestoreArgs};
 use crate::{
-    backup::{Location, SaveError, save},
+    backup::{Location, SaveError, Sink, save},
     node::{RestorePoint, RestoredCluster, Survivor, inspect_backup, restore},
 };
 
@@ -32,6 +32,7 @@ impl From<SaveError> for Failure {
     fn from(error: SaveError) -> Failure {
         match error {
             SaveError::Receive(error) => error.into(),
+            SaveError::Unsuitable { .. } => Failure::usage(error),
             error => Failure::new(3, error),
         }
     }
@@ -52,22 +53,53 @@ pub(super) async fn run(context: &mut Context<'_>, command: BackupCommand) -> Re
 async fn save_to(context: &mut Context<'_>, location: &Location) -> Result<(), Failure> {
     let consistency = context.global.consistency().map_err(Failure::usage)?;
     // Catch signals from here on, so that an interruption leaves no partial file behind.
-    let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
-    let answer = tokio::select! {
-        answer = context.client.backup(consistency, context.options()) => answer?,
-        signal = signals.next() => return Err(SaveError::Stopped(signal.to_string()).into()),
+    let mut signals = Signals::all().map_err(|error| Failure::new(3, error))?;
+    let sink = unless_interrupted(&mut signals, Sink::open(location)).await?;
+    let takes_output = sink.is_standard_output();
+    let (summary, evidence) = match receive(context, consistency, sink, &mut signals).await {
+        Ok(saved) => saved,
+        // With `-o json`, the failure's object would be appended to the backup.
+        Err(error) if takes_output => return Err(Failure { object: None, ..error.into() }),
+        Err(error) => return Err(error.into()),
     };
-    let BackupAnswer { evidence, parts, .. } = answer;
-    let stop = async { signals.next().await.to_string() };
-    let progress = Arc::new(Progress::new(PROGRESS_INTERVAL));
-    let saved = save(with_progress(parts, progress.clone()), location, backup::inspect, stop).await;
-    progress.clear();
-    let summary = saved?.summary;
-    print(context.out, context.global.output, &summary)?;
-    if context.global.output != OutputForm::Json {
-        context.print_evidence(&evidence::describe_read(&evidence))?;
+    let out: &mut dyn Write = if takes_output { &mut io::stderr() } else { context.out };
+    print(out, context.global.output, &summary)?;
+    if context.global.evidence && context.global.output != OutputForm::Json {
+        writeln!(out, "# {}", evidence::describe_read(&evidence))?;
     }
     Ok(())
+}
+
+/// Asks a member for a backup, and writes it to `sink`.
+async fn receive(
+    context: &Context<'_>,
+    consistency: Consistency,
+    sink: Sink,
+    signals: &mut Signals,
+) -> Result<(BackupSummary, Evidence), SaveError> {
+    let asking = context.client.backup(consistency, context.options());
+    let BackupAnswer { evidence, parts, .. } = match unless_interrupted(signals, asking).await {
+        Ok(answer) => answer,
+        Err(error) => {
+            sink.abort().await;
+            return Err(error);
+        }
+    };
+    let stop = async { signals.next().await.to_string() };
+    let progress = Arc::new(Progress::new(PROGRESS_INTERVAL));
+    let saved = save(with_progress(parts, progress.clone()), sink, backup::inspect, stop).await;
+    progress.clear();
+    Ok((saved?.summary, evidence))
+}
+
+async fn unless_interrupted<T>(
+    signals: &mut Signals,
+    work: impl Future<Output = Result<T, impl Into<SaveError>>>,
+) -> Result<T, SaveError> {
+    tokio::select! {
+        result = work => result.map_err(Into::into),
+        signal = signals.next() => Err(SaveError::Stopped(signal.to_string())),
+    }
 }
 
 /// Prints how many bytes have been received, until the stream ends.

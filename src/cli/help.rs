@@ -60,9 +60,14 @@ FILE is a path or a URL: file:///…, or in a build with `--features cloud` also
 and az://…. Credentials come from the provider's environment variables, such as AWS_ACCESS_KEY_ID. Schedule \
 automatic backups with `quorate serve --backup-to URL`.
 
+`save` replaces only a plain file, and only you can read the new one. It streams to pipes and devices, and to \
+standard output if FILE is -; the summary then goes to standard error. A stream is complete only if the exit \
+code is 0.
+
 Examples:
   quorate backup save monday.backup
   quorate backup save monday.backup --route follower
+  quorate backup save - | gzip > monday.backup.gz
   quorate backup save s3://backups/monday.backup
   quorate backup inspect monday.backup -o json";
 

@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use futures::FutureExt;
 use quorate_client::env::blocking;
 use quorate_store::state::{Compactor, Step};
 use tokio::time::{Instant, sleep};
@@ -53,7 +54,10 @@ impl Inner {
         lifecycle.spawn("state flush", flush_state(self.clone()));
         lifecycle.spawn("compaction", compact(self.clone(), compactor));
         if let Some(directory) = self.config.backup_location() {
-            lifecycle.spawn("scheduled backups", backup::run_schedule(self.clone(), directory));
+            lifecycle.spawn_last(
+                "scheduled backups",
+                backup::run_schedule(self.clone(), directory).map(|()| None),
+            );
         }
         lifecycle.spawn("recorded times", times::record_periodically(self.clone()));
     }

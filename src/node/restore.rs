@@ -9,7 +9,7 @@
 use std::{
     collections::BTreeMap,
     error::Error as StdError,
-    io::{BufReader, Read},
+    io::BufReader,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -34,7 +34,7 @@ use super::{
     stores::{Disks, Stores},
 };
 use crate::{
-    backup::Location,
+    backup::{Location, Source},
     config::Config,
     raft::{
         codec::encode_membership,
@@ -86,14 +86,16 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
             config.id
         )));
     }
-    let backup = inspect_backup(source)?;
+    let mut file = open(source)?;
+    let backup = inspect(&mut file, source)?;
+    file.rewind().map_err(|error| Error::Invalid(error.to_string()))?;
     let (revision, time) = select(&backup, point)?;
     let dir = DataDir::open(config, Arc::new(Disks))?;
     let shown = dir.path().display();
     if dir.identity(config)?.is_some() {
         return Err(Error::Invalid(format!("data directory {shown} is not empty: it belongs to a member")));
     }
-    let written = write(config, source, revision, &dir).map_err(|why| {
+    let written = write(config, file, revision, &dir).map_err(|why| {
         let why = dir.explain(why.to_string());
         Error::Invalid(match dir.remove_incomplete() {
             Ok(()) => format!("cannot restore: {why}"),
@@ -125,12 +127,16 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
 /// # Errors
 /// [`Error::Invalid`] if the backup is damaged or cannot be read.
 pub fn inspect_backup(source: &Location) -> Result<VerifiedBackup, Error> {
-    let inspected = backup::inspect(open(source)?);
+    inspect(&mut open(source)?, source)
+}
+
+fn inspect(file: &mut Source, source: &Location) -> Result<VerifiedBackup, Error> {
+    let inspected = backup::inspect(BufReader::new(file));
     inspected.map_err(|error| Error::Invalid(format!("{source}: {error}")))
 }
 
-fn open(source: &Location) -> Result<impl Read, Error> {
-    source.open().map(BufReader::new).map_err(|error| Error::Invalid(error.to_string()))
+fn open(source: &Location) -> Result<Source, Error> {
+    Source::open(source).map_err(|error| Error::Invalid(error.to_string()))
 }
 
 /// Returns the revision to restore, and its recorded time if it was selected by time.
@@ -172,7 +178,7 @@ struct Written {
 /// member does not start without an identity, so it cannot use an incomplete directory.
 fn write(
     config: &Config,
-    source: &Location,
+    file: Source,
     revision: Revision,
     dir: &DataDir,
 ) -> Result<Written, Box<dyn StdError>> {
@@ -182,7 +188,7 @@ fn write(
         .collect();
     let highest_id = nodes.keys().next_back().copied().unwrap_or(0);
     let members = Membership::new(vec![nodes.keys().copied().collect()], nodes)?;
-    let mut source = open(source)?;
+    let mut source = BufReader::new(file);
     backup::read_head(&mut source)?;
     let engine = Disks.generations(config, &dir.join("state")).open_current()?;
     let mut at = LogId::default();

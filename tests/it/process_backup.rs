@@ -1,8 +1,11 @@
 //! Tests backing up running clusters and restoring the backups into new ones.
 
+mod destinations;
+
 use std::{
     collections::BTreeMap,
     fs,
+    os::unix::fs::{PermissionsExt, symlink},
     path::{Path, PathBuf},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -224,6 +227,28 @@ async fn another_member_takes_over_periodic_backups_when_the_one_making_them_die
     cluster.kill(maker);
     let before = backups_made(&cluster).await.values().max().copied().unwrap_or(0);
     makes(&cluster, before + 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_newest_periodic_backup_is_kept_whatever_else_is_in_the_directory() {
+    let (dir, _) = backup_file();
+    symlink("loop", dir.path().join("loop")).expect("a link");
+    let flags = ["--backup-to", text(dir.path()), "--backup-every", "1s", "--backup-keep", "1"];
+    let flags = flags.map(str::to_owned).to_vec();
+    let cluster = Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await;
+    let cluster_id = cluster.node(1).status().await.expect("a status").header.expect("a header").cluster_id;
+    let future = format!("quorate-{cluster_id:016x}-2999-01-01T000000Z-1.backup");
+    fs::write(dir.path().join(&future), "").expect("a file");
+    let newest = format!("-{}.backup", cluster.node(1).put("k", "v").await.expect("a write"));
+    let mode = eventually("the newest backup replaces the one from the future", SOON, async || {
+        let files: Vec<_> = fs::read_dir(&dir).expect("the directory").flatten().collect();
+        let named = |end: &str| files.iter().find(|file| text(&file.path()).ends_with(end));
+        let kept = named(&newest).filter(|_| named(&future).is_none()).and_then(|file| file.metadata().ok());
+        kept.map(|file| file.permissions().mode()).ok_or_else(|| format!("{files:?}"))
+    })
+    .await;
+    assert_eq!(mode & 0o777, 0o600);
+    assert!(dir.path().join("loop").is_symlink());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,9 @@
 //! `schedule` saves backups periodically.
 
 mod files;
+mod names;
 mod schedule;
+mod slot;
 
 use std::{
     fs::File,
@@ -29,9 +31,14 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
 
 pub use self::schedule::{ScheduledBackups, run as run_schedule};
-use super::{Node, admission::ReadQueue, call::Call};
+use super::{
+    Node,
+    admission::ReadQueue,
+    call::{Call, cooperate},
+};
 
 /// The maximum size of a part.
 const PART_BYTES: u64 = 512 << 10;
@@ -83,7 +90,8 @@ impl Node {
     /// the one in the header. Parts are empty while the member prepares the file.
     ///
     /// The timeout applies to each part, not to the whole backup. The backup fails if the caller reads too
-    /// slowly: it must sustain 128 KiB per second, and may fall at most a minute behind that pace.
+    /// slowly: it must sustain 128 KiB per second, and may fall at most a minute behind that pace. It also
+    /// fails if the member shuts down. Dropping the stream cancels the backup.
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node, mut file: std::fs::File)
@@ -108,6 +116,7 @@ impl Node {
         consistency: Consistency,
         options: CallOptions,
     ) -> Result<BackupAnswer, Error> {
+        cooperate().await;
         let turn = self.inner.backups.turn.clone().try_acquire_owned().map_err(|_| Error::Overloaded {
             what: "concurrent backups per member".to_owned(),
             limit: 1,
@@ -124,7 +133,7 @@ impl Node {
         turn: Option<OwnedSemaphorePermit>,
     ) -> Result<BackupAnswer, Error> {
         let node = &self.inner;
-        let call = self.begin(options);
+        let call = self.enter(options).await?;
         let part_timeout = call.left();
         let _permit = node.admission.read(&call)?;
         let proof = node.prove_level(consistency, &call).await?;
@@ -139,35 +148,51 @@ impl Node {
         let source = Source::Pending(snapshot);
         let last_write = (view.revision, Instant::now());
         let backup = Backup { node: self.clone(), call, part_timeout, source, last_write, _turn: turn };
-        Ok(BackupAnswer { header, evidence, parts: read_ahead(stream::try_unfold(backup, Backup::next)) })
+        let parts = read_ahead(stream::try_unfold(backup, Backup::next), node.lifecycle.stopping());
+        Ok(BackupAnswer { header, evidence, parts })
     }
 }
 
-/// Produces the parts in a separate task, which also detects when the client reads too slowly.
-fn read_ahead(parts: impl Stream<Item = Result<Bytes, Error>> + Send + 'static) -> BackupStream {
+/// Produces the parts in a separate task. It ends as soon as the member stops or the client disconnects, even
+/// if the client is not reading, so that it does not keep the data directory open.
+fn read_ahead(
+    parts: impl Stream<Item = Result<Bytes, Error>> + Send + 'static,
+    stop: CancellationToken,
+) -> BackupStream {
     let (sender, received) = mpsc::channel(1);
     let producing = tokio::spawn(async move {
-        let mut parts = pin!(parts);
-        let mut budget = UNREAD_TIME_MAX;
-        while let Some(part) = parts.next().await {
-            let bytes = part.as_ref().map_or(0, Bytes::len) as u64;
-            let earned = Duration::from_millis(bytes * 1000 / BYTES_PER_SECOND_MIN);
-            budget = UNREAD_TIME_MAX.min(budget + earned);
-            let began = Instant::now();
-            match timeout(budget, sender.send(part)).await {
-                Ok(Ok(())) => budget = budget.saturating_sub(began.elapsed()),
-                // The client has disconnected.
-                Ok(Err(_)) => break,
-                Err(_) => return Err(Error::deadline("the client to read the backup")),
-            }
+        tokio::select! {
+            sent = send(parts, &sender) => sent,
+            () = sender.closed() => Ok(()),
+            () = stop.cancelled() => Err(Error::ShuttingDown),
         }
-        Ok(())
     });
     // If the producer fails, end the stream with its error. Otherwise a truncated backup would appear
     // complete.
     let failure = producing.map(|ended| ended.unwrap_or_else(|panic| Err(Error::Stopped(panic.to_string()))));
     let failure = stream::once(failure).filter_map(|ended| ready(ended.err().map(Err)));
-    ReceiverStream::new(received).chain(failure).boxed()
+    ReceiverStream::new(received).map(Ok).chain(failure).boxed()
+}
+
+/// Sends the parts to the client. Fails if the client reads too slowly.
+async fn send(
+    parts: impl Stream<Item = Result<Bytes, Error>>,
+    client: &mpsc::Sender<Bytes>,
+) -> Result<(), Error> {
+    let mut parts = pin!(parts);
+    let mut budget = UNREAD_TIME_MAX;
+    while let Some(part) = parts.next().await.transpose()? {
+        let earned = Duration::from_millis(part.len() as u64 * 1000 / BYTES_PER_SECOND_MIN);
+        budget = UNREAD_TIME_MAX.min(budget + earned);
+        let began = Instant::now();
+        match timeout(budget, client.send(part)).await {
+            Ok(Ok(())) => budget = budget.saturating_sub(began.elapsed()),
+            // The client has disconnected.
+            Ok(Err(_)) => break,
+            Err(_) => return Err(Error::deadline("the client to read the backup")),
+        }
+    }
+    Ok(())
 }
 
 /// A running backup. It holds no read permit between parts, because the client may read slowly.
@@ -242,7 +267,7 @@ mod tests {
     /// Reads a backup of 100 parts, and pauses after each.
     async fn read_with_pauses(pause: Duration) -> Result<(), Error> {
         let part = Bytes::from(vec![0; PART_BYTES as usize]);
-        let mut parts = read_ahead(stream::repeat(part).take(100).map(Ok));
+        let mut parts = read_ahead(stream::repeat(part).take(100).map(Ok), CancellationToken::new());
         while parts.next().await.transpose()?.is_some() {
             sleep(pause).await;
         }

@@ -10,7 +10,7 @@
 //! harmless, because each writes its own file. If the members do not share the directory, each makes its own
 //! backups.
 
-use std::{convert::Infallible, panic::AssertUnwindSafe, sync::Arc, time::Duration};
+use std::{panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use bytes::BytesMut;
 use futures::{FutureExt, StreamExt, TryStreamExt, future::ready, stream};
@@ -20,9 +20,9 @@ use quorate_types::{CallOptions, Consistency, Error, Revision, error::panic_text
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::files::{Files, TimeSlot};
+use super::{files::Files, names::BackupId, slot::TimeSlot};
 use crate::{
-    backup::{Location, SaveError, StorageError, save},
+    backup::{Location, SaveError, Sink, StorageError, save},
     node::{Inner, Node, Origin},
 };
 
@@ -76,22 +76,32 @@ impl From<Error> for BackupError {
     }
 }
 
-/// Makes periodic backups, taking turns with the other members. Runs until the member stops. A failed backup
-/// does not affect the member.
-pub async fn run(node: Arc<Inner>, directory: Location) -> Infallible {
+/// Makes periodic backups, taking turns with the other members. A failed backup does not affect the member.
+///
+/// Returns once the member stops, after removing an incomplete backup. An object store would keep the parts
+/// of an upload that is merely dropped.
+pub async fn run(node: Arc<Inner>, directory: Location) {
     let node = Node { inner: node, origin: Origin::Program };
-    let files = Files { directory, cluster_id: node.inner.cluster_id };
-    loop {
-        let now = node.inner.since_1970();
-        let slot = TimeSlot::after(now, node.inner.config.backup_every);
-        sleep(slot.start.saturating_sub(now) + node.delay(slot.length)).await;
-        let attempt = AssertUnwindSafe(node.back_up_if_due(&files, &slot)).catch_unwind().await;
+    let mut files = Files::new(directory, node.inner.cluster_id);
+    let stop = node.inner.lifecycle.stopping();
+    while let Some(slot) = stop.run_until_cancelled(node.next_turn()).await {
+        let attempt = AssertUnwindSafe(node.back_up_if_due(&mut files, &slot)).catch_unwind().await;
         let result = attempt.unwrap_or_else(|panic| Err(BackupError::Panicked(panic_text(&*panic).into())));
-        node.record(result);
+        if !stop.is_cancelled() {
+            node.record(result);
+        }
     }
 }
 
 impl Node {
+    /// Waits for this member's turn in the next slot, and returns that slot.
+    async fn next_turn(&self) -> TimeSlot {
+        let now = self.inner.since_1970();
+        let slot = TimeSlot::after(now, self.inner.config.backup_every);
+        sleep(slot.start.saturating_sub(now) + self.delay(slot.length)).await;
+        slot
+    }
+
     /// Returns how long this member waits after the start of a slot. If its last attempt failed, it waits
     /// until all other members have had a chance to start.
     fn delay(&self, slot: Duration) -> Duration {
@@ -106,22 +116,32 @@ impl Node {
     }
 
     /// Makes a backup, unless the interval has one or another member has reserved the slot.
-    async fn back_up_if_due(&self, files: &Files, slot: &TimeSlot) -> Result<Attempt, BackupError> {
-        if files.has_backup(slot).await? {
+    async fn back_up_if_due(&self, files: &mut Files, slot: &TimeSlot) -> Result<Attempt, BackupError> {
+        if self.unless_stopped(files.has_backup(slot)).await?? {
             return Ok(Attempt::NotDue);
         }
-        if !files.reserve(slot, self.inner.config.id).await? {
+        if !self.unless_stopped(files.reserve(slot, self.inner.config.id)).await? {
             return Ok(Attempt::Reserved);
         }
-        let parts = self.start_backup(Consistency::default(), CallOptions::default(), None).await?.parts;
-        let (revision, parts) = read_revision(parts).await?;
-        let file = files.backup(self.inner.since_1970(), revision);
-        save(parts, &file, backup::verify, std::future::pending()).await?;
-        info!(%file, revision, "saved a backup");
-        if let Err(error) = files.delete_old(slot, self.inner.config.backup_keep).await {
-            warn!(%error, "cannot delete old backups: the next backup will try again");
-        }
+        let saved = self.back_up(files).await?;
+        self.unless_stopped(files.add(saved, slot, self.inner.config.backup_keep)).await?;
         Ok(Attempt::Made)
+    }
+
+    async fn back_up(&self, files: &Files) -> Result<BackupId, BackupError> {
+        let starting = self.start_backup(Consistency::default(), CallOptions::default(), None);
+        let (revision, parts) = read_revision(self.unless_stopped(starting).await??.parts).await?;
+        let id = BackupId { revision, date: self.inner.since_1970().as_secs() };
+        let file = files.backup(id);
+        let sink = self.unless_stopped(Sink::create(&file)).await??;
+        let stop = self.inner.lifecycle.stopping().cancelled_owned().map(|()| "the shutdown".to_owned());
+        save(parts, sink, backup::verify, stop).await?;
+        info!(%file, revision, "saved a backup");
+        Ok(id)
+    }
+
+    async fn unless_stopped<T>(&self, work: impl Future<Output = T>) -> Result<T, Error> {
+        self.inner.lifecycle.stopping().run_until_cancelled(work).await.ok_or(Error::ShuttingDown)
     }
 
     fn record(&self, result: Result<Attempt, BackupError>) {

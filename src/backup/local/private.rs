@@ -1,0 +1,53 @@
+//! Creates files and directories that only their owner can access.
+//!
+//! Each is created with its mode, so no other user can ever open it. The mode is then set again, because
+//! the umask may have taken rights from the owner too. That step may fail: some shares have no modes.
+
+use std::{
+    fs::{self, DirBuilder, File, OpenOptions, Permissions},
+    io::{self, ErrorKind},
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt},
+    path::{self, Path},
+};
+
+use rustix::fs::OFlags;
+
+use super::{parent, sync_directory};
+
+const FILE_MODE: u32 = 0o600;
+const DIRECTORY_MODE: u32 = 0o700;
+
+/// Creates a file. Fails if the name is taken, even by a link.
+pub fn create_file(path: &Path) -> io::Result<File> {
+    open(File::options().create_new(true), path)
+}
+
+/// Creates a file without a name. It disappears when it is closed, however the process ends. Most shares do
+/// not support this.
+pub(super) fn create_anonymous_file(directory: &Path) -> io::Result<File> {
+    open(File::options().read(true).custom_flags(OFlags::TMPFILE.bits().cast_signed()), directory)
+}
+
+fn open(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
+    let file = options.write(true).mode(FILE_MODE).open(path)?;
+    let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
+    Ok(file)
+}
+
+/// Creates a directory and its missing parents, durably. Existing directories keep their modes.
+pub fn create_directory(path: &Path) -> io::Result<()> {
+    let path = path::absolute(path)?;
+    let missing: Vec<_> = path.ancestors().take_while(|directory| !directory.exists()).collect();
+    for directory in missing.into_iter().rev() {
+        match DirBuilder::new().mode(DIRECTORY_MODE).create(directory) {
+            // Another member has just created it.
+            Err(error) if error.kind() == ErrorKind::AlreadyExists && directory.is_dir() => continue,
+            created => created?,
+        }
+        // Keep the set-group-id bit, which the directory may have inherited.
+        let inherited = fs::metadata(directory)?.permissions().mode() & 0o2000;
+        let _ = fs::set_permissions(directory, Permissions::from_mode(DIRECTORY_MODE | inherited));
+        sync_directory(parent(directory))?;
+    }
+    Ok(())
+}
