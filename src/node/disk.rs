@@ -81,7 +81,7 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
         }
         was_low = low.is_some();
         if node.space.is_tight() {
-            node.snapshots.speed_up();
+            node.snapshots.pacing().speed_up();
             node.purge_log().await;
         }
         schedule.record(node.space.is_tight(), was_low);
@@ -189,11 +189,11 @@ impl Inner {
         if let Some(file) = existing()? {
             return Ok(file);
         }
-        let _throttle = self.snapshots.throttle();
+        let _throttle = self.snapshots.pacing().throttle(index);
         // Do not throttle the snapshot if space is low or the member is not ready. If space runs low or a
         // shutdown begins later on, the disk monitor or the shutdown lifts the throttle.
         if self.space.is_tight() || !self.lifecycle.is_ready() {
-            self.snapshots.speed_up();
+            self.snapshots.pacing().speed_up();
         }
         let mut checked = None;
         loop {
@@ -229,16 +229,17 @@ pub async fn take_snapshots(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> 
     let mut is_waiting = false;
     loop {
         sleep(CHECK_INTERVAL).await;
-        // Raft ignores the trigger while it is taking a snapshot.
-        if node.snapshots.is_writing() {
-            continue;
-        }
         let log_bytes = applied_bytes.load(Ordering::Relaxed);
         let last_size = node.snapshot_bytes();
         let must_replace = node.snapshots.needs_replacement() && node.state.view().applied.is_some();
         let due = node.config.snapshot_log_bytes.max(last_size);
         let due = if node.space.is_tight() { due.min(LOW_LOG_BYTES) } else { due };
         if !must_replace && log_bytes < due {
+            continue;
+        }
+        // Raft ignores the trigger while it is taking a snapshot. That one now holds up the purge of the log.
+        if node.snapshots.is_writing() {
+            node.snapshots.pacing().speed_up();
             continue;
         }
         let size = snapshot_size(last_size, log_bytes, node.state.size());

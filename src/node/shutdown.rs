@@ -36,7 +36,7 @@ impl Node {
         let drained_by = deadline - timeout / RESERVED_FRACTION;
         let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
         node.lifecycle.set_unready();
-        node.snapshots.speed_up();
+        node.snapshots.pacing().speed_up();
         node.watches.close(Error::ShuttingDown);
         if let Err(error) = node.hand_over(None, drained_by).await {
             info!(%error, "leadership was not handed over");
@@ -49,12 +49,14 @@ impl Node {
             warn!("some requests are still running: their callers will not learn the outcome");
         }
         node.lifecycle.stop();
-        node.stop_raft(stopped_by).await?;
+        let stopped = node.stop_raft(stopped_by).await;
+        node.snapshots.pacing().cancel();
+        stopped?;
         let _ = timeout_at(stopped_by, node.lifecycle.stopped()).await;
         let synced = timeout_at(deadline, node.sync()).await;
         synced
             .map_err(|_| Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()))??;
-        // A snapshot in progress keeps the state's files open, and Raft's shutdown does not wait for it.
+        // A cancelled snapshot keeps the state's files open until its next write fails.
         while node.snapshots.is_writing() && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }

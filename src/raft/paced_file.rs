@@ -6,49 +6,66 @@
 use std::{
     fs::File,
     io::{self, Write},
-    sync::atomic::{AtomicBool, Ordering},
     thread,
-    time::Instant,
+    time::{Duration, Instant},
 };
 
-/// Limits the disk bandwidth and CPU time used to write a file.
-#[derive(Clone, Copy)]
-struct Pace {
-    /// The number of bytes written between syncs.
-    step_bytes: usize,
-    /// The pause after a step, as a multiple of the step's duration.
-    pause_factor: u32,
-}
+/// The number of bytes written between syncs, at full speed.
+const STEP_BYTES: usize = 8 << 20;
+/// The number of bytes written between syncs, while throttled.
+const THROTTLED_STEP_BYTES: usize = 512 << 10;
+/// The pause after a throttled step, as a multiple of the step's duration.
+const PAUSE_FACTOR: u32 = 3;
+/// How often a pause checks whether the pace has changed.
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
-impl Pace {
+/// Limits the disk bandwidth and CPU time used to write a file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
     /// Full speed, for a snapshot that must keep up with the log.
-    const FULL: Pace = Pace { step_bytes: 8 << 20, pause_factor: 0 };
-    /// A throttled pace, for a snapshot that is not urgent.
-    const THROTTLED: Pace = Pace { step_bytes: 512 << 10, pause_factor: 3 };
+    Full,
+    /// A quarter of full speed, for a snapshot that is not urgent.
+    Throttled,
+    /// The file is no longer needed, so writing it fails.
+    Cancelled,
 }
 
 /// A file that is synced in steps. The caller must sync the last step.
-pub struct PacedFile<'a> {
+pub struct PacedFile<P> {
     file: File,
-    /// Selects the pace. It can change while the file is being written.
-    is_throttled: &'a AtomicBool,
+    /// Returns the pace, which can change while the file is being written.
+    pace: P,
     unsynced_bytes: usize,
     step_began: Instant,
 }
 
-impl<'a> PacedFile<'a> {
-    pub fn new(file: File, is_throttled: &'a AtomicBool) -> Self {
-        PacedFile { file, is_throttled, unsynced_bytes: 0, step_began: Instant::now() }
+impl<P: Fn() -> Pace> PacedFile<P> {
+    pub fn new(file: File, pace: P) -> Self {
+        PacedFile { file, pace, unsynced_bytes: 0, step_began: Instant::now() }
+    }
+
+    fn end_step(&mut self) -> io::Result<()> {
+        self.file.sync_data()?;
+        let pause_ends = Instant::now() + self.step_began.elapsed() * PAUSE_FACTOR;
+        while (self.pace)() == Pace::Throttled
+            && let Some(left) = pause_ends.checked_duration_since(Instant::now())
+        {
+            thread::sleep(left.min(PAUSE_CHECK_INTERVAL));
+        }
+        (self.unsynced_bytes, self.step_began) = (0, Instant::now());
+        Ok(())
     }
 }
 
-impl Write for PacedFile<'_> {
+impl<P: Fn() -> Pace> Write for PacedFile<P> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let pace = if self.is_throttled.load(Ordering::Relaxed) { Pace::THROTTLED } else { Pace::FULL };
-        if self.unsynced_bytes >= pace.step_bytes {
-            self.file.sync_data()?;
-            thread::sleep(self.step_began.elapsed() * pace.pause_factor);
-            (self.unsynced_bytes, self.step_began) = (0, Instant::now());
+        let step_bytes = match (self.pace)() {
+            Pace::Full => STEP_BYTES,
+            Pace::Throttled => THROTTLED_STEP_BYTES,
+            Pace::Cancelled => return Err(io::Error::other("the file is no longer needed")),
+        };
+        if self.unsynced_bytes >= step_bytes {
+            self.end_step()?;
         }
         self.file.write(bytes).inspect(|written| self.unsynced_bytes += written)
     }
@@ -60,19 +77,35 @@ impl Write for PacedFile<'_> {
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+
     use super::*;
 
     #[test]
-    fn a_throttled_file_can_be_sped_up() -> io::Result<()> {
-        let is_throttled = AtomicBool::new(true);
-        let mut file = PacedFile::new(tempfile::tempfile()?, &is_throttled);
-        let step = vec![0; Pace::THROTTLED.step_bytes];
+    fn a_throttled_file_can_be_sped_up_and_cancelled() -> io::Result<()> {
+        let pace = Cell::new(Pace::Throttled);
+        let mut file = PacedFile::new(tempfile::tempfile()?, || pace.get());
+        let step = vec![0; THROTTLED_STEP_BYTES];
         file.write_all(&step)?;
         file.write_all(&step)?;
         assert_eq!(file.unsynced_bytes, step.len());
-        is_throttled.store(false, Ordering::Relaxed);
+        pace.set(Pace::Full);
         file.write_all(&step)?;
         assert_eq!(file.unsynced_bytes, 2 * step.len());
+        pace.set(Pace::Cancelled);
+        assert!(file.write_all(&step).is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn a_pause_ends_when_the_file_is_sped_up() -> io::Result<()> {
+        const STEP: Duration = Duration::from_secs(10);
+        let began = Instant::now();
+        let pace = || if began.elapsed() < 5 * PAUSE_CHECK_INTERVAL { Pace::Throttled } else { Pace::Full };
+        let mut file = PacedFile::new(tempfile::tempfile()?, pace);
+        file.step_began -= STEP;
+        file.end_step()?;
+        assert!(began.elapsed() < STEP * PAUSE_FACTOR);
         Ok(())
     }
 }

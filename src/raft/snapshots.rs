@@ -8,6 +8,8 @@
 //! new snapshot is published, the log keeps the entries that the damaged one covered
 //! ([`SnapshotStore::needs_replacement`]).
 
+mod pacing;
+
 use std::{
     fs::{self, File},
     io::{self, BufReader, Read},
@@ -28,6 +30,7 @@ use quorate_store::{
 use quorate_types::LogId;
 use tracing::error;
 
+use self::pacing::Pacing;
 use super::{
     codec::{self, raft_log_id},
     paced_file::PacedFile,
@@ -125,11 +128,11 @@ pub fn is_damage(error: &io::Error) -> bool {
     error.kind() == io::ErrorKind::InvalidData
 }
 
-/// Converts a snapshot error into an I/O error that [`is_damage`] can classify. An unknown format counts as
-/// damage, so the file is replaced with a new snapshot in a known format.
+/// Converts a snapshot error into an I/O error that [`is_damage`] can classify.
 fn read_error(error: SnapshotError) -> io::Error {
     match error {
         SnapshotError::Io(error) => error,
+        SnapshotError::UnknownFormat { .. } => io::Error::new(io::ErrorKind::Unsupported, error),
         SnapshotError::NotEmpty | SnapshotError::State(Corruption::Engine(_)) => io::Error::other(error),
         error => io::Error::new(io::ErrorKind::InvalidData, error),
     }
@@ -153,18 +156,9 @@ pub struct SnapshotStore {
     dir: PathBuf,
     next: AtomicU64,
     needs_replacement: AtomicBool,
-    is_throttled: AtomicBool,
+    pacing: Pacing,
     /// Each snapshot holds a read lock while it is being written.
     writing: RwLock<()>,
-}
-
-/// A guard that stops throttling snapshots when dropped.
-pub struct Throttle<'a>(&'a SnapshotStore);
-
-impl Drop for Throttle<'_> {
-    fn drop(&mut self) {
-        self.0.speed_up();
-    }
 }
 
 impl SnapshotStore {
@@ -175,7 +169,7 @@ impl SnapshotStore {
             dir,
             next: AtomicU64::new(0),
             needs_replacement: AtomicBool::new(false),
-            is_throttled: AtomicBool::new(false),
+            pacing: Pacing::default(),
             writing: RwLock::new(()),
         };
         for path in store.files(UNFINISHED)? {
@@ -207,16 +201,9 @@ impl SnapshotStore {
         self.dir.join(format!("{number}{UNFINISHED}"))
     }
 
-    /// Throttles snapshots to minimize their impact on clients, until the guard is dropped or
-    /// [`SnapshotStore::speed_up`] is called.
-    pub fn throttle(&self) -> Throttle<'_> {
-        self.is_throttled.store(true, Ordering::SeqCst);
-        Throttle(self)
-    }
-
-    /// Stops throttling, including for any snapshot in progress.
-    pub fn speed_up(&self) {
-        self.is_throttled.store(false, Ordering::SeqCst);
+    /// Controls how fast snapshots are written.
+    pub fn pacing(&self) -> &Pacing {
+        &self.pacing
     }
 
     /// Whether a snapshot is being written.
@@ -234,7 +221,7 @@ impl SnapshotStore {
         let _writing = self.writing.read();
         let write = || -> io::Result<()> {
             pinned.flush().map_err(io::Error::other)?;
-            let mut out = PacedFile::new(File::create(&path)?, &self.is_throttled);
+            let mut out = PacedFile::new(File::create(&path)?, || self.pacing.of(last.index));
             pinned.write(&mut out).map(drop).map_err(io::Error::other)
         };
         let published = write().and_then(|()| self.publish(&path, last));
@@ -272,6 +259,7 @@ impl SnapshotStore {
     pub fn publish(&self, file: &Path, at: LogId) -> io::Result<SnapshotFile> {
         let published = self.rename(file, at, SUFFIX)?;
         self.needs_replacement.store(false, Ordering::SeqCst);
+        self.pacing.published(at.index);
         for older in self.files(SUFFIX)? {
             if older < published {
                 fs::remove_file(older)?;
@@ -347,6 +335,7 @@ mod tests {
     use quorate_store::storage::{Batch, DiskGenerations, Engine, EngineError, MemoryEngine, Pair};
 
     use super::*;
+    use crate::raft::paced_file::Pace;
 
     fn at(term: u64, index: u64) -> LogId {
         LogId { term, index }
@@ -501,12 +490,11 @@ mod tests {
     }
 
     #[test]
-    fn a_cancelled_backup_does_not_throttle_later_snapshots() {
+    fn a_backup_that_has_not_fetched_its_snapshot_does_not_throttle_the_next() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let store = open(&dir);
-        let throttle = store.throttle();
-        assert!(store.is_throttled.load(Ordering::SeqCst));
-        drop(throttle);
-        assert!(!store.is_throttled.load(Ordering::SeqCst));
+        let _waiting = store.pacing().throttle(0);
+        store.write(&machine_on(Arc::new(MemoryEngine::default())).pin(), at(1, 0)).expect("a snapshot");
+        assert_eq!(store.pacing().of(1), Pace::Full);
     }
 }
