@@ -44,3 +44,17 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} could not make a periodic backup"
           runbook: docs/runbook.md#back-up
+      - alert: QuorateCertificateExpiresSoon
+        expr: quorate_certificate_expiry_time_seconds - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} expires within 14 days"
+          runbook: docs/runbook.md#replace-certificates
+      - alert: QuorateCertificateExpired
+        expr: quorate_certificate_expiry_time_seconds < time()
+        for: 0s
+        labels: { severity: critical }
+        annotations:
+          summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} has expired"
+          runbook: docs/runbook.md#replace-certificates

@@ -1,6 +1,10 @@
 //! A member's Prometheus metrics. The name of a metric that measures a size or a time ends in its unit.
 
-use std::{collections::BTreeMap, fmt, fs};
+use std::{
+    collections::BTreeMap,
+    fmt, fs,
+    time::{SystemTime, UNIX_EPOCH},
+};
 
 use parking_lot::Mutex;
 use prometheus_client::{
@@ -15,7 +19,7 @@ use rustix::process::{Resource, getrlimit};
 use crate::{
     node::{Load, Node, Status},
     stages::Buckets,
-    transport::Connections,
+    transport::{Acceptor, Connections},
 };
 
 /// The content type of the Prometheus text format.
@@ -50,19 +54,26 @@ struct Samples {
     counters: Vec<Sample>,
     /// Each follower's id and its lag in log entries.
     lag: Vec<(u64, u64)>,
+    /// Each port's name, and when its certificate expires, if it has one.
+    expiries: [(&'static str, Option<SystemTime>); 2],
     load: [Load; 2],
     stages: Vec<(&'static str, Buckets)>,
     info: [(&'static str, String); 2],
 }
 
-/// Renders the current metrics.
-pub async fn page(node: &Node, connections: &Connections) -> Result<String, fmt::Error> {
+/// Renders the current metrics. `connections` and `tls` belong to the client port.
+pub async fn page(
+    node: &Node,
+    connections: &Connections,
+    tls: Option<&Acceptor>,
+) -> Result<String, fmt::Error> {
     let usage = usage().await;
     let status = node.status().await;
     let samples = Samples {
         gauges: gauges(node, &status, connections, usage),
         counters: counters(&status),
         lag: status.lag.iter().map(|lag| (lag.id, lag.entries)).collect(),
+        expiries: [("client", tls.map(Acceptor::expiry)), ("peer", node.peer_certificate_expiry())],
         load: node.load(),
         stages: node.latencies().buckets().collect(),
         info: [("version", env!("CARGO_PKG_VERSION").into()), ("log_store", status.log_store.to_string())],
@@ -196,6 +207,7 @@ impl Collector for Samples {
         for (member, entries) in &self.lag {
             lag.encode_family(&[("member", *member)])?.encode_gauge(entries)?;
         }
+        self.encode_expiries(&mut encoder)?;
         self.encode_load(&mut encoder)?;
         let help = "The duration of each processing stage; see `quorate status --help`";
         let seconds = Some(&Unit::Seconds);
@@ -205,6 +217,19 @@ impl Collector for Samples {
 }
 
 impl Samples {
+    fn encode_expiries(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
+        let help = "When the member's certificate for a port expires, in Unix time; +Inf without TLS";
+        let name = "quorate_certificate_expiry_time";
+        let mut metric = encoder.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
+        let unix_time = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
+        for (port, expiry) in self.expiries {
+            metric
+                .encode_family(&[("port", port)])?
+                .encode_gauge(&expiry.map_or(f64::INFINITY, unix_time))?;
+        }
+        Ok(())
+    }
+
     fn encode_load(&self, encoder: &mut DescriptorEncoder) -> fmt::Result {
         let load = || ["read", "write"].into_iter().zip(&self.load);
         let help = "The number of requests in progress";

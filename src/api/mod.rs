@@ -48,7 +48,10 @@ use tonic_reflection::server::Builder as Reflection;
 
 use self::request::RpcContext;
 pub use self::{health::Health, pages::Pages, request::RequestService, services::Services};
-use crate::{node::Node, transport::Connections};
+use crate::{
+    node::Node,
+    transport::{Acceptor, Connections},
+};
 
 /// The full names of all services in the package `quorate.v1`.
 pub const SERVICES: [&str; 8] = [
@@ -94,6 +97,7 @@ pub fn message_bytes_max(limits: &Limits) -> usize {
 pub async fn services(
     node: &Node,
     connections: Arc<Connections>,
+    tls: Option<Arc<Acceptor>>,
 ) -> (Pages<RequestService<Services>>, Health) {
     let bytes_max = node.limits().request_bytes_max;
     let handlers = Handlers { node: node.clone(), connections: connections.clone() };
@@ -111,7 +115,7 @@ pub async fn services(
     let kv = KvServer::new(handlers).max_decoding_message_size(message_bytes_max(node.limits()));
     let services = Services { kv, etcd_kv: etcd.kv(), others: add_reflection(others, bytes_max).prepare() };
     let grpc = RequestService::new(node.config(), services);
-    (Pages { grpc, node: node.clone(), connections, etcd }, health)
+    (Pages { grpc, node: node.clone(), connections, tls, etcd }, health)
 }
 
 /// Adds both versions of server reflection, since many tools support only the older one.

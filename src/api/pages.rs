@@ -23,7 +23,7 @@ use super::{
 };
 use crate::{
     node::Node,
-    transport::{CallMemory, Connections},
+    transport::{Acceptor, CallMemory, Connections},
 };
 
 /// How long `/readyz?sync` waits for the member to catch up.
@@ -38,6 +38,8 @@ pub struct Pages<S> {
     pub grpc: S,
     pub node: Node,
     pub connections: Arc<Connections>,
+    /// The acceptor of the client port, if it uses TLS.
+    pub tls: Option<Arc<Acceptor>>,
     pub etcd: Etcd,
 }
 
@@ -64,12 +66,13 @@ where
             }
         }
         let (node, connections, etcd) = (self.node.clone(), self.connections.clone(), self.etcd.clone());
+        let tls = self.tls.clone();
         let (head, _) = request.into_parts();
         let answering = async move {
             if let Err(error) = check_memory(&head) {
                 return Ok(text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")));
             }
-            let mut response = answer(&head, &node, &connections, &etcd).await;
+            let mut response = answer(&head, &node, &connections, tls.as_deref(), &etcd).await;
             if head.method == Method::HEAD {
                 *response.body_mut() = Body::empty();
             }
@@ -88,7 +91,13 @@ fn check_memory(request: &Parts) -> Result<(), Error> {
     }
 }
 
-async fn answer(request: &Parts, node: &Node, connections: &Connections, etcd: &Etcd) -> Response<Body> {
+async fn answer(
+    request: &Parts,
+    node: &Node,
+    connections: &Connections,
+    tls: Option<&Acceptor>,
+    etcd: &Etcd,
+) -> Response<Body> {
     if !matches!(request.method, Method::GET | Method::HEAD) {
         let why = "pages require GET, and gRPC requires HTTP/2\n";
         return text(StatusCode::METHOD_NOT_ALLOWED, why.to_owned());
@@ -104,7 +113,7 @@ async fn answer(request: &Parts, node: &Node, connections: &Connections, etcd: &
             }
             report(&checks, has("verbose"))
         }
-        "/metrics" => match metrics::page(node, connections).await {
+        "/metrics" => match metrics::page(node, connections, tls).await {
             Ok(page) => with_type(StatusCode::OK, metrics::CONTENT_TYPE, page),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         },

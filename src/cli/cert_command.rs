@@ -5,9 +5,8 @@
 
 use std::{
     error::Error,
-    fs::{self, File},
+    fs,
     io::Write,
-    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     process::ExitCode,
 };
@@ -25,6 +24,8 @@ use rustls::{
     server::ParsedCertificate,
 };
 use time::{Duration, OffsetDateTime};
+
+use crate::backup::private;
 
 /// File name of the CA, without extension.
 const CA: &str = "ca";
@@ -84,7 +85,7 @@ type CertResult = Result<(PathBuf, PathBuf), Box<dyn Error>>;
 
 impl FileArgs {
     fn make_ca(&self) -> CertResult {
-        fs::create_dir_all(&self.dir)
+        private::create_directory(&self.dir)
             .map_err(|error| format!("cannot create {}: {error}", self.dir.display()))?;
         let key = private_key(&self.key_path(CA))?;
         let params = self.with_validity(ca(&key));
@@ -188,7 +189,7 @@ fn private_key(path: &Path) -> Result<KeyPair, Box<dyn Error>> {
         return Ok(KeyPair::from_pem(&text).map_err(|error| unusable(&error))?);
     }
     let key = KeyPair::generate()?;
-    let file = File::options().write(true).create_new(true).mode(0o600).open(path);
+    let file = private::create_file(path);
     let written = file.and_then(|mut file| file.write_all(key.serialize_pem().as_bytes()));
     written.map_err(|error| unusable(&error))?;
     Ok(key)

@@ -1,6 +1,10 @@
 //! The status that a member reports about itself and its cluster.
 
-use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+use std::{
+    collections::BTreeSet,
+    sync::atomic::Ordering,
+    time::{Duration, SystemTime},
+};
 
 use openraft::{RaftMetrics, async_runtime::WatchReceiver};
 use quorate_client::pb::v1::{
@@ -13,6 +17,7 @@ use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision};
 use super::{
     Inner, Node, ScheduledBackups,
     admission::{Load, ReadQueue},
+    call::cooperate,
 };
 use crate::{
     raft::types::{Joined, Peer, TypeConfig},
@@ -118,6 +123,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub async fn status(&self) -> Status {
+        cooperate().await;
         let node = &self.inner;
         let metrics = node.raft.metrics().borrow_watched().clone();
         let view = node.state.view();
@@ -155,6 +161,11 @@ impl Node {
     /// Returns the estimated memory use of the key index, in bytes.
     pub(crate) fn index_bytes(&self) -> u64 {
         self.inner.state.index_bytes()
+    }
+
+    /// Returns when the certificate of the peer port expires, if that port uses TLS.
+    pub(crate) fn peer_certificate_expiry(&self) -> Option<SystemTime> {
+        self.inner.peer_tls.as_ref().map(|tls| tls.expiry())
     }
 
     /// Returns the read load and the write load, in that order.
@@ -212,7 +223,7 @@ impl Node {
     /// [`Config::default_timeout`](crate::Config::default_timeout).
     pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
         let node = &self.inner;
-        let call = self.begin(CallOptions::default());
+        let call = self.enter(CallOptions::default()).await?;
         let permit = node.admission.read(&call)?;
         let state = node.state.clone();
         let turn = node.admission.hash(&permit, &call).await?;

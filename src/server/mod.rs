@@ -212,9 +212,9 @@ pub async fn serve_clients<IO>(
         ping_interval: PING_INTERVAL,
         ping_timeout: PING_TIMEOUT,
         http1: true,
-        tls,
+        tls: tls.clone(),
     };
-    let (services, health) = api::services(&node, connections.clone()).await;
+    let (services, health) = api::services(&node, connections.clone(), tls).await;
     let follow = health.clone().follow(node.readiness());
     let stop = CancellationToken::new();
     let mut serving = pin!(transport::serve(connections.clone(), settings, services, incoming, stop.clone()));

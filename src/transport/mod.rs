@@ -87,14 +87,20 @@ pub async fn serve<IO, S>(
     S::Future: Send + 'static,
 {
     let mut serving = JoinSet::new();
-    accept(incoming, &stop, &mut serving, |io: IO| {
+    let accepting = accept(incoming, &stop, &mut serving, |io: IO| {
         let admitted = connections.admit(address(&io))?;
         // With one stream type, both ports share one copy of the HTTP/2 and TLS code.
         let io = BoxIo::new(io);
         // Each connection gets its own cancellation token, to avoid lock contention on a shared one.
         Some(connection::serve(io, service.clone(), admitted, settings.clone(), stop.child_token()))
-    })
-    .await;
+    });
+    match &settings.tls {
+        Some(tls) => tokio::select! {
+            () = accepting => {}
+            never = tls.watch_certificate() => match never {},
+        },
+        None => accepting.await,
+    }
     while serving.join_next().await.is_some() {}
 }
 

@@ -1,13 +1,23 @@
 //! Accepts TLS connections, and tells rejected clients what went wrong.
 
-use std::{error::Error, io, sync::Arc, time::Duration};
+mod expiry;
+
+use std::{
+    error::Error,
+    io,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use quorate_client::{
-    env::BoxIo,
-    tls::{Certificates, LogLimit, Reloaded, TlsFiles, explain, provider},
+    env::{BoxIo, Net},
+    tls::{
+        Certificates, LogLimit, Reloaded, TlsFiles, TlsNet, Usage, check_member, client_config, explain,
+        provider,
+    },
 };
 use rustls::{
-    RootCertStore, ServerConfig, ServerConnection,
+    ClientConfig, RootCertStore, ServerConfig, ServerConnection,
     client::verify_server_cert_signed_by_trust_anchor,
     pki_types::UnixTime,
     server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier},
@@ -43,7 +53,12 @@ pub struct Acceptor {
 /// The configuration built from the current certificate files.
 struct Current {
     server: Arc<ServerConfig>,
+    /// For connections to other members, which present the same certificate.
+    client: Arc<ClientConfig>,
     trusted: Arc<RootCertStore>,
+    expiry: SystemTime,
+    /// The result of [`check_usages`].
+    usages: Result<(), String>,
 }
 
 impl Acceptor {
@@ -61,13 +76,28 @@ impl Acceptor {
     }
 
     /// Creates an acceptor that admits only members. The same CA can safely sign client certificates too:
-    /// this acceptor requires a certificate that is valid for server authentication, and only members have
+    /// this acceptor requires a certificate that lists server authentication as a usage, and only members have
     /// one.
     ///
     /// # Errors
     /// Fails if a file cannot be used. The error names the file.
     pub fn for_members(files: TlsFiles) -> Result<Acceptor, String> {
-        Ok(Acceptor { members_only: true, ..Acceptor::for_clients(files)? })
+        let current = Reloaded::new(files, configure)?.requiring(check_usages);
+        Ok(Acceptor { current, members_only: true, log: LogLimit::default() })
+    }
+
+    /// Encrypts the connections that `net` opens to other members, with this acceptor's certificates.
+    pub fn dialling_members(self: Arc<Self>, net: Arc<dyn Net>) -> TlsNet {
+        TlsNet::to_members(net, move || self.current.current().client.clone())
+    }
+
+    /// Checks that other members would take this acceptor's own certificate for a member's.
+    ///
+    /// # Errors
+    /// Fails with the file, the reason and the remedy.
+    pub fn check_own_usages(&self) -> Result<(), String> {
+        let usages = self.current.current().usages.clone();
+        usages.map_err(|why| format!("{}: {why}", self.current.files().cert.display()))
     }
 
     /// Performs the TLS handshake. Returns the stream and whether the client negotiated HTTP/2.
@@ -94,9 +124,10 @@ impl Acceptor {
         };
         let session = stream.get_ref().1;
         if self.members_only
-            && let Err(error) = check_member(session, &current.trusted)
+            && let Err(error) = check_member(session)
+                .and_then(|()| check_issuers(session, &current.trusted).map_err(io::Error::other))
         {
-            return Err(self.refuse(stream.into_inner().0, io::Error::other(error)).await);
+            return Err(self.refuse(stream.into_inner().0, error).await);
         }
         let is_http2 = session.alpn_protocol() == Some(HTTP2);
         Ok((BoxIo::new(stream), is_http2))
@@ -131,11 +162,27 @@ fn configure(certificates: &Certificates) -> Result<Current, Box<dyn Error + Sen
     // Disable session resumption, because it does not check whether the client's certificate has expired.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
-    Ok(Current { server: Arc::new(server), trusted })
+    Ok(Current {
+        server: Arc::new(server),
+        client: Arc::new(client_config(certificates)?),
+        trusted,
+        expiry: certificates.validity().map_or(UNIX_EPOCH, |validity| validity.not_after),
+        usages: check_usages(certificates),
+    })
 }
 
-/// Fails unless the peer's certificate is also valid for server authentication.
-fn check_member(session: &ServerConnection, trusted: &RootCertStore) -> Result<(), rustls::Error> {
+/// Fails unless this side's certificate lists the usages that other members require.
+fn check_usages(certificates: &Certificates) -> Result<(), String> {
+    if certificates.lists(Usage::Server) && certificates.lists(Usage::Client) {
+        return Ok(());
+    }
+    Err("other members refuse this certificate, because its extended key usage does not list both serverAuth \
+         and clientAuth: issue one that does, for example with `quorate cert member`"
+        .to_owned())
+}
+
+/// Fails if an intermediate CA of the peer's certificate may not issue certificates for servers.
+fn check_issuers(session: &ServerConnection, trusted: &RootCertStore) -> Result<(), rustls::Error> {
     let Some([certificate, intermediates @ ..]) = session.peer_certificates() else {
         return Err(rustls::Error::NoCertificatesPresented);
     };

@@ -1,6 +1,10 @@
 //! TLS between real processes, with certificates from `quorate cert`.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{
+    fs,
+    path::PathBuf,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use quorate_client::{CallOptions, Client, ClientBuilder, TlsFiles};
 use tempfile::TempDir;
@@ -9,7 +13,7 @@ use tokio_util::sync::CancellationToken;
 use super::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
-    eventually,
+    eventually, http,
 };
 
 /// A CA, with one certificate for all members and one for a client.
@@ -31,6 +35,22 @@ impl Certs {
 
     fn path(&self, name: &str) -> PathBuf {
         self.0.path().join(name)
+    }
+
+    /// Replaces the members' certificate with a self-signed one that lists no usages, and expires at `expiry`.
+    fn replace_with_plain(&self, expiry: SystemTime) {
+        let key = fs::read_to_string(self.path("127.0.0.1-key.pem")).expect("the key");
+        let mut params = rcgen::CertificateParams::default();
+        params.not_after = expiry.into();
+        let certificate =
+            params.self_signed(&rcgen::KeyPair::from_pem(&key).expect("a key")).expect("signed");
+        fs::write(self.path("127.0.0.1.pem"), certificate.pem()).expect("replaced");
+    }
+
+    /// The options for `serve` that encrypt only the peer port.
+    fn serve_peers(&self) -> Vec<String> {
+        let files = [("ca", "ca.pem"), ("cert", "127.0.0.1.pem"), ("key", "127.0.0.1-key.pem")];
+        files.map(|(option, file)| format!("--peer-tls-{option}={}", self.path(file).display())).to_vec()
     }
 
     /// The TLS options for `serve`.
@@ -120,9 +140,10 @@ async fn clients_and_members_without_the_right_certificate_learn_why_they_are_re
     cluster.stop(3);
     cluster.launch(3, &others.serve().each_ref().map(String::as_str));
     cluster.launch_joining(4, 1, &others.serve().each_ref().map(String::as_str));
-    for id in [1, 3, 4] {
-        eventually(&format!("member {id} logs the reason"), SOON, async || {
-            let log = cluster.log(id);
+    // Of members 1 and 2, only the leader connects to member 3.
+    for ids in [&[1, 2][..], &[3], &[4]] {
+        eventually(&format!("one of the members {ids:?} logs the reason"), SOON, async || {
+            let log: String = ids.iter().map(|id| cluster.log(*id)).collect();
             let has_reason = log.lines().any(|line| line.contains("TLS") && line.contains("another CA"));
             if has_reason { Ok(()) } else { Err("not logged".to_owned()) }
         })
@@ -156,4 +177,44 @@ async fn certificates_and_their_ca_are_replaced_without_a_failed_write() {
     wait_ready(&cluster, &new).await;
     stop.cancel();
     writing.await.expect("no write fails");
+}
+
+#[tokio::test]
+async fn a_member_whose_peers_would_take_it_for_a_client_does_not_start() {
+    let certs = Certs::new();
+    certs.replace_with_plain(SystemTime::now() + SOON * 100);
+    let cluster = Cluster::prepare(Spec { flags: certs.serve_peers(), ..Spec::default() }).await;
+    let refused = cli::finish(cluster.serve_command(1, &[])).expect(3);
+    assert!(refused.stderr.contains("does not list both serverAuth and clientAuth"), "{refused:?}");
+}
+
+async fn wait_logged(cluster: &Cluster, text: &str) {
+    eventually(text, SOON, async || {
+        Some(cluster.log(1)).filter(|log| log.contains(text)).ok_or_else(|| cluster.log(1))
+    })
+    .await;
+}
+
+/// Returns the Unix time at which the certificate of a port expires, according to the metrics.
+async fn exported_expiry(cluster: &Cluster, port: &str) -> f64 {
+    let page = http::request(cluster.client_addr(1), "GET", "/metrics").await.expect("the metrics").1;
+    let name = format!("quorate_certificate_expiry_time_seconds{{port=\"{port}\"}} ");
+    page.lines().find_map(|line| line.strip_prefix(&name)?.parse().ok()).expect(&page)
+}
+
+#[tokio::test]
+async fn a_member_reports_the_expiry_of_its_certificate() {
+    const DAY: f64 = 86_400.0;
+    let certs = Certs::new();
+    certs.replace_with_plain(UNIX_EPOCH + Duration::from_secs(1_000_000_000));
+    let cluster = Cluster::start(Spec { members: 1, flags: certs.serve_peers(), ..Spec::default() }).await;
+    wait_logged(&cluster, "the certificate expired at 2001-09-09T01:46:40Z: renew it").await;
+    assert_eq!(exported_expiry(&cluster, "peer").await, 1e9);
+    assert_eq!(exported_expiry(&cluster, "client").await, f64::INFINITY);
+
+    let dir = certs.0.path().to_str().expect("UTF-8");
+    cli::run(&["cert", "member", "127.0.0.1", "--days", "3", "--dir", dir]).expect(0);
+    wait_logged(&cluster, "this member's certificate expires soon").await;
+    let left = exported_expiry(&cluster, "peer").await - UNIX_EPOCH.elapsed().expect("a time").as_secs_f64();
+    assert_eq!((left / DAY).round(), 3.0);
 }

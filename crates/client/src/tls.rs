@@ -1,18 +1,21 @@
 //! TLS for clients and members: certificates that are reloaded when their files change, and a network that
 //! encrypts the connections it opens.
 
+mod certificate;
+mod reloaded;
+
 use std::{
     error::Error,
     io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use rustls::{
-    AlertDescription, CertificateError, ClientConfig, RootCertStore,
+    AlertDescription, CertificateError, ClientConfig, CommonState, RootCertStore,
     crypto::{CryptoProvider, ring},
     pki_types::{
         CertificateDer, PrivateKeyDer, ServerName,
@@ -25,10 +28,11 @@ use tokio::{
 };
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
+pub use self::{
+    certificate::{Usage, Validity},
+    reloaded::{Configure, Reloaded, Requirement},
+};
 use crate::env::{BoxIo, Listener, Net};
-
-/// The minimum interval between reads of the files.
-const READ_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Maximum time to wait for a server's first bytes after the handshake. The wait must be bounded, because a
 /// member behind a proxy may stay silent until the client has sent something.
@@ -39,7 +43,8 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The PEM files of one side of a TLS connection. An empty path means that the file is not used.
 ///
-/// New connections pick up changes to the files within a second.
+/// New connections pick up changes to the files within a second. A certificate that has expired, or is not
+/// valid yet, does not replace a valid one.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate_client::Error> {
@@ -124,6 +129,26 @@ impl Certificates {
     pub fn identity(&self) -> Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)> {
         self.identity.as_ref().map(|(chain, key)| (chain.clone(), key.clone_key()))
     }
+
+    /// The period in which this side's certificate chain is valid. `None` if there is no certificate, or if it
+    /// is never valid.
+    pub fn validity(&self) -> Option<Validity> {
+        Validity::of_chain(&self.identity.as_ref()?.0)
+    }
+
+    /// Whether this side's certificate lists `usage`.
+    pub fn lists(&self, usage: Usage) -> bool {
+        let own = self.identity.as_ref().and_then(|(chain, _)| chain.first());
+        own.is_some_and(|own| usage.is_listed_in(own))
+    }
+
+    fn check_dates(&self, now: SystemTime) -> Result<(), String> {
+        match (&self.identity, self.validity()) {
+            (None, _) => Ok(()),
+            (_, Some(validity)) => validity.check(now),
+            (_, None) => Err("the certificate expired before it began, or is malformed: renew it".to_owned()),
+        }
+    }
 }
 
 /// Returns the crypto provider. It is chosen explicitly because a program that embeds this library may link
@@ -131,74 +156,6 @@ impl Certificates {
 #[allow(deprecated, reason = "`aws-lc-rs` has post-quantum algorithms but builds a large C library")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
-}
-
-/// Creates a configuration from certificates.
-pub type Configure<C> = fn(&Certificates) -> Result<C, Box<dyn Error + Send + Sync>>;
-
-/// A TLS configuration that is rebuilt when its files change.
-pub struct Reloaded<C> {
-    files: TlsFiles,
-    configure: Configure<C>,
-    latest: Mutex<Latest<C>>,
-}
-
-struct Latest<C> {
-    read_at: Instant,
-    read: Result<Certificates, String>,
-    /// Built from the most recent valid file contents.
-    config: Arc<C>,
-}
-
-impl<C> Reloaded<C> {
-    /// Reads the files.
-    ///
-    /// # Errors
-    /// Fails if a file cannot be read or used. The error names the file.
-    pub fn new(files: TlsFiles, configure: Configure<C>) -> Result<Reloaded<C>, String> {
-        let read = files.read();
-        let config = create(&files, configure, &read)?;
-        Ok(Reloaded {
-            files,
-            configure,
-            latest: Mutex::new(Latest { read_at: Instant::now(), read, config }),
-        })
-    }
-
-    /// Returns the configuration for a new connection. Rereads the files at most once per second. If they are
-    /// invalid, the previous configuration stays in use.
-    pub fn current(&self) -> Arc<C> {
-        let mut latest = self.latest.lock();
-        if latest.read_at.elapsed() < READ_INTERVAL {
-            return latest.config.clone();
-        }
-        latest.read_at = Instant::now();
-        let read = self.files.read();
-        if read != latest.read {
-            match create(&self.files, self.configure, &read) {
-                Ok(config) => {
-                    tracing::info!(certificate = %self.files.cert.display(), "reloaded the TLS files");
-                    latest.config = config;
-                }
-                Err(error) => tracing::error!(error, "cannot reload the TLS files; keeping the old ones"),
-            }
-            latest.read = read;
-        }
-        latest.config.clone()
-    }
-}
-
-fn create<C>(
-    files: &TlsFiles,
-    configure: Configure<C>,
-    read: &Result<Certificates, String>,
-) -> Result<Arc<C>, String> {
-    let unusable = |error| {
-        let paths = [&files.cert, &files.key, &files.ca].into_iter().filter(|path| !is_none(path));
-        let paths: Vec<_> = paths.map(|path| path.display().to_string()).collect();
-        format!("cannot use {}: {error}", paths.join(", "))
-    };
-    configure(read.as_ref()?).map(Arc::new).map_err(unusable)
 }
 
 /// Rate-limits logging to one line every ten seconds.
@@ -224,7 +181,10 @@ impl LogLimit {
 /// next accept.
 pub struct TlsNet {
     net: Arc<dyn Net>,
-    config: Reloaded<ClientConfig>,
+    /// Returns the configuration for a new connection.
+    config: Box<dyn Fn() -> Arc<ClientConfig> + Send + Sync>,
+    /// Whether the other side must pass [`check_member`].
+    members_only: bool,
     log: Arc<LogLimit>,
 }
 
@@ -237,11 +197,45 @@ impl TlsNet {
         if is_none(&files.ca) {
             return Err("a CA (--tls-ca) is required to verify certificates".to_owned());
         }
-        Ok(TlsNet { net, config: Reloaded::new(files, configure)?, log: Arc::default() })
+        let config = Reloaded::new(files, client_config)?;
+        Ok(TlsNet {
+            net,
+            config: Box::new(move || config.current()),
+            members_only: false,
+            log: Arc::default(),
+        })
+    }
+
+    /// Encrypts the connections of `net` to peer ports, where the other side must pass [`check_member`].
+    /// `config` is called for each connection.
+    pub fn to_members(
+        net: Arc<dyn Net>,
+        config: impl Fn() -> Arc<ClientConfig> + Send + Sync + 'static,
+    ) -> TlsNet {
+        TlsNet { net, config: Box::new(config), members_only: true, log: Arc::default() }
     }
 }
 
-fn configure(certificates: &Certificates) -> Result<ClientConfig, Box<dyn Error + Send + Sync>> {
+/// Checks that the other side of a completed handshake is a member. The same CA may sign the certificates of
+/// clients, so a member's must list [`Usage::Server`].
+///
+/// # Errors
+/// Fails if the other side presented any other certificate, or none.
+pub fn check_member(session: &CommonState) -> io::Result<()> {
+    match session.peer_certificates() {
+        Some([own, ..]) if Usage::Server.is_listed_in(own) => Ok(()),
+        _ => Err(io::Error::other(
+            "the other side's certificate is not a member's: its extended key usage does not list server \
+             authentication (serverAuth)",
+        )),
+    }
+}
+
+/// Creates the configuration for the side that opens a connection.
+///
+/// # Errors
+/// Fails if a certificate is malformed, or does not match its key.
+pub fn client_config(certificates: &Certificates) -> Result<ClientConfig, Box<dyn Error + Send + Sync>> {
     let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
     let config = config.with_root_certificates(certificates.trusted()?);
     let mut config = match certificates.identity() {
@@ -266,10 +260,12 @@ impl Net for TlsNet {
         let host = named.rsplit_once(':').map_or(named, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned());
         let (dialling, named) = (self.net.dial(addr.to_owned()), named.to_owned());
-        let (tls, log) = (TlsConnector::from(self.config.current()), self.log.clone());
+        let (tls, log) = (TlsConnector::from((self.config)()), self.log.clone());
+        let check = if self.members_only { check_member } else { |_: &_| Ok(()) };
         Box::pin(async move {
             let name = name.map_err(io::Error::other)?;
             let opened = open(&tls, name, dialling.await?).await.map_err(explain);
+            let opened = opened.and_then(|stream| check(stream.get_ref().1).map(|()| stream));
             if let Err(error) = &opened
                 && log.allows()
             {
@@ -313,6 +309,15 @@ pub fn explain(error: io::Error) -> io::Error {
         }
         Some(rustls::Error::AlertReceived(AlertDescription::UnknownCA | AlertDescription::DecryptError)) => {
             "the other side does not trust the CA that signed this side's certificate"
+        }
+        Some(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { .. })) => {
+            "the other side's certificate has expired"
+        }
+        Some(rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { .. })) => {
+            "the other side's certificate is not valid yet: check the clocks"
+        }
+        Some(rustls::Error::AlertReceived(AlertDescription::CertificateExpired)) => {
+            "the other side says that this side's certificate has expired, or is not valid yet"
         }
         _ => return error,
     };

@@ -4,7 +4,11 @@ use quorate_client::{
     env::{Net, Tcp},
     tls::TlsNet,
 };
-use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams,
+    ExtendedKeyUsagePurpose::{self, Any, ClientAuth, ServerAuth},
+    IsCa, Issuer, KeyPair,
+};
 use tempfile::TempDir;
 use tokio::{
     io::AsyncReadExt,
@@ -23,30 +27,70 @@ use super::{
     *,
 };
 
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
 /// A CA with the certificates of a member and of a client.
 struct Ca {
     dir: TempDir,
+    issuer: Issuer<'static, KeyPair>,
+    /// The certificate of this CA, if it is an intermediate one.
+    chain: String,
+}
+
+/// Returns the parameters of a certificate for 127.0.0.1.
+fn with_usages(usages: &[ExtendedKeyUsagePurpose]) -> CertificateParams {
+    let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("an address");
+    params.extended_key_usages = usages.to_vec();
+    params
+}
+
+fn member() -> CertificateParams {
+    with_usages(&[ServerAuth, ClientAuth])
+}
+
+fn authority(name: &str) -> CertificateParams {
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.distinguished_name.push(rcgen::DnType::CommonName, name);
+    params
+}
+
+fn valid(mut params: CertificateParams, from: SystemTime, until: SystemTime) -> CertificateParams {
+    (params.not_before, params.not_after) = (from.into(), until.into());
+    params
+}
+
+/// The current time in whole seconds, as in a certificate.
+fn now() -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(UnixTime::now().as_secs())
 }
 
 impl Ca {
     fn new(name: &str) -> Ca {
         let dir = tempfile::tempdir().expect("a directory");
-        let write = |file: &str, text: String| fs::write(dir.path().join(file), text).expect("written");
-        let ca_key = KeyPair::generate().expect("a key");
-        let mut ca = CertificateParams::default();
-        ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        ca.distinguished_name.push(rcgen::DnType::CommonName, name);
-        write("ca.pem", ca.self_signed(&ca_key).expect("signed").pem());
-        let issuer = Issuer::new(ca, ca_key);
-        let member = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        for (name, usages) in [("member", member), ("client", vec![ExtendedKeyUsagePurpose::ClientAuth])] {
-            let mut params = CertificateParams::new(["127.0.0.1".to_owned()]).expect("an address");
-            params.extended_key_usages = usages;
-            let key = KeyPair::generate().expect("a key");
-            write(&format!("{name}.pem"), params.signed_by(&key, &issuer).expect("signed").pem());
-            write(&format!("{name}-key.pem"), key.serialize_pem());
-        }
-        Ca { dir }
+        let (params, key) = (authority(name), KeyPair::generate().expect("a key"));
+        fs::write(dir.path().join("ca.pem"), params.self_signed(&key).expect("signed").pem())
+            .expect("written");
+        let ca = Ca { dir, issuer: Issuer::new(params, key), chain: String::new() };
+        ca.issue("member", member());
+        ca.issue("client", with_usages(&[ClientAuth]));
+        ca
+    }
+
+    /// Makes a new intermediate CA sign the next certificates.
+    fn delegate(&mut self, params: CertificateParams) {
+        let key = KeyPair::generate().expect("a key");
+        self.chain.insert_str(0, &params.signed_by(&key, &self.issuer).expect("signed").pem());
+        self.issuer = Issuer::new(params, key);
+    }
+
+    /// Writes or replaces the files of a certificate.
+    fn issue(&self, name: &str, params: CertificateParams) -> TlsFiles {
+        let (files, key) = (self.files(name, self), KeyPair::generate().expect("a key"));
+        let certificate = params.signed_by(&key, &self.issuer).expect("signed").pem();
+        fs::write(&files.cert, certificate + &self.chain).expect("written");
+        fs::write(&files.key, key.serialize_pem()).expect("written");
+        files
     }
 
     /// Returns the TLS files for `member` or `client`, with `ca` as the trust root.
@@ -66,8 +110,11 @@ fn counted(io: BoxIo) -> Counted<BoxIo> {
 
 /// Connects to an acceptor. Returns what each side reports.
 async fn connect(acceptor: Acceptor, client: TlsFiles) -> (String, String) {
+    connect_over(TlsNet::new(Arc::new(Tcp), client).expect("usable files"), acceptor).await
+}
+
+async fn connect_over(net: TlsNet, acceptor: Acceptor) -> (String, String) {
     let mut listener = Tcp.listen("127.0.0.1:0".to_owned()).await.expect("a port");
-    let net = TlsNet::new(Arc::new(Tcp), client).expect("usable files");
     let dialling = async {
         // TLS 1.3 reports that a certificate is refused only when the client reads.
         let mut io = net.dial(listener.addr.to_string()).await?;
@@ -102,6 +149,78 @@ async fn each_side_says_why_it_refuses_the_other() {
         let found = connect(acceptor, client).await;
         assert!(found.0.contains(dialled) && found.1.contains(accepted), "{what}: {found:?}");
     }
+}
+
+#[tokio::test]
+async fn only_a_certificate_that_lists_server_authentication_passes_as_a_members() {
+    let mut ca = Ca::new("ours");
+    // An intermediate CA need not list any usages.
+    ca.delegate(authority("intermediate"));
+    let members = |files: &TlsFiles| Acceptor::for_members(files.clone()).expect("usable files");
+    let dialling = |files: &TlsFiles| Arc::new(members(files)).dialling_members(Arc::new(Tcp));
+    let own = ca.issue("member", member());
+    assert_eq!(connect_over(dialling(&own), members(&own)).await, ("ok".to_owned(), "ok".to_owned()));
+    assert_eq!(members(&own).check_own_usages(), Ok(()));
+    for usages in [&[][..], &[ClientAuth], &[Any], &[Any, ClientAuth]] {
+        let other = ca.issue("other", with_usages(usages));
+        assert_ne!(connect_over(dialling(&other), members(&own)).await.1, "ok", "accepted {usages:?}");
+        assert_ne!(connect_over(dialling(&own), members(&other)).await.0, "ok", "dialled {usages:?}");
+        assert!(members(&other).check_own_usages().is_err_and(|why| why.contains("quorate cert member")));
+    }
+    let plain = ca.issue("plain", with_usages(&[]));
+    let clients = Acceptor::for_clients(plain.clone()).expect("usable files");
+    assert_eq!(connect(clients, plain).await.0, "ok", "the client port needs no usages");
+}
+
+/// Returns the expiry of the certificate that is in use after the files have been read again.
+async fn expiry_after_reload(acceptor: &Acceptor) -> SystemTime {
+    tokio::time::advance(Duration::from_secs(1)).await;
+    acceptor.expiry()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_certificate_that_would_be_refused_does_not_replace_a_valid_one() {
+    let (mut ca, now) = (Ca::new("ours"), now());
+    let acceptor = Acceptor::for_members(ca.issue("member", valid(member(), now, now + DAY))).expect("files");
+    for (what, params) in [
+        ("expired", valid(member(), now - 2 * DAY, now - DAY)),
+        ("never valid", valid(member(), now, now - DAY)),
+        ("not valid yet", valid(member(), now + DAY, now + 2 * DAY)),
+        ("without usages", with_usages(&[])),
+    ] {
+        ca.issue("member", params);
+        assert_eq!(expiry_after_reload(&acceptor).await, now + DAY, "{what}");
+    }
+    ca.delegate(valid(authority("short-lived"), now, now + 3 * DAY));
+    ca.issue("member", member());
+    assert_eq!(expiry_after_reload(&acceptor).await, now + 3 * DAY, "the intermediate CA expires first");
+    ca.delegate(valid(authority("expired"), now - 2 * DAY, now - DAY));
+    ca.issue("member", member());
+    assert_eq!(expiry_after_reload(&acceptor).await, now + 3 * DAY, "an expired intermediate CA");
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_expired_certificate_is_replaced_by_any_other() {
+    let (ca, now) = (Ca::new("ours"), now());
+    let expired = ca.issue("member", valid(member(), now - 9 * DAY, now - 2 * DAY));
+    let acceptor = Acceptor::for_clients(expired).expect("usable files");
+    assert!(acceptor.current.check().is_err_and(|why| why.contains("the certificate expired at")));
+    for expiry in [now - DAY, now + DAY] {
+        ca.issue("member", valid(member(), now - 9 * DAY, expiry));
+        assert_eq!(expiry_after_reload(&acceptor).await, expiry);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_certificate_is_taken_once_it_is_valid() {
+    let (ca, begins) = (Ca::new("ours"), now() + Duration::from_secs(2));
+    let acceptor = Acceptor::for_clients(ca.files("member", &ca)).expect("usable files");
+    ca.issue("member", valid(member(), begins, begins + DAY));
+    while expiry_after_reload(&acceptor).await != begins + DAY {
+        assert!(SystemTime::now() < begins + Duration::from_secs(30), "it is never taken");
+        std::thread::sleep(Duration::from_millis(50));
+    }
+    assert!(SystemTime::now() >= begins, "it was taken too early");
 }
 
 #[tokio::test]

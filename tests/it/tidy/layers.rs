@@ -10,7 +10,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("watch", &[]),
     ("transport", &[]),
     ("raft", &["transport", "config", "stages"]),
-    ("node", &["raft", "watch", "backup", "config", "discovery", "stages"]),
+    ("node", &["raft", "watch", "transport", "backup", "config", "discovery", "stages"]),
     ("api", &["node", "watch", "transport", "config", "stages"]),
     ("server", &["api", "node", "transport", "config", "telemetry"]),
     ("cli", &["server", "node", "backup", "config", "discovery", "telemetry"]),
