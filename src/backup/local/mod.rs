@@ -67,7 +67,7 @@ pub fn sync(file: &File) -> io::Result<()> {
 /// Syncs a directory, unless the file system or the permissions do not allow that.
 fn sync_directory(directory: &Path) -> io::Result<()> {
     let synced = File::open(directory).and_then(|directory| sync(&directory));
-    ignoring(&[Errno::ACCESS, Errno::PERM, Errno::BADF], synced)
+    ignoring(&[Errno::ACCESS, Errno::PERM, Errno::BADF, Errno::NOTSUP], synced)
 }
 
 fn ignoring(harmless: &[Errno], result: io::Result<()>) -> io::Result<()> {

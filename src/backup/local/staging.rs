@@ -18,6 +18,9 @@ use super::{delete_if_abandoned, names, parent, private, sync, sync_directory};
 
 const UNFINISHED: &str = ".unfinished";
 
+/// The longest name that leaves room for the suffix of an unfinished file.
+const NAME_BYTES_MAX: usize = 255 - ".01234567".len() - UNFINISHED.len();
+
 /// An unfinished file that has not been modified for this long belongs to a process that was killed.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3600);
 
@@ -57,7 +60,9 @@ impl Staging {
 
     /// Chooses the temporary name, and has `create` make a file of that name.
     fn name<T>(&mut self, create: impl FnOnce(&Path) -> io::Result<T>) -> io::Result<T> {
-        let path = self.target.with_added_extension(format!("{:08x}{UNFINISHED}", rand::random::<u32>()));
+        let is_long = self.target.file_name().is_some_and(|name| name.len() > NAME_BYTES_MAX);
+        let stem = if is_long { self.target.with_file_name("backup") } else { self.target.clone() };
+        let path = stem.with_added_extension(format!("{:08x}{UNFINISHED}", rand::random::<u32>()));
         let created = create(&path)?;
         self.temporary = Some(path);
         Ok(created)
@@ -116,14 +121,15 @@ mod tests {
     #[test]
     fn a_file_with_a_temporary_name_is_published_or_removed() -> io::Result<()> {
         let dir = tempfile::tempdir()?;
-        let target = dir.path().join("backup");
+        let longest = "x".repeat(255);
+        let target = dir.path().join(&longest);
         fs::write(&target, "old")?;
         drop(begin_named(&target)?);
-        assert_eq!(names(dir.path(), "")?, ["backup"]);
+        assert_eq!(names(dir.path(), "")?, [&*longest]);
         assert_eq!(fs::read_to_string(&target)?, "old");
         let (staging, file) = begin_named(&target)?;
         staging.publish(file.into())?;
-        assert_eq!(names(dir.path(), "")?, ["backup"]);
+        assert_eq!(names(dir.path(), "")?, [&*longest]);
         assert_eq!(fs::read_to_string(&target)?, "new");
         Ok(())
     }
