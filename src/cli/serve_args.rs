@@ -73,7 +73,8 @@ pub struct ConfigFlags {
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]
     members: Vec<(NodeId, MemberAddr)>,
     /// Join an existing cluster: the peer address of any member, or srv:NAME for SRV records. Repeat
-    /// for several, or separate them with commas. Has no effect once this member has joined
+    /// for several, or separate them with commas. Once this member has joined, it only checks that they
+    /// do not belong to another cluster
     #[arg(long, env = "QUORATE_JOIN", value_delimiter = ',', value_name = "HOST:PEER_PORT")]
     #[arg(conflicts_with_all = ["id", "members"])]
     #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -14,6 +14,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("src/node/backup/mod.rs", "the backup ends with an error"),
     ("src/node/lifecycle.rs", "the member fails"),
     ("src/node/shutdown.rs", "the shutdown waits for the task"),
+    ("src/raft/link/mod.rs", "a probe has a timeout, and calls nothing that panics"),
     ("src/raft/runtime.rs", "the member fails"),
     ("src/raft/service/snapshot.rs", "the leader waits for the task, and tries again"),
     ("src/raft/snapshots.rs", "the scope joins the thread"),
