@@ -4,14 +4,17 @@ CARGO   ?= cargo
 ROUNDS  ?=
 NODES   ?= 3
 DIR     ?= .cluster
-# The version that `make upgrade-test` starts from: the last commit with the previous log format.
-FROM    ?= 012127f
+# The last release: `make upgrade-test` starts from it, and `make record-release` records it.
+FROM    ?= 6f4b6e03
+OLD     := $(CURDIR)/target/upgrade/$(FROM)
+# A build of that release. It is built from the history unless this variable names one.
+QUORATE_OLD_BIN ?= $(OLD)/target/debug/quorate
 # `make deps` installs tools here.
 export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test
+	million bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -69,11 +72,19 @@ chaos: compiler ## Kill members under load, in a release build: make chaos ROUND
 	QUORATE_TEST_BIN=$(CURDIR)/target/release/quorate QUORATE_CHAOS_ROUNDS=$(or $(ROUNDS),200) \
 		$(CARGO) test --locked --test it -- --nocapture --test-threads=1 process_chaos
 
-upgrade-test: compiler ## Upgrade a cluster under load from an older version, and roll it back: make upgrade-test [FROM=COMMIT]
-	rm -rf target/upgrade/source && mkdir -p target/upgrade/source
-	git archive $(FROM) | tar -x --touch -C target/upgrade/source
-	cd target/upgrade/source && $(CARGO) build --locked --profile quick --no-default-features --features cli --target-dir ..
-	QUORATE_OLD_BIN=$(CURDIR)/target/upgrade/quick/quorate $(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
+$(OLD)/Cargo.toml:
+	mkdir -p $(OLD)
+	git archive --output $(OLD).tar $(FROM) && tar -xf $(OLD).tar -C $(OLD) && rm $(OLD).tar
+
+$(OLD)/target/debug/quorate: | $(OLD)/Cargo.toml compiler
+	cd $(OLD) && $(CARGO) build --locked --bin quorate --target-dir target
+
+upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade a cluster under load from the last release, and roll it back: make upgrade-test [FROM=COMMIT]
+	QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) $(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
+
+record-release: compiler $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT
+	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE=$(OLD) QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) \
+		$(CARGO) test --locked --test it -- --ignored --nocapture record_a_release
 
 torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]
 	target/release/quorate torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \

@@ -1,6 +1,6 @@
 //! Tests adding, replacing, moving and removing members that run as real processes.
 
-use std::{collections::BTreeMap, env, fs, path::PathBuf, time::Duration};
+use std::{collections::BTreeMap, fs, time::Duration};
 
 use quorate_client::Client;
 use quorate_lab::torture::cluster::proxy::{CLIENTS, LinkFault, Network};
@@ -166,33 +166,6 @@ async fn an_upgrade_is_completed_only_when_all_members_answer() {
     cluster.kill(3);
     let refused = cluster.cli(&["upgrade"]).expect(3);
     assert!(refused.stderr.contains("older version: 3"), "{refused:?}");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs a build of an older version: make upgrade-test"]
-async fn no_write_fails_during_a_rolling_upgrade_and_rollback() {
-    let old = PathBuf::from(env::var_os("QUORATE_OLD_BIN").expect("QUORATE_OLD_BIN is set"));
-    let new = cli::binary();
-    let mut cluster = Cluster::prepare(Spec::default()).await;
-    cluster.ids().into_iter().for_each(|id| cluster.launch_program(id, &old));
-    cluster.wait_all_ready().await;
-    let load = SteadyLoad::start(&cluster);
-    for program in [&new, &old, &new] {
-        for id in cluster.ids() {
-            load.wait_for_progress().await;
-            assert_eq!(cluster.stop(id), Some(0), "member {id}");
-            cluster.launch_program(id, program);
-            cluster.wait_ready(id).await;
-        }
-        // Wait long enough for a leader running this version to propose its periodic entries.
-        tokio::time::sleep(Duration::from_secs(6)).await;
-    }
-    let log_format = || cluster.cli(&["status", "-o", "json"]).expect(0).json()[0]["log_format"].as_u64();
-    let before = log_format();
-    cluster.cli(&["upgrade"]).expect(0);
-    load.wait_for_progress().await;
-    assert!(log_format() > before, "the old version has the same log format, {before:?}");
-    load.verify(&cluster).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,1 +1,16 @@
-//! The two promises of compatibility.
+//! The two promises of compatibility (CONTRIBUTING.md): what a release stored opens in every later one, and
+//! a program that was written against a release keeps working.
+//!
+//! `releases/` holds what each release wrote and reported. `record` produces it, and the tests compare this
+//! build with it.
+
+mod contents;
+mod first_release;
+mod members;
+mod names;
+mod newer_formats;
+mod record;
+mod release;
+mod rolling_upgrade;
+mod rust_api;
+mod stored_data;

@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_client::Client;
-use quorate_types::{Error, Level};
+use quorate_types::{Error, LeaseId, Level, Op, Put};
 use tokio::{
     task::JoinSet,
     time::{Instant, interval_at},
@@ -201,6 +201,15 @@ async fn write(client: Client, workload: Workload, writer: usize, acknowledged: 
             // the delay avoids a retry storm.
             Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,
         }
+    }
+}
+
+/// Puts `count` keys with empty values below `prefix`, attached to `lease` unless that is 0.
+pub async fn put_many(client: &Client, prefix: &str, count: usize, lease: LeaseId) {
+    let put = |number| Op::Put(Put { key: format!("{prefix}{number}").into(), lease, ..Put::default() });
+    for first in (0..count).step_by(128) {
+        let numbers = first..count.min(first + 128);
+        numbers.fold(client.txn(), |txn, number| txn.then(put(number))).await.expect("a transaction");
     }
 }
 

@@ -1,0 +1,147 @@
+//! Runs members on data directories that can be moved to another machine.
+//!
+//! A data directory holds the addresses of all members. These are placeholders with port 0, and each run
+//! chooses free ports with `--listen-peer`, `--listen-client` and `--peer-dial`.
+
+use std::{
+    collections::BTreeMap,
+    fs::{self, File},
+    path::{Path, PathBuf},
+    process::{Child, Command},
+    thread,
+};
+
+use quorate::{Client, ClientBuilder, NodeId};
+use rustix::process::Signal;
+use tempfile::TempDir;
+
+use super::release::{DataSet, Release, files};
+use crate::support::{SOON, cli, cluster::signal, eventually, ports};
+
+/// The members of a [`DataSet`]. Dropping this kills them.
+pub struct Members {
+    program: PathBuf,
+    set: DataSet,
+    dir: TempDir,
+    /// The peer and the client address of each member.
+    addrs: BTreeMap<NodeId, [String; 2]>,
+    running: BTreeMap<NodeId, Child>,
+}
+
+impl Members {
+    /// Prepares to run `program` on the data directories in `dir`.
+    pub fn new(program: PathBuf, set: DataSet, dir: TempDir) -> Members {
+        let addrs = (1..=set.members).map(|id| (id, [ports::free_addr(), ports::free_addr()])).collect();
+        Members { program, set, dir, addrs, running: BTreeMap::new() }
+    }
+
+    /// Prepares to run this build on a copy of what a release has stored.
+    pub fn of(release: &Release, set: DataSet) -> Members {
+        Members::new(cli::binary(), set, release.unpack(set))
+    }
+
+    pub fn ids(&self) -> Vec<NodeId> {
+        self.addrs.keys().copied().collect()
+    }
+
+    pub fn root(&self) -> &Path {
+        self.dir.path()
+    }
+
+    pub fn data_dir(&self, id: NodeId) -> PathBuf {
+        self.root().join(id.to_string())
+    }
+
+    pub fn snapshot(&self, id: NodeId) -> Option<PathBuf> {
+        files(&self.data_dir(id).join("snapshots"), "snapshot").pop()
+    }
+
+    /// Returns the first member that has a snapshot, or the first that has none.
+    pub fn find(&self, has_snapshot: bool) -> NodeId {
+        self.ids().into_iter().find(|id| self.snapshot(*id).is_some() == has_snapshot).expect("such a member")
+    }
+
+    pub fn peer_addr(&self, id: NodeId) -> &str {
+        &self.addrs[&id][0]
+    }
+
+    pub fn client_addr(&self, id: NodeId) -> &str {
+        &self.addrs[&id][1]
+    }
+
+    /// A client of one member. It opens no session, which would change the data.
+    pub fn client(&self, id: NodeId) -> Client {
+        ClientBuilder::new([self.client_addr(id)]).sessions(false).timeout(SOON).build().unwrap()
+    }
+
+    /// Returns a command of the program that takes a member's configuration: `serve` or `restore`.
+    pub fn command(&self, name: &str, id: NodeId) -> Command {
+        let mut command = cli::isolated(Command::new(&self.program));
+        command.args([name, "--id", &id.to_string(), "--log-store", self.set.log_store]);
+        command.args(["--listen-peer", self.peer_addr(id), "--listen-client", self.client_addr(id)]);
+        command.args(["--election-timeout-min", "700ms", "--election-timeout-max", "1s"]);
+        for id in self.ids() {
+            command.args(["--member", &format!("{id}=127.0.0.{id}:0")]);
+            command.args(["--peer-dial", &format!("{id}={}", self.peer_addr(id))]);
+        }
+        // The recorded history must not be compacted, however old it is.
+        command.env("QUORATE_HISTORY_KEPT", "0s").arg("--data-dir").arg(self.data_dir(id));
+        command
+    }
+
+    /// Runs `quorate recover` on the data of a stopped member.
+    pub fn recover(&self, id: NodeId) -> cli::Done {
+        cli::run(&["recover", "--yes", "--data-dir", self.data_dir(id).to_str().unwrap()])
+    }
+
+    pub fn launch(&mut self, id: NodeId, flags: &[&str]) {
+        let log = File::options().create(true).append(true).open(self.log_file(id)).unwrap();
+        let child = self.command("serve", id).args(flags).stderr(log).spawn().unwrap();
+        assert!(self.running.insert(id, child).is_none(), "member {id} was running");
+    }
+
+    /// Starts all members, and waits until each answers a linearizable read.
+    pub async fn start(&mut self, flags: &[&str]) {
+        self.ids().into_iter().for_each(|id| self.launch(id, flags));
+        for id in self.ids() {
+            let node = crate::support::node::NodeClient::new(self.client_addr(id));
+            eventually(&format!("member {id} is ready"), SOON, async || {
+                let exit = self.running.get_mut(&id).unwrap().try_wait().unwrap();
+                assert_eq!(exit, None, "member {id} has exited");
+                node.get("ready-probe", Default::default()).await.map_err(|error| error.to_string())
+            })
+            .await;
+        }
+    }
+
+    /// Sends a signal to a member, and waits until it has exited.
+    pub fn end(&mut self, id: NodeId, with: Signal) {
+        let mut child = self.running.remove(&id).expect("a running member");
+        signal(child.id(), with);
+        child.wait().unwrap();
+    }
+
+    pub fn kill_all(&mut self) {
+        while let Some(id) = self.running.keys().next().copied() {
+            self.end(id, Signal::KILL);
+        }
+    }
+
+    /// What a member has logged in all of its runs.
+    pub fn log(&self, id: NodeId) -> String {
+        fs::read_to_string(self.log_file(id)).unwrap_or_default()
+    }
+
+    fn log_file(&self, id: NodeId) -> PathBuf {
+        self.root().join(format!("{id}.log"))
+    }
+}
+
+impl Drop for Members {
+    fn drop(&mut self) {
+        self.kill_all();
+        if thread::panicking() {
+            self.ids().into_iter().for_each(|id| eprintln!("--- the log of member {id}\n{}", self.log(id)));
+        }
+    }
+}

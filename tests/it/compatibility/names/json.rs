@@ -1,0 +1,120 @@
+//! Runs the commands of a program with `-o json`, and collects the fields that they print.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    path::Path,
+    process::{Child, Command, Stdio},
+};
+
+use serde_json::Value;
+
+use super::Names;
+use crate::{
+    compatibility::release::ROOT,
+    support::{cli, cluster::Cluster},
+};
+
+/// Commands that keep running. Only their first line is read.
+const STREAMS: &[&[&str]] = &[
+    &["lock", "jobs", "--permits", "2", "--value", "v", "--ttl", "1m"],
+    &["elect", "chief", "me", "--ttl", "1m"],
+    &["observe", "chief"],
+    &["watch", "k", "--from-revision", "3", "--prev-kv"],
+];
+
+/// Commands that run first, and write the data for the others.
+const FIRST: &[&[&str]] = &[
+    &["lease", "grant", "--id", "7", "--ttl", "1h"],
+    &["put", "k", "v", "--lease", "7"],
+    &["put", "k", "w", "--lease", "7", "--prev-kv"],
+    &["get", "k"],
+    &["get", "k", "--revision", "999999"],
+    &["scan"],
+    &["lease", "ttl", "7", "--keys"],
+    &["lease", "keep-alive", "7", "--once"],
+    &["lease", "list"],
+    &["txn", "if exists(k); then get k; then put k x prev"],
+    &["txn", "then del k prev"],
+    &["put", "k", "v"],
+    &["del", "k", "--prev-kv"],
+    &["lease", "revoke", "7"],
+];
+
+/// Commands that run while the [`STREAMS`] hold their locks.
+const LAST: &[&[&str]] = &[
+    &["lock", "inspect", "jobs"],
+    &["compact", "3"],
+    &["members"],
+    &["member", "list"],
+    &["hash"],
+    &["status", "--stages"],
+    &["upgrade"],
+    &["backup", "save", "backup"],
+    &["backup", "inspect", "backup"],
+    &["restore", "backup", "--data-dir", "restored"],
+    &["recover", "--data-dir", "restored", "--yes"],
+    &["check", "history.jsonl"],
+    &["bench", "put", "--duration", "500ms", "--warmup", "0s", "--clients", "1", "--connections", "1"],
+    &["transfer-leader"],
+];
+
+/// Kills its process when it is dropped.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        let _ = self.0.kill().and_then(|()| self.0.wait());
+    }
+}
+
+pub fn names(program: &Path, cluster: &Cluster) -> Names {
+    let dir = tempfile::tempdir().unwrap();
+    let history = Path::new(ROOT).join("tests/it/check/histories/stale-read.jsonl");
+    fs::copy(history, dir.path().join("history.jsonl")).unwrap();
+    let command = |arguments: &[&str]| {
+        let mut command = cli::isolated(Command::new(program));
+        command.current_dir(&dir).env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
+        command.args(arguments).args(["-o", "json"]);
+        command
+    };
+    let help = super::help::names(program);
+    let exists = |arguments: &&&[&str]| help.contains(&format!("command quorate {}", arguments[0]));
+    let run = |arguments: &&[&str]| fields(arguments, &cli::finish(command(arguments)).stdout);
+    let mut names: Names = FIRST.iter().filter(exists).flat_map(run).collect();
+    let mut running = Vec::new();
+    for arguments in STREAMS {
+        let mut process = Running(command(arguments).stdout(Stdio::piped()).spawn().unwrap());
+        let (watchdog, mut line) = (cli::Watchdog::over(process.0.id()), String::new());
+        BufReader::new(process.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
+        assert!(!watchdog.fired(), "{arguments:?} printed nothing");
+        names.extend(fields(arguments, &line));
+        running.push(process);
+    }
+    names.extend(LAST.iter().filter(exists).flat_map(run));
+    names
+}
+
+/// Returns the path of every field in the output of a command, which has one value per line.
+fn fields(arguments: &[&str], output: &str) -> Names {
+    let has_subcommands =
+        ["lease", "member", "backup"].contains(&arguments[0]) || arguments.contains(&"inspect");
+    let command = arguments[..1 + usize::from(has_subcommands)].join(" ");
+    let mut names = Names::new();
+    for value in serde_json::Deserializer::from_str(output).into_iter() {
+        add_paths(&value.expect(output), &format!("json {command}: "), &mut names);
+    }
+    names
+}
+
+fn add_paths(value: &Value, path: &str, names: &mut Names) {
+    match value {
+        Value::Array(items) => items.iter().for_each(|item| add_paths(item, &format!("{path}[]"), names)),
+        Value::Object(fields) => fields.iter().for_each(|(name, field)| {
+            let path = format!("{path}.{name}");
+            add_paths(field, &path, names);
+            names.insert(path);
+        }),
+        _ => {}
+    }
+}

@@ -1,0 +1,100 @@
+//! The names that programs and scripts depend on may only grow: commands, flags, variables, configuration
+//! keys, RPCs, protobuf fields, HTTP routes, JSON fields and metrics.
+//!
+//! `names.txt` lists those of a release, one per line. `superseded.txt`, if there is one, lists the names that
+//! a later release has already replaced with others that cannot coexist with them.
+
+mod help;
+mod http;
+mod json;
+mod protobuf;
+
+use std::{collections::BTreeSet, fs, path::Path, process::Command};
+
+use super::release::{ROOT, Release};
+use crate::support::{
+    cli,
+    cluster::{Cluster, Spec},
+};
+
+type Names = BTreeSet<String>;
+
+/// Writes `names.txt` and `config.toml` for a release, given its program and its source.
+pub async fn record(release: &Release, program: &Path, source: &Path) {
+    let cluster = start(program).await;
+    let mut names = help::names(program);
+    names.extend(protobuf::names(source));
+    names.extend(json::names(program, &cluster));
+    names.extend(http::routes(&cluster, http::paths_in(source)).await);
+    names.extend(http::metrics(&cluster).await);
+    fs::write(release.file("names.txt"), names.into_iter().map(|name| name + "\n").collect::<String>())
+        .unwrap();
+
+    let mut print = cli::isolated(Command::new(program));
+    print.args(["serve", "--print-config", "--id", "1", "--data-dir", "data", "--member", "1=a:1,a:2"]);
+    // This setting is printed only if it is set.
+    print.args(["--peer-dial", "1=b:1"]).env("QUORATE_CLIENT_BYTES_MAX", "64MiB");
+    fs::write(release.file("config.toml"), cli::finish(print).expect(0).stdout).unwrap();
+}
+
+async fn start(program: &Path) -> Cluster {
+    let mut cluster = Cluster::prepare(Spec::stable_leader()).await;
+    cluster.ids().into_iter().for_each(|id| cluster.launch_program(id, program));
+    cluster.wait_all_ready().await;
+    cluster
+}
+
+/// Returns the names of all releases that begin with one of `kinds`.
+fn released(kinds: &[&str]) -> Names {
+    let mut names = Names::new();
+    for release in Release::all() {
+        let superseded = fs::read_to_string(release.file("superseded.txt")).unwrap_or_default();
+        let all = fs::read_to_string(release.file("names.txt")).unwrap();
+        names.extend(
+            all.lines().filter(|name| !superseded.lines().any(|line| line == *name)).map(str::to_owned),
+        );
+    }
+    names.retain(|name| kinds.iter().any(|kind| name.split(' ').next() == Some(kind)));
+    for kind in kinds {
+        assert!(names.iter().any(|name| name.starts_with(kind)), "no {kind} is recorded");
+    }
+    names
+}
+
+fn assert_kept(kinds: &[&str], found: &Names) {
+    let missing: Vec<_> = released(kinds).difference(found).cloned().collect();
+    assert!(missing.is_empty(), "released, but missing now:\n{}", missing.join("\n"));
+}
+
+#[test]
+fn every_command_flag_and_variable_is_kept() {
+    assert_kept(&["command", "flag", "value", "variable"], &help::names(&cli::binary()));
+}
+
+#[test]
+fn every_rpc_and_protobuf_field_is_kept() {
+    assert_kept(&["rpc", "field"], &protobuf::names(Path::new(ROOT)));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_json_field_route_and_metric_is_kept() {
+    let cluster = start(&cli::binary()).await;
+    assert_kept(&["json"], &json::names(&cli::binary(), &cluster));
+    let paths = released(&["route"]).into_iter().map(|route| route.replace("route ", ""));
+    assert_kept(&["route"], &http::routes(&cluster, paths.collect()).await);
+    assert_kept(&["metric"], &http::metrics(&cluster).await);
+}
+
+#[test]
+fn every_configuration_key_is_read() {
+    for release in Release::all() {
+        let file = release.file("config.toml");
+        let printed =
+            cli::run(&["serve", "--print-config", "--config", file.to_str().unwrap()]).expect(0).stdout;
+        let recorded = fs::read_to_string(file).unwrap();
+        for line in recorded.replace("certificate_interval", "staleness_interval").lines() {
+            assert!(printed.lines().any(|kept| kept == line), "{release:?} had `{line}`:\n{printed}");
+        }
+        assert_eq!(toml::from_str::<quorate::Config>(&recorded).unwrap().validate(), Ok(()));
+    }
+}

@@ -1,0 +1,94 @@
+//! The recorded files of a release.
+
+use std::{
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+use tempfile::TempDir;
+
+use crate::support::cli;
+
+/// The root of the repository.
+pub const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const RELEASES: &str = "tests/it/compatibility/releases";
+
+/// A set of data directories that is recorded for every release.
+#[derive(Clone, Copy, Debug)]
+pub struct DataSet {
+    pub name: &'static str,
+    pub members: u64,
+    pub log_store: &'static str,
+}
+
+/// One member that was killed. Its log has several segments, and entries that its state has not applied. The
+/// outcome of some of them depends on the rules of `apply`.
+pub const WAL: DataSet = DataSet { name: "wal", members: 1, log_store: "wal" };
+/// Like [`WAL`], with the other log store.
+pub const SLED: DataSet = DataSet { name: "sled", members: 1, log_store: "sled" };
+/// Three members that were killed. One of them has missed entries that the others have purged.
+pub const CLUSTER: DataSet = DataSet { name: "cluster", members: 3, log_store: "wal" };
+
+/// A release, named by its commit.
+#[derive(Clone, Debug)]
+pub struct Release(pub String);
+
+impl Release {
+    pub fn all() -> Vec<Release> {
+        let found = fs::read_dir(Path::new(ROOT).join(RELEASES)).unwrap();
+        let mut names: Vec<_> =
+            found.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+        names.sort();
+        assert!(names.len() >= 2, "releases are missing: {names:?}");
+        names.into_iter().map(Release).collect()
+    }
+
+    pub fn first() -> Release {
+        Release("2bb5c89".into())
+    }
+
+    pub fn second() -> Release {
+        Release("6f4b6e03".into())
+    }
+
+    pub fn file(&self, name: &str) -> PathBuf {
+        Path::new(ROOT).join(RELEASES).join(&self.0).join(name)
+    }
+
+    /// The data directories of a set, named by member id.
+    pub fn archive(&self, set: DataSet) -> PathBuf {
+        self.file(&format!("{}.tar.gz", set.name))
+    }
+
+    /// What the release reported about a set before it was killed.
+    pub fn report(&self, set: DataSet) -> PathBuf {
+        self.file(&format!("{}.txt", set.name))
+    }
+
+    pub fn contents(&self, set: DataSet) -> String {
+        fs::read_to_string(self.report(set)).unwrap()
+    }
+
+    /// A backup of [`CLUSTER`]. The first release has none.
+    pub fn backup(&self) -> PathBuf {
+        self.file("cluster.backup")
+    }
+
+    /// Returns a copy of the data directories of a set.
+    pub fn unpack(&self, set: DataSet) -> TempDir {
+        let dir = tempfile::tempdir().unwrap();
+        let mut tar = Command::new("tar");
+        tar.arg("-xzf").arg(self.archive(set)).arg("-C").arg(dir.path());
+        cli::finish(tar).expect(0);
+        dir
+    }
+}
+
+/// The files in `dir` that have the given extension, sorted by name.
+pub fn files(dir: &Path, extension: &str) -> Vec<PathBuf> {
+    let all = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    let mut found: Vec<_> = all.filter(|path| path.extension().is_some_and(|own| own == extension)).collect();
+    found.sort();
+    found
+}
