@@ -4,12 +4,18 @@
 use futures::{StreamExt, TryFutureExt};
 use quorate_client::{
     pb::{convert, v1},
-    recipes::lock,
+    recipes::lock::{self, CleanUp},
 };
-use quorate_types::{Error, Guard};
+use quorate_types::{Acquire, Error, Guard, LockKey};
 use tonic::Request;
 
 use super::{Handlers, Messages, Reply, request::RpcContext};
+use crate::node::Node;
+
+/// Chooses how a failed call leaves the queue.
+fn clean_up(node: &Node, acquire: &Acquire) -> CleanUp {
+    node.claim_entry(LockKey::requested_by(acquire)).map_or(CleanUp::Entry, CleanUp::Claim)
+}
 
 impl Handlers {
     /// Joins a lock's queue, and streams the client's position until the lock is granted or the client's
@@ -21,7 +27,8 @@ impl Handlers {
     ) -> Result<Messages<v1::LockAcquireResponse>, Error> {
         let (acquire, options) = (request.try_into()?, call.options()?);
         let (node, now) = (self.node(call), self.node(call));
-        let queue = async move { lock::acquire(&node, acquire, options).await };
+        let clean_up = clean_up(&node, &acquire);
+        let queue = async move { lock::acquire_with(&node, acquire, clean_up, options).await };
         let progress = queue
             .map_ok(lock::Waiter::into_stream)
             .try_flatten_stream()
@@ -44,8 +51,11 @@ impl v1::lock_server::Lock for Handlers {
         request: Request<v1::LockAcquireRequest>,
     ) -> Reply<v1::LockTryAcquireResponse> {
         let (call, request) = RpcContext::split(request)?;
-        let acquire =
-            async { lock::try_acquire(&self.node(&call), request.try_into()?, call.options()?).await };
+        let acquire = async {
+            let (node, acquire) = (self.node(&call), request.try_into()?);
+            let clean_up = clean_up(&node, &acquire);
+            lock::try_acquire_with(&node, acquire, clean_up, call.options()?).await
+        };
         call.respond(acquire.await.map(|(header, held)| v1::LockTryAcquireResponse {
             header: Some(header.into()),
             held: held.map(Into::into),

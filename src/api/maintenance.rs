@@ -5,6 +5,7 @@ use quorate_client::{
     BackupAnswer,
     pb::{convert, v1},
 };
+use quorate_store::state::Import;
 use quorate_types::{Error, Header};
 use tonic::Request;
 
@@ -41,6 +42,14 @@ impl v1::maintenance_server::Maintenance for Handlers {
     async fn backup(&self, request: Request<v1::BackupRequest>) -> Reply<Self::BackupStream> {
         let (call, request) = RpcContext::split(request)?;
         call.respond(self.backup(request, call.clone()).await)
+    }
+
+    async fn import(&self, request: Request<v1::ImportRequest>) -> Reply<v1::ImportResponse> {
+        let (call, request) = RpcContext::split(request)?;
+        let v1::ImportRequest { source_revision, pairs, deletions, write_options } = request;
+        let import = Import { source_revision, pairs: convert::each(pairs), deletions };
+        let import = async { self.node(&call).import(import, call.write_options(write_options)?).await };
+        call.respond(import.await)
     }
 
     async fn state_hash(&self, request: Request<v1::StateHashRequest>) -> Reply<v1::StateHashResponse> {

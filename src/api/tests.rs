@@ -39,6 +39,10 @@ impl v1::maintenance_server::Maintenance for Echo {
         Err(Status::unimplemented("backup"))
     }
 
+    async fn import(&self, _: Request<v1::ImportRequest>) -> Result<Response<v1::ImportResponse>, Status> {
+        Err(Status::unimplemented("import"))
+    }
+
     async fn state_hash(
         &self,
         request: Request<v1::StateHashRequest>,

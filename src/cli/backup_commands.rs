@@ -192,9 +192,9 @@ fn since_epoch(time: SystemTime) -> Duration {
     time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Describes the restore point, and how many leases had to be granted again because they ended after it.
+/// Describes the restore point, and what became of leases and locks.
 fn describe_point(restored: &RestoredCluster) -> String {
-    let RestoredCluster { restored_revision, restored_time_ms, leases_granted_again, .. } = restored;
+    let RestoredCluster { restored_revision, restored_time_ms, leases_granted_again, lock_entries_deleted, .. } = restored;
     let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));
     let ttl = Duration::from_millis(ENDED_LEASE_TTL_MS);
     let leases = match leases_granted_again {
@@ -202,7 +202,11 @@ fn describe_point(restored: &RestoredCluster) -> String {
         1 => format!("; 1 lease had ended since then, and was granted again for {ttl:?}"),
         count => format!("; {count} leases had ended since then, and were granted again for {ttl:?}"),
     };
-    format!("restored the keys as of revision {restored_revision}{time}{leases}")
+    let locks = match lock_entries_deleted {
+        0 => String::new(),
+        count => format!("; deleted the entries of locks and elections ({count}), because they may have ended"),
+    };
+    format!("restored the keys as of revision {restored_revision}{time}{leases}{locks}")
 }
 
 fn time(unix_ms: u64) -> String {

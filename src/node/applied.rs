@@ -33,6 +33,7 @@ impl CommitSink for Publisher {
     }
 
     fn replaced(&self, view: &View) {
+        self.deadlines.forget_last_reading();
         if !Mutant::SnapshotWithoutWatchEvent.is_on() {
             self.watches.reset(view.revision);
         }

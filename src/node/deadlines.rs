@@ -1,10 +1,11 @@
 //! The deadlines of client leases. Only the leader tracks them, on its own clock.
 //!
-//! A new leader starts tracking once it has applied the first entry of its term, and gives every
-//! lease its full time to live. It does not know the deadlines of the previous leader, but all of
-//! them are earlier than the new ones. From then on, each commit updates the table. A former leader
-//! may still track deadlines, but cannot expire a lease: its proposals carry its old term, so the
-//! state machine ignores them.
+//! A new leader starts tracking once it has applied the first entry of its term. It continues the countdowns
+//! that the log has recorded ([`progress`]), and gives every other lease its full time to live. From then on,
+//! each commit updates the table. A former leader may still track deadlines, but cannot expire a lease: its
+//! proposals carry its old term, so the state machine ignores them.
+
+mod progress;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -13,14 +14,24 @@ use std::{
 
 use parking_lot::Mutex;
 use quorate_client::env::Moment;
-use quorate_store::state::{ExpiredLease, LeaseChange, LeaseRecord};
+use quorate_store::state::{ExpiredLease, LeaseChange, LeaseProgress, LeaseRecord, LeaseTime, LeaseTimes};
 use quorate_types::{Error, LeaseId};
+use tokio::sync::Notify;
+
+use self::progress::Progress;
+
+/// How much of the time since the last recorded reading of the lease clock a new leader counts. It covers an
+/// election. A longer outage is not counted, because no client could renew its lease during it.
+const UNRECORDED_MAX: Duration = Duration::from_secs(1);
 
 /// The deadlines of all leases. Empty unless this member is the leader. Bounded by the number of
 /// leases in the cluster.
 #[derive(Default)]
 pub struct Deadlines {
     table: Mutex<Option<Table>>,
+    /// When this member applied the last reading of the lease clock, in any role.
+    last_reading: Mutex<Option<Moment>>,
+    resumption_requested: Notify,
 }
 
 /// The deadlines that the leader of `term` tracks.
@@ -29,6 +40,7 @@ struct Table {
     leases: BTreeMap<LeaseId, Deadline>,
     /// Leases by deadline, except those that are expiring.
     queue: BTreeSet<(Moment, LeaseId)>,
+    progress: Progress,
 }
 
 #[derive(Clone, Copy)]
@@ -39,6 +51,8 @@ struct Deadline {
     granted_at: u64,
     /// Whether the lease's expiry is being proposed.
     expiring: bool,
+    /// Whether the lease comes from a backup, and therefore cannot be renewed.
+    is_restored: bool,
 }
 
 impl Deadlines {
@@ -47,14 +61,22 @@ impl Deadlines {
         self.table.lock().as_ref().map(|table| table.term)
     }
 
-    /// Starts tracking the leases returned by `leases`, each with its full time to live. The closure runs
-    /// under the lock that [`Deadlines::update`] takes, so no commit can be missed while the table is being
-    /// built.
-    pub fn start(&self, term: u64, now: Moment, leases: impl FnOnce() -> Vec<LeaseRecord>) {
+    /// Starts tracking the leases that `times` returns. The closure runs under the lock that
+    /// [`Deadlines::update`] takes, so no commit can be missed while the table is being built.
+    pub fn start(&self, term: u64, now: Moment, times: impl FnOnce() -> LeaseTimes) {
         let mut table = self.table.lock();
-        let mut started = Table { term, leases: BTreeMap::new(), queue: BTreeSet::new() };
-        for LeaseRecord { lease, ttl_ms, granted_at, .. } in leases() {
-            started.set(lease, granted_at, Duration::from_millis(ttl_ms), now);
+        let LeaseTimes { clock_ms, leases } = times();
+        let unrecorded = self.last_reading.lock().map_or(Duration::ZERO, |applied| now.since(applied));
+        let clock = Duration::from_millis(clock_ms) + unrecorded.min(UNRECORDED_MAX);
+        let progress = Progress::new(now, clock);
+        let mut started = Table { term, leases: BTreeMap::new(), queue: BTreeSet::new(), progress };
+        for LeaseTime { record, idle_since_ms, is_restored } in leases {
+            let LeaseRecord { lease, ttl_ms, granted_at, .. } = record;
+            let ttl = Duration::from_millis(ttl_ms);
+            let idle = idle_since_ms.map(|since_ms| clock.saturating_sub(Duration::from_millis(since_ms)));
+            let at = now + ttl.saturating_sub(idle.unwrap_or_default());
+            started.set(lease, Deadline { at, ttl, granted_at, expiring: false, is_restored });
+            started.progress.inherit(lease, ttl, idle.is_some());
         }
         *table = Some(started);
     }
@@ -68,33 +90,77 @@ impl Deadlines {
         if changes.is_empty() {
             return;
         }
+        if changes.contains(&LeaseChange::Clock) {
+            *self.last_reading.lock() = Some(now);
+        }
         let mut table = self.table.lock();
         let Some(table) = table.as_mut() else { return };
         for change in changes {
             match *change {
                 LeaseChange::Granted { lease, ttl_ms, granted_at } => {
-                    table.set(lease, granted_at, Duration::from_millis(ttl_ms), now);
+                    let ttl = Duration::from_millis(ttl_ms);
+                    let (expiring, is_restored) = (false, false);
+                    table.set(lease, Deadline { at: now + ttl, ttl, granted_at, expiring, is_restored });
+                    table.progress.grant(lease, ttl, now);
                 }
-                LeaseChange::Ended { lease } => table.remove(lease),
+                LeaseChange::Ended { lease } => {
+                    table.remove(lease);
+                    table.progress.remove(lease);
+                }
+                LeaseChange::Clock => {}
             }
         }
     }
 
+    /// Must be called when a snapshot replaces the state, because it can contain a newer reading of the lease
+    /// clock.
+    pub fn forget_last_reading(&self) {
+        *self.last_reading.lock() = None;
+    }
+
     /// Extends a lease to `from` plus its TTL and returns the TTL. Returns `None` while the lease's
-    /// expiry is being proposed: retry once the outcome is known.
+    /// expiry is being proposed, or the log has yet to resume it: retry once the outcome is known.
     ///
     /// # Errors
     /// `NoLeader` if this member does not track leases in `term`. `LeaseNotFound` if the lease does
-    /// not exist or is being deleted.
+    /// not exist, is being deleted, or comes from a backup.
     pub fn renew(&self, lease: LeaseId, term: u64, from: Moment) -> Result<Option<Duration>, Error> {
         let mut table = self.table.lock();
         let table = tracked_in(term, &mut table)?;
-        let Deadline { at, ttl, granted_at, expiring } = table.deadline(lease)?;
-        // A delayed keep-alive must not undo the extension granted by a more recent keep-alive.
-        if !expiring && from + ttl > at {
-            table.set(lease, granted_at, ttl, from);
+        let deadline = table.deadline(lease)?;
+        if deadline.is_restored {
+            return Err(Error::LeaseNotFound(lease));
         }
-        Ok((!expiring).then_some(ttl))
+        if deadline.expiring {
+            return Ok(None);
+        }
+        // A delayed keep-alive must not undo the extension granted by a more recent keep-alive.
+        table.set(lease, Deadline { at: deadline.at.max(from + deadline.ttl), ..deadline });
+        if table.progress.renew(lease, from) {
+            return Ok(Some(deadline.ttl));
+        }
+        self.resumption_requested.notify_one();
+        Ok(None)
+    }
+
+    /// Completes when a keep-alive waits for the log to resume its lease.
+    pub async fn resumption_requested(&self) {
+        self.resumption_requested.notified().await;
+    }
+
+    /// Returns what the log should record now, if anything. The caller must get it committed in this term, and
+    /// then call [`Deadlines::resume`], before it calls this method again.
+    pub fn take_progress(&self, now: Moment) -> Option<LeaseProgress> {
+        let mut table = self.table.lock();
+        let table = table.as_mut()?;
+        Some(LeaseProgress { term: table.term, ..table.progress.take(now)? })
+    }
+
+    /// Records that the log has resumed these leases, so that keep-alives can renew them.
+    pub fn resume(&self, leases: &[LeaseId]) {
+        if let Some(table) = self.table.lock().as_mut() {
+            leases.iter().for_each(|lease| table.progress.resume(*lease));
+        }
     }
 
     /// The remaining time of a lease. Fails like [`Deadlines::renew`].
@@ -148,11 +214,10 @@ impl Table {
         found.copied().ok_or(Error::LeaseNotFound(lease))
     }
 
-    fn set(&mut self, lease: LeaseId, granted_at: u64, ttl: Duration, from: Moment) {
+    fn set(&mut self, lease: LeaseId, deadline: Deadline) {
         self.remove(lease);
-        let at = from + ttl;
-        self.leases.insert(lease, Deadline { at, ttl, granted_at, expiring: false });
-        self.queue.insert((at, lease));
+        self.leases.insert(lease, deadline);
+        self.queue.insert((deadline.at, lease));
     }
 
     fn remove(&mut self, lease: LeaseId) {
@@ -163,86 +228,4 @@ impl Table {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn at(seconds: u64) -> Moment {
-        Moment::from_origin(Duration::from_secs(seconds))
-    }
-
-    /// Starts tracking leases with the given TTLs (in milliseconds) in term 7, at second 100.
-    fn tracking(ttls: &[(LeaseId, u64)]) -> Deadlines {
-        let deadlines = Deadlines::default();
-        let record = |&(lease, ttl_ms)| LeaseRecord { lease, ttl_ms, session: false, granted_at: lease };
-        deadlines.start(7, at(100), || ttls.iter().map(record).collect());
-        deadlines
-    }
-
-    fn take(deadlines: &Deadlines, now: Moment, accept: impl FnMut(LeaseId) -> bool) -> Vec<LeaseId> {
-        deadlines.take_expired(now, accept).into_iter().map(|expired| expired.lease).collect()
-    }
-
-    fn expired(lease: LeaseId) -> ExpiredLease {
-        ExpiredLease { lease, granted_at: lease }
-    }
-
-    #[test]
-    fn a_new_leader_resets_ttls_and_expires_leases_in_order() {
-        let deadlines = tracking(&[(1, 3000), (2, 1000), (3, 9000)]);
-        let none: [LeaseId; 0] = [];
-        assert_eq!(take(&deadlines, at(100), |_| true), none);
-        assert_eq!(take(&deadlines, at(103), |_| true), [2, 1]);
-        assert_eq!(take(&deadlines, at(103), |_| true), none, "their expiry is being proposed");
-        deadlines.put_back(&[expired(2), expired(1)]);
-        assert_eq!(take(&deadlines, at(103), |lease| lease == 2), [2], "the second is rejected");
-    }
-
-    #[test]
-    fn a_keep_alive_never_shortens_a_lease() {
-        let deadlines = tracking(&[(1, 3000)]);
-        let ttl = Duration::from_secs(3);
-        assert_eq!(deadlines.renew(1, 7, at(101)), Ok(Some(ttl)));
-        assert_eq!(deadlines.renew(1, 7, at(90)), Ok(Some(ttl)), "a delayed keep-alive");
-        assert_eq!(deadlines.remaining(1, 7, at(102)), Ok(Duration::from_secs(2)));
-        assert_eq!(deadlines.renew(2, 7, at(101)), Err(Error::LeaseNotFound(2)));
-        assert_eq!(deadlines.renew(1, 8, at(101)), Err(Error::NoLeader), "another term");
-        assert_eq!(take(&deadlines, at(104), |_| true), [1]);
-        assert_eq!(deadlines.renew(1, 7, at(104)), Ok(None));
-        deadlines.update(&[LeaseChange::Ended { lease: 1 }], at(104));
-        assert_eq!(deadlines.renew(1, 7, at(104)), Err(Error::LeaseNotFound(1)));
-        deadlines.stop();
-        assert_eq!(deadlines.renew(1, 7, at(104)), Err(Error::NoLeader));
-    }
-
-    #[test]
-    fn a_lease_that_is_granted_again_does_not_expire_with_the_old_one() {
-        let deadlines = tracking(&[(1, 1000)]);
-        let first = deadlines.take_expired(at(101), |_| true);
-        deadlines.update(&[LeaseChange::Ended { lease: 1 }], at(101));
-        deadlines.update(&[LeaseChange::Granted { lease: 1, ttl_ms: 9000, granted_at: 77 }], at(101));
-        deadlines.put_back(&first);
-        assert_eq!(take(&deadlines, at(109), |_| true), [0; 0]);
-        assert_eq!(deadlines.take_expired(at(110), |_| true), [ExpiredLease { lease: 1, granted_at: 77 }]);
-    }
-
-    #[test]
-    fn a_new_leader_resumes_deleting_a_large_lease() {
-        let deadlines = tracking(&[(1, 0)]);
-        assert_eq!(deadlines.renew(1, 7, at(100)), Err(Error::LeaseNotFound(1)));
-        assert_eq!(deadlines.remaining(1, 7, at(100)), Err(Error::LeaseNotFound(1)));
-        assert_eq!(take(&deadlines, at(100), |_| true), [1]);
-        deadlines.update(&[LeaseChange::Granted { lease: 1, ttl_ms: 0, granted_at: 1 }], at(100));
-        assert_eq!(take(&deadlines, at(100), |_| true), [1], "the next step");
-    }
-
-    #[test]
-    fn commits_update_the_table_only_while_this_member_tracks_leases() {
-        let deadlines = tracking(&[]);
-        let granted = [LeaseChange::Granted { lease: 5, ttl_ms: 1000, granted_at: 5 }];
-        deadlines.update(&granted, at(200));
-        assert_eq!(take(&deadlines, at(201), |_| true), [5]);
-        let idle = Deadlines::default();
-        idle.update(&granted, at(200));
-        assert_eq!((idle.term(), take(&idle, at(300), |_| true)), (None, vec![]));
-    }
-}
+mod tests;

@@ -1,6 +1,6 @@
-//! Requests that only clients of the etcd API send.
+//! Requests that only clients of the etcd API send, and the import of their data.
 
-use quorate_store::state::{EtcdTxn, GENERATED_IDS_V1, Operation, Outcome, SetAlarm};
+use quorate_store::state::{EtcdTxn, GENERATED_IDS_V1, Import, Operation, Outcome, SetAlarm};
 use quorate_types::{Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision, TxnResult, WriteAnswer};
 
 use super::{Node, write::result_of};
@@ -22,6 +22,16 @@ impl Node {
         options: CallOptions,
     ) -> Result<WriteAnswer<Granted>, Error> {
         self.grant_from(GENERATED_IDS_V1.start, grant, options).await
+    }
+
+    /// Writes pairs from another store with their own revisions and versions.
+    pub(crate) async fn import(
+        &self,
+        import: Import,
+        options: CallOptions,
+    ) -> Result<WriteAnswer<()>, Error> {
+        self.write(Operation::Import(import), options, |outcome| (outcome == Outcome::Marker).then_some(()))
+            .await
     }
 
     /// Raises or clears an alarm for a member.

@@ -8,7 +8,7 @@ use quorate_client::api::LeaseApi;
 use quorate_store::state::{GENERATED_IDS, GENERATED_IDS_V1, GrantLease, LeaseRecord, Operation, Outcome};
 use quorate_types::{
     CallOptions, Error, Grant, Granted, Header, KeptAlive, LeaseId, LeaseInfo, LeaseList, LeaseSummary,
-    Level, Revoked, WriteAnswer,
+    Level, Revoked, WriteAnswer, mutant::Mutant,
 };
 use tokio::time::sleep;
 use tracing::debug;
@@ -26,8 +26,8 @@ use crate::raft::{
 /// The maximum number of leases returned by one call to [`LeaseApi::leases`].
 const LIST_MAX: u64 = 10_000;
 
-/// How often a keep-alive rechecks a lease while an expiry proposal is pending.
-const EXPIRING_POLL: Duration = Duration::from_millis(10);
+/// How often a call rechecks a lease while it waits for log entries that change the lease.
+const PENDING_POLL: Duration = Duration::from_millis(10);
 
 impl LeaseApi for Node {
     async fn grant(&self, grant: Grant, options: CallOptions) -> Result<WriteAnswer<Granted>, Error> {
@@ -122,6 +122,8 @@ impl Node {
             )));
         }
         let limits = &self.inner.config.limits;
+        // A member of the first release ignores the lowest id, and would generate another id than the others.
+        let generated_id_min = if self.inner.members.log_format() == 1 { 0 } else { generated_id_min };
         let share_of = self.inner.admission.grants.count(self.origin);
         let grant = GrantLease {
             lease: grant.id,
@@ -147,22 +149,31 @@ impl Inner {
     }
 
     /// Handles a lease request on the leader. A quorum confirms leadership after the call begins, so any
-    /// successor is elected after that point. The successor resets the lease to its full TTL and therefore
-    /// cannot cut a renewal short.
+    /// successor is elected after that point. Unless the log marks the lease as idle, the successor gives it
+    /// its full TTL, and therefore cannot cut a renewal short.
     pub async fn lease_time_here(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let LeaseRequest { lease, renew } = request;
         let confirming = self.read_index.by_quorum.join(&call.request_id);
         let read_index = call.within("a quorum to confirm the leader", confirming).await??;
         self.applied.wait_for(read_index.index, call).await?;
         if !renew {
+            // Clients take a missing lease to mean that its keys are gone.
+            call.within("the lease's keys to be deleted", self.lease_ended(lease)).await?;
             let remaining = self.deadlines.remaining(lease, read_index.term, self.env.now())?;
             return Ok(LeaseTime { read_index, remaining });
         }
         loop {
             match self.deadlines.renew(lease, read_index.term, call.began)? {
                 Some(remaining) => return Ok(LeaseTime { read_index, remaining }),
-                None => call.within("the outcome of the lease's expiry", sleep(EXPIRING_POLL)).await?,
+                None => call.within("the log to renew or expire the lease", sleep(PENDING_POLL)).await?,
             }
+        }
+    }
+
+    /// Waits while a lease is ending. Whichever member leads deletes its keys in steps.
+    pub async fn lease_ended(&self, lease: LeaseId) {
+        while self.state.is_ending(lease) && !Mutant::RevocationAnsweredEarly.is_on() {
+            sleep(PENDING_POLL).await;
         }
     }
 }

@@ -8,6 +8,7 @@
 //! | what keeps a member out of the wrong cluster | `wiped` (it has lost its data), `contradictions` (it has the data of another) |
 //! | membership changes | `members` |
 //! | client leases | `leases`, `deadlines`, `expirer` |
+//! | a client that waits for a lock | `lock_calls` |
 //! | backups | `backup`, `restore` (a new cluster from a backup), `disaster_recovery` (from the data of one member), `times` (for a point in time) |
 //! | compaction | `history` (which revisions to discard), `housekeeping` |
 //! | a leadership transfer | `handover` |
@@ -35,6 +36,7 @@ mod leader_lease;
 mod leadership;
 mod leases;
 mod lifecycle;
+mod lock_calls;
 mod members;
 mod peers;
 mod quorum;
@@ -74,7 +76,7 @@ pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
     admission::Admission, applied::ApplyProgress, backup::Backups, bootstrap::Bootstrap, call::Call,
     contact::LeaderContact, deadlines::Deadlines, identity::DataDir, lifecycle::Lifecycle,
-    read_index::ReadIndex,
+    lock_calls::LockCalls, read_index::ReadIndex,
 };
 use crate::{
     config::Config,
@@ -133,6 +135,7 @@ struct Inner {
     admission: Admission,
     /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,
+    lock_calls: LockCalls,
     watches: Hub,
     backups: Backups,
     /// This member's free disk space.

@@ -70,6 +70,8 @@ pub struct RestoredCluster {
     /// The number of expired or revoked leases that were granted again because keys at the restored
     /// revision belong to them.
     pub leases_granted_again: u64,
+    /// The number of holders and waiters that were taken out of the queues of locks and elections.
+    pub lock_entries_deleted: u64,
 }
 
 /// Restores the backup at `source` into the empty data directory of `config`. This call blocks.
@@ -102,7 +104,8 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
             Err(error) => format!("cannot restore: {why}. Remove the incomplete data in {shown}: {error}"),
         })
     })?;
-    let Written { cluster_id, at, restored: Restored { machine, leases_granted_again } } = written;
+    let Written { cluster_id, at, restored } = written;
+    let Restored { machine, leases_granted_again, lock_entries_deleted } = restored;
     let state = machine.reader();
     let begins_with = BackupSummary {
         cluster_id,
@@ -119,6 +122,7 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
         restored_revision: revision,
         restored_time_ms: time,
         leases_granted_again,
+        lock_entries_deleted,
     })
 }
 

@@ -48,6 +48,7 @@ impl Node {
         if !node.admission.is_idle() {
             warn!("some requests are still running: their callers will not learn the outcome");
         }
+        node.withdraw_all_calls(drained_by).await;
         node.lifecycle.stop();
         let stopped = node.stop_raft(stopped_by).await;
         node.snapshots.pacing().cancel();

@@ -36,6 +36,7 @@ use super::{
     join,
     leader_lease::LeaderLease,
     lifecycle::Lifecycle,
+    lock_calls::{self, LockCalls},
     members,
     peers::NodeHandler,
     read_index::{Batcher, JoinedReads, Proof, ReadIndex, mutants},
@@ -229,6 +230,7 @@ impl Starting {
         let inner = Arc::new(Inner {
             admission: Admission::new(&self.config.limits),
             deadlines,
+            lock_calls: LockCalls::default(),
             watches,
             backups: Backups::default(),
             contact: LeaderContact::new(self.env.now()),
@@ -435,6 +437,7 @@ impl Inner {
         lifecycle.spawn_finite("former cluster", wiped::stop_when_called(self.clone()));
         lifecycle.spawn("watches", dispatch_events(self.clone()));
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));
+        lifecycle.spawn("lock calls", lock_calls::withdraw_unneeded(self.clone()));
         if !self.config.history_kept.is_zero() {
             lifecycle.spawn("history", history::compact_periodically(self.clone()));
         }

@@ -136,6 +136,7 @@ impl Inner {
             held = Some(Arc::new((turn, held)));
         }
         let space = self.accept(&proposal).map_err(Attempt::Final)?;
+        let revoked = if let Operation::Revoke(lease) = proposal.command().op { Some(lease) } else { None };
         debug!(request_id = %call.request_id, "proposing");
         let began = Instant::now();
         let (responder, result) = Responder::new(held, space);
@@ -148,6 +149,10 @@ impl Inner {
         match written.map_err(refused)?.data {
             Response::Applied(applied) => {
                 self.stages.record(Stage::Propose, began.elapsed());
+                if let Some(lease) = revoked {
+                    let ended = call.outcome("the lease's keys to be deleted", self.lease_ended(lease));
+                    ended.await.map_err(Attempt::Final)?;
+                }
                 Ok(applied)
             }
             Response::Internal => Err(Attempt::Final(Error::Protocol("a command returned no result".into()))),

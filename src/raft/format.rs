@@ -1,13 +1,27 @@
-//! Versions of the log format.
+//! Versions of the log format: which operations the log can contain, and by which [`Rules`] they are applied.
 //!
-//! During an upgrade, two versions run side by side. The membership stores a log format for each member.
-//! That format does not change until `quorate upgrade` raises it. Until then, operations that need a newer
-//! format are rejected, so members can still be downgraded.
+//! During an upgrade, two versions run side by side. The membership stores a log format for each member, and
+//! the lowest one is the cluster's. It does not change until `quorate upgrade` raises it. Until then, all
+//! members apply the old rules, and operations that need a newer format are rejected, so members can still be
+//! downgraded.
+//!
+//! [`Rules`]: quorate_store::state::Rules
 
 use quorate_store::state::Operation;
 
-/// The newest log format that this version reads. Increase it when an operation is added.
-pub const LOG_FORMAT: u32 = 2;
+use super::types::Peer;
+
+/// The newest log format that this version reads. Increase it when an operation is added or a rule changes.
+pub const LOG_FORMAT: u32 = 3;
+
+/// The first log format that records the countdowns of leases and the claims on locks.
+pub const CLAIMS_FORMAT: u32 = 3;
+
+/// Returns the log format of a cluster with these members.
+pub fn of_cluster<'a>(members: impl IntoIterator<Item = &'a Peer>) -> u32 {
+    // The first release did not record a format.
+    members.into_iter().map(|peer| peer.format).min().unwrap_or(0).max(1)
+}
 
 /// Returns the first log format that supports `operation`.
 pub fn first_format(operation: &Operation) -> u32 {
@@ -21,5 +35,8 @@ pub fn first_format(operation: &Operation) -> u32 {
         | Operation::Revoke(_)
         | Operation::Expire(_) => 1,
         Operation::EtcdTxn(_) | Operation::SetAlarm(_) | Operation::Time { .. } => 2,
+        Operation::LeaseProgress(_) | Operation::Claim(_) | Operation::Withdraw(_) | Operation::Import(_) => {
+            3
+        }
     }
 }

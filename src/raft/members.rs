@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use parking_lot::RwLock;
-use quorate_store::state::{self, Operation};
+use quorate_store::state::{self, Operation, Rules};
 use quorate_types::{Error, NodeId};
 
 use super::{
@@ -95,8 +95,12 @@ impl Members {
 
     /// Returns the newest log format that all members are known to support.
     pub fn log_format(&self) -> u32 {
-        // The first release did not record a format.
-        self.0.read().peers.values().map(|peer| peer.format).min().unwrap_or(0).max(1)
+        format::of_cluster(self.0.read().peers.values())
+    }
+
+    /// Returns the rules by which the next entry is applied, or `None` if this version does not know them.
+    pub fn rules(&self) -> Option<Rules> {
+        Rules::of_format(self.log_format())
     }
 
     /// Returns the highest id that the cluster has ever assigned.

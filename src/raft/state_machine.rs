@@ -235,7 +235,11 @@ pub fn apply_entry(members: &Members, batch: &mut ApplyBatch, entry: Entry) -> i
             let bytes = codec::encode_membership(&membership, members.update(&membership));
             batch.apply_membership(at, bytes).map(|()| Response::Internal)
         }
-        EntryPayload::Normal(proposal) => batch.apply(at, proposal.command()).map(Response::Applied),
+        EntryPayload::Normal(proposal) => {
+            batch
+                .set_rules(members.rules().ok_or_else(|| io::Error::other(CodecError::Newer("log format")))?);
+            batch.apply(at, proposal.command()).map(Response::Applied)
+        }
     };
     applied.map_err(io::Error::other)
 }

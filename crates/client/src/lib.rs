@@ -41,6 +41,7 @@ mod channel;
 mod cluster;
 pub mod env;
 mod failure;
+mod import;
 mod kv;
 mod lease;
 mod nearest;

@@ -5,6 +5,9 @@
 //! 2. *Follow.* A watch starting at the next revision delivers every change. Each revision is written as one
 //!    transaction, or as several if it is large. The last transaction of a revision advances the position.
 //!
+//! Each key keeps its create revision, mod revision and version, so locks keep their holders. Quorate's own
+//! revision continues far above etcd's (`Maintenance.Import`).
+//!
 //! Leases keep their ids. While the import runs, it renews those that etcd still has ([`leases`]).
 //! They may expire between runs, so a resumed import starts by copying the leased keys again.
 
@@ -14,9 +17,10 @@ mod source;
 
 use std::{process::ExitCode, time::Duration};
 
+use bytes::Bytes;
 use futures::TryStreamExt;
-use quorate_client::{Client, api::KvApi};
-use quorate_types::{CallOptions, Error, Op, Put, Txn};
+use quorate_client::{Client, pb::v1::ImportRequest};
+use quorate_types::{Error, KeyValue};
 use tokio::time::sleep;
 
 use self::{
@@ -87,38 +91,38 @@ impl Import<'_> {
             _ => self.restore_leased_keys().await?,
         }
         while !self.position.is_copied {
-            let Page { puts, more } =
+            let Page { pairs, more } =
                 self.source.page(self.position.revision, &self.position.copied_until).await?;
-            self.copy_page(puts).await?;
+            self.copy_page(pairs).await?;
             self.position.is_copied = !more;
         }
-        self.write(Vec::new(), "copied").await
+        self.write(self.position.revision, Vec::new(), "copied").await
     }
 
     /// Copies the leased keys again. The watch delivers any later changes to them.
     async fn restore_leased_keys(&mut self) -> Result<(), Failure> {
         for lease in self.source.leases().await? {
-            let mut puts = self.source.leased_pairs(lease, self.position.revision).await?;
-            puts.retain(|put| self.position.has_copied(&put.key));
-            self.copy_page(puts).await?;
+            let mut pairs = self.source.leased_pairs(lease, self.position.revision).await?;
+            pairs.retain(|pair| self.position.has_copied(&pair.key));
+            self.copy_page(pairs).await?;
         }
         Ok(())
     }
 
-    async fn copy_page(&mut self, puts: Vec<Put>) -> Result<(), Failure> {
-        let mut puts = puts.into_iter().peekable();
-        while puts.peek().is_some() {
+    async fn copy_page(&mut self, pairs: Vec<KeyValue>) -> Result<(), Failure> {
+        let (revision, mut pairs) = (self.position.revision, pairs.into_iter().peekable());
+        while pairs.peek().is_some() {
             let (mut changes, mut bytes) = (Vec::new(), 0);
-            while let Some(put) = puts.next_if(|put| {
-                changes.is_empty() || (changes.len() < OPS_MAX && bytes + put.value.len() <= TXN_BYTES_MAX)
+            while let Some(pair) = pairs.next_if(|pair| {
+                changes.is_empty() || (changes.len() < OPS_MAX && bytes + pair.value.len() <= TXN_BYTES_MAX)
             }) {
-                bytes += put.key.len() + put.value.len();
-                if !self.position.has_copied(&put.key) {
-                    self.position.copied_until = put.key.to_vec();
+                bytes += pair.key.len() + pair.value.len();
+                if !self.position.has_copied(&pair.key) {
+                    self.position.copied_until = pair.key.to_vec();
                 }
-                changes.push(Change::Put(put));
+                changes.push(Change::Put(pair));
             }
-            self.write(changes, &format!("copying revision {}", self.position.revision)).await?;
+            self.write(revision, changes, &format!("copying revision {revision}")).await?;
         }
         Ok(())
     }
@@ -147,32 +151,37 @@ impl Import<'_> {
         let line = format!("following etcd at revision {revision}");
         while let Some(at) = split_point(&changes) {
             let rest = changes.split_off(at);
-            self.write(changes, &line).await?;
+            self.write(revision, changes, &line).await?;
             changes = rest;
         }
         self.position.revision = revision;
-        self.write(changes, &line).await
+        self.write(revision, changes, &line).await
     }
 
-    async fn write(&mut self, changes: Vec<Change>, line: &str) -> Result<(), Failure> {
+    /// Writes changes up to etcd's `source_revision`, together with the position.
+    async fn write(&mut self, source_revision: u64, changes: Vec<Change>, line: &str) -> Result<(), Failure> {
         self.written += changes.len() as u64;
-        let mut then_ops = Vec::with_capacity(changes.len() + 1);
+        let position = plain_pair(position::key(self.position.cluster).into(), self.position.encode());
+        let mut import = ImportRequest { source_revision, ..ImportRequest::default() };
         for change in changes {
-            then_ops.push(match change {
-                Change::Delete(key) => Op::delete(key),
-                Change::Put(put) => {
-                    self.leases.copy(put.lease).await?;
-                    Op::Put(put)
+            match change {
+                Change::Delete(key) => import.deletions.push(key),
+                Change::Put(pair) => {
+                    self.leases.copy(pair.lease).await?;
+                    import.pairs.push(pair.into());
                 }
-            });
+            }
         }
-        let (key, value) = (position::key(self.position.cluster).into(), self.position.encode());
-        then_ops.push(Op::Put(Put { key, value, ..Put::default() }));
-        let txn = Txn { then_ops, ..Txn::default() };
-        self.target.txn_with(txn, CallOptions::default()).await?;
+        import.pairs.push(position.into());
+        self.target.import(import).await?;
         self.progress.print(&format!("{line}: {} changes written", self.written), false);
         Ok(())
     }
+}
+
+/// Returns a pair that is imported like an ordinary put.
+fn plain_pair(key: Bytes, value: Bytes) -> KeyValue {
+    KeyValue { key, value, create_revision: 0, mod_revision: 0, version: 0, lease: 0 }
 }
 
 /// Returns the index at which `changes` must be split to fit into a transaction, or `None` if they all fit. A
@@ -181,7 +190,7 @@ fn split_point(changes: &[Change]) -> Option<usize> {
     let mut bytes = 0;
     changes.iter().enumerate().position(|(index, change)| {
         bytes += match change {
-            Change::Put(put) => put.key.len() + put.value.len(),
+            Change::Put(pair) => pair.key.len() + pair.value.len(),
             Change::Delete(key) => key.len(),
         };
         index == OPS_MAX || (index > 0 && bytes > TXN_BYTES_MAX)
@@ -195,7 +204,7 @@ mod tests {
     #[test]
     fn a_revision_is_split_by_operations_and_by_bytes() {
         let split = |count: usize, bytes: usize| {
-            let put = |_| Change::Put(Put { value: vec![0_u8; bytes].into(), ..Put::default() });
+            let put = |_| Change::Put(plain_pair(Bytes::new(), vec![0_u8; bytes].into()));
             split_point(&(0..count).map(put).collect::<Vec<_>>())
         };
         assert_eq!((split(OPS_MAX, 1), split(OPS_MAX + 1, 1)), (None, Some(OPS_MAX)));

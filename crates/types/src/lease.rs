@@ -59,8 +59,8 @@ pub struct Granted {
 /// ```
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Revoked {
-    /// The number of keys that were deleted immediately, at the revision in the answer's header. If the lease
-    /// has more than 10,000 keys, the rest are deleted shortly afterwards, 10,000 at a time.
+    /// The number of keys that were deleted. The first 10,000 go at the revision in the answer's header, and
+    /// the rest in later revisions, before the answer.
     pub deleted: u64,
 }
 

@@ -3,12 +3,19 @@
 //! A key is `<name>/<session><mode>`: the session as 16 hexadecimal digits, and the mode as `x` (exclusive),
 //! `s` (shared) or `p` followed by the number of permits. The queue is ordered by the create revisions of its
 //! keys, not by the keys themselves.
+//!
+//! etcd's clients queue under `<name>/<lease>`. Such a key is an exclusive entry of the same queue.
+//!
+//! The state machine uses these definitions, so changing one of them needs a new log format.
 
 use bytes::Bytes;
 
-use super::{KeyRange, LeaseId, LockMode};
+use super::{Acquire, KeyRange, KeyValue, LeaseId, LockMode, mutant::Mutant};
 
 const SESSION_DIGITS: usize = 16;
+
+/// The lease ids that etcd and Quorate generate have at least this many hexadecimal digits.
+const GENERATED_DIGITS_MIN: usize = 14;
 
 /// The decoded key of an entry in a lock's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,6 +41,11 @@ impl LockKey {
         key.into()
     }
 
+    /// Returns the key of the entry that a request uses.
+    pub fn requested_by(acquire: &Acquire) -> Bytes {
+        LockKey { name: acquire.name.clone(), session: acquire.session, mode: acquire.mode }.encode()
+    }
+
     /// Decodes a key. Returns `None` unless [`LockKey::encode`] could have produced exactly these
     /// bytes.
     pub fn decode(key: &Bytes) -> Option<LockKey> {
@@ -51,10 +63,40 @@ impl LockKey {
         (decoded.encode() == *key).then_some(decoded)
     }
 
+    /// Decodes a stored pair as a queue entry of either API. Returns `None` for other data.
+    pub fn of_entry(pair: &KeyValue) -> Option<LockKey> {
+        LockKey::decode(&pair.key).or_else(|| LockKey::of_etcd_entry(pair))
+    }
+
+    /// The key of an etcd client's entry ends with the id of its lease. A leader that resumes its election
+    /// with a new lease rewrites the entry, whose key then still has the id of the former lease.
+    fn of_etcd_entry(pair: &KeyValue) -> Option<LockKey> {
+        let (name, digits) = split_etcd_key(&pair.key)?;
+        let is_resumed = pair.version > 1 && digits.len() >= GENERATED_DIGITS_MIN;
+        let is_entry = pair.lease != 0 && (is_resumed || spells(digits, pair.lease));
+        (is_entry && !Mutant::EtcdEntriesIgnored.is_on()).then_some(LockKey {
+            name,
+            session: pair.lease,
+            mode: LockMode::Exclusive,
+        })
+    }
+
+    /// Returns the name of the lock whose entry `key` would be, in either API. This is all that can be known
+    /// of a deleted key, because its lease is gone with it.
+    pub fn name_in(key: &Bytes) -> Option<Bytes> {
+        LockKey::decode(key).map(|key| key.name).or_else(|| Some(split_etcd_key(key)?.0))
+    }
+
     /// The range that contains the queue of the lock `name`.
     ///
     /// It can contain other keys as well, such as those of a lock named `<name>/backup`.
     pub fn queue(name: &[u8]) -> KeyRange {
+        // etcd's lease ids are signed.
+        KeyRange { start: [name, b"/-"].concat().into(), ..LockKey::native_queue(name) }
+    }
+
+    /// The part of [`LockKey::queue`] that contains the keys which [`LockKey::encode`] produces.
+    pub fn native_queue(name: &[u8]) -> KeyRange {
         let with = |last: &[u8]| Bytes::from([name, last].concat());
         KeyRange::interval(with(b"/0"), Some(with(b"/g")))
     }
@@ -65,9 +107,41 @@ impl LockKey {
     }
 }
 
+/// Splits `<name>/<number>`, where the number can have a sign and hexadecimal digits.
+fn split_etcd_key(key: &Bytes) -> Option<(Bytes, &str)> {
+    let slash = key.iter().rposition(|byte| *byte == b'/')?;
+    let number = str::from_utf8(&key[slash + 1..]).ok()?;
+    let digits = number.strip_prefix('-').unwrap_or(number);
+    let is_number = !digits.is_empty() && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
+    is_number.then(|| (key.slice(..slash), number))
+}
+
+/// Whether `number` is the id of `lease`, as some client of etcd writes it: hexadecimal or decimal, signed or
+/// unsigned.
+fn spells(number: &str, lease: LeaseId) -> bool {
+    let is_lease = |id: i128| id == i128::from(lease) || id == i128::from(lease as i64);
+    [16, 10].into_iter().any(|radix| i128::from_str_radix(number, radix).is_ok_and(is_lease))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_key_that_ends_with_its_lease_is_an_entry_of_an_etcd_client() {
+        let entry = |key: &'static str, lease: i64, version| {
+            let (key, value, lease) = (Bytes::from(key), Bytes::new(), lease as u64);
+            let pair = KeyValue { key, value, create_revision: 2, mod_revision: 2, version, lease };
+            let found = LockKey::of_entry(&pair);
+            assert!(found.is_none() || LockKey::queue(b"job").contains(&pair.key));
+            found.is_some_and(|found| found.name == "job" && found.mode == LockMode::Exclusive)
+        };
+        assert!(entry("job/1a", 26, 1) && entry("job/26", 26, 1) && entry("job/000000000000001a", 26, 1));
+        assert!(entry("job/-1a", -26, 1) && entry("job/ffffffffffffffe6", -26, 1));
+        assert!(entry("job/694d77aa9e38260f", 26, 2), "an election that was resumed with another lease");
+        assert!(!entry("job/694d77aa9e38260f", 26, 1) && !entry("job/1b", 26, 2), "other data on a lease");
+        assert!(!entry("job/0", 0, 1) && !entry("job/", 26, 1) && !entry("job/a/1a", 26, 1));
+    }
 
     #[test]
     fn a_key_has_exactly_one_encoding() {

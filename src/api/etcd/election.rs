@@ -37,8 +37,9 @@ impl Etcd {
         let mut entry = Entry::enter(node, &name, lease as u64, value.clone(), options).await?;
         let (key, rev, lease) = (entry.key.clone(), entry.created as i64, entry.lease as i64);
         let leader = LeaderKey { name, key, rev, lease };
-        if entry.old_value.as_ref().is_some_and(|old| *old != value) {
-            self.set_value(&leader, value, &call.without_session()).await?;
+        let has_changed = entry.old_value.as_ref().is_some_and(|old| *old != value);
+        if has_changed && !entry.set_value(value, call.without_session().write_options()?).await? {
+            return Err(ELECTION_LOST);
         }
         call.wait_on(entry.wait()).await?;
         let response = CampaignResponse { header: Some(header(&entry.header)), leader: Some(leader) };

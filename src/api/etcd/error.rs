@@ -125,9 +125,10 @@ impl From<Error> for EtcdError {
 
 impl EtcdError {
     /// Replaces the code with `Unknown`, as etcd's lock and election services do. A deadline error
-    /// keeps its code.
+    /// keeps its code. So does a shutdown, after which an etcd server would have closed the connection.
     pub fn unknown(self) -> EtcdError {
-        let code = if self.code == DeadlineExceeded { self.code } else { Unknown };
+        let keeps_code = self.code == DeadlineExceeded || self.text == STOPPED.text;
+        let code = if keeps_code { self.code } else { Unknown };
         EtcdError { code, ..self }
     }
 }

@@ -6,10 +6,13 @@ use std::{future::Future, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use quorate_client::api::{KvApi, WatchApi};
+use quorate_client::{
+    api::{KvApi, LeaseApi, WatchApi},
+    recipes::lock::EntryClaim,
+};
 use quorate_types::{
-    CallOptions, Compare, CompareTarget, Error, Grant, Header, KeyRange, KeyValue, LeaseId, Level, Op,
-    OpResult, Operator, Put, Range, Revision, SortBy, Txn, Watch, WatchUpdate,
+    CallOptions, Compare, CompareTarget, Error, Grant, Guard, Header, KeyRange, KeyValue, LeaseId, Level, Op,
+    OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult, Watch, WatchUpdate, WriteAnswer,
 };
 use tokio::{
     runtime::Handle,
@@ -54,8 +57,8 @@ pub fn is_entry(key: Bytes, revision: Revision) -> Compare {
     Compare { keys: KeyRange::key(key), operator: Operator::Equal, target }
 }
 
-/// A client's entry in a queue. Dropping it while the client is still waiting deletes the key in the
-/// background, unless the key existed before this call or a retry may have acquired the lock with that key.
+/// A client's entry in a queue. Dropping it before the lock is granted deletes the key in the background,
+/// unless another call relies on it.
 pub struct Entry {
     node: Node,
     keys: KeyRange,
@@ -67,6 +70,9 @@ pub struct Entry {
     pub header: Header,
     /// The value of the existing entry, if the lease was already in the queue.
     pub old_value: Option<Bytes>,
+    /// `None` once the lock is granted, and while the cluster's log format has no claims.
+    claim: Option<Box<dyn EntryClaim>>,
+    /// Whether this call must delete the entry itself if it fails, for lack of a claim.
     is_waiting: bool,
     /// Whether a retry would use the same lease, and so find this entry.
     is_shared: bool,
@@ -96,7 +102,8 @@ impl Entry {
             then_ops: vec![Op::Put(put)],
             else_ops: vec![Op::get(key.clone())],
         };
-        let answer = node.txn_with(txn, options).await?;
+        let mut claim = node.claim_entry(key.clone());
+        let answer = write(&node, &mut claim, txn, options).await?;
         let old = answer.result.results.into_iter().find_map(|result| match result {
             OpResult::Range(mut found) => found.kvs.pop(),
             _ => None,
@@ -108,39 +115,59 @@ impl Entry {
             lease,
             created: old.as_ref().map_or(answer.header.revision, |old| old.create_revision),
             header: answer.header,
-            is_waiting: old.is_none(),
+            is_waiting: old.is_none() && claim.is_none(),
+            claim,
             is_shared,
             old_value: old.map(|old| old.value),
             runtime: Handle::current(),
         })
     }
 
+    /// Replaces the value of the entry. Returns false if the entry is gone.
+    pub async fn set_value(&mut self, value: Bytes, options: CallOptions) -> Result<bool, Error> {
+        let put = Put { key: self.key.clone(), value, lease: self.lease, prev_kv: false };
+        let compares = vec![is_entry(self.key.clone(), self.created)];
+        let txn = Txn { compares, then_ops: vec![Op::Put(put)], else_ops: Vec::new() };
+        Ok(write(&self.node, &mut self.claim, txn, options).await?.result.succeeded)
+    }
+
     /// Waits until this entry is the oldest, across leader changes.
     ///
     /// # Errors
-    /// [`Error::LeaseNotFound`] if the entry was deleted, usually because its lease expired.
+    /// [`Error::LeaseNotFound`] if the lease has ended, and [`Error::LockLost`] if only the entry was deleted.
     pub async fn wait(&mut self) -> Result<Header, Error> {
         loop {
-            let waited = match self.blocker().await {
-                Ok((header, None)) => {
+            match self.advance().await {
+                Ok(Some(granted)) => return Ok(granted),
+                Ok(None) => {}
+                Err(lost @ Error::LockLost { .. }) => {
                     self.is_waiting = false;
-                    return Ok(header);
+                    let lease = self.node.time_to_live(self.lease, None, CallOptions::default()).await;
+                    return Err(lease
+                        .err()
+                        .filter(|error| matches!(error, Error::LeaseNotFound(_)))
+                        .unwrap_or(lost));
                 }
-                Ok((header, Some(blocker))) => {
-                    self.wait_for_deletion(blocker, header.revision, POLL_INTERVAL).await
-                }
-                Err(error) => Err(error),
-            };
-            match waited {
-                Ok(()) => {}
-                Err(error @ Error::LeaseNotFound(_)) => {
-                    self.is_waiting = false;
-                    return Err(error);
-                }
-                Err(error) if is_temporary(&error) => sleep(RETRY_PAUSE).await,
+                Err(error @ (Error::ShuttingDown | Error::Stopped(_))) => return Err(error),
+                Err(error) if is_temporary(&error) || error.maybe_committed() => sleep(RETRY_PAUSE).await,
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Takes the lock if this entry is the oldest. Otherwise waits until that may have changed.
+    async fn advance(&mut self) -> Result<Option<Header>, Error> {
+        let (header, blocker) = self.blocker().await?;
+        if let Some(blocker) = blocker {
+            return self.wait_for_deletion(blocker, header.revision, POLL_INTERVAL).await.map(|()| None);
+        }
+        if let Some(claim) = &mut self.claim {
+            let guards = vec![Guard { owner_key: self.key.clone(), fencing_token: self.created }];
+            claim.confirm(Txn::default(), CallOptions { guards, ..CallOptions::default() }).await?;
+        }
+        self.claim.take().into_iter().for_each(EntryClaim::keep);
+        self.is_waiting = false;
+        Ok(Some(header))
     }
 
     /// Returns the entry before this one, or `None` if this one is the oldest.
@@ -157,7 +184,11 @@ impl Entry {
         let answer = read.await?;
         let mut newest = answer.result.kvs.into_iter().map(|kv| kv.key);
         if newest.next().is_none_or(|key| key != self.key) {
-            return Err(Error::LeaseNotFound(self.lease));
+            return Err(Error::LockLost {
+                owner_key: self.key.clone(),
+                token: self.created,
+                current_token: 0,
+            });
         }
         Ok((answer.header, newest.next()))
     }
@@ -191,9 +222,9 @@ impl Entry {
         }
     }
 
-    /// Deletes this entry, unless it is at the head of the queue and a retry could be using it. The client
-    /// may have retried on another member and acquired the lock through the same entry; deleting it would
-    /// then give the lock to a second client.
+    /// Deletes an entry that has no claim, unless it is at the head of the queue and a retry could be using it.
+    /// The client may have retried on another member and acquired the lock through the same entry; deleting it
+    /// would then give the lock to a second client.
     fn deletion(&self) -> impl Future<Output = ()> + Send + 'static {
         let (node, key, lease) = (self.node.clone(), self.key.clone(), self.lease);
         let compares = vec![is_entry(key.clone(), self.created)];
@@ -210,6 +241,19 @@ impl Entry {
                 tracing::warn!(lease, %error, "an abandoned lock entry may remain until its lease ends");
             }
         }
+    }
+}
+
+/// Runs a transaction that creates or changes an entry, and keeps the call's claim on it.
+async fn write(
+    node: &Node,
+    claim: &mut Option<Box<dyn EntryClaim>>,
+    txn: Txn,
+    options: CallOptions,
+) -> Result<WriteAnswer<TxnResult>, Error> {
+    match claim {
+        Some(claim) => claim.enter(txn, options).await,
+        None => node.txn_with(txn, options).await,
     }
 }
 
@@ -263,7 +307,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn an_abandoned_call_does_not_release_the_lock_of_its_retry() {
+    async fn a_deletion_without_a_claim_does_not_release_the_lock_of_a_retry() {
         let (_dir, node) = start().await;
         let enter = async |lease| {
             Entry::enter(node.clone(), b"m", lease, "".into(), CallOptions::default()).await.unwrap()
@@ -274,7 +318,7 @@ mod tests {
         abandoned.deletion().await;
         assert_eq!(other.blocker().await.unwrap().1.as_ref(), Some(&abandoned.key));
         other.deletion().await;
-        assert_eq!(other.blocker().await, Err(Error::LeaseNotFound(other.lease)), "the waiter left");
+        assert!(matches!(other.blocker().await, Err(Error::LockLost { .. })), "the waiter left");
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use openraft::ChangeMembers;
 use quorate_types::{Error, MemberChange, NewMember, NodeId};
 
 use crate::raft::{
-    format::LOG_FORMAT,
+    format::{self, LOG_FORMAT},
     types::{Joined, Membership, Peer, RaftLogId},
 };
 
@@ -193,7 +193,7 @@ impl Current<'_> {
     /// Returns the cluster's log format. A new member is recorded with it, whichever version it runs, so that
     /// only an upgrade changes the format.
     fn format(&self) -> u32 {
-        self.membership.nodes().map(|(_, peer)| peer.format).min().unwrap_or(0)
+        format::of_cluster(self.membership.nodes().map(|(_, peer)| peer))
     }
 
     fn voters(&self) -> BTreeSet<NodeId> {

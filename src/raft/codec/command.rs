@@ -2,11 +2,14 @@
 //! change (`proto/quorate/internal/command.proto`).
 
 mod etcd;
+mod import;
+mod leases;
+mod locks;
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_client::pb::codec::check;
-use quorate_store::state::{Command, Expire, ExpiredLease, GrantLease, Operation};
+use quorate_store::state::{Command, Operation};
 use quorate_types::{
     Compare, CompareTarget, Delete, Error, Guard, KeyRange, Op, Operator, Put, Range, SessionSeq, SortBy,
     Txn, same_fields, same_variants,
@@ -28,6 +31,7 @@ pub const COMMAND: u8 = 0;
 pub fn encode_command(command: Command) -> Result<Bytes, CodecError> {
     let actual = match &command.op {
         Operation::Txn(txn) => depth(txn),
+        Operation::Claim(claim) => depth(&claim.txn),
         Operation::EtcdTxn(txn) => etcd::depth(txn),
         _ => 0,
     };
@@ -67,6 +71,10 @@ impl From<Command> for pb::Command {
             Operation::Time { unix_ms } => PbCommand::Time(pb::Time { unix_ms }),
             Operation::EtcdTxn(txn) => PbCommand::EtcdTxn(txn.into()),
             Operation::SetAlarm(set) => PbCommand::SetAlarm(set.into()),
+            Operation::LeaseProgress(progress) => PbCommand::LeaseProgress(progress.into()),
+            Operation::Claim(claim) => PbCommand::Claim((*claim).into()),
+            Operation::Withdraw(calls) => PbCommand::Withdraw(pb::Withdraw { calls: each(calls) }),
+            Operation::Import(import) => PbCommand::Import(import.into()),
         };
         pb::Command { request_id, session: session.map(Into::into), guards: each(guards), op: Some(op) }
     }
@@ -88,6 +96,10 @@ impl TryFrom<pb::Command> for Command {
             PbCommand::Time(pb::Time { unix_ms }) => Operation::Time { unix_ms },
             PbCommand::EtcdTxn(txn) => Operation::EtcdTxn(txn.try_into()?),
             PbCommand::SetAlarm(set) => Operation::SetAlarm(set.try_into()?),
+            PbCommand::LeaseProgress(progress) => Operation::LeaseProgress(progress.into()),
+            PbCommand::Claim(claim) => Operation::Claim(Box::new(claim.try_into()?)),
+            PbCommand::Withdraw(withdraw) => Operation::Withdraw(each(withdraw.calls)),
+            PbCommand::Import(import) => Operation::Import(import.into()),
         };
         let session = command.session.map(Into::into);
         Ok(Command { request_id: command.request_id, session, guards: each(command.guards), op })
@@ -96,26 +108,8 @@ impl TryFrom<pb::Command> for Command {
 
 same_fields!(SessionSeq, pb::SessionSeq { id: session_id, seq, ack_below });
 same_fields!(Guard, pb::Guard { owner_key, fencing_token });
-same_fields!(GrantLease, pb::Grant { lease, ttl_ms, session, leases_max, sessions_max, generated_id_min });
 same_fields!(Put, pb::Put { key, value, lease, prev_kv });
 same_fields!(KeyRange, pb::KeyRange { start, end });
-
-impl From<Expire> for pb::Expire {
-    fn from(expire: Expire) -> Self {
-        let numbers = |expired: ExpiredLease| (expired.lease, expired.granted_at);
-        let (leases, granted_at) = expire.leases.into_iter().map(numbers).unzip();
-        pb::Expire { leases, term: expire.term, granted_at }
-    }
-}
-
-impl From<pb::Expire> for Expire {
-    fn from(expire: pb::Expire) -> Self {
-        // Earlier versions did not write `granted_at`. 0 matches any grant.
-        let granted_at = expire.granted_at.into_iter().chain(std::iter::repeat(0));
-        let expired = |(lease, granted_at)| ExpiredLease { lease, granted_at };
-        Expire { leases: expire.leases.into_iter().zip(granted_at).map(expired).collect(), term: expire.term }
-    }
-}
 
 fn key_range(keys: Option<pb::KeyRange>) -> Result<KeyRange, CodecError> {
     keys.map(Into::into).ok_or(CodecError::Missing("keys"))

@@ -10,13 +10,22 @@ use super::{
     super::types::{Joined, Membership, Peer},
     CodecError, parse,
 };
-use crate::raft::wire as pb;
+use crate::raft::{format, wire as pb};
+
+/// From this log format on, the sets of voters begin with an empty one. Versions that know only older formats
+/// do not check the format, and would apply later entries by their own rules. They refuse an empty set.
+const FENCED_FORMAT: u32 = 3;
+
+fn is_fenced<'a>(members: impl IntoIterator<Item = &'a Peer>) -> bool {
+    format::of_cluster(members) >= FENCED_FORMAT
+}
 
 impl From<&Membership> for pb::Membership {
     fn from(membership: &Membership) -> Self {
         let set = |ids: &BTreeSet<NodeId>| pb::VoterSet { ids: ids.iter().copied().collect() };
+        let fence = is_fenced(membership.nodes().map(|(_, peer)| peer)).then(pb::VoterSet::default);
         pb::Membership {
-            configs: membership.get_joint_config().iter().map(set).collect(),
+            configs: fence.into_iter().chain(membership.get_joint_config().iter().map(set)).collect(),
             nodes: membership.nodes().map(|(id, peer)| node(*id, peer)).collect(),
             highest_id: 0,
         }
@@ -63,8 +72,10 @@ fn peer(node: pb::Node) -> Peer {
 
 /// Decodes a membership. Fails if a voter has no address, or a set of voters is empty.
 pub fn membership_from_pb(membership: pb::Membership) -> Result<Membership, CodecError> {
-    let configs = membership.configs.into_iter().map(voters).collect::<Result<Vec<_>, _>>()?;
     let nodes = nodes_from_pb(membership.nodes)?;
+    let mut configs = membership.configs.into_iter().peekable();
+    configs.next_if(|first| first.ids.is_empty() && is_fenced(nodes.values()));
+    let configs = configs.map(voters).collect::<Result<Vec<_>, _>>()?;
     Membership::new(configs, nodes).map_err(|error| CodecError::Membership(error.to_string()))
 }
 

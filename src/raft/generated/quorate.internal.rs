@@ -10,7 +10,10 @@ pub struct Command {
     /// If any guard does not hold, the command is refused.
     #[prost(message, repeated, tag = "3")]
     pub guards: ::prost::alloc::vec::Vec<Guard>,
-    #[prost(oneof = "command::Op", tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 18, 19")]
+    #[prost(
+        oneof = "command::Op",
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 18, 19, 21, 22, 23, 24"
+    )]
     pub op: ::core::option::Option<command::Op>,
 }
 /// Nested message and enum types in `Command`.
@@ -39,6 +42,14 @@ pub mod command {
         EtcdTxn(super::EtcdTxn),
         #[prost(message, tag = "19")]
         SetAlarm(super::SetAlarm),
+        #[prost(message, tag = "21")]
+        LeaseProgress(super::LeaseProgress),
+        #[prost(message, tag = "22")]
+        Claim(super::Claim),
+        #[prost(message, tag = "23")]
+        Withdraw(super::Withdraw),
+        #[prost(message, tag = "24")]
+        Import(super::Import),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -277,6 +288,86 @@ pub struct SetAlarm {
     pub alarm: u32,
     #[prost(bool, tag = "3")]
     pub raised: bool,
+}
+/// Records how far leases have run out, so that the next leader continues their countdowns. Ignored
+/// if the term of the log entry is not `term`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeaseProgress {
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+    /// The reading of the lease clock, which never runs faster than real time.
+    #[prost(uint64, tag = "2")]
+    pub clock_ms: u64,
+    /// The proposer had applied this entry when it chose `idle`. Leases granted later are skipped.
+    #[prost(uint64, tag = "3")]
+    pub applied_index: u64,
+    /// Leases that have not been renewed since a reading of the clock.
+    #[prost(message, repeated, tag = "4")]
+    pub idle: ::prost::alloc::vec::Vec<IdleLease>,
+    /// Idle leases that are renewed again.
+    #[prost(uint64, repeated, tag = "5")]
+    pub resumed: ::prost::alloc::vec::Vec<u64>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct IdleLease {
+    #[prost(uint64, tag = "1")]
+    pub lease: u64,
+    #[prost(uint64, tag = "2")]
+    pub since_ms: u64,
+}
+/// A call that waits for a lock on behalf of a client, and the key of its entry in the lock's queue.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LockCall {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "2")]
+    pub member_id: u64,
+    #[prost(uint64, tag = "3")]
+    pub number: u64,
+    /// In `Claim`: the call is about to report the grant. In `Withdraw`: it may have claimed the grant.
+    #[prost(bool, tag = "4")]
+    pub is_granted: bool,
+}
+/// Runs a transaction, and records that a call relies on the entry.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Claim {
+    #[prost(message, optional, tag = "1")]
+    pub call: ::core::option::Option<LockCall>,
+    #[prost(message, optional, tag = "2")]
+    pub txn: ::core::option::Option<Txn>,
+}
+/// Removes the claims of calls that have failed. An entry is deleted with its last claim.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Withdraw {
+    #[prost(message, repeated, tag = "1")]
+    pub calls: ::prost::alloc::vec::Vec<LockCall>,
+}
+/// Writes pairs from another store with their own revisions and versions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Import {
+    /// The revision that the other store has reached. Revisions continue above it.
+    #[prost(uint64, tag = "1")]
+    pub source_revision: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub pairs: ::prost::alloc::vec::Vec<ImportedPair>,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub deletions: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportedPair {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub value: ::prost::bytes::Bytes,
+    #[prost(uint64, tag = "3")]
+    pub create_revision: u64,
+    /// 0 makes this an ordinary put.
+    #[prost(uint64, tag = "4")]
+    pub mod_revision: u64,
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    #[prost(uint64, tag = "6")]
+    pub lease: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogId {

@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | adds data, or is large | all | an eighth, at most 16 MiB |
 //! | is a small delete, lease revocation or no-op | half, at most 64 MiB | an eighth, at most 16 MiB |
-//! | compacts more history, or expires leases | a quarter, at most 32 MiB | an eighth, at most 16 MiB |
+//! | compacts more history, or ages or expires leases | a quarter, at most 32 MiB | an eighth, at most 16 MiB |
 //! | updates, demotes or upgrades members | half, at most 64 MiB | nothing |
 //! | adds a member, or records the addresses that it announces | an eighth, at most 16 MiB | nothing |
 //! | is a leader's first entry, or promotes or removes a member | nothing | nothing |
@@ -58,7 +58,8 @@ impl Purpose {
         let stores_answer = session.is_some();
         match op {
             _ if proposal.size() > SMALL_BYTES_MAX => Purpose::Add,
-            Operation::Expire(_) => Purpose::Reclaim,
+            // A lease that can expire must also be renewable, and a renewal may need a log entry.
+            Operation::Expire(_) | Operation::LeaseProgress(_) => Purpose::Reclaim,
             // A compaction with a session or a guard may be refused when it is applied. A client could repeat
             // it indefinitely, growing the log without freeing any space.
             Operation::Compact(_) if session.is_some() || !guards.is_empty() => Purpose::Keep,
@@ -66,14 +67,17 @@ impl Purpose {
                 let View { compact_revision, revision, .. } = view();
                 if compact_revision < *to && *to <= revision { Purpose::Reclaim } else { Purpose::Keep }
             }
-            Operation::Put(_) | Operation::Grant(_) => Purpose::Add,
+            Operation::Put(_) | Operation::Grant(_) | Operation::Import(_) => Purpose::Add,
             Operation::Delete(delete) if stores_answer && delete.prev_kv => Purpose::Add,
             Operation::Txn(txn) if adds(txn, stores_answer) => Purpose::Add,
+            Operation::Claim(claim) if adds(&claim.txn, stores_answer) => Purpose::Add,
             Operation::EtcdTxn(txn) if txn.any(&|op| etcd_adds(op, stores_answer)) => Purpose::Add,
             Operation::Delete(_)
             | Operation::Txn(_)
             | Operation::EtcdTxn(_)
             | Operation::SetAlarm(_)
+            | Operation::Claim(_)
+            | Operation::Withdraw(_)
             | Operation::Marker
             | Operation::Revoke(_)
             | Operation::Time { .. } => Purpose::Keep,

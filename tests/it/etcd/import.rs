@@ -2,7 +2,8 @@
 
 use std::{process::Child, time::Duration};
 
-use quorate::{CallOptions, Client, Grant, KeyRange, LeaseApi};
+use futures::TryStreamExt;
+use quorate::{CallOptions, Client, Error, Grant, KeyRange, LeaseApi, Watch, WatchApi, recipes::election};
 
 use crate::{
     api_server::{self, Member},
@@ -29,12 +30,9 @@ impl Drop for Import {
     }
 }
 
-/// Waits until both sides have the same keys, values and leases.
+/// Waits until both sides have the same pairs, with the same leases, revisions and versions.
 async fn wait_until_equal(source: &Client, target: &Client) {
-    let data = async |client: &Client| {
-        let kvs = client.range(KeyRange::prefix("k/")).await.expect("a read").result.kvs;
-        kvs.into_iter().map(|kv| (kv.key, kv.value, kv.lease)).collect::<Vec<_>>()
-    };
+    let data = async |client: &Client| client.range(KeyRange::prefix("k/")).await.expect("a read").result.kvs;
     eventually("both sides are equal", SOON, async || match (data(source).await, data(target).await) {
         (from, to) if from == to => Ok(()),
         (from, to) => Err(format!("the source has {} keys, the target has {}", from.len(), to.len())),
@@ -74,4 +72,37 @@ async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart()
     let _import = Import::start(&from, &to);
     wait_until_equal(&source, &target).await;
     assert!(target.get("k/leased").await.expect("a read").value().is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_keeps_its_holder_and_revisions_continue_above_the_source() {
+    let (from, to) = (api_server::start().await, api_server::start().await);
+    let [source, target] =
+        [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
+    // The target has already used the source's revisions.
+    for _ in 0..10 {
+        target.put("own", "").await.expect("a write");
+    }
+    // The holder's key sorts after the waiter's.
+    for id in [0x20, 0x10] {
+        source
+            .grant(Grant { id, ttl: 100 * TTL, session: false }, CallOptions::default())
+            .await
+            .expect("a lease");
+        source.put(format!("k/{id:x}"), "").lease(id).await.expect("a write");
+    }
+    let _import = Import::start(&from, &to);
+    wait_until_equal(&source, &target).await;
+    let seen = source.put("k/20", "proclaimed").lease(0x20).await.expect("a write").header.revision;
+    wait_until_equal(&source, &target).await;
+
+    let leader = election::leader(&target, &"k".into(), CallOptions::default()).await.expect("a read").leader;
+    assert_eq!(leader.map(|kv| (kv.lease, kv.mod_revision, kv.version)), Some((0x20, seen, 2)));
+    assert!(target.lock("other").await.expect("a lock").token() > seen);
+    let resumed = async {
+        let watch = Watch { start_revision: seen + 1, ..Watch::new(KeyRange::prefix("k/")) };
+        target.watch_with(watch).await?.try_for_each(async |_| Ok(())).await
+    };
+    let ended = tokio::time::timeout(SOON, resumed).await.expect("the watch ends");
+    assert!(matches!(ended, Err(Error::Compacted { .. })), "{ended:?}");
 }

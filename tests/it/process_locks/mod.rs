@@ -1,8 +1,10 @@
 //! Locks and elections on real processes: hand-overs while members are killed, a counter under a
 //! lock, the command line, and the gRPC services.
 
+mod calls;
 mod command;
 mod counter;
+mod ends;
 mod handover;
 mod leftovers;
 mod wire;

@@ -92,3 +92,33 @@ async fn a_lease_is_renewed_in_time_despite_a_late_grant_response() {
     tokio::time::sleep(ttl / 2).await;
     assert!(lease.is_held(), "the first renewal came after the lease had expired");
 }
+
+/// Whichever of the two calls is given up, and whenever, the other one's grant stays.
+#[tokio::test]
+async fn a_late_clean_up_spares_the_grant_of_a_retry() {
+    let nodes = Nodes::three().await;
+    for (name, retry_is_granted) in [("retry", true), ("first", false)] {
+        let holder = nodes.contend(0, name, LockMode::Exclusive).await.held();
+        let first = nodes.contend(1, name, LockMode::Exclusive).await;
+        let request = acquire_of(name, first.session, LockMode::Exclusive);
+        let retry = nodes.contend_as(2, first.session, request).await.expect("the same entry");
+        nodes.release(&holder).await.expect("the lock is held");
+        let (granted, abandoned) = if retry_is_granted { (retry, first) } else { (first, retry) };
+        let held = granted.granted().await;
+        abandoned.acquiring.give_up().await;
+        nodes.release(&held).await.expect("the grant is still there");
+    }
+}
+
+#[tokio::test]
+async fn a_retry_that_fails_too_leaves_the_queue() {
+    let nodes = Nodes::three().await;
+    nodes.contend(0, "both", LockMode::Exclusive).await.held();
+    let first = nodes.contend(1, "both", LockMode::Exclusive).await;
+    let request = acquire_of("both", first.session, LockMode::Exclusive);
+    let retry = lock::acquire(nodes.node(2), request, CallOptions::default()).await.expect("the same entry");
+    first.acquiring.give_up().await;
+    assert_eq!(nodes.pairs("both/").await.len(), 2, "the retry keeps its place");
+    retry.give_up().await;
+    assert_eq!(nodes.pairs("both/").await.len(), 1);
+}

@@ -1,4 +1,4 @@
-//! A minimal HTTP/1.1 client that stands in for health probes and Prometheus.
+//! A minimal HTTP/1.1 client that stands in for health probes, Prometheus and users of etcd's gateway.
 
 use std::io;
 
@@ -9,8 +9,18 @@ use tokio::{
 
 /// Sends an HTTP request to `addr` and returns the status code and body.
 pub async fn request(addr: &str, method: &str, path: &str) -> io::Result<(u16, String)> {
+    send(addr, method, path, "").await
+}
+
+/// Calls etcd's JSON gateway at `/v3/{path}`, and returns the status code and body.
+pub async fn gateway(addr: &str, path: &str, body: &str) -> io::Result<(u16, String)> {
+    send(addr, "POST", &format!("/v3/{path}"), body).await
+}
+
+async fn send(addr: &str, method: &str, path: &str, body: &str) -> io::Result<(u16, String)> {
     let mut connection = TcpStream::connect(addr).await?;
-    let request = format!("{method} {path} HTTP/1.1\r\nhost: member\r\nconnection: close\r\n\r\n");
+    let headers = format!("host: member\r\nconnection: close\r\ncontent-length: {}", body.len());
+    let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
     connection.write_all(request.as_bytes()).await?;
     let mut answer = String::new();
     connection.read_to_string(&mut answer).await?;

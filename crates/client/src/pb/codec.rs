@@ -62,6 +62,7 @@ static WRITE: Shape = Shape(&[Field::one(15, &WRITE_OPTIONS)]);
 static OP: Shape = Shape(&[Field::one(1, &WRITE), Field::one(2, &WRITE), Field::one(4, &TXN)]);
 static TXN: Shape = Shape(&[Field::many(1, &LEAF), Field::many(2, &OP), Field::many(3, &OP)]);
 static TXN_REQUEST: Shape = Shape(&[Field::one(1, &TXN), Field::one(15, &WRITE_OPTIONS)]);
+static IMPORT: Shape = Shape(&[Field::many(2, &LEAF), Field::many(3, &LEAF), Field::one(15, &WRITE_OPTIONS)]);
 static CALL: Shape = Shape(&[Field::one(5, &WRITE), Field::one(6, &WRITE), Field::one(7, &TXN_REQUEST)]);
 static PIPELINE: Shape = Shape(&[Field::many(1, &CALL)]);
 
@@ -86,6 +87,7 @@ impl Shapes for PublicShapes {
             (TypeId::of::<v1::LeaseRevokeRequest>(), &WRITE),
             (TypeId::of::<v1::LockReleaseRequest>(), &WRITE),
             (TypeId::of::<v1::ProclaimRequest>(), &WRITE),
+            (TypeId::of::<v1::ImportRequest>(), &IMPORT),
         ];
         shapes.into_iter().find(|(of, _)| *of == TypeId::of::<M>()).map(|(_, shape)| shape)
     }

@@ -200,7 +200,8 @@ impl<A: Api> Observer<A> {
         if events.is_empty() {
             return Ok(None);
         }
-        let leader = if events.len() == 1 && !events[0].deleted {
+        let leader = if events.len() == 1 && !events[0].deleted && LockKey::of_entry(&events[0].kv).is_some()
+        {
             events.pop().map(|event| event.kv)
         } else {
             drop(events);
@@ -216,7 +217,7 @@ impl<A: Api> Observer<A> {
     fn can_lead(&self, key: &Bytes) -> bool {
         match &self.leader {
             Some(leader) => leader.key == *key,
-            None => LockKey::decode(key).is_some_and(|key| key.name == self.name),
+            None => LockKey::name_in(key).is_some_and(|name| name == self.name),
         }
     }
 }

@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     election::{self, LeaderStream},
     keeper::KeptLease,
-    lock::{self, Waiter},
+    lock::{self, CleanUp, Waiter},
 };
 use crate::api::{Api, AsyncResult};
 
@@ -115,7 +115,8 @@ pub trait Recipes: Api {
             let LockOptions { name, mode, value, wait, .. } = options;
             let acquire = Acquire { name, session: lease.id(), mode, value };
             let acquired = async {
-                let mut waiter = lock::acquire(self, acquire, CallOptions::default()).await?;
+                let mut waiter =
+                    lock::acquire_with(self, acquire, CleanUp::Lease, CallOptions::default()).await?;
                 tokio::select! {
                     held = granted(&mut waiter, &mut on_progress) => held,
                     () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),
@@ -157,7 +158,7 @@ pub trait Recipes: Api {
             let lease = KeptLease::grant(self, options.ttl, CallOptions::default()).await?;
             let LockOptions { name, mode, value, .. } = options;
             let acquire = Acquire { name, session: lease.id(), mode, value };
-            match lock::try_acquire(self, acquire, CallOptions::default()).await? {
+            match lock::try_acquire_with(self, acquire, CleanUp::Lease, CallOptions::default()).await? {
                 (_, Some(held)) => LockGuard::new(lease, held).await.map(Some),
                 (_, None) => {
                     lease.end().await;

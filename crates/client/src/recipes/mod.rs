@@ -3,6 +3,7 @@
 //! - `queue`: the order of holders and waiters, and the rules that decide who holds a lock.
 //! - [`lock`] and [`election`]: the operations on that queue, for callers that manage their own
 //!   leases.
+//! - `entry` and `waiter`: how a call joins the queue, waits in it, and leaves it.
 //! - `keeper`: leases that are kept alive in the background.
 //! - `guard`: the high-level API ([`Recipes`]).
 //! - `backoff`: retries while the cluster is unavailable.
@@ -15,10 +16,12 @@
 
 mod backoff;
 pub mod election;
+mod entry;
 mod guard;
 mod keeper;
 pub mod lock;
 mod queue;
+mod waiter;
 
 pub use self::guard::{Leadership, LockGuard, LockOptions, Recipes};
 pub use self::keeper::KeptLease;

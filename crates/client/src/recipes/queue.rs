@@ -4,7 +4,7 @@
 //!
 //! | mode | holds if |
 //! |---|---|
-//! | exclusive | it is first |
+//! | exclusive, or an etcd client's | it is first |
 //! | shared | every entry ahead is shared |
 //! | permits(n) | every entry ahead is a permit, and there are fewer than n |
 //!
@@ -20,6 +20,11 @@ use quorate_types::{
 };
 
 use crate::api::KvApi;
+
+/// The number of entries that a waiter reads first, counting back from its own. It reads the rest only if
+/// none of these blocks it. In a long queue that is rare: it happens only if they are all shared, or if the
+/// lock has at least this many permits.
+pub(super) const NEWEST_ENTRIES: u64 = 64;
 
 /// Selects the part of a queue to read.
 #[derive(Clone, Debug, Default)]
@@ -56,7 +61,6 @@ impl Query {
 /// A holder or a waiter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Entry {
-    pub session: LeaseId,
     pub mode: LockMode,
     pub kv: KeyValue,
 }
@@ -64,8 +68,13 @@ pub(super) struct Entry {
 impl Entry {
     /// Decodes an entry of the lock `name`. `None` if the key is not such an entry.
     pub fn decode(name: &[u8], kv: KeyValue) -> Option<Entry> {
-        let key = LockKey::decode(&kv.key).filter(|key| key.name == name)?;
-        Some(Entry { session: key.session, mode: key.mode, kv })
+        let key = LockKey::of_entry(&kv).filter(|key| key.name == name)?;
+        Some(Entry { mode: key.mode, kv })
+    }
+
+    /// Whether this is the entry of `session`. An etcd client's entry is not, even with the same lease.
+    pub fn belongs_to(&self, session: LeaseId) -> bool {
+        LockKey::decode(&self.kv.key).is_some_and(|key| key.session == session)
     }
 }
 
@@ -219,7 +228,7 @@ pub(super) fn mark_holders(entries: Vec<Entry>) -> Vec<LockEntry> {
         LockMode::Shared => position < same_kind,
         LockMode::Permits(permits) => position < same_kind && position < permits as usize,
     };
-    let mark = |(position, Entry { mode, kv, .. })| LockEntry { holds: holds(position, mode), kv, mode };
+    let mark = |(position, Entry { mode, kv })| LockEntry { holds: holds(position, mode), kv, mode };
     entries.into_iter().enumerate().map(mark).collect()
 }
 
@@ -241,7 +250,7 @@ mod tests {
                 version: 1,
                 lease: position as u64 + 1,
             };
-            Entry { session: kv.lease, mode: *mode, kv }
+            Entry { mode: *mode, kv }
         };
         modes.iter().enumerate().map(entry).collect()
     }

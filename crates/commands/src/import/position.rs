@@ -22,20 +22,26 @@ pub struct Position {
     pub copied_until: Vec<u8>,
     /// Whether all keys have been copied.
     pub is_copied: bool,
+    /// Whether the keys were copied with their revisions and versions, which older versions dropped.
+    #[serde(default)]
+    pub keeps_revisions: bool,
 }
 
 impl Position {
-    /// Reads the position saved by an earlier run.
+    /// Reads the position saved by an earlier run. If that run dropped the revisions of the keys, they are
+    /// copied again.
     pub async fn load(target: &Client, cluster: ClusterId) -> Result<Position, Error> {
         let range = Range::new(KeyRange::key(key(cluster)));
         let answer = target.range_with(range, Level::Linearizable.into(), CallOptions::default()).await?;
-        let Some(found) = answer.result.kvs.first() else {
-            return Ok(Position { cluster, ..Position::default() });
-        };
+        let start = Position { cluster, keeps_revisions: true, ..Position::default() };
+        let Some(found) = answer.result.kvs.first() else { return Ok(start) };
         let position = serde_json::from_slice::<Position>(&found.value);
         let position =
             position.map_err(|why| Error::Invalid(format!("{} is damaged: {why}", key(cluster))))?;
-        Ok(Position { cluster, ..position })
+        Ok(match position.keeps_revisions {
+            true => Position { cluster, ..position },
+            false => Position { revision: position.revision, ..start },
+        })
     }
 
     pub fn has_copied(&self, key: &[u8]) -> bool {

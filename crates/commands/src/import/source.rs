@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::{Stream, StreamExt, TryStreamExt, future, stream};
 use prost::Message;
 use quorate_etcd_proto::{etcdserverpb as pb, mvccpb};
-use quorate_types::{ClusterId, Error, LeaseId, Put};
+use quorate_types::{ClusterId, Error, KeyValue, LeaseId};
 use tokio::time::sleep;
 use tonic::{
     Code, Request, Status,
@@ -42,13 +42,13 @@ const ANSWER_BYTES_MAX: usize = 512 << 20;
 
 /// A change to one key.
 pub enum Change {
-    Put(Put),
+    Put(KeyValue),
     Delete(Bytes),
 }
 
 /// One page of the pairs at a revision, in key order.
 pub struct Page {
-    pub puts: Vec<Put>,
+    pub pairs: Vec<KeyValue>,
     pub more: bool,
 }
 
@@ -107,7 +107,7 @@ impl Source {
             ..Default::default()
         };
         let answer: pb::RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
-        Ok(Page { puts: answer.kvs.into_iter().map(put).collect(), more: answer.more })
+        Ok(Page { pairs: answer.kvs.into_iter().map(pair).collect(), more: answer.more })
     }
 
     pub async fn leases(&self) -> Result<HashSet<LeaseId>, Error> {
@@ -124,14 +124,14 @@ impl Source {
 
     /// Lists the keys currently attached to a lease, and reads their values at `revision`. Omits keys that
     /// were not attached to the lease at that revision.
-    pub async fn leased_pairs(&self, lease: LeaseId, revision: u64) -> Result<Vec<Put>, Error> {
-        let mut puts = Vec::new();
+    pub async fn leased_pairs(&self, lease: LeaseId, revision: u64) -> Result<Vec<KeyValue>, Error> {
+        let mut pairs = Vec::new();
         for key in self.lease(lease, true).await?.keys {
             let request = pb::RangeRequest { key, revision: revision as i64, ..Default::default() };
             let answer: pb::RangeResponse = self.call("/etcdserverpb.KV/Range", request).await?;
-            puts.extend(answer.kvs.into_iter().map(put).filter(|put| put.lease == lease));
+            pairs.extend(answer.kvs.into_iter().map(pair).filter(|pair| pair.lease == lease));
         }
-        Ok(puts)
+        Ok(pairs)
     }
 
     async fn lease(&self, lease: LeaseId, keys: bool) -> Result<pb::LeaseTimeToLiveResponse, Error> {
@@ -246,13 +246,15 @@ fn by_revision(events: Vec<mvccpb::Event>) -> Vec<(u64, Vec<Change>)> {
         let is_delete = event.r#type() == mvccpb::event::EventType::Delete;
         let kv = event.kv.unwrap_or_default();
         let (revision, key) = (kv.mod_revision as u64, kv.key.clone());
-        let change = if is_delete { Change::Delete(kv.key) } else { Change::Put(put(kv)) };
+        let change = if is_delete { Change::Delete(kv.key) } else { Change::Put(pair(kv)) };
         revisions.entry(revision).or_default().insert(key, change);
     }
     let changes = |changes: BTreeMap<Bytes, Change>| changes.into_values().collect();
     revisions.into_iter().map(|(revision, of_keys)| (revision, changes(of_keys))).collect()
 }
 
-fn put(kv: mvccpb::KeyValue) -> Put {
-    Put { key: kv.key, value: kv.value, lease: kv.lease as u64, prev_kv: false }
+fn pair(kv: mvccpb::KeyValue) -> KeyValue {
+    let [create_revision, mod_revision, version, lease] =
+        [kv.create_revision, kv.mod_revision, kv.version, kv.lease].map(|number| number as u64);
+    KeyValue { key: kv.key, value: kv.value, create_revision, mod_revision, version, lease }
 }

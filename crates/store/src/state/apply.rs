@@ -5,23 +5,22 @@
 //! result is truncated and has `more` set. Previous pairs (`prev_kv`) cannot be truncated without returning a
 //! wrong answer, so a command that asks for too many of them is refused.
 
-use std::time::Duration;
-
 use bytes::Bytes;
 use quorate_types::{
-    Alarm, Delete, DeleteResult, Granted, Guard, KeyRange, KeyValue, LeaseId, LockKey, LogId, Put, Range,
-    RangeResult, Revision, Revoked, SessionSeq, mutant::Mutant,
+    Alarm, Delete, DeleteResult, KeyRange, KeyValue, LeaseId, LogId, Put, Range, RangeResult, Revision,
+    SessionSeq,
 };
 
 use super::{
-    Applied, Command, Corruption, Outcome, Refusal,
+    Applied, Command, Corruption, Outcome, Refusal, Rules,
     batch::ApplyBatch,
     block::{Record, RecordId, RecordMeta, RecordReader},
     budget::{Budget, KEYS_VISITED_MAX},
-    command::{Expire, ExpiredLease, GrantLease, Operation, SetAlarm, is_range},
+    command::{Operation, SetAlarm, is_range},
     core::FoundKey,
+    guards,
     head::Head,
-    leases::{LeaseOp, LeaseRecord},
+    lease_op::LeaseOp,
     range::{self, AnswerLimits},
     times::RevisionTime,
 };
@@ -31,10 +30,6 @@ pub(super) const ANSWER_BYTES_MAX: usize = 3 << 20;
 
 /// Allowance for a pair's metadata in an answer.
 const PAIR_OVERHEAD_BYTES: usize = 64;
-
-/// The maximum number of keys scanned to find the current holder of a lost lock. The scan takes about 100 µs.
-/// The limit affects the answer, so it must be the same on all members.
-const QUEUE_KEYS_MAX: usize = 1024;
 
 /// The reason a command's execution was aborted.
 pub(super) enum Abort {
@@ -70,8 +65,8 @@ pub(super) fn apply(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Res
 /// Applies a command that is not a retry. If it is refused, the batch is unchanged.
 fn apply_new(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Applied, Corruption> {
     let savepoint = batch.savepoint();
-    let mut execution =
-        Execution { batch, changes: 0, budget: Budget::default(), answer_budget: ANSWER_BYTES_MAX };
+    let budget = Budget::new(batch.rules);
+    let mut execution = Execution { batch, changes: 0, budget, answer_budget: ANSWER_BYTES_MAX };
     let outcome = match execution.command(at, command) {
         Ok(outcome) => outcome,
         Err(Abort::Refused(refusal)) => {
@@ -97,13 +92,17 @@ fn apply_and_store(
     command: &Command,
     request: &SessionSeq,
 ) -> Result<Applied, Corruption> {
+    let is_v1 = batch.rules == Rules::V1;
+    if is_v1 && let Err(refusal) = batch.leases.check_request_v1(request) {
+        return Ok(applied(batch, at, Outcome::Refused(refusal)));
+    }
     let savepoint = batch.savepoint();
     let answer = apply_new(batch, at, command)?;
     if matches!(answer.outcome, Outcome::Refused(Refusal::TooMany { .. })) {
         return Ok(answer);
     }
     let response = answer.encode();
-    if let Err(refusal) = batch.leases.check_response(request, &response) {
+    if !is_v1 && let Err(refusal) = batch.leases.check_response(request, &response) {
         batch.roll_back(savepoint);
         return Ok(applied(batch, at, Outcome::Refused(refusal)));
     }
@@ -123,37 +122,13 @@ fn store_response(batch: &mut ApplyBatch, request: &SessionSeq, response: Bytes)
     batch.push_lease_op(LeaseOp::Respond { session, seq, response });
 }
 
-/// A guard holds if its key exists and its create revision equals the fencing token.
-fn check_guards(batch: &ApplyBatch, guards: &[Guard]) -> Result<(), Abort> {
-    for Guard { owner_key, fencing_token } in guards.iter().filter(|_| !Mutant::GuardIgnored.is_on()) {
-        let create = batch.find(owner_key).map(|found| found.meta.create);
-        if create != Some(*fencing_token) {
-            let current_token = current_token(batch, owner_key).or(create).unwrap_or(0);
-            let owner_key = owner_key.clone();
-            let lost = Refusal::LockLost { owner_key, token: *fencing_token, current_token };
-            return Err(Abort::Refused(lost));
-        }
-    }
-    Ok(())
-}
-
-/// Returns the fencing token of a lock's current holder, which is the create revision of the oldest key in
-/// the queue that `key` belongs to. The token is 0 if the queue is empty. To keep refusals cheap, it is also
-/// 0 if the queue's range has more than [`QUEUE_KEYS_MAX`] keys. Returns `None` if `key` is not a lock key.
-fn current_token(batch: &ApplyBatch, key: &Bytes) -> Option<Revision> {
-    let LockKey { name, .. } = LockKey::decode(key)?;
-    let found = batch.find_up_to(&LockKey::queue(&name), QUEUE_KEYS_MAX).unwrap_or_default();
-    let in_queue = |key: &Bytes| LockKey::decode(key).is_some_and(|key| key.name == name);
-    Some(found.iter().filter(|(key, _)| in_queue(key)).map(|(_, meta)| meta.create).min().unwrap_or(0))
-}
-
 /// A command being executed. All its changes belong to one revision.
 pub(super) struct Execution<'a> {
     pub(super) batch: &'a mut ApplyBatch,
     /// The number of keys changed so far.
     changes: u32,
     /// The work done so far.
-    budget: Budget,
+    pub(super) budget: Budget,
     /// What is left of [`ANSWER_BYTES_MAX`].
     answer_budget: usize,
 }
@@ -161,7 +136,7 @@ pub(super) struct Execution<'a> {
 impl Execution<'_> {
     /// Executes the command, and advances the store's revision if any key has changed.
     fn command(&mut self, at: LogId, command: &Command) -> Result<Outcome, Abort> {
-        check_guards(self.batch, &command.guards)?;
+        guards::check(self.batch, &command.guards)?;
         self.check_alarms(&command.op)?;
         let outcome = self.operation(at, &command.op)?;
         self.batch.head.revision += u64::from(self.changes > 0);
@@ -181,11 +156,15 @@ impl Execution<'_> {
             Operation::Time { unix_ms } => Ok(self.record_time(*unix_ms)),
             Operation::EtcdTxn(txn) => self.etcd_txn(txn).map(Outcome::Txn),
             Operation::SetAlarm(set) => self.set_alarm(*set),
+            Operation::LeaseProgress(progress) => Ok(self.record_progress(at, progress)),
+            Operation::Claim(claim) => self.claim(claim),
+            Operation::Withdraw(calls) => Ok(self.withdraw(calls)),
+            Operation::Import(import) => self.import(import),
         }
     }
 
-    /// Refuses operations that a raised alarm blocks. Markers, recorded times, lease expiries and alarm
-    /// changes are always allowed.
+    /// Refuses operations that a raised alarm blocks. Markers, recorded times, the countdown and expiry of
+    /// leases, and alarm changes are always allowed.
     fn check_alarms(&self, op: &Operation) -> Result<(), Refusal> {
         let refuse = |alarm, forbidden: bool| match forbidden && self.batch.leases.is_raised(alarm) {
             true => Err(Refusal::Alarm(alarm)),
@@ -193,7 +172,11 @@ impl Execution<'_> {
         };
         let is_exempt = matches!(
             op,
-            Operation::Marker | Operation::Time { .. } | Operation::Expire(_) | Operation::SetAlarm(_)
+            Operation::Marker
+                | Operation::Time { .. }
+                | Operation::LeaseProgress(_)
+                | Operation::Expire(_)
+                | Operation::SetAlarm(_)
         );
         refuse(Alarm::Corrupt, !is_exempt)?;
         refuse(Alarm::NoSpace, op.adds_data())
@@ -206,9 +189,7 @@ impl Execution<'_> {
     }
 
     pub(super) fn put(&mut self, put: &Put) -> Result<Option<KeyValue>, Abort> {
-        if put.lease != 0 && self.batch.leases.get(put.lease).is_none() {
-            return Err(Abort::Refused(Refusal::LeaseNotFound(put.lease)));
-        }
+        self.check_lease(put.lease)?;
         let previous = self.batch.find(&put.key);
         let answer = match &previous {
             Some(found) if put.prev_kv => Some(self.previous_pair(found)?),
@@ -219,9 +200,19 @@ impl Execution<'_> {
             Some(found) => (found.meta.create, found.meta.version + 1),
             None => (main, 1),
         };
-        let meta = RecordMeta { main, sub, create, version, lease: put.lease, tombstone: false };
-        self.batch.push(Record { meta, key: put.key.clone(), value: put.value.clone() });
+        let meta =
+            RecordMeta { main, sub, create, modified: main, version, lease: put.lease, tombstone: false };
+        self.write(Record { meta, key: put.key.clone(), value: put.value.clone() });
         Ok(answer)
+    }
+
+    /// Checks that a key can be attached to `lease`. 0 means no lease.
+    pub(super) fn check_lease(&self, lease: LeaseId) -> Result<(), Refusal> {
+        if lease == 0 || self.batch.leases.is_live(lease) {
+            Ok(())
+        } else {
+            Err(Refusal::LeaseNotFound(lease))
+        }
     }
 
     pub(super) fn delete(&mut self, delete: &Delete) -> Result<DeleteResult, Abort> {
@@ -242,70 +233,14 @@ impl Execution<'_> {
         Ok(result)
     }
 
-    fn remove(&mut self, key: Bytes) {
+    pub(super) fn remove(&mut self, key: Bytes) {
         let meta = RecordMeta::tombstone(self.next_id());
-        self.batch.push(Record { meta, key, value: Bytes::new() });
+        self.write(Record { meta, key, value: Bytes::new() });
     }
 
-    fn grant(&mut self, at: LogId, grant: &GrantLease) -> Result<Outcome, Abort> {
-        let lease = match grant.lease {
-            0 => self.batch.leases.generate_id(grant.generated_id_min, at.index),
-            chosen => chosen,
-        };
-        let GrantLease { ttl_ms, session, .. } = *grant;
-        self.batch.leases.check_grant(&GrantLease { lease, ..*grant }).map_err(Abort::Refused)?;
-        let granted = LeaseRecord { lease, ttl_ms, session, granted_at: at.index };
-        self.batch.push_lease_op(LeaseOp::Grant(granted));
-        Ok(Outcome::Grant(Granted { id: lease, ttl: Duration::from_millis(ttl_ms) }))
-    }
-
-    fn revoke(&mut self, lease: LeaseId) -> Result<Outcome, Abort> {
-        let record = self.batch.leases.get(lease).ok_or(Refusal::LeaseNotFound(lease))?;
-        Ok(Outcome::Revoke(Revoked { deleted: self.end_lease(record) }))
-    }
-
-    /// Expires leases, or deletes the next batch of keys from leases that are already ending. Has no effect
-    /// if the leader has changed since the expiry was detected, because a new leader restarts all countdowns.
-    fn expire(&mut self, at: LogId, expire: &Expire) -> Outcome {
-        if expire.term != at.term && !Mutant::ExpiredByOldLeader.is_on() {
-            return Outcome::Expire { leases: 0, deleted: 0 };
-        }
-        let (mut leases, mut deleted) = (0, 0);
-        for expired in &expire.leases {
-            if let Some(record) = self.expired_lease(expired) {
-                leases += 1;
-                deleted += self.end_lease(record);
-            }
-        }
-        Outcome::Expire { leases, deleted }
-    }
-
-    /// Looks up an expired lease. Returns `None` if it has since been removed, or if its id now belongs to a
-    /// new lease.
-    fn expired_lease(&self, expired: &ExpiredLease) -> Option<LeaseRecord> {
-        let record = self.batch.leases.record(expired.lease)?;
-        // A `granted_at` of 0 means unknown, because older versions did not store it. One member may know the
-        // value while another does not, so a 0 in either the command or the record must count as a match.
-        let (expected, granted_at) = (expired.granted_at, record.granted_at);
-        (expected == 0 || granted_at == 0 || expected == granted_at).then_some(record)
-    }
-
-    /// Removes a lease and deletes its keys. Returns the number of deleted keys.
-    ///
-    /// If the lease has more keys than the command may delete, it stays in the table, marked as ending: no
-    /// request can use it, and the leader proposes further commands to delete the remaining keys.
-    fn end_lease(&mut self, record: LeaseRecord) -> u64 {
-        let lease = record.lease;
-        let mut keys = self.batch.keys_of_lease(lease, self.budget.deletes_left());
-        let deleted = keys.iter().take_while(|key| self.budget.delete(key).is_ok()).count();
-        let has_more = deleted < keys.len();
-        keys.truncate(deleted);
-        keys.into_iter().for_each(|key| self.remove(key));
-        self.batch.push_lease_op(match has_more {
-            true => LeaseOp::Grant(record.ending()),
-            false => LeaseOp::End { lease },
-        });
-        deleted as u64
+    pub(super) fn write(&mut self, record: Record) {
+        self.drop_claims(&record.key);
+        self.batch.push(record);
     }
 
     /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0
@@ -402,7 +337,7 @@ impl Execution<'_> {
         Outcome::Marker
     }
 
-    fn next_id(&mut self) -> RecordId {
+    pub(super) fn next_id(&mut self) -> RecordId {
         let id = RecordId { main: self.batch.head.revision + 1, sub: self.changes };
         self.changes += 1;
         id

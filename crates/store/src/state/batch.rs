@@ -9,13 +9,14 @@ use bytes::Bytes;
 use quorate_types::{KeyRange, LeaseId, LogId, Revision};
 
 use super::{
-    Applied, Command, Corruption, Membership, ReadError, apply,
+    Applied, Command, Corruption, Membership, ReadError, Rules, apply,
     block::{Record, RecordMeta, RecordReader},
     budget::deletable_and_next,
     core::{Core, FoundKey, Walk},
     head::Head,
     index::{Deleted, Index, LeasedKeys},
-    leases::{LeaseOp, Leases},
+    lease_op::LeaseOp,
+    leases::Leases,
     times::RevisionTimes,
 };
 
@@ -38,6 +39,7 @@ pub struct ApplyBatch {
     pub(super) lease_ops: Vec<LeaseOp>,
     /// The recorded times after the batch.
     pub(super) times: RevisionTimes,
+    pub(super) rules: Rules,
 }
 
 /// A point to which a batch can be rolled back.
@@ -65,7 +67,13 @@ impl ApplyBatch {
             leases,
             lease_ops: Vec::new(),
             times,
+            rules: Rules::default(),
         }
+    }
+
+    /// Selects the rules for the commands that follow. A new batch has the newest rules.
+    pub fn set_rules(&mut self, rules: Rules) {
+        self.rules = rules;
     }
 
     /// Returns the last log entry applied, in this batch or before it.
@@ -156,6 +164,14 @@ impl ApplyBatch {
         let mut keys: Vec<Bytes> = deletable_and_next(committed, deletes_left).chain(changed).collect();
         keys.sort();
         deletable_and_next(keys.into_iter(), deletes_left).collect()
+    }
+
+    /// Counts the keys of a lease, in time that depends only on the size of the batch.
+    pub(super) fn count_keys_of_lease(&self, lease: LeaseId) -> usize {
+        let published = self.core.published.read();
+        let was_attached = |key: &&Bytes| published.newest(key).is_some_and(|meta| meta.lease == lease);
+        let changed = self.by_key.keys().filter(was_attached).count();
+        published.index.leased.count(lease) - changed + self.leased.count(lease)
     }
 
     /// Looks up the newest version of a key. Returns `None` if it does not exist.

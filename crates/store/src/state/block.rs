@@ -7,11 +7,12 @@
 //! ```text
 //! block   version:u8=1 crc32:u32le record*
 //! record  flags:u8 main:varint sub:varint key
+//!         if flags = 2 (imported): delay:varint
 //!         unless flags = 1 (tombstone): age:varint version:varint lease:varint value
 //! ```
 //! `main` is stored as the delta from the previous record's, and 0 for the first record. `age` is
-//! `main - create`. The checksum is verified on every read. Decoded keys and values are slices of the block,
-//! not copies.
+//! `main - create`, and `delay` is `main - modified`. The checksum is verified on every read. Decoded keys and
+//! values are slices of the block, not copies.
 
 use std::ops::Range;
 
@@ -34,6 +35,7 @@ pub(super) const BLOCK_BYTES: usize = 4 << 10;
 
 const BLOCK_VERSION: u8 = 1;
 const FLAG_TOMBSTONE: u8 = 1;
+const FLAG_IMPORTED: u8 = 2;
 
 /// Identifies a record: the revision that wrote it, and its position within that revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,12 +56,13 @@ impl RecordId {
     }
 }
 
-/// A record without its key and value, as kept in the in-memory index. The fields of [`RecordId`] are inlined
-/// so that the struct fits in 40 bytes.
+/// A record without its key and value. The fields of [`RecordId`] are inlined to save their padding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct RecordMeta {
     pub main: Revision,
     pub create: Revision,
+    /// The mod revision that clients see. It is `main`, except that an imported pair keeps its own.
+    pub modified: Revision,
     pub version: u64,
     pub lease: LeaseId,
     pub sub: u32,
@@ -69,7 +72,8 @@ pub(super) struct RecordMeta {
 impl RecordMeta {
     /// Marks the deletion of a key. `create`, `version` and `lease` are 0.
     pub fn tombstone(id: RecordId) -> RecordMeta {
-        RecordMeta { main: id.main, sub: id.sub, create: 0, version: 0, lease: 0, tombstone: true }
+        let RecordId { main, sub } = id;
+        RecordMeta { main, sub, create: 0, modified: main, version: 0, lease: 0, tombstone: true }
     }
 
     pub fn id(&self) -> RecordId {
@@ -81,7 +85,7 @@ impl RecordMeta {
             key,
             value,
             create_revision: self.create,
-            mod_revision: self.main,
+            mod_revision: self.modified,
             version: self.version,
             lease: self.lease,
         }
@@ -184,10 +188,12 @@ fn decode(input: &mut Input, block: RecordId, previous: Option<RecordId>) -> Res
     let key = input.span()?;
     match flags {
         FLAG_TOMBSTONE => Ok(RawRecord { meta: RecordMeta::tombstone(id), value: key.end..key.end, key }),
-        0 => {
+        0 | FLAG_IMPORTED => {
+            let delay = if flags == FLAG_IMPORTED { input.varint()? } else { 0 };
+            let modified = main.checked_sub(delay).ok_or(Malformed("negative mod revision"))?;
             let create = main.checked_sub(input.varint()?).ok_or(Malformed("negative create revision"))?;
             let (version, lease) = (input.varint()?, input.varint()?);
-            let meta = RecordMeta { main, sub, create, version, lease, tombstone: false };
+            let meta = RecordMeta { main, sub, create, modified, version, lease, tombstone: false };
             Ok(RawRecord { meta, key, value: input.span()? })
         }
         _ => Err(Malformed::NEWER),
@@ -196,10 +202,18 @@ fn decode(input: &mut Input, block: RecordId, previous: Option<RecordId>) -> Res
 
 fn encode(out: &mut Vec<u8>, record: &Record, base: Revision) {
     let meta = &record.meta;
-    out.push(if meta.tombstone { FLAG_TOMBSTONE } else { 0 });
+    let flags = match meta {
+        RecordMeta { tombstone: true, .. } => FLAG_TOMBSTONE,
+        RecordMeta { main, modified, .. } if main != modified => FLAG_IMPORTED,
+        _ => 0,
+    };
+    out.push(flags);
     put_varint(out, meta.main - base);
     put_varint(out, u64::from(meta.sub));
     put_bytes(out, &record.key);
+    if flags == FLAG_IMPORTED {
+        put_varint(out, meta.main - meta.modified);
+    }
     if !meta.tombstone {
         put_varint(out, meta.main - meta.create);
         put_varint(out, meta.version);

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use quorate_types::{KeyRange, Op, work};
 
 use super::{
-    EtcdOp, Operation, Refusal,
+    EtcdOp, Operation, Refusal, Rules,
     block::Record,
     core::{Core, Walk},
 };
@@ -37,31 +37,45 @@ const RECORD_BYTES_MIN: u64 = 1 << 10;
 /// The work that one command has done so far.
 #[derive(Debug, Default)]
 pub(super) struct Budget {
+    is_unlimited: bool,
     visited: Cell<u64>,
     deleted: Cell<u64>,
     read: Cell<u64>,
 }
 
 impl Budget {
+    pub fn new(rules: Rules) -> Budget {
+        Budget { is_unlimited: rules == Rules::V1, ..Budget::default() }
+    }
+
     /// Counts visited keys.
     pub fn visit(&self, keys: usize) -> Result<(), Refusal> {
-        spend(&self.visited, keys as u64, work::KEYS_VISITED, KEYS_VISITED_MAX)
+        self.spend(&self.visited, keys as u64, work::KEYS_VISITED, KEYS_VISITED_MAX)
     }
 
     /// Counts a key that the command deletes.
     pub fn delete(&self, key: &[u8]) -> Result<(), Refusal> {
-        spend(&self.deleted, delete_cost(key), work::KEYS_DELETED, KEYS_DELETED_MAX)
+        self.spend(&self.deleted, delete_cost(key), work::KEYS_DELETED, KEYS_DELETED_MAX)
     }
 
     /// Returns how many more keys the command may delete, if none is longer than `DELETED_KEY_BYTES`.
     pub fn deletes_left(&self) -> u64 {
-        KEYS_DELETED_MAX.saturating_sub(self.deleted.get())
+        if self.is_unlimited { u64::MAX } else { KEYS_DELETED_MAX.saturating_sub(self.deleted.get()) }
     }
 
     /// Counts a record that was read.
     pub fn read(&self, record: &Record) -> Result<(), Refusal> {
         let bytes = (record.key.len() + record.value.len()) as u64;
-        spend(&self.read, bytes.max(RECORD_BYTES_MIN), work::BYTES_READ, BYTES_READ_MAX)
+        self.spend(&self.read, bytes.max(RECORD_BYTES_MIN), work::BYTES_READ, BYTES_READ_MAX)
+    }
+
+    fn spend(&self, spent: &Cell<u64>, amount: u64, what: &str, limit: u64) -> Result<(), Refusal> {
+        let actual = spent.get() + amount;
+        spent.set(actual);
+        if actual <= limit || self.is_unlimited {
+            return Ok(());
+        }
+        Err(Refusal::TooMuchWork { what: what.to_owned(), limit, actual })
     }
 }
 
@@ -82,12 +96,6 @@ pub(super) fn deletable_and_next(
         cost += delete_cost(key);
         earlier_keys_fit
     })
-}
-
-fn spend(spent: &Cell<u64>, amount: u64, what: &str, limit: u64) -> Result<(), Refusal> {
-    let actual = spent.get() + amount;
-    spent.set(actual);
-    if actual <= limit { Ok(()) } else { Err(Refusal::TooMuchWork { what: what.to_owned(), limit, actual }) }
 }
 
 /// Checks whether a command is certain to be refused, so that it can be kept out of the log. Work that

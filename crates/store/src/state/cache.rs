@@ -150,7 +150,8 @@ mod tests {
     use crate::state::block::{RecordId, RecordMeta};
 
     fn record(key: &str, main: u64, value: usize) -> Record {
-        let meta = RecordMeta { main, sub: 0, create: main, version: 1, lease: 0, tombstone: false };
+        let meta =
+            RecordMeta { main, sub: 0, create: main, modified: main, version: 1, lease: 0, tombstone: false };
         Record { meta, key: Bytes::copy_from_slice(key.as_bytes()), value: vec![7; value].into() }
     }
 

@@ -8,7 +8,11 @@ use quorate_types::{
     Revision, Revoked, SessionSeq, Txn, TxnResult,
 };
 
-use super::etcd::{EtcdOp, EtcdTxn};
+use super::{
+    claims::{Claim, LockCall},
+    etcd::{EtcdOp, EtcdTxn},
+    import::Import,
+};
 
 /// A decoded command from the replicated log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,6 +50,11 @@ pub enum Operation {
     },
     EtcdTxn(EtcdTxn),
     SetAlarm(SetAlarm),
+    LeaseProgress(LeaseProgress),
+    Claim(Box<Claim>),
+    /// Withdraws the claims of calls that have failed.
+    Withdraw(Vec<LockCall>),
+    Import(Import),
 }
 
 impl Operation {
@@ -59,6 +68,8 @@ impl Operation {
         match self {
             Operation::Put(_) => true,
             Operation::Txn(txn) => txn_puts(txn),
+            Operation::Claim(claim) => txn_puts(&claim.txn),
+            Operation::Import(import) => !import.pairs.is_empty(),
             Operation::EtcdTxn(txn) => txn.any(&|op| matches!(op, EtcdOp::Put(_))),
             _ => false,
         }
@@ -70,6 +81,7 @@ impl Operation {
         match self {
             Operation::Delete(delete) => is_range(&delete.keys),
             Operation::Txn(txn) => txn_has_ranges(txn),
+            Operation::Claim(claim) => txn_has_ranges(&claim.txn),
             Operation::EtcdTxn(txn) => txn.has_ranges(),
             _ => false,
         }
@@ -138,8 +150,8 @@ pub struct SetAlarm {
 pub struct Expire {
     /// The leases to expire. Those that no longer exist are skipped.
     pub leases: Vec<ExpiredLease>,
-    /// The proposer's term. The command has no effect if its log entry has a different term, because a new
-    /// leader restarts all countdowns.
+    /// The proposer's term. The command has no effect if its log entry has a different term, because the
+    /// new leader may have renewed the leases.
     pub term: u64,
 }
 
@@ -149,6 +161,29 @@ pub struct ExpiredLease {
     /// The index of the log entry that granted the lease; 0 matches any. This keeps the command from expiring
     /// a newer lease that has reused the id.
     pub granted_at: u64,
+}
+
+/// How far leases have run out, as measured by the leader of `term`. The next leader continues from there.
+///
+/// The *lease clock* counts milliseconds. Each leader continues it from the last recorded reading, so it never
+/// runs faster than real time. A lease that is marked as idle has not been renewed since its reading, and no
+/// leader renews it until the log has resumed it.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeaseProgress {
+    /// The proposer's term. The command has no effect if its log entry has a different term.
+    pub term: u64,
+    pub clock_ms: u64,
+    /// The proposer had applied this entry when it chose `idle`. Leases that were granted later are skipped.
+    pub applied_index: u64,
+    pub idle: Vec<IdleLease>,
+    pub resumed: Vec<LeaseId>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IdleLease {
+    pub lease: LeaseId,
+    /// A reading of the lease clock that is not earlier than the last renewal.
+    pub since_ms: u64,
 }
 
 /// The result of applying a command. It is the same on every member.
@@ -173,7 +208,7 @@ pub enum Outcome {
     /// The branch that was executed, and the results of its operations.
     Txn(TxnResult),
     Compact,
-    /// The answer to a marker or a recorded time. Neither changes anything that a client can read.
+    /// The answer to an operation that has no result of its own, such as a marker or a recorded time.
     Marker,
     Grant(Granted),
     Revoke(Revoked),

@@ -180,7 +180,8 @@ impl Index {
     /// revision might never be created.
     fn key_bytes(&self, key: &[u8], slot: Slot) -> usize {
         match self.histories.get(slot) {
-            None | Some(KeyHistory::One(RecordMeta { tombstone: true, .. })) => 0,
+            None => 0,
+            Some(KeyHistory::One(change)) if change.unpack().tombstone => 0,
             Some(history) => ENTRY_BYTES + key.len() + size_of::<KeyHistory>() + history.heap_bytes(),
         }
     }
@@ -192,7 +193,7 @@ impl Index {
         self.bytes -= known.map_or(0, |slot| self.key_bytes(key, slot));
         let (slot, replaced) = match known {
             Some(slot) => (slot, self.push(slot, change)),
-            None => (self.histories.add(KeyHistory::One(change)), None),
+            None => (self.histories.add(KeyHistory::One(change.into())), None),
         };
         self.bytes += self.key_bytes(key, slot);
         if change.tombstone {
@@ -312,7 +313,7 @@ mod tests {
     use super::*;
 
     fn put(main: Revision) -> RecordMeta {
-        RecordMeta { main, create: main, version: 1, lease: 0, sub: 0, tombstone: false }
+        RecordMeta { main, create: main, modified: main, version: 1, lease: 0, sub: 0, tombstone: false }
     }
 
     fn tombstone(main: Revision) -> RecordMeta {

@@ -18,7 +18,8 @@ use bytes::Bytes;
 use super::{
     Corruption,
     codec::{self, Malformed},
-    leases::{LeaseOp, Leases},
+    lease_op::LeaseOp,
+    leases::Leases,
 };
 use crate::storage::{Batch, Engine, Key};
 

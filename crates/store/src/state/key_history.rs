@@ -3,7 +3,7 @@
 //! Most changes only replace the value, so their metadata follows from the change before them. Such
 //! changes are stored in *runs*, at about 9 bytes each instead of 40.
 
-use quorate_types::Revision;
+use quorate_types::{LeaseId, Revision};
 
 use super::block::RecordMeta;
 
@@ -13,38 +13,80 @@ const LATER_MAX: usize = 6;
 /// The changes to one key, in order. Never empty.
 #[derive(Clone, Debug)]
 pub(super) enum KeyHistory {
-    One(RecordMeta),
+    One(Packed),
     Many(Vec<Run>),
+}
+
+/// A [`RecordMeta`] in 40 bytes instead of 48. Revisions stay below 2^56, and versions below 2^48.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Packed {
+    lease: LeaseId,
+    sub: u32,
+    main: [u8; 7],
+    create: [u8; 7],
+    modified: [u8; 7],
+    version: [u8; 6],
+    tombstone: bool,
+}
+
+impl From<RecordMeta> for Packed {
+    fn from(RecordMeta { main, create, modified, version, lease, sub, tombstone }: RecordMeta) -> Packed {
+        let [main, create, modified] = [main, create, modified].map(narrow);
+        Packed { lease, sub, main, create, modified, version: narrow(version), tombstone }
+    }
+}
+
+impl Packed {
+    pub fn unpack(self) -> RecordMeta {
+        let Packed { lease, sub, main, create, modified, version, tombstone } = self;
+        let [main, create, modified] = [main, create, modified].map(widen);
+        RecordMeta { main, create, modified, version: widen(version), lease, sub, tombstone }
+    }
+}
+
+fn narrow<const N: usize>(number: u64) -> [u8; N] {
+    let mut bytes = [0; N];
+    bytes.copy_from_slice(&number.to_le_bytes()[..N]);
+    bytes
+}
+
+fn widen<const N: usize>(narrow: [u8; N]) -> u64 {
+    let mut bytes = [0; 8];
+    bytes[..N].copy_from_slice(&narrow);
+    u64::from_le_bytes(bytes)
 }
 
 /// Consecutive changes that differ only in their revision and their version.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Run {
-    first: RecordMeta,
+    first: Packed,
     /// The revisions of the later changes, relative to that of `first`. 0 marks an unused element.
     later: [u32; LATER_MAX],
 }
 
 impl Run {
-    fn new(first: RecordMeta) -> Run {
+    fn new(first: Packed) -> Run {
         Run { first, later: [0; LATER_MAX] }
     }
 
     fn changes(&self) -> impl Iterator<Item = RecordMeta> {
         let later = self.later.iter().take_while(|offset| **offset != 0);
-        [self.first].into_iter().chain(later.enumerate().map(|(at, offset)| self.change(at, *offset)))
+        [self.first.unpack()]
+            .into_iter()
+            .chain(later.enumerate().map(|(at, offset)| self.change(at, *offset)))
     }
 
     /// Reconstructs the change at position `at` of `later` from its revision offset.
     fn change(&self, at: usize, offset: u32) -> RecordMeta {
-        let RecordMeta { main, version, .. } = self.first;
-        RecordMeta { main: main + u64::from(offset), version: version + at as u64 + 1, ..self.first }
+        let first = self.first.unpack();
+        let main = first.main + u64::from(offset);
+        RecordMeta { main, modified: main, version: first.version + at as u64 + 1, ..first }
     }
 
     /// Appends a change. Returns `None` if the run is full or cannot represent it.
     fn push(&mut self, change: RecordMeta) -> Option<()> {
         let at = self.later.iter().position(|offset| *offset == 0)?;
-        let offset = u32::try_from(change.main.checked_sub(self.first.main)?).ok()?;
+        let offset = u32::try_from(change.main.checked_sub(widen(self.first.main))?).ok()?;
         (offset != 0 && self.change(at, offset) == change).then(|| self.later[at] = offset)
     }
 }
@@ -52,7 +94,7 @@ impl Run {
 impl KeyHistory {
     pub fn changes(&self) -> impl Iterator<Item = RecordMeta> {
         let (one, runs) = match self {
-            KeyHistory::One(change) => (Some(*change), &[][..]),
+            KeyHistory::One(change) => (Some(change.unpack()), &[][..]),
             KeyHistory::Many(runs) => (None, &runs[..]),
         };
         one.into_iter().chain(runs.iter().flat_map(Run::changes))
@@ -68,7 +110,7 @@ impl KeyHistory {
 
     pub fn newest(&self) -> Option<RecordMeta> {
         match self {
-            KeyHistory::One(change) => Some(*change),
+            KeyHistory::One(change) => Some(change.unpack()),
             KeyHistory::Many(runs) => runs.last()?.changes().last(),
         }
     }
@@ -84,7 +126,7 @@ impl KeyHistory {
             if runs.len() == runs.capacity() {
                 runs.reserve_exact(runs.len().div_ceil(2));
             }
-            runs.push(Run::new(change));
+            runs.push(Run::new(change.into()));
         }
     }
 
@@ -92,9 +134,9 @@ impl KeyHistory {
     pub fn at(&self, revision: Revision) -> Option<RecordMeta> {
         let is_visible = |change: &RecordMeta| change.main <= revision;
         match self {
-            KeyHistory::One(change) => Some(*change).filter(is_visible),
+            KeyHistory::One(change) => Some(change.unpack()).filter(is_visible),
             KeyHistory::Many(runs) => {
-                let after = runs.partition_point(|run| is_visible(&run.first));
+                let after = runs.partition_point(|run| widen(run.first.main) <= revision);
                 runs[..after].last()?.changes().take_while(is_visible).last()
             }
         }
@@ -111,7 +153,7 @@ impl KeyHistory {
             return Some(self);
         }
         let mut kept = self.changes().filter(stays);
-        let mut history = KeyHistory::One(kept.next()?);
+        let mut history = KeyHistory::One(kept.next()?.into());
         kept.for_each(|change| history.push(change));
         Some(history)
     }
@@ -125,23 +167,24 @@ mod tests {
     use crate::state::block::RecordId;
 
     const FIRST: RecordMeta =
-        RecordMeta { main: 2, create: 2, version: 1, lease: 0, sub: 0, tombstone: false };
+        RecordMeta { main: 2, create: 2, modified: 2, version: 1, lease: 0, sub: 0, tombstone: false };
 
     /// Returns a change that can follow `last`. For most `kind`s, it is a plain update of the key's value.
     fn next(last: RecordMeta, kind: u8) -> RecordMeta {
         let main = last.main + if kind == 0 { 1 << 32 } else { 2 };
-        let update = RecordMeta { main, version: last.version + 1, ..last };
+        let update = RecordMeta { main, modified: main, version: last.version + 1, ..last };
         match kind {
-            _ if last.tombstone => RecordMeta { main, create: main, ..FIRST },
+            _ if last.tombstone => RecordMeta { main, create: main, modified: main, ..FIRST },
             1 => RecordMeta::tombstone(RecordId { main, sub: 0 }),
             2 => RecordMeta { lease: main, ..update },
             3 => RecordMeta { sub: last.sub + 1, ..update },
+            4 => RecordMeta { create: 2, modified: 2, version: 1 << 47, ..update },
             _ => update,
         }
     }
 
     fn build(kinds: &[u8]) -> (KeyHistory, Vec<RecordMeta>) {
-        let (mut history, mut list) = (KeyHistory::One(FIRST), vec![FIRST]);
+        let (mut history, mut list) = (KeyHistory::One(FIRST.into()), vec![FIRST]);
         for kind in kinds {
             let change = next(*list.last().unwrap(), *kind);
             history.push(change);

@@ -1,5 +1,6 @@
-//! The replicated table of leases and exactly-once sessions. It has no deadlines: only the leader tracks each
-//! lease's remaining time, and it proposes a command to expire the lease.
+//! The replicated table of leases and exactly-once sessions. It has no deadlines: the leader tracks each
+//! lease's remaining time, and it proposes a command to expire the lease. The table holds only the progress that
+//! leaders have recorded for their successors ([`LeaseTimes`]).
 //!
 //! A session is a lease that also stores the responses to its requests, by sequence number, until
 //! the client acknowledges them. A retry gets the stored response and is not applied again.
@@ -18,8 +19,9 @@ use rpds::RedBlackTreeMapSync;
 use super::{
     Applied, Corruption, Refusal,
     apply::Abort,
-    codec::{Input, Malformed, put_bytes, put_varint},
+    claims::Claims,
     command::{GrantLease, SetAlarm},
+    lease_op::LeaseOp,
 };
 
 /// The total size of stored responses at which a session stops accepting requests. The last response may
@@ -38,16 +40,15 @@ const LARGE_RESPONSES_BYTES_MAX: u64 = 48 << 20;
 /// The maximum cost of a response that counts as small.
 const SMALL_RESPONSE_BYTES_MAX: u64 = 2 << 10;
 
+/// Under [`Rules::V1`](super::Rules::V1), a session that stores more than `V1_SHARE_BYTES` is refused once
+/// all sessions store this much.
+const V1_ALL_SESSIONS_BYTES_MAX: u64 = 256 << 20;
+const V1_SHARE_BYTES: u64 = 16 << 10;
+
+const ALL_SESSIONS_LIMIT: &str = "bytes of unacknowledged responses of all sessions";
+
 /// Approximate memory that a response takes in addition to its own bytes.
 const RESPONSE_OVERHEAD_BYTES: u64 = 128;
-
-/// A grant as older versions wrote it, without the index of its log entry. No longer written.
-const KIND_GRANT_V1: u8 = 1;
-const KIND_END: u8 = 2;
-const KIND_ACKNOWLEDGE: u8 = 3;
-const KIND_RESPOND: u8 = 4;
-const KIND_GRANT: u8 = 5;
-const KIND_ALARM: u8 = 6;
 
 /// The maximum number of alarms that can be raised at the same time. Alarms are raised per member, so a real
 /// cluster stays far below this limit.
@@ -86,43 +87,41 @@ impl LeaseRecord {
     }
 }
 
-/// An operation on the lease table. The table is persisted as a list of operations.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum LeaseOp {
-    Grant(LeaseRecord),
-    /// Removes a lease and discards its responses.
-    End {
-        lease: LeaseId,
-    },
-    /// Discards the responses with sequence numbers below `below`.
-    Acknowledge {
-        session: LeaseId,
-        below: u64,
-    },
-    /// Stores a response.
-    Respond {
-        session: LeaseId,
-        seq: u64,
-        response: Bytes,
-    },
-    /// Raises or clears an alarm. Alarms live in this table because, like leases, they are not keys and have
-    /// no revision.
-    SetAlarm(SetAlarm),
+/// What a new leader needs to continue the countdowns of the leases.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LeaseTimes {
+    /// The last recorded reading of the lease clock.
+    pub clock_ms: u64,
+    pub leases: Vec<LeaseTime>,
 }
 
-/// The table of all leases, and of the raised alarms.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LeaseTime {
+    pub record: LeaseRecord,
+    /// The reading of the lease clock since which the lease has not been renewed, if one is recorded.
+    pub idle_since_ms: Option<u64>,
+    /// See [`Leases::is_restored`].
+    pub is_restored: bool,
+}
+
+/// The table of all leases. It also holds the other state that is not a key and has no revision.
 #[derive(Clone, Default)]
 pub(super) struct Leases {
     alarms: RedBlackTreeMapSync<(Alarm, NodeId), ()>,
     by_id: RedBlackTreeMapSync<LeaseId, Lease>,
     sessions: u64,
     pub response_bytes: u64,
+    pub claims: Claims,
+    clock_ms: u64,
+    /// The log index at which this cluster was restored; 0 if it was not.
+    restored_at: u64,
 }
 
 #[derive(Clone)]
 struct Lease {
     ttl_ms: u64,
     granted_at: u64,
+    idle_since_ms: Option<u64>,
     session: Option<Session>,
 }
 
@@ -180,6 +179,25 @@ impl Leases {
         self.record(lease).filter(|record| !record.is_ending())
     }
 
+    /// Returns whether a lease can hold keys and locks: it exists, and is neither ending nor restored.
+    pub fn is_live(&self, lease: LeaseId) -> bool {
+        self.get(lease).is_some_and(|record| !self.is_restored(&record))
+    }
+
+    /// Returns whether a lease was granted by the cluster that this one was restored from. It may have ended
+    /// there, so it only runs out here: it cannot be renewed, takes no new keys, and its guards fail.
+    fn is_restored(&self, record: &LeaseRecord) -> bool {
+        record.granted_at < self.restored_at
+    }
+
+    pub fn times(&self) -> LeaseTimes {
+        let time = |(id, lease): (&LeaseId, &Lease)| {
+            let record = lease.record(*id);
+            LeaseTime { record, idle_since_ms: lease.idle_since_ms, is_restored: self.is_restored(&record) }
+        };
+        LeaseTimes { clock_ms: self.clock_ms, leases: self.by_id.iter().map(time).collect() }
+    }
+
     /// Returns a lease, even if it is ending.
     pub fn record(&self, lease: LeaseId) -> Option<LeaseRecord> {
         self.by_id.get(&lease).map(|found| found.record(lease))
@@ -231,7 +249,7 @@ impl Leases {
     /// checks that the session is within its own limits.
     pub fn look_up(&self, request: &SessionSeq) -> Result<Option<Applied>, Abort> {
         let SessionSeq { id, seq, ack_below } = *request;
-        let Some(session) = self.by_id.get(&id).and_then(|lease| lease.session.as_ref()) else {
+        let Some(session) = self.session(id) else {
             return Err(Abort::Refused(Refusal::SessionExpired(id)));
         };
         let acknowledged_below = session.acknowledged_below;
@@ -249,6 +267,19 @@ impl Leases {
         Ok(None)
     }
 
+    /// Checks the memory that all sessions share before a request is applied, as [`Rules::V1`](super::Rules::V1)
+    /// does.
+    pub fn check_request_v1(&self, request: &SessionSeq) -> Result<(), Refusal> {
+        let Some(session) = self.session(request.id) else { return Ok(()) };
+        let mut acknowledged = session.clone();
+        acknowledged.acknowledge(request.ack_below);
+        if acknowledged.bytes <= V1_SHARE_BYTES {
+            return Ok(());
+        }
+        let total = self.response_bytes - session.bytes + acknowledged.bytes;
+        check_below(ALL_SESSIONS_LIMIT, V1_ALL_SESSIONS_BYTES_MAX, total)
+    }
+
     /// Checks that the response to a new request fits into the memory that all sessions share.
     ///
     /// A small response to a session's oldest unacknowledged request always fits, so every session can make
@@ -262,7 +293,7 @@ impl Leases {
             return Ok(());
         }
         // A request that has closed its own session stores nothing.
-        let Some(session) = self.by_id.get(&request.id).and_then(|lease| lease.session.as_ref()) else {
+        let Some(session) = self.session(request.id) else {
             return Ok(());
         };
         let mut acknowledged = session.clone();
@@ -271,7 +302,11 @@ impl Leases {
             return Ok(());
         }
         let total = self.response_bytes - session.bytes + acknowledged.bytes + cost;
-        check_below("bytes of unacknowledged responses of all sessions", limit, total)
+        check_below(ALL_SESSIONS_LIMIT, limit, total)
+    }
+
+    fn session(&self, id: LeaseId) -> Option<&Session> {
+        self.by_id.get(&id)?.session.as_ref()
     }
 
     /// Applies an operation. It has no effect if its lease does not exist.
@@ -281,7 +316,8 @@ impl Leases {
                 self.end(*lease);
                 self.sessions += u64::from(*session);
                 let session = session.then(Session::default);
-                self.by_id.insert_mut(*lease, Lease { ttl_ms: *ttl_ms, granted_at: *granted_at, session });
+                let (ttl_ms, granted_at) = (*ttl_ms, *granted_at);
+                self.by_id.insert_mut(*lease, Lease { ttl_ms, granted_at, idle_since_ms: None, session });
             }
             LeaseOp::End { lease } => self.end(*lease),
             LeaseOp::SetAlarm(SetAlarm { member, alarm, raised: true }) => {
@@ -297,6 +333,17 @@ impl Leases {
                 session.bytes += response_cost(response);
                 session.responses.insert_mut(*seq, response.clone());
             }),
+            LeaseOp::Clock { now_ms } => self.clock_ms = self.clock_ms.max(*now_ms),
+            LeaseOp::Idle { lease, since_ms } => self.set_idle(*lease, Some(*since_ms)),
+            LeaseOp::Resume { lease } => self.set_idle(*lease, None),
+            LeaseOp::Restored { index } => self.restored_at = *index,
+            LeaseOp::Claims { key, claimants } => self.claims.set(key, claimants),
+        }
+    }
+
+    fn set_idle(&mut self, lease: LeaseId, since_ms: Option<u64>) {
+        if let Some(lease) = self.by_id.get_mut(&lease) {
+            lease.idle_since_ms = since_ms;
         }
     }
 
@@ -321,13 +368,16 @@ impl Leases {
     /// lists.
     pub fn ops(&self) -> impl Iterator<Item = LeaseOp> {
         let raise = |(alarm, member)| LeaseOp::SetAlarm(SetAlarm { member, alarm, raised: true });
-        self.alarms().map(raise).chain(self.lease_ops())
+        let clock = (self.clock_ms > 0).then_some(LeaseOp::Clock { now_ms: self.clock_ms });
+        let restored = (self.restored_at > 0).then_some(LeaseOp::Restored { index: self.restored_at });
+        self.alarms().map(raise).chain(clock).chain(restored).chain(self.lease_ops()).chain(self.claims.ops())
     }
 
     fn lease_ops(&self) -> impl Iterator<Item = LeaseOp> {
         self.by_id.iter().flat_map(|(id, lease)| {
             let session = *id;
             let mut ops = vec![LeaseOp::Grant(lease.record(session))];
+            ops.extend(lease.idle_since_ms.map(|since_ms| LeaseOp::Idle { lease: *id, since_ms }));
             if let Some(Session { acknowledged_below: below, responses, .. }) = &lease.session {
                 if *below > 0 {
                     ops.push(LeaseOp::Acknowledge { session, below: *below });
@@ -337,60 +387,6 @@ impl Leases {
                 }
             }
             ops
-        })
-    }
-}
-
-impl LeaseOp {
-    pub fn encode(&self, out: &mut Vec<u8>) {
-        let mut kind_and_id = |kind, id| {
-            out.push(kind);
-            put_varint(out, id);
-        };
-        match self {
-            LeaseOp::Grant(LeaseRecord { lease, ttl_ms, session, granted_at }) => {
-                kind_and_id(KIND_GRANT, *lease);
-                put_varint(out, *ttl_ms);
-                out.push(u8::from(*session));
-                put_varint(out, *granted_at);
-            }
-            LeaseOp::End { lease } => kind_and_id(KIND_END, *lease),
-            LeaseOp::Acknowledge { session, below } => {
-                kind_and_id(KIND_ACKNOWLEDGE, *session);
-                put_varint(out, *below);
-            }
-            LeaseOp::Respond { session, seq, response } => {
-                kind_and_id(KIND_RESPOND, *session);
-                put_varint(out, *seq);
-                put_bytes(out, response);
-            }
-            LeaseOp::SetAlarm(SetAlarm { member, alarm, raised }) => {
-                kind_and_id(KIND_ALARM, *member);
-                out.extend([alarm.number(), u8::from(*raised)]);
-            }
-        }
-    }
-
-    pub fn decode(input: &mut Input) -> Result<LeaseOp, Malformed> {
-        let (kind, id) = (input.u8()?, input.varint()?);
-        Ok(match kind {
-            KIND_GRANT | KIND_GRANT_V1 => {
-                let (ttl_ms, session) = (input.varint()?, input.flag()?);
-                let granted_at = if kind == KIND_GRANT { input.varint()? } else { 0 };
-                LeaseOp::Grant(LeaseRecord { lease: id, ttl_ms, session, granted_at })
-            }
-            KIND_END => LeaseOp::End { lease: id },
-            KIND_ACKNOWLEDGE => LeaseOp::Acknowledge { session: id, below: input.varint()? },
-            KIND_RESPOND => {
-                let seq = input.varint()?;
-                let response = Bytes::copy_from_slice(&input.bytes()?);
-                LeaseOp::Respond { session: id, seq, response }
-            }
-            KIND_ALARM => {
-                let alarm = Alarm::from_number(input.u8()?.into()).ok_or(Malformed::NEWER)?;
-                LeaseOp::SetAlarm(SetAlarm { member: id, alarm, raised: input.flag()? })
-            }
-            _ => return Err(Malformed::NEWER),
         })
     }
 }
@@ -472,26 +468,5 @@ mod tests {
         let record = LeaseRecord { lease: id, ttl_ms: 1, session: false, granted_at: 7 };
         leases.apply(&LeaseOp::Grant(record));
         assert_eq!(leases.generate_id(min, 7), id + 1);
-    }
-
-    /// Journals and snapshots from older versions must stay readable. If this test fails, a change has broken
-    /// compatibility.
-    #[test]
-    fn operations_from_older_versions_decode() {
-        let grant =
-            |session, granted_at| LeaseOp::Grant(LeaseRecord { lease: 7, ttl_ms: 5, session, granted_at });
-        let frozen: [(&'static [u8], LeaseOp); 5] = [
-            (&[1, 7, 5, 1], grant(true, 0)),
-            (&[5, 7, 5, 0, 9], grant(false, 9)),
-            (&[2, 7], LeaseOp::End { lease: 7 }),
-            (&[3, 7, 4], LeaseOp::Acknowledge { session: 7, below: 4 }),
-            (&[4, 7, 4, 2, 8, 9], LeaseOp::Respond { session: 7, seq: 4, response: vec![8, 9].into() }),
-        ];
-        for (bytes, op) in frozen {
-            assert_eq!(LeaseOp::decode(&mut Input::new(&Bytes::from_static(bytes))).expect("readable"), op);
-            let mut encoded = Vec::new();
-            op.encode(&mut encoded);
-            assert!(bytes[0] == KIND_GRANT_V1 || encoded == bytes, "{op:?} is encoded as {encoded:?}");
-        }
     }
 }

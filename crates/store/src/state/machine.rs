@@ -12,7 +12,8 @@ use super::{
     core::{Core, Published},
     head::{self, ContentDigest, Head},
     journal::Journal,
-    leases::{LeaseOp, LeaseRecord},
+    lease_op::LeaseOp,
+    leases::LeaseRecord,
 };
 use crate::storage::{Batch, Engine};
 
@@ -36,7 +37,7 @@ pub struct Committed {
     pub leases: Vec<LeaseChange>,
 }
 
-/// The grant or removal of a lease.
+/// A change that affects the countdowns of leases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LeaseChange {
     /// The lease was granted, or is now ending.
@@ -50,6 +51,8 @@ pub enum LeaseChange {
     },
     /// The lease was revoked or expired.
     Ended { lease: LeaseId },
+    /// A reading of the lease clock was recorded.
+    Clock,
 }
 
 impl LeaseChange {
@@ -59,7 +62,8 @@ impl LeaseChange {
                 Some(LeaseChange::Granted { lease, ttl_ms, granted_at })
             }
             LeaseOp::End { lease } => Some(LeaseChange::Ended { lease }),
-            LeaseOp::Acknowledge { .. } | LeaseOp::Respond { .. } | LeaseOp::SetAlarm(_) => None,
+            LeaseOp::Clock { .. } => Some(LeaseChange::Clock),
+            _ => None,
         }
     }
 }

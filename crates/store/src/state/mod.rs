@@ -44,40 +44,51 @@
 //! A command that visits, deletes or reads too much is refused, because all other writes would have
 //! to wait for it. The keys of a large lease are deleted in steps.
 //!
+//! # Versions
+//!
+//! Whatever affects the result of a command is a rule of the log format: see [`Rules`].
+//!
 //! # What is not here
 //!
 //! - Durability: an acknowledged write is in the logs of a quorum. The engine may lose its most
 //!   recent writes, or everything; see [`storage`](crate::storage).
 //! - Time: the leader tracks lease deadlines and proposes a command to expire the leases. The command has no
-//!   effect if the leader has changed since. While clients are writing, the leader also proposes its
-//!   wall-clock time, so that a backup can be restored to a point in time.
+//!   effect if the leader has changed since. The leader also proposes how far the leases have run out, for its
+//!   successor, and its wall-clock time, so that a backup can be restored to a point in time.
 //! - Configured limits: apply never reads the configuration, because members may be configured differently
 //!   and must still compute the same state.
 //! - Watches: [`StateMachine::commit`] returns events and does not keep them. They can be read
 //!   again from the history.
-//! - Locks: they are keys attached to leases. The state only checks their guards.
+//! - Locks: they are keys attached to leases. The state checks their guards, and knows which calls rely
+//!   on them ([`Claim`]).
 
 mod apply;
 mod batch;
 mod block;
 mod budget;
 mod cache;
+mod claims;
 mod codec;
 mod command;
 mod compaction;
 mod core;
 mod digest;
 mod etcd;
+mod guards;
 mod head;
 mod history;
 mod holds;
+mod import;
 mod index;
 mod journal;
 mod key_history;
+mod lease_commands;
+mod lease_op;
 mod leases;
 mod machine;
 mod range;
 mod reader;
+mod rules;
 pub mod snapshot;
 mod stored;
 #[cfg(test)]
@@ -92,15 +103,21 @@ mod view;
 pub use self::{
     batch::ApplyBatch,
     budget::{BYTES_READ_MAX, KEYS_DELETED_MAX, KEYS_VISITED_MAX},
+    claims::{Claim, Claimant, LockCall},
     codec::Malformed,
-    command::{Applied, Command, Expire, ExpiredLease, GrantLease, Operation, Outcome, Refusal, SetAlarm},
+    command::{
+        Applied, Command, Expire, ExpiredLease, GrantLease, IdleLease, LeaseProgress, Operation, Outcome,
+        Refusal, SetAlarm,
+    },
     compaction::{Compactor, Step},
     etcd::{EtcdOp, EtcdPut, EtcdRange, EtcdTxn},
     history::{HistoryBounds, HistoryPage},
     holds::Hold,
-    leases::{GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord},
+    import::Import,
+    leases::{GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord, LeaseTime, LeaseTimes},
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
     reader::{LeaseKeys, Page, PageQuery, RevisionHash, StateReader},
+    rules::Rules,
     snapshot::PinnedSnapshot,
     times::{RevisionTime, RevisionTimes},
     validate::{validate_command, validate_range},

@@ -24,7 +24,7 @@ pub(super) struct AnswerLimits {
 /// Returns whether a key passes the range's revision filters.
 pub(super) fn matches(range: &Range, meta: &RecordMeta) -> bool {
     let within = |revision, min, max| revision >= min && (max == 0 || revision <= max);
-    within(meta.main, range.min_mod_revision, range.max_mod_revision)
+    within(meta.modified, range.min_mod_revision, range.max_mod_revision)
         && within(meta.create, range.min_create_revision, range.max_create_revision)
 }
 
@@ -122,7 +122,7 @@ impl Candidate {
             SortBy::Key => OrderBy::Key(found.key.clone()),
             SortBy::Version => OrderBy::Number(found.meta.version),
             SortBy::CreateRevision => OrderBy::Number(found.meta.create),
-            SortBy::ModRevision => OrderBy::Number(found.meta.main),
+            SortBy::ModRevision => OrderBy::Number(found.meta.modified),
             // Copied, because a slice would keep its whole block in memory.
             SortBy::Value => OrderBy::Value(Bytes::copy_from_slice(&read(&found)?.value)),
         };

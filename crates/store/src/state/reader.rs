@@ -8,12 +8,12 @@ use quorate_types::{Alarm, KeyRange, KeyValue, LeaseId, Limits, NodeId, Range, R
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    Corruption, HistoryBounds, HistoryPage, Hold, Operation, ReadError, Refusal, View,
+    Corruption, HistoryBounds, HistoryPage, Hold, LockCall, Operation, ReadError, Refusal, View,
     block::{Record, RecordId, RecordReader},
     budget,
     core::{Core, Walk},
     history,
-    leases::LeaseRecord,
+    leases::{LeaseRecord, LeaseTimes},
     machine::SharedCore,
     range::{self, AnswerLimits},
     snapshot::{PinnedSnapshot, SnapshotError},
@@ -236,6 +236,23 @@ impl StateReader {
         (published.leases.after(after).take(limit).collect(), published.view())
     }
 
+    /// Returns whether a lease has expired or been revoked, and still has keys to delete.
+    pub fn is_ending(&self, lease: LeaseId) -> bool {
+        self.shared.core().published.read().leases.record(lease).is_some_and(|record| record.is_ending())
+    }
+
+    /// Returns all leases, with the progress that the log has recorded for them.
+    pub fn lease_times(&self) -> LeaseTimes {
+        let leases = self.shared.core().published.read().leases.clone();
+        leases.times()
+    }
+
+    /// Returns the calls that have claimed an entry in a lock's queue, and are still waiting.
+    pub fn waiting_calls(&self) -> Vec<LockCall> {
+        let claims = self.shared.core().published.read().leases.claims.clone();
+        claims.waiting().collect()
+    }
+
     /// Returns the memory used by all sessions' stored responses, in bytes.
     pub fn session_bytes(&self) -> u64 {
         self.shared.core().published.read().leases.response_bytes
@@ -388,7 +405,7 @@ fn digest(Record { meta, key, value }: &Record) -> u128 {
     }
     hasher.update(key);
     hasher.update(value);
-    for number in [meta.create, meta.main, meta.version, meta.lease] {
+    for number in [meta.create, meta.modified, meta.version, meta.lease] {
         hasher.update(&number.to_le_bytes());
     }
     hasher.digest128()

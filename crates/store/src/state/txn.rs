@@ -71,7 +71,7 @@ impl Execution<'_> {
             (CompareTarget::Value(operand), Some(found)) => self.read(reader, found)?.value.cmp(operand),
             (CompareTarget::Version(operand), _) => meta.version.cmp(operand),
             (CompareTarget::CreateRevision(operand), _) => meta.create.cmp(operand),
-            (CompareTarget::ModRevision(operand), _) => meta.main.cmp(operand),
+            (CompareTarget::ModRevision(operand), _) => meta.modified.cmp(operand),
             (CompareTarget::Lease(operand), _) => meta.lease.cmp(operand),
         };
         Ok(Some(order))

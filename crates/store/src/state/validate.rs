@@ -66,12 +66,9 @@ fn validate(op: &Operation, limits: &Limits) -> Result<(), Error> {
     match op {
         Operation::Put(put) => self::put(put, limits),
         Operation::Delete(delete) => validate_keys(&delete.keys, limits),
-        Operation::Txn(txn) => {
-            let ops = count_ops(txn, 1, limits)?;
-            within("limits.txn_ops_max", limits.txn_ops_max, ops)?;
-            validate_txn(txn, limits)?;
-            effects_of_txn(txn).map(drop)
-        }
+        Operation::Txn(txn) => self::txn(txn, limits),
+        Operation::Claim(claim) => self::txn(&claim.txn, limits),
+        Operation::Import(import) => import.validate(limits),
         Operation::Compact(0) => invalid("revision 0 cannot be compacted: the first revision is 1"),
         Operation::Revoke(0) => invalid("lease id is 0: ids start at 1"),
         Operation::Grant(grant) => validate_grant(grant, limits),
@@ -81,6 +78,8 @@ fn validate(op: &Operation, limits: &Limits) -> Result<(), Error> {
         | Operation::Revoke(_)
         | Operation::Expire(_)
         | Operation::SetAlarm(_)
+        | Operation::LeaseProgress(_)
+        | Operation::Withdraw(_)
         | Operation::Time { .. } => Ok(()),
     }
 }
@@ -98,7 +97,13 @@ pub(super) fn put(put: &Put, limits: &Limits) -> Result<(), Error> {
     within("limits.value_bytes_max", limits.value_bytes_max, put.value.len())
 }
 
-fn validate_key(key: &Bytes, limits: &Limits) -> Result<(), Error> {
+fn txn(txn: &Txn, limits: &Limits) -> Result<(), Error> {
+    within("limits.txn_ops_max", limits.txn_ops_max, count_ops(txn, 1, limits)?)?;
+    validate_txn(txn, limits)?;
+    effects_of_txn(txn).map(drop)
+}
+
+pub(super) fn validate_key(key: &Bytes, limits: &Limits) -> Result<(), Error> {
     if key.is_empty() {
         return invalid("key is empty");
     }

@@ -15,6 +15,7 @@ impl ValueReads<'_> {
             Operation::Delete(delete) => self.in_delete(delete),
             Operation::Txn(txn) => self.in_txn(txn),
             Operation::EtcdTxn(txn) => self.in_etcd_txn(txn),
+            Operation::Claim(claim) => self.in_txn(&claim.txn),
             _ => false,
         }
     }

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use quorate_types::{Error, KeyValue, LogId, Revision};
 
-use super::{block::Record, codec::Malformed};
+use super::{
+    block::{Record, RecordMeta},
+    codec::Malformed,
+};
 use crate::{NewerFormat, storage::EngineError};
 
 /// A membership, encoded by the Raft layer, with the id of the log entry that set it.
@@ -32,7 +35,9 @@ pub struct Event {
 
 impl Event {
     pub(super) fn new(record: Record) -> Event {
-        Event { deleted: record.meta.tombstone, kv: record.into_pair() }
+        // Watches order events by their mod revision, so an imported pair cannot keep its own here.
+        let RecordMeta { main, tombstone, .. } = record.meta;
+        Event { deleted: tombstone, kv: KeyValue { mod_revision: main, ..record.into_pair() } }
     }
 }
 

@@ -80,6 +80,12 @@ impl From<WriteAnswer<()>> for v1::CompactResponse {
     }
 }
 
+impl From<WriteAnswer<()>> for v1::ImportResponse {
+    fn from(answer: WriteAnswer<()>) -> Self {
+        v1::ImportResponse { header: Some(answer.header.into()), write: Some(answer.write.into()) }
+    }
+}
+
 /// Converts the answer to a range read. `asked` is the consistency level of the request.
 pub fn range(wire: v1::RangeResponse, asked: Level) -> Result<RangeAnswer, Error> {
     let read = || {
@@ -110,6 +116,11 @@ pub fn txn(wire: v1::TxnResponse) -> Result<WriteAnswer<TxnResult>, Error> {
 
 /// Converts the answer to a compaction.
 pub fn compact(wire: v1::CompactResponse) -> Result<WriteAnswer<()>, Error> {
+    written(wire.header, wire.write, || Ok(()))
+}
+
+/// Converts the answer to an import.
+pub fn import(wire: v1::ImportResponse) -> Result<WriteAnswer<()>, Error> {
     written(wire.header, wire.write, || Ok(()))
 }
 

@@ -3880,7 +3880,8 @@ pub mod lock_client {
     /// Locks with fencing tokens. A session that holds a lock, or waits for it, owns a key
     /// `<name>/<session><mode>`, which is attached to the session's lease. The create revision of that
     /// key is the fencing token, and it increases with every grant of the lock. A write that carries the
-    /// key and the token as a guard is refused once the lock is lost.
+    /// key and the token as a guard is refused once the lock is lost. Clients of the etcd API that use the
+    /// same name share the queue.
     #[derive(Debug, Clone)]
     pub struct LockClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3962,7 +3963,7 @@ pub mod lock_client {
             self
         }
         /// Queues for the lock and reports the position until the lock is granted. If the stream ends
-        /// earlier, the session leaves the queue.
+        /// earlier, or its member fails, the session leaves the queue, unless a retry relies on the entry.
         pub async fn acquire(
             &mut self,
             request: impl tonic::IntoRequest<super::LockAcquireRequest>,
@@ -4075,7 +4076,7 @@ pub mod lock_server {
             + std::marker::Send
             + 'static;
         /// Queues for the lock and reports the position until the lock is granted. If the stream ends
-        /// earlier, the session leaves the queue.
+        /// earlier, or its member fails, the session leaves the queue, unless a retry relies on the entry.
         async fn acquire(
             &self,
             request: tonic::Request<super::LockAcquireRequest>,
@@ -4108,7 +4109,8 @@ pub mod lock_server {
     /// Locks with fencing tokens. A session that holds a lock, or waits for it, owns a key
     /// `<name>/<session><mode>`, which is attached to the session's lease. The create revision of that
     /// key is the fencing token, and it increases with every grant of the lock. A write that carries the
-    /// key and the token as a guard is refused once the lock is lost.
+    /// key and the token as a guard is refused once the lock is lost. Clients of the etcd API that use the
+    /// same name share the queue.
     #[derive(Debug)]
     pub struct LockServer<T> {
         inner: Arc<T>,
@@ -5060,6 +5062,29 @@ pub struct BackupResponse {
     #[prost(bytes = "bytes", tag = "3")]
     pub data: ::prost::bytes::Bytes,
 }
+/// All changes are applied in one revision. Together they count against the limit of operations in a
+/// transaction.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ImportRequest {
+    /// The revision that the source has reached. No pair may be newer.
+    #[prost(uint64, tag = "1")]
+    pub source_revision: u64,
+    /// A pair whose `mod_revision` is 0 is written like an ordinary put.
+    #[prost(message, repeated, tag = "2")]
+    pub pairs: ::prost::alloc::vec::Vec<KeyValue>,
+    /// The keys to delete.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub deletions: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "15")]
+    pub write_options: ::core::option::Option<WriteOptions>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    #[prost(message, optional, tag = "2")]
+    pub write: ::core::option::Option<WriteEvidence>,
+}
 /// Generated client implementations.
 pub mod maintenance_client {
     #![allow(
@@ -5071,7 +5096,7 @@ pub mod maintenance_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Verifies and backs up a member's state.
+    /// Verifies and backs up a member's state, and imports the data of another store.
     #[derive(Debug, Clone)]
     pub struct MaintenanceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -5204,6 +5229,31 @@ pub mod maintenance_client {
                 .insert(GrpcMethod::new("quorate.v1.Maintenance", "Backup"));
             self.inner.server_streaming(req, path, codec).await
         }
+        /// Writes pairs from another store, and keeps their create revision, mod revision and version.
+        /// Unless the history is already compacted beyond `source_revision`, the revision first jumps far
+        /// above it and everything older is compacted. So no revision or fencing token of the source is
+        /// used again, and a watch that resumes at one of them fails with COMPACTED.
+        pub async fn import(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ImportResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::pb::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.Maintenance/Import",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.v1.Maintenance", "Import"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -5240,8 +5290,16 @@ pub mod maintenance_server {
             &self,
             request: tonic::Request<super::BackupRequest>,
         ) -> std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>;
+        /// Writes pairs from another store, and keeps their create revision, mod revision and version.
+        /// Unless the history is already compacted beyond `source_revision`, the revision first jumps far
+        /// above it and everything older is compacted. So no revision or fencing token of the source is
+        /// used again, and a watch that resumes at one of them fails with COMPACTED.
+        async fn import(
+            &self,
+            request: tonic::Request<super::ImportRequest>,
+        ) -> std::result::Result<tonic::Response<super::ImportResponse>, tonic::Status>;
     }
-    /// Verifies and backs up a member's state.
+    /// Verifies and backs up a member's state, and imports the data of another store.
     #[derive(Debug)]
     pub struct MaintenanceServer<T> {
         inner: Arc<T>,
@@ -5405,6 +5463,51 @@ pub mod maintenance_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.server_streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.Maintenance/Import" => {
+                    #[allow(non_camel_case_types)]
+                    struct ImportSvc<T: Maintenance>(pub Arc<T>);
+                    impl<
+                        T: Maintenance,
+                    > tonic::server::UnaryService<super::ImportRequest>
+                    for ImportSvc<T> {
+                        type Response = super::ImportResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Maintenance>::import(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ImportSvc(inner);
+                        let codec = crate::pb::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

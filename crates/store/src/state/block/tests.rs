@@ -26,8 +26,9 @@ fn records() -> impl Strategy<Value = Vec<Record>> {
                 None => (RecordMeta::tombstone(id), Vec::new()),
                 Some((age, version, lease, value)) => {
                     let create = id.main - age;
-                    let meta =
-                        RecordMeta { main: id.main, sub: id.sub, create, version, lease, tombstone: false };
+                    // Every other record is imported.
+                    let (RecordId { main, sub }, modified) = (id, id.main - age * (version % 2));
+                    let meta = RecordMeta { main, sub, create, modified, version, lease, tombstone: false };
                     (meta, value)
                 }
             };
@@ -91,7 +92,15 @@ proptest! {
 #[test]
 fn a_large_record_has_a_block_of_its_own() {
     let record = |main, bytes: usize| Record {
-        meta: RecordMeta { main, create: main, version: 1, lease: 0, sub: 0, tombstone: false },
+        meta: RecordMeta {
+            main,
+            create: main,
+            modified: main,
+            version: 1,
+            lease: 0,
+            sub: 0,
+            tombstone: false,
+        },
         key: "k".into(),
         value: vec![7; bytes].into(),
     };

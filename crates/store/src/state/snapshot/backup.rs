@@ -228,7 +228,7 @@ mod tests {
             assert_eq!(restored.times(), RevisionTimes::default());
         }
         let mut newest = restore(&backup, 5).machine;
-        assert_eq!(newest.reader().leases_hash().0, old.reader().leases_hash().0);
+        assert_eq!(newest.reader().leases(0, 9).0, old.reader().leases(0, 9).0);
         put(&mut newest, "d", 0);
         assert_eq!(newest.reader().view().revision, 1001);
     }

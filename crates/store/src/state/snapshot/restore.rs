@@ -9,10 +9,15 @@
 //! - Stored responses to writes after the restored revision are dropped, because those writes are not part of
 //!   the restored state.
 //! - A lease that was granted later remains. It has no keys and eventually expires.
+//!
+//! A lease or a lock is a promise to a client, and the old cluster may have ended it after the snapshot. So
+//! none of them becomes valid again. The entries in the queues of locks are deleted. Every lease runs for one
+//! more time to live, and cannot be renewed: that tells its owner that whatever it held is lost.
 
-use std::{io::Read, sync::Arc};
+use std::{collections::BTreeSet, io::Read, sync::Arc};
 
-use quorate_types::Revision;
+use bytes::Bytes;
+use quorate_types::{LockKey, Revision};
 
 use super::{
     SnapshotError, SnapshotHeader,
@@ -21,10 +26,13 @@ use super::{
 use crate::{
     state::{
         Applied, Corruption, LeaseRecord, RevisionTimes, StateMachine,
+        block::{BLOCK_BYTES, Packer, Record, RecordId, RecordMeta},
+        digest::SetDigest,
         index::Index,
-        leases::{LeaseOp, Leases},
+        lease_op::LeaseOp,
+        leases::Leases,
     },
-    storage::Engine,
+    storage::{Batch, Engine},
 };
 
 /// The time to live of a lease that is granted again.
@@ -35,12 +43,14 @@ pub struct Restored {
     pub machine: StateMachine,
     /// The number of leases that had been removed and were granted again.
     pub leases_granted_again: u64,
+    /// The number of holders and waiters that were taken out of the queues of locks and elections.
+    pub lock_entries_deleted: u64,
 }
 
 impl StateMachine {
     /// Loads the state at `revision` into an empty engine. `change` turns the snapshot's header into that of
-    /// the new state. `change` must not lower the revision, and must mark the old history as compacted. The
-    /// recorded times are dropped, because they belong to the old revisions.
+    /// the new state. `change` must raise the revision and the applied position, and must mark the old history
+    /// as compacted. The recorded times are dropped, because they belong to the old revisions.
     pub fn restore(
         engine: Arc<dyn Engine>,
         reader: impl Read,
@@ -49,32 +59,74 @@ impl StateMachine {
     ) -> Result<Restored, SnapshotError> {
         let mut reader = SnapshotReader::begin(reader)?;
         let is_earlier = revision < reader.header.revision;
-        let mut index = Index::default();
+        let (mut index, mut entries) = (Index::default(), LockEntries::default());
         let records = load_records(&*engine, &mut reader, |record| {
-            let is_included = record.meta.main <= revision;
-            if is_earlier && is_included {
+            if record.meta.main > revision {
+                return false;
+            }
+            entries.follow(record);
+            if is_earlier {
                 index.insert(&record.key, record.meta, None);
             }
-            is_included
+            true
         })?;
-        let mut leases = without_later_responses(&reader.leases, revision)?;
+        let header = change(reader.header);
+        let mut leases = leases_at(&reader.leases, revision)?;
         let leases_granted_again = grant_again(&mut leases, &index);
         drop(index);
-        let machine = finish(engine, change(reader.header), &leases, &RevisionTimes::default(), records)?;
-        Ok(Restored { machine, leases_granted_again })
+        leases.apply(&LeaseOp::Restored { index: header.applied.map_or(0, |at| at.index) });
+        // The deletions precede the compact revision, so that no watch of the new cluster sees them.
+        let deletions =
+            entries.delete(&*engine, header.compact_revision.saturating_sub(1).max(revision + 1))?;
+        let machine = finish(engine, header, &leases, &RevisionTimes::default(), records.plus(deletions))?;
+        Ok(Restored { machine, leases_granted_again, lock_entries_deleted: deletions.count })
     }
 }
 
-fn without_later_responses(leases: &Leases, revision: Revision) -> Result<Leases, Corruption> {
+/// The keys that are entries in the queue of a lock, as of the last record.
+#[derive(Default)]
+struct LockEntries(BTreeSet<Bytes>);
+
+impl LockEntries {
+    fn follow(&mut self, Record { meta, key, .. }: &Record) {
+        if meta.lease != 0 && LockKey::of_entry(&meta.to_pair(key.clone(), Bytes::new())).is_some() {
+            // Copied, because a slice would keep its whole frame in memory.
+            self.0.insert(Bytes::copy_from_slice(key));
+        } else {
+            self.0.remove(key);
+        }
+    }
+
+    /// Writes a tombstone for each entry. Returns the digest of the tombstones.
+    fn delete(self, engine: &dyn Engine, main: Revision) -> Result<SetDigest, SnapshotError> {
+        let (mut packer, mut added, mut batch) =
+            (Packer::new(BLOCK_BYTES), SetDigest::default(), Batch::default());
+        for (key, sub) in self.0.into_iter().zip(0..) {
+            let id = RecordId { main, sub };
+            packer.push(&Record { meta: RecordMeta::tombstone(id), key, value: Bytes::new() });
+            added.add(id);
+        }
+        packer.finish().into_iter().for_each(|block| block.put(&mut batch));
+        engine.write(&batch)?;
+        Ok(added)
+    }
+}
+
+/// Returns the leases without their countdowns, the claims on locks, and the responses after `revision`.
+fn leases_at(leases: &Leases, revision: Revision) -> Result<Leases, Corruption> {
     let mut kept = Leases::default();
     for op in leases.ops() {
-        if let LeaseOp::Respond { response, .. } = &op {
-            let applied = Applied::decode(response);
-            if applied.map_err(|why| Corruption::damaged("stored response", why))?.revision > revision {
-                continue;
+        let is_kept = match &op {
+            LeaseOp::Respond { response, .. } => {
+                let applied = Applied::decode(response);
+                applied.map_err(|why| Corruption::damaged("stored response", why))?.revision <= revision
             }
+            LeaseOp::Clock { .. } | LeaseOp::Idle { .. } | LeaseOp::Claims { .. } => false,
+            _ => true,
+        };
+        if is_kept {
+            kept.apply(&op);
         }
-        kept.apply(&op);
     }
     Ok(kept)
 }

@@ -1,0 +1,27 @@
+//! Writes pairs from another store.
+
+use futures::future::BoxFuture;
+use quorate_types::{CallOptions, Error, WriteAnswer};
+
+use super::{Client, call::boxed, pipeline::Transport};
+use crate::pb::{
+    convert::answer,
+    v1::{ImportRequest, maintenance_client::MaintenanceClient},
+};
+
+impl Client {
+    /// Sends `Maintenance.Import`, which keeps the revisions and versions of the pairs.
+    ///
+    /// # Errors
+    /// The same as for a transaction; `ChangeRefused` until `quorate upgrade` has raised an older log format.
+    #[doc(hidden)]
+    pub fn import(&self, import: ImportRequest) -> BoxFuture<'_, Result<WriteAnswer<()>, Error>> {
+        boxed(async move {
+            let send = |to: Transport, request| async move {
+                MaintenanceClient::new(to.channel).import(request).await
+            };
+            let request = |write_options| ImportRequest { write_options, ..import.clone() };
+            self.write(CallOptions::default(), request, send, answer::import).await
+        })
+    }
+}

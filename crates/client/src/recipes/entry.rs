@@ -1,0 +1,377 @@
+//! A call's own entry in the queue of a lock: how the call joins, confirms its grant, and cleans up.
+//!
+//! A call that fails must leave the queue, or its session would get the lock without knowing. But a retry in
+//! the same session finds the same entry, and the clean-up can arrive after that. The entry's version keeps
+//! them apart. Every call writes the entry when it joins, and again, directly on top of that version, before
+//! it reports the grant. A clean-up deletes only the versions that its own call wrote, so it never removes the
+//! grant of another call.
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use quorate_types::{
+    Acquire, CallOptions, Compare, CompareTarget, Error, Guard, KeyRange, Level, LockKey, LockMode, Op,
+    OpResult, Operator, Put, Range, Revision, Txn, TxnResult, WriteAnswer, error::printable, mutant::Mutant,
+};
+use tokio::{runtime::Handle, time::sleep};
+
+use super::{
+    backoff::{Backoff, PAUSE_MIN},
+    queue::{self, Entry, NEWEST_ENTRIES, Query, Queue},
+};
+use crate::api::Api;
+
+/// The number of attempts to delete an abandoned entry. The pauses double, and add up to about 20 s. If all
+/// attempts fail, the entry remains until its session ends.
+const DELETE_ATTEMPTS: u32 = 10;
+
+/// How the entry of a failed call is removed.
+pub enum CleanUp {
+    /// The call deletes its entry.
+    Entry,
+    /// The caller revokes the lease, which no other call uses.
+    Lease,
+    /// The call runs on a member, whose claim on the entry is withdrawn even if the member fails.
+    Claim(Box<dyn EntryClaim>),
+}
+
+/// A member's claim on an entry, on behalf of one call. Dropping it withdraws the claim in the background.
+pub trait EntryClaim: Send + Sync {
+    /// Runs a transaction that creates or finds the entry, and claims the entry for a waiting call.
+    fn enter(
+        &mut self,
+        txn: Txn,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>>;
+
+    /// Runs a transaction and, if it succeeds, claims the entry for a call that is about to report the grant.
+    fn confirm(
+        &mut self,
+        txn: Txn,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>>;
+
+    /// Leaves the entry to the client.
+    fn keep(self: Box<Self>);
+
+    /// Withdraws the claim. The entry is deleted unless another call relies on it.
+    fn withdraw(self: Box<Self>) -> BoxFuture<'static, ()>;
+}
+
+/// The entry of a call. Dropping it before [`OwnEntry::confirm`] has succeeded removes it in the background.
+pub(super) struct OwnEntry<A: Api> {
+    api: A,
+    pub acquire: Acquire,
+    pub key: Bytes,
+    /// The create revision of the entry: its fencing token. 0 until the entry is known to exist.
+    pub token: Revision,
+    /// The version that this call wrote when it joined.
+    version: u64,
+    state: State,
+    /// `None` once there is nothing to clean up.
+    clean_up: Option<CleanUp>,
+    runtime: Handle,
+}
+
+/// Determines what a failed call may delete.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    /// Nothing was written.
+    Absent,
+    /// The write that creates the entry was sent after revision `after`. It may or may not have been applied.
+    Requested { after: Revision },
+    /// The session already had an entry, with which an earlier call may hold the lock.
+    Reused,
+    /// No call holds the lock with this entry.
+    Queued,
+    /// Like `Queued`, but the write that confirms the grant was sent.
+    Confirming,
+}
+
+impl<A: Api> OwnEntry<A> {
+    /// Creates the session's entry, or takes over the one that it has.
+    pub async fn join(
+        api: &A,
+        acquire: Acquire,
+        clean_up: CleanUp,
+        options: CallOptions,
+    ) -> Result<Self, Error> {
+        let mut entry = OwnEntry {
+            api: api.clone(),
+            key: LockKey::requested_by(&acquire),
+            acquire,
+            token: 0,
+            version: 1,
+            state: State::Absent,
+            clean_up: Some(clean_up),
+            runtime: Handle::current(),
+        };
+        // If the entry of an earlier call is cleaned up at the same time, the next round creates a new one.
+        let mut refusals = 0;
+        while refusals < 2 {
+            match read_own(api, &entry.acquire, options.clone()).await? {
+                (after, None) if entry.create(after, options.clone()).await? => return Ok(entry),
+                (_, None) => refusals += 1,
+                (_, Some(Entry { kv, .. })) => {
+                    (entry.token, entry.version, refusals) = (kv.create_revision, kv.version + 1, 0);
+                    match entry.take_over(options.clone()).await {
+                        Err(Error::LockLost { owner_key, .. })
+                            if owner_key == entry.key && options.guards.is_empty() => {}
+                        taken => return taken.map(|()| entry),
+                    }
+                }
+            }
+        }
+        Err(foreign_keys(&entry.acquire))
+    }
+
+    /// Creates the entry. Returns false if the session has one already.
+    async fn create(&mut self, after: Revision, options: CallOptions) -> Result<bool, Error> {
+        let compares = own_keys(&self.acquire).map(|keys| created(keys, Operator::Equal, 0)).into();
+        let txn = Txn { compares, then_ops: vec![self.put()], else_ops: Vec::new() };
+        // Set before the write: the entry may exist even if this future is dropped.
+        (self.state, self.version) = (State::Requested { after }, 1);
+        let answer = self.enter(txn, options).await;
+        match &answer {
+            Ok(answer) if answer.result.succeeded => {
+                (self.token, self.state) = (answer.header.revision, State::Queued)
+            }
+            Err(error) if error.maybe_committed() => {}
+            Ok(_) | Err(_) => self.state = State::Absent,
+        }
+        Ok(answer?.result.succeeded)
+    }
+
+    /// Writes the entry again, with the requested value. From then on, earlier calls cannot delete it.
+    async fn take_over(&mut self, mut options: CallOptions) -> Result<(), Error> {
+        let read = Op::Range(Range { keys_only: true, ..Range::new(KeyRange::key(self.key.clone())) });
+        options.guards.push(self.guard());
+        self.state = State::Reused;
+        let answer = self.enter(Txn { then_ops: vec![self.put(), read], ..Txn::default() }, options).await?;
+        if let Some(OpResult::Range(found)) = answer.result.results.last() {
+            self.version = found.kvs.first().map_or(self.version, |written| written.version);
+        }
+        Ok(())
+    }
+
+    async fn enter(&mut self, txn: Txn, options: CallOptions) -> Result<WriteAnswer<TxnResult>, Error> {
+        match &mut self.clean_up {
+            Some(CleanUp::Claim(claim)) => claim.enter(txn, options).await,
+            _ => self.api.txn_with(txn, options).await,
+        }
+    }
+
+    /// Records that the entry had to wait after this call joined. So no earlier call holds the lock with it.
+    pub fn found_blocked(&mut self) {
+        self.state = State::Queued;
+    }
+
+    /// Protects the entry from the clean-up of other calls, and leaves it to the caller. Call this once
+    /// nothing blocks the entry. Retries while the cluster is unavailable.
+    ///
+    /// # Errors
+    /// `LockLost` if the entry is gone.
+    pub async fn confirm(&mut self) -> Result<(), Error> {
+        let is_needed = matches!(self.clean_up, Some(CleanUp::Entry | CleanUp::Claim(_)));
+        let mut backoff = Backoff::default();
+        while is_needed && !Mutant::LockToDeadSession.is_on() {
+            match self.try_to_confirm().await {
+                Ok(true) => break,
+                Ok(false) => {}
+                Err(Error::UnknownOutcome(_)) => sleep(PAUSE_MIN).await,
+                Err(error) => backoff.pause_after(&self.api, error).await?,
+            }
+        }
+        self.keep();
+        Ok(())
+    }
+
+    /// Writes the entry on top of this call's version. If it has a newer one, takes it over and returns false.
+    async fn try_to_confirm(&mut self) -> Result<bool, Error> {
+        let compares = vec![self.version_is(Operator::Equal, self.version)];
+        let txn = Txn { compares, then_ops: vec![self.put()], else_ops: Vec::new() };
+        let options = CallOptions { guards: vec![self.guard()], ..CallOptions::default() };
+        if self.state == State::Queued {
+            self.state = State::Confirming;
+        }
+        let answer = match &mut self.clean_up {
+            Some(CleanUp::Claim(claim)) => claim.confirm(txn, options).await?,
+            _ => self.api.txn_with(txn, options).await?,
+        };
+        if !answer.result.succeeded {
+            self.take_over(CallOptions::default()).await?;
+        }
+        Ok(answer.result.succeeded)
+    }
+
+    /// Gives up the clean-up, because the lock is granted or the entry is gone.
+    pub fn keep(&mut self) {
+        if let Some(CleanUp::Claim(claim)) = self.clean_up.take() {
+            claim.keep();
+        }
+    }
+
+    /// Returns a future that removes the entry, or `None` if this call has nothing to remove.
+    pub fn removal(&mut self) -> Option<BoxFuture<'static, ()>> {
+        match self.clean_up.take()? {
+            CleanUp::Lease => None,
+            CleanUp::Claim(claim) => Some(claim.withdraw()),
+            CleanUp::Entry => {
+                let deletion = Deletion {
+                    api: self.api.clone(),
+                    only_if_blocked: (self.state == State::Reused).then(|| self.acquire.clone()),
+                    txn: Txn {
+                        compares: self.is_own()?,
+                        then_ops: vec![Op::delete(self.key.clone())],
+                        else_ops: Vec::new(),
+                    },
+                };
+                Some(Box::pin(deletion.run()))
+            }
+        }
+    }
+
+    /// Returns compares that hold while the entry's last write is one of this call's.
+    fn is_own(&self) -> Option<Vec<Compare>> {
+        let keys = KeyRange::key(self.key.clone());
+        let same_entry = match self.state {
+            State::Absent => return None,
+            State::Requested { after } => created(keys, Operator::Greater, after),
+            _ => created(keys, Operator::Equal, self.token),
+        };
+        let newest = self.version + u64::from(self.state == State::Confirming);
+        let newest = if Mutant::LateCleanupRemovesRetry.is_on() { u64::MAX - 1 } else { newest };
+        let versions = [(Operator::Greater, self.version - 1), (Operator::Less, newest + 1)];
+        Some(
+            [same_entry]
+                .into_iter()
+                .chain(versions.map(|(is, version)| self.version_is(is, version)))
+                .collect(),
+        )
+    }
+
+    fn version_is(&self, operator: Operator, version: u64) -> Compare {
+        Compare { keys: KeyRange::key(self.key.clone()), operator, target: CompareTarget::Version(version) }
+    }
+
+    fn put(&self) -> Op {
+        let (key, value, lease) = (self.key.clone(), self.acquire.value.clone(), self.acquire.session);
+        Op::Put(Put { key, value, lease, prev_kv: false })
+    }
+
+    fn guard(&self) -> Guard {
+        Guard { owner_key: self.key.clone(), fencing_token: self.token }
+    }
+}
+
+impl<A: Api> Drop for OwnEntry<A> {
+    fn drop(&mut self) {
+        // A claim withdraws itself.
+        if matches!(self.clean_up, Some(CleanUp::Entry))
+            && let Some(removal) = self.removal()
+        {
+            self.runtime.spawn(removal);
+        }
+    }
+}
+
+/// The deletion of an abandoned entry.
+struct Deletion<A> {
+    api: A,
+    txn: Txn,
+    /// Set if an earlier call may hold the lock with the entry.
+    only_if_blocked: Option<Acquire>,
+}
+
+impl<A: Api> Deletion<A> {
+    async fn run(self) {
+        for attempt in 0..DELETE_ATTEMPTS {
+            match self.attempt().await {
+                Ok(()) => return,
+                Err(Error::ShuttingDown | Error::Stopped(_)) if !self.api.fails_over() => return,
+                Err(error) => tracing::debug!(%error, attempt, "cannot leave the lock queue"),
+            }
+            sleep(PAUSE_MIN * 2_u32.pow(attempt)).await;
+        }
+    }
+
+    async fn attempt(&self) -> Result<(), Error> {
+        if let Some(acquire) = &self.only_if_blocked
+            && !is_blocked(&read_ahead(&self.api, acquire, &CallOptions::default()).await?, acquire)
+        {
+            return Ok(());
+        }
+        self.api.txn_with(self.txn.clone(), CallOptions::default()).await.map(drop)
+    }
+}
+
+/// Reads the entries just ahead of the session's entry, or the newest ones if it has no entry. If none of
+/// them blocks the session, reads all entries ahead.
+pub(super) async fn read_ahead<A: Api>(
+    api: &A,
+    acquire: &Acquire,
+    options: &CallOptions,
+) -> Result<Queue, Error> {
+    let mut query = Query { newest: Some(NEWEST_ENTRIES), ..Query::new(&acquire.name) };
+    let mut queue = queue::read(api, &query, options.clone()).await?;
+    if queue.skipped > 0
+        && let (_, Some(own)) = read_own(api, acquire, options.clone()).await?
+    {
+        query.created_until = own.kv.create_revision;
+        queue = queue::read(api, &query, options.clone()).await?;
+    }
+    if queue.skipped == 0 || is_blocked(&queue, acquire) {
+        return Ok(queue);
+    }
+    query.newest = None;
+    queue::read(api, &query, options.clone()).await
+}
+
+/// Returns whether the session must wait. A session without an entry counts as last in the queue.
+pub(super) fn is_blocked(queue: &Queue, acquire: &Acquire) -> bool {
+    let ahead = queue.entries.iter().take_while(|entry| !entry.belongs_to(acquire.session)).count();
+    queue::blocker(acquire.mode, &queue.entries[..ahead]).is_some()
+}
+
+pub(super) fn check_mode(entry: &Entry, acquire: &Acquire) -> Result<(), Error> {
+    if entry.mode == acquire.mode {
+        return Ok(());
+    }
+    let (has, requested) = (entry.mode, acquire.mode);
+    Err(Error::Invalid(format!(
+        "the session is already in this queue as {has}, not as {requested}: use another session"
+    )))
+}
+
+/// Reads the session's entry, and the revision at which it was read.
+pub(super) async fn read_own<A: Api>(
+    api: &A,
+    acquire: &Acquire,
+    options: CallOptions,
+) -> Result<(Revision, Option<Entry>), Error> {
+    let range = Range::new(LockKey::of_session(&acquire.name, acquire.session));
+    let answer = api.range_with(range, Level::Linearizable.into(), options).await?;
+    let mut entries = answer.result.kvs.into_iter().filter_map(|kv| Entry::decode(&acquire.name, kv));
+    let found = entries.find(|entry| entry.belongs_to(acquire.session));
+    found.as_ref().map_or(Ok(()), |entry| check_mode(entry, acquire))?;
+    Ok((answer.header.revision, found))
+}
+
+/// The possible keys of the session's entry, one range per mode.
+fn own_keys(acquire: &Acquire) -> [KeyRange; 3] {
+    let key = |mode| LockKey { name: acquire.name.clone(), session: acquire.session, mode }.encode();
+    let own = LockKey::of_session(&acquire.name, acquire.session).start;
+    let permits = KeyRange::prefix([&own[..], b"p"].concat());
+    [KeyRange::key(key(LockMode::Exclusive)), KeyRange::key(key(LockMode::Shared)), permits]
+}
+
+fn foreign_keys(acquire: &Acquire) -> Error {
+    let prefix = LockKey::of_session(&acquire.name, acquire.session).start;
+    Error::Invalid(format!(
+        "unrelated keys exist under the lock's prefix {}: delete them, or rename the lock",
+        printable(&prefix)
+    ))
+}
+
+fn created(keys: KeyRange, operator: Operator, revision: Revision) -> Compare {
+    Compare { keys, operator, target: CompareTarget::CreateRevision(revision) }
+}

@@ -1,0 +1,147 @@
+//! Decides what the log records about the countdowns of leases, so that a dead client's lease runs out however
+//! often the leader changes (docs/adr/0024-lease-clock.md).
+//!
+//! A keep-alive normally writes nothing. But the leader marks a lease as *idle* in the log if it has not been
+//! renewed for half of its time to live, or not at all in this term. While any lease is idle, the leader also
+//! records readings of the lease clock, from which its successor computes the time that is left. An idle lease
+//! is renewed only after the log has resumed it, so no successor counts from before a renewal.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use quorate_client::env::Moment;
+use quorate_store::state::{IdleLease, LeaseProgress};
+use quorate_types::LeaseId;
+
+/// The maximum number of leases that one log entry marks, and that it resumes.
+const LEASES_MAX: usize = 512;
+
+/// The time between two readings is at most this fraction of the shortest idle lease.
+const READINGS_PER_TTL: u32 = 10;
+/// It is also at most this fraction of the term so far. A leader that has just been elected is the most likely
+/// to be replaced.
+const READINGS_PER_TERM: u32 = 4;
+const READING_INTERVAL_MIN: Duration = Duration::from_millis(500);
+
+/// What the log knows about each lease, and what it must learn next.
+pub struct Progress {
+    /// When this leader began to track leases, and the reading of the lease clock at that moment.
+    started: Moment,
+    clock_at_start: Duration,
+    last_reading: Option<Moment>,
+    leases: BTreeMap<LeaseId, Tracked>,
+    /// The leases that are not marked, by the time at which they count as idle.
+    unmarked: BTreeSet<(Moment, LeaseId)>,
+    /// The leases that are marked, by their time to live.
+    idle: BTreeSet<(Duration, LeaseId)>,
+    /// The idle leases for which a keep-alive has arrived.
+    resuming: BTreeSet<LeaseId>,
+}
+
+#[derive(Clone, Copy)]
+struct Tracked {
+    ttl: Duration,
+    /// No renewal began later than this.
+    renewed: Moment,
+    idle_at: Moment,
+}
+
+impl Progress {
+    pub fn new(now: Moment, clock: Duration) -> Progress {
+        Progress {
+            started: now,
+            clock_at_start: clock,
+            last_reading: None,
+            leases: BTreeMap::new(),
+            unmarked: BTreeSet::new(),
+            idle: BTreeSet::new(),
+            resuming: BTreeSet::new(),
+        }
+    }
+
+    /// Tracks a lease that an earlier leader has granted.
+    pub fn inherit(&mut self, lease: LeaseId, ttl: Duration, is_marked: bool) {
+        self.leases.insert(lease, Tracked { ttl, renewed: self.started, idle_at: self.started });
+        match is_marked {
+            true => self.idle.insert((ttl, lease)),
+            false => self.unmarked.insert((self.started, lease)),
+        };
+    }
+
+    pub fn grant(&mut self, lease: LeaseId, ttl: Duration, now: Moment) {
+        self.remove(lease);
+        // A lease without a time to live is ending, and is due under every leader.
+        if !ttl.is_zero() {
+            let idle_at = now + ttl / 2;
+            self.leases.insert(lease, Tracked { ttl, renewed: now, idle_at });
+            self.unmarked.insert((idle_at, lease));
+        }
+    }
+
+    pub fn remove(&mut self, lease: LeaseId) {
+        let Some(Tracked { ttl, idle_at, .. }) = self.leases.remove(&lease) else { return };
+        self.unmarked.remove(&(idle_at, lease));
+        self.idle.remove(&(ttl, lease));
+        self.resuming.remove(&lease);
+    }
+
+    /// Records a keep-alive that arrived at `from`. Returns false if the log must resume the lease first.
+    pub fn renew(&mut self, lease: LeaseId, from: Moment) -> bool {
+        let Some(tracked) = self.leases.get_mut(&lease) else { return true };
+        let is_unmarked = self.unmarked.remove(&(tracked.idle_at, lease));
+        tracked.renewed = tracked.renewed.max(from);
+        tracked.idle_at = tracked.renewed + tracked.ttl / 2;
+        match is_unmarked {
+            true => self.unmarked.insert((tracked.idle_at, lease)),
+            false => self.resuming.insert(lease),
+        };
+        is_unmarked
+    }
+
+    /// Records that the log has resumed a lease.
+    pub fn resume(&mut self, lease: LeaseId) {
+        if let Some(tracked) = self.leases.get(&lease).filter(|_| self.resuming.remove(&lease)) {
+            self.idle.remove(&(tracked.ttl, lease));
+            // The keep-alive may have waited for long. It needs time to notice that it can proceed.
+            let idle_at = tracked.idle_at.max(self.last_reading.unwrap_or(self.started) + tracked.ttl / 2);
+            self.leases.insert(lease, Tracked { idle_at, ..*tracked });
+            self.unmarked.insert((idle_at, lease));
+        }
+    }
+
+    /// Returns what is due to be recorded, without the term and the applied index. The idle leases count as
+    /// marked from now on, because their mark may be committed at any time.
+    pub fn take(&mut self, now: Moment) -> Option<LeaseProgress> {
+        let idle: Vec<_> = std::iter::from_fn(|| self.mark_next(now)).take(LEASES_MAX).collect();
+        let resumed: Vec<_> = self.resuming.iter().copied().take(LEASES_MAX).collect();
+        if idle.is_empty() && resumed.is_empty() && !self.is_reading_due(now) {
+            return None;
+        }
+        self.last_reading = Some(now);
+        let clock_ms = self.clock_at(now).as_millis() as u64;
+        Some(LeaseProgress { clock_ms, idle, resumed, ..LeaseProgress::default() })
+    }
+
+    fn mark_next(&mut self, now: Moment) -> Option<IdleLease> {
+        self.unmarked.first().filter(|(idle_at, _)| *idle_at <= now)?;
+        let (_, lease) = self.unmarked.pop_first()?;
+        let Tracked { ttl, renewed, .. } = *self.leases.get(&lease)?;
+        self.idle.insert((ttl, lease));
+        // Rounded up, so that the lease never seems to be idle for longer than it is.
+        let since_ms = self.clock_at(renewed).as_nanos().div_ceil(1_000_000) as u64;
+        Some(IdleLease { lease, since_ms })
+    }
+
+    /// The first reading of a term is due at once, in case the term is very short.
+    fn is_reading_due(&self, now: Moment) -> bool {
+        let Some((shortest, _)) = self.idle.first() else { return false };
+        let interval = (*shortest / READINGS_PER_TTL).min(now.since(self.started) / READINGS_PER_TERM);
+        self.last_reading.is_none_or(|last| now.since(last) >= interval.max(READING_INTERVAL_MIN))
+    }
+
+    fn clock_at(&self, moment: Moment) -> Duration {
+        self.clock_at_start + moment.since(self.started)
+    }
+}
