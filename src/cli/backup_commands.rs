@@ -194,7 +194,13 @@ fn since_epoch(time: SystemTime) -> Duration {
 
 /// Describes the restore point, and what became of leases and locks.
 fn describe_point(restored: &RestoredCluster) -> String {
-    let RestoredCluster { restored_revision, restored_time_ms, leases_granted_again, lock_entries_deleted, .. } = restored;
+    let RestoredCluster {
+        restored_revision,
+        restored_time_ms,
+        leases_granted_again,
+        lock_entries_deleted,
+        ..
+    } = restored;
     let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));
     let ttl = Duration::from_millis(ENDED_LEASE_TTL_MS);
     let leases = match leases_granted_again {
@@ -204,7 +210,9 @@ fn describe_point(restored: &RestoredCluster) -> String {
     };
     let locks = match lock_entries_deleted {
         0 => String::new(),
-        count => format!("; deleted the entries of locks and elections ({count}), because they may have ended"),
+        count => {
+            format!("; deleted the entries of locks and elections ({count}), because they may have ended")
+        }
     };
     format!("restored the keys as of revision {restored_revision}{time}{leases}{locks}")
 }

@@ -108,6 +108,9 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         let late = |_| Error::deadline("the SRV records of the endpoints");
         global.endpoints = timeout(global.timeout, discover(&global.endpoints)).await.map_err(late)??;
     }
+    if matches!(cli.command, Command::Serve(_) | Command::Restore(_) | Command::Recover { .. }) {
+        crate::backup::private::restrict_new_files();
+    }
     match cli.command {
         Command::Serve(args) => serve::serve(*args, out).await,
         Command::Client(command) => command.run(global, out).await,

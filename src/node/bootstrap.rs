@@ -120,6 +120,11 @@ impl Bootstrap {
         self.update(|own| own.removed = true).map(drop)
     }
 
+    /// Records on disk that older versions must not open the data directory.
+    pub fn record_fence(&self) -> Result<(), Error> {
+        self.update(Identity::fence).map(drop)
+    }
+
     /// Records on disk that this member has caught up with its cluster once.
     pub fn record_caught_up(&self) -> Result<(), Error> {
         self.update(|own| own.awaits_data = false).map(drop)

@@ -23,12 +23,16 @@ use quorate_store::{
 use quorate_types::{ClusterId, Error, LogId, NodeId};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
+use tracing::warn;
 
 use super::stores::{FreeSpace, Stores};
-use crate::config::Config;
+use crate::{backup::private, config::Config};
 
-/// The layout of the data directory that this version reads and writes.
-const FORMAT: u32 = 1;
+/// The newest format of the data directory that this version reads. Format 2 has the layout of format 1, and a
+/// log format above 2. It keeps out the versions that would not notice such a log format.
+const FORMAT: u32 = 2;
+/// The format of a data directory until its cluster has reached [`FENCED_FORMAT`](crate::raft::format::FENCED_FORMAT).
+const FIRST_FORMAT: u32 = 1;
 const IDENTITY: &str = "identity.toml";
 const LOCK: &str = "LOCK";
 /// The subdirectories that hold a member's data.
@@ -104,7 +108,7 @@ impl Identity {
     pub fn new(config: &Config, cluster_id: ClusterId) -> Identity {
         let listed = config.members.values().map(|addr| &addr.peer);
         Identity {
-            format: FORMAT,
+            format: FIRST_FORMAT,
             cluster_id,
             node_id: config.id,
             log_store: config.log_store,
@@ -117,6 +121,11 @@ impl Identity {
             founders: config.members.keys().copied().filter(|_| config.join.is_empty()).collect(),
             addresses: listed.chain(&config.join).cloned().collect(),
         }
+    }
+
+    /// Makes older versions refuse the data directory.
+    pub fn fence(&mut self) {
+        self.format = FORMAT;
     }
 
     fn check(&self, config: &Config, path: &Path) -> Result<(), Error> {
@@ -143,7 +152,7 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Creates the directory if it does not exist, and locks it.
+    /// Creates the directory if it does not exist, locks it, and makes it private to its owner.
     pub fn open(config: &Config, stores: Arc<dyn Stores>) -> Result<DataDir, Error> {
         let path = config.data_dir.clone();
         let fail =
@@ -159,6 +168,9 @@ impl DataDir {
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
             Error::Invalid(format!("data directory {} is in use by another process", path.display()))
         })?;
+        if let Err(error) = private::restrict_directory(&path) {
+            warn!(path = %path.display(), %error, "other users may read the data directory: give it mode 700");
+        }
         Ok(DataDir { path, stores, _lock: lock })
     }
 

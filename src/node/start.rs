@@ -48,7 +48,7 @@ use super::{
 use crate::{
     config::Config,
     raft::{
-        format::LOG_FORMAT,
+        format::{FENCED_FORMAT, LOG_FORMAT},
         log_store::LogStore,
         members::Members,
         network::Network,
@@ -430,6 +430,7 @@ impl Inner {
         lifecycle.spawn("raft", watch_raft(self.clone()));
         lifecycle.spawn_finite("leader changes", log_leaders(self.clone()));
         lifecycle.spawn_finite("readiness", become_ready(self.clone()));
+        lifecycle.spawn_finite("log format", fence_older_versions(self.clone()));
         lifecycle.spawn("members", members::complete_changes(self.clone()));
         lifecycle.spawn("announcement", members::announce(self.clone()));
         lifecycle.spawn_finite("removal", members::stop_when_removed(self.clone()));
@@ -452,6 +453,16 @@ async fn allow_elections(node: Arc<Inner>, guard: Duration) {
     if let Err(error) = node.bootstrap.clear_former_promises() {
         // This is harmless: the next start merely waits longer than necessary before voting.
         warn!(%error, "cannot record that the promises of earlier runs have expired");
+    }
+}
+
+/// Marks the data directory once the cluster has a log format that older versions would misread.
+async fn fence_older_versions(node: Arc<Inner>) {
+    let mut applied = node.applied.progress.clone();
+    let is_upgraded = applied.wait_for(|_| node.members.log_format() >= FENCED_FORMAT).await.is_ok();
+    if is_upgraded && let Err(error) = node.bootstrap.record_fence() {
+        // Older versions still refuse the membership, with a less helpful message.
+        warn!(%error, "cannot record the new format of the data directory");
     }
 }
 

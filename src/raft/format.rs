@@ -17,6 +17,10 @@ pub const LOG_FORMAT: u32 = 3;
 /// The first log format that records the countdowns of leases and the claims on locks.
 pub const CLAIMS_FORMAT: u32 = 3;
 
+/// The first log format whose data older versions must be made to refuse. They do not check the log format, and
+/// would apply the entries by their own rules.
+pub const FENCED_FORMAT: u32 = 3;
+
 /// Returns the log format of a cluster with these members.
 pub fn of_cluster<'a>(members: impl IntoIterator<Item = &'a Peer>) -> u32 {
     // The first release did not record a format.

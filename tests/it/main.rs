@@ -32,6 +32,7 @@ mod process_members;
 mod process_one_cluster;
 mod process_overload;
 mod process_pages;
+mod process_private;
 mod process_recency;
 mod process_runbook;
 mod process_slow_links;

@@ -16,6 +16,8 @@ use super::{parent, sync_directory};
 
 const FILE_MODE: u32 = 0o600;
 const DIRECTORY_MODE: u32 = 0o700;
+/// The permissions of the group and of all other users.
+const OTHERS_MODE: u32 = 0o077;
 
 /// Creates a file. Fails if the name is taken, even by a link.
 pub fn create_file(path: &Path) -> io::Result<File> {
@@ -32,6 +34,21 @@ fn open(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
     let file = options.write(true).mode(FILE_MODE).open(path)?;
     let _ = file.set_permissions(Permissions::from_mode(FILE_MODE));
     Ok(file)
+}
+
+/// Takes away the access of the group and of others to an existing directory.
+pub fn restrict_directory(path: &Path) -> io::Result<()> {
+    match fs::metadata(path)?.permissions().mode() {
+        mode if mode & OTHERS_MODE == 0 => Ok(()),
+        mode => fs::set_permissions(path, Permissions::from_mode(mode & !OTHERS_MODE)),
+    }
+}
+
+/// Makes every file that this process creates from now on private, including those of libraries. This is for
+/// the program alone: the umask of an embedding program is not ours to change.
+#[cfg(feature = "cli")]
+pub fn restrict_new_files() {
+    rustix::process::umask(rustix::fs::Mode::from_raw_mode(OTHERS_MODE));
 }
 
 /// Creates a directory and its missing parents, durably. Existing directories keep their modes.

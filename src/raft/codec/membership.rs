@@ -12,12 +12,10 @@ use super::{
 };
 use crate::raft::{format, wire as pb};
 
-/// From this log format on, the sets of voters begin with an empty one. Versions that know only older formats
-/// do not check the format, and would apply later entries by their own rules. They refuse an empty set.
-const FENCED_FORMAT: u32 = 3;
-
+/// Whether the sets of voters begin with an empty one. The versions that do not check the log format refuse an
+/// empty set, so they never get past this membership, neither in a log nor in a snapshot.
 fn is_fenced<'a>(members: impl IntoIterator<Item = &'a Peer>) -> bool {
-    format::of_cluster(members) >= FENCED_FORMAT
+    format::of_cluster(members) >= format::FENCED_FORMAT
 }
 
 impl From<&Membership> for pb::Membership {

@@ -2459,7 +2459,8 @@ pub struct LeaseRevokeRequest {
 pub struct LeaseRevokeResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<Header>,
-    /// The number of keys that were deleted at this response's revision.
+    /// The number of keys that were deleted. The first 10,000 go at this response's revision, and the
+    /// rest in later ones, before the response.
     #[prost(uint64, tag = "2")]
     pub deleted: u64,
     #[prost(message, optional, tag = "3")]
@@ -2597,8 +2598,8 @@ pub mod lease_client {
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
     /// Leases delete their keys when their owner stops renewing them. Grants and revocations are
-    /// replicated through the log. Only the leader tracks the deadlines, on its monotonic clock, and a
-    /// new leader resets every lease to its full time to live.
+    /// replicated through the log. Only the leader tracks the deadlines, on its monotonic clock. A new
+    /// leader continues the countdowns: a lease never expires early, and may expire late.
     #[derive(Debug, Clone)]
     pub struct LeaseClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -2859,8 +2860,8 @@ pub mod lease_server {
         >;
     }
     /// Leases delete their keys when their owner stops renewing them. Grants and revocations are
-    /// replicated through the log. Only the leader tracks the deadlines, on its monotonic clock, and a
-    /// new leader resets every lease to its full time to live.
+    /// replicated through the log. Only the leader tracks the deadlines, on its monotonic clock. A new
+    /// leader continues the countdowns: a lease never expires early, and may expire late.
     #[derive(Debug)]
     pub struct LeaseServer<T> {
         inner: Arc<T>,
