@@ -114,5 +114,8 @@ fn an_unknown_version_is_refused() {
     let mut body = codec::unsealed(0);
     body.push(0);
     let error = Block::open(RecordId::default(), codec::seal(body, 2)).unwrap_err();
-    assert_eq!(error.to_string(), "state is damaged: block 0.0: unknown version");
+    assert_eq!(
+        error.to_string(),
+        "the state (block 0.0) was written by a newer version of Quorate: run that version (docs/upgrade.md)"
+    );
 }
