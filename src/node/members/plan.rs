@@ -138,7 +138,7 @@ impl Current<'_> {
 
     /// Promotes a learner to a voter. The member that it replaces is removed in the same step.
     fn promote(&self, id: NodeId) -> Result<Plan, Error> {
-        let peer = Peer { is_replica: false, replaces: 0, ..self.member(id)?.clone() };
+        let peer = Peer { is_replica: false, replaces: 0, format: self.format(), ..self.member(id)?.clone() };
         let replaced = self.member(id)?.replaces;
         let mut voters = self.voters();
         if !voters.insert(id) {
@@ -173,7 +173,21 @@ impl Current<'_> {
             true => ChangeMembers::RemoveNodes([id].into()),
             false => ChangeMembers::ReplaceAllVoters(voters.clone()),
         };
-        Ok(Plan { id, change: Some(change), voters, keeps_demoted: false, ..self.unchanged() })
+        let change = Some(self.keeping_format(change));
+        Ok(Plan { id, change, voters, keeps_demoted: false, ..self.unchanged() })
+    }
+
+    /// Extends a removal so that it cannot raise the cluster's log format. A leader of an older version
+    /// records a joining member with that member's own format.
+    fn keeping_format(&self, removal: ChangeMembers<NodeId, Peer>) -> ChangeMembers<NodeId, Peer> {
+        let format = self.format();
+        let newer = self.membership.nodes().filter(|(_, peer)| peer.format > format);
+        let lowered: BTreeMap<_, _> =
+            newer.map(|(id, peer)| (*id, Peer { format, ..peer.clone() })).collect();
+        match lowered.is_empty() {
+            true => removal,
+            false => ChangeMembers::Batch(vec![ChangeMembers::SetNodes(lowered), removal]),
+        }
     }
 
     fn set(&self, id: NodeId, peer: Peer) -> Plan {
@@ -351,6 +365,16 @@ mod tests {
             };
             assert_eq!(added[&2].format, format);
         }
+    }
+
+    #[test]
+    fn removing_the_last_member_with_an_older_format_is_no_upgrade() {
+        let peers = BTreeMap::from([(1, Peer { format: 3, ..peer(1) }), (2, Peer { format: 2, ..peer(2) })]);
+        let membership = Membership::new(vec![[1].into()], peers).expect("a membership");
+        let current = Current { membership: &membership, log_id: None, highest_id: 2 };
+        let lowered = ChangeMembers::SetNodes([(1, Peer { format: 2, ..peer(1) })].into());
+        let expected = ChangeMembers::Batch(vec![lowered, ChangeMembers::RemoveNodes([2].into())]);
+        assert_eq!(current.plan(&MemberChange::Remove(2)).expect("a plan").change, Some(expected));
     }
 
     #[test]
