@@ -35,6 +35,8 @@ pub struct Window {
     round_trip_min: Option<Duration>,
     size: usize,
     sized_at: Instant,
+    /// The best measurement since `sized_at`. It becomes the size when the current one is too old.
+    next_size: usize,
     /// Positions in the sequence of all bytes: how far it was sent, followed by a probe, and confirmed.
     sent: u64,
     probed: u64,
@@ -63,6 +65,7 @@ impl Window {
             round_trip_min: None,
             size: BYTES_MIN,
             sized_at: origin,
+            next_size: 0,
             sent: 0,
             probed: 0,
             confirmed: 0,
@@ -108,9 +111,14 @@ impl Window {
         let base = self.round_trip_min.map_or(round_trip, |shortest| shortest.min(round_trip));
         self.round_trip_min = Some(base);
         let size = self.fitting_size(probe, base, round_trip).clamp(BYTES_MIN, BYTES_MAX);
+        self.next_size = self.next_size.max(size);
         if size >= self.size || now - self.sized_at > MEMORY {
-            (self.size, self.sized_at) = (size, now);
+            self.resize(self.next_size, now);
         }
+    }
+
+    fn resize(&mut self, size: usize, now: Instant) {
+        (self.size, self.sized_at, self.next_size) = (size, now, 0);
     }
 
     /// Returns the size at which the queue would be as long as is tolerable. `base` is the round trip
@@ -130,14 +138,15 @@ impl Window {
 
     /// Returns to the smallest size in a new epoch and after a pause, because the link may have changed.
     fn forget_outdated(&mut self, now: Instant) {
-        let epoch = (now - self.origin).as_secs() / EPOCH.as_secs();
-        if epoch != self.epoch {
-            (self.epoch, self.round_trip_min, self.size) = (epoch, None, BYTES_MIN);
-        }
         let awaits_probe = self.probed > self.confirmed;
         if !awaits_probe && now - self.sized_at > MEMORY * 2 {
-            (self.size, self.sized_at) = (BYTES_MIN, now);
+            self.resize(BYTES_MIN, now);
             (self.probed, self.confirmed, self.in_flight_since) = (self.sent, self.sent, now);
+        }
+        let epoch = (now - self.origin).as_secs() / EPOCH.as_secs();
+        if epoch != self.epoch {
+            (self.epoch, self.round_trip_min) = (epoch, None);
+            self.resize(BYTES_MIN, now);
         }
     }
 }
