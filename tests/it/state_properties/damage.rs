@@ -101,7 +101,10 @@ fn an_unknown_snapshot_format_is_refused_and_named_in_the_error() {
     let mut bytes = sample_snapshot().to_vec();
     bytes[8] = 9;
     let error = snapshot::read_header(&bytes[..]).unwrap_err();
-    assert_eq!(error.to_string(), "snapshot has format 9; this version reads 1");
+    assert_eq!(
+        error.to_string(),
+        "a snapshot of format 9 was written by a newer version of Quorate: run that version (docs/upgrade.md)"
+    );
 }
 
 #[test]
