@@ -125,12 +125,11 @@ impl MutantCase {
     fn catch(&self) -> Result<u64, BTreeSet<String>> {
         let mut others = BTreeSet::new();
         for seed in 1..=self.seeds {
-            for violation in (self.play)(seed, false).violations {
-                if violation.contains(self.twin.violation) {
-                    return Ok(seed);
-                }
-                others.insert(violation);
+            let violations = (self.play)(seed, false).violations;
+            if self.twin.is_among(&violations) {
+                return Ok(seed);
             }
+            others.extend(violations);
         }
         Err(others)
     }

@@ -3,6 +3,7 @@
 use std::{
     cell::RefCell,
     collections::BTreeMap,
+    ops::ControlFlow,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::Arc,
     time::{Duration, SystemTime},
@@ -164,24 +165,33 @@ fn random(setup: &Setup) -> Report {
         if setup.faults && wipe.allows_faults() {
             nemesis.tick(sim);
         }
-        if !wipe.is_over() {
-            return;
+        match wipe.is_over() {
+            true if sim.elapsed() < healed => operator.tick(sim),
+            true => operator.rescue_stranded(sim.elapsed()),
+            false => {}
         }
-        if sim.elapsed() < healed {
-            operator.tick(sim);
-        } else {
-            operator.rescue_stranded(sim.elapsed());
-        }
+        ControlFlow::Continue(())
     });
     judge(&clients, sim, ended)
 }
 
+/// How a simulation has ended.
+pub enum Ending {
+    /// The clients have finished.
+    Finished,
+    /// The driver has stopped it early, so the history is incomplete.
+    Stopped,
+    /// A task has panicked, or the clients did not finish.
+    Failed(String),
+}
+
 /// Checks the recorded history, once the simulation has ended or failed.
-pub fn judge(clients: &Clients, sim: Sim<'static>, ended: Result<(), String>) -> Report {
+pub fn judge(clients: &Clients, sim: Sim<'static>, ended: Ending) -> Report {
     let (world, simulated) = (&clients.world, sim.elapsed());
     match ended {
-        Ok(()) => invariants::check(clients),
-        Err(why) => {
+        Ending::Finished => invariants::check(clients),
+        Ending::Stopped => {}
+        Ending::Failed(why) => {
             world.trace.violation(why);
             // Dropping the runtime after a panic would panic again.
             std::mem::forget(sim);
@@ -218,21 +228,22 @@ pub fn build(world: &Arc<World>, seed: u64) -> Sim<'static> {
     sim
 }
 
-/// Steps the simulation until the clients have finished. Calls `between` after each step. Fails if
-/// a task panicked, or if the clients do not finish.
-pub fn drive(sim: &mut Sim<'static>, mut between: impl FnMut(&mut Sim<'static>)) -> Result<(), String> {
+/// Steps the simulation until the clients have finished. Calls `between` after each step, which can stop
+/// the simulation.
+pub fn drive(sim: &mut Sim<'static>, mut between: impl FnMut(&mut Sim<'static>) -> ControlFlow<()>) -> Ending {
     let time_limit = Duration::from_secs(600) + LIVENESS;
     loop {
         match catch_unwind(AssertUnwindSafe(|| sim.step())) {
-            Ok(Ok(true)) => return Ok(()),
+            Ok(Ok(true)) => return Ending::Finished,
             Ok(Ok(false)) if sim.elapsed() > time_limit => {
-                return Err("the simulation did not terminate".to_owned());
+                return Ending::Failed("the simulation did not terminate".to_owned());
             }
-            Ok(Ok(false)) => between(sim),
-            Ok(Err(error)) => return Err(format!("a host failed: {error}")),
+            Ok(Ok(false)) if between(sim).is_break() => return Ending::Stopped,
+            Ok(Ok(false)) => {}
+            Ok(Err(error)) => return Ending::Failed(format!("a host failed: {error}")),
             Err(panic) => {
                 let text = FIRST_PANIC.take().unwrap_or_else(|| panic_text(&*panic).to_owned());
-                return Err(format!("a task panicked at {:?}: {text}", sim.elapsed()));
+                return Ending::Failed(format!("a task panicked at {:?}: {text}", sim.elapsed()));
             }
         }
     }

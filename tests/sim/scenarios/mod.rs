@@ -18,6 +18,7 @@ mod watches;
 
 use std::{
     future::Future,
+    ops::ControlFlow,
     pin::Pin,
     sync::{Arc, Mutex, PoisonError},
     time::Duration,
@@ -59,6 +60,13 @@ pub struct Scenario {
 pub struct Twin {
     pub mutant: Mutant,
     pub violation: &'static str,
+}
+
+impl Twin {
+    /// Whether one of these violations is the expected one.
+    pub fn is_among(&self, violations: &[String]) -> bool {
+        violations.iter().any(|violation| violation.contains(self.violation))
+    }
 }
 
 /// All scenarios.
@@ -109,10 +117,11 @@ impl Scenario {
         Scenario { promise: Some(promise), ..self }
     }
 
-    /// Runs the scenario once. If `protected` is set, its bug is disabled.
+    /// Runs the scenario once. If `protected` is set, its bug is disabled. Otherwise the run ends as soon as
+    /// the bug is caught.
     pub fn play(&self, seed: u64, protected: bool) -> Report {
-        let mutant = self.twin.filter(|_| !protected).map(|twin| twin.mutant);
-        simulating(seed, mutant, || {
+        let twin = self.twin.filter(|_| !protected);
+        simulating(seed, twin.map(|twin| twin.mutant), || {
             let (founders, joiners) = (self.nodes, self.joiners + self.spares);
             let world = World::new(seed, Layout { founders, joiners, bandwidth: self.bandwidth }, true);
             world.members.iter().for_each(|member| member.set_promise(self.promise));
@@ -131,7 +140,12 @@ impl Scenario {
                 workload::finish(&ends).await;
                 Ok(())
             });
-            let ended = drive(&mut sim, |sim| stage.run_queued(sim));
+            let ended = drive(&mut sim, |sim| {
+                stage.run_queued(sim);
+                // A cluster that a bug has damaged can panic in ways that abort the process.
+                let is_caught = twin.is_some_and(|twin| twin.is_among(&world.trace.violations()));
+                if is_caught { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            });
             judge(&clients, sim, ended)
         })
     }
