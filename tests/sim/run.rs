@@ -230,7 +230,10 @@ pub fn build(world: &Arc<World>, seed: u64) -> Sim<'static> {
 
 /// Steps the simulation until the clients have finished. Calls `between` after each step, which can stop
 /// the simulation.
-pub fn drive(sim: &mut Sim<'static>, mut between: impl FnMut(&mut Sim<'static>) -> ControlFlow<()>) -> Ending {
+pub fn drive(
+    sim: &mut Sim<'static>,
+    mut between: impl FnMut(&mut Sim<'static>) -> ControlFlow<()>,
+) -> Ending {
     let time_limit = Duration::from_secs(600) + LIVENESS;
     loop {
         match catch_unwind(AssertUnwindSafe(|| sim.step())) {

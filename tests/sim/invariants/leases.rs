@@ -13,8 +13,12 @@ use crate::{
 /// allows for elections, and for keep-alives that a fault has delayed.
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(8);
 
-/// How long a working cluster may keep an abandoned lease beyond its TTL.
-const WORKING_DELAY_MAX: Duration = Duration::from_secs(3);
+/// A working cluster ends an abandoned lease within this many TTLs, plus [`WORKING_DELAY_MAX`]. A leader change
+/// can undo the first half of the countdown, which is not in the log.
+const TTLS_MAX: f64 = 1.5;
+
+/// The time that a leader may need to notice an expiry, and that is lost between its records of the countdown.
+const WORKING_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// A cluster counts as working between two commits of the same term that are at most this far apart.
 const COMMIT_GAP_MAX: Duration = Duration::from_millis(400);
@@ -39,7 +43,7 @@ fn late(leased: &Leased, ended: Duration, healed: Duration, entries: &[LedgerEnt
     let Leased { left_at, ttl, is_in_doubt, .. } = *leased;
     let worked = working_time(entries, left_at, ended);
     let is_late = ended > (left_at + ttl).max(healed) + EXPIRY_DELAY_MAX
-        || !is_in_doubt && worked > ttl + WORKING_DELAY_MAX;
+        || !is_in_doubt && worked > ttl.mul_f64(TTLS_MAX) + WORKING_DELAY_MAX;
     is_late.then(|| format!("abandoned at {left_at:?}, ended late at {ended:?}, after {worked:?} of commits"))
 }
 

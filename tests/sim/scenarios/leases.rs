@@ -118,7 +118,7 @@ async fn changing_leaders(stage: Arc<Stage>) {
     let (abandoned, kept) = (grant(&stage, &client, ttl).await, grant(&stage, &client, ttl).await);
     stage.clients.history().leases.push(abandoned);
     let mut alive_from = Vec::new();
-    for round in 0..7 {
+    for round in 0..9 {
         let until = now() + ms(1500);
         while now() < until {
             // The commits show that the cluster is working.
