@@ -56,6 +56,7 @@ pub fn replay(entries: &[LedgerEntry]) -> Result<Replayed, String> {
             }
             EntryPayload::Normal(proposal) => {
                 let command = proposal.command().clone();
+                batch.set_rules(members.rules().ok_or("the log has an unknown format")?);
                 let applied = batch.apply(at, &without_compaction(&command)).map_err(|e| e.to_string())?;
                 commands.insert(at.index, Replay { command, applied });
             }

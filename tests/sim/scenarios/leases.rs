@@ -75,26 +75,40 @@ fn leave(stage: &Stage, leased: Leased, alive_from: impl IntoIterator<Item = Dur
 
 /// A lease runs out on an isolated leader's clock while the holder keeps it alive through the new leader.
 /// Then the old leader is reconnected.
+///
+/// The leader records the countdown after each tenth of the TTL, and would wait for that commit forever. It is
+/// therefore isolated in the last tenth, which must be long enough for an election.
 async fn expired_by_an_old_leader(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
     let (here, there) = (stage.client_of(&[old]), stage.client_of(&stage.others(old)));
-    let leased = grant(&stage, &here, TTL).await;
+    let ttl = 12 * TTL;
+    let leased = grant(&stage, &here, ttl).await;
+    tokio::time::sleep(ttl - ms(850)).await;
     stage.isolate(old).await;
     let kept = keep(&stage, &there, leased.id, now() + Duration::from_millis(2500)).await;
     stage.join(old).await;
     let later = keep(&stage, &there, leased.id, now() + Duration::from_secs(2)).await;
     leave(&stage, leased, kept.into_iter().chain(later));
+    // The run ends a few seconds after the script, and the lease must have expired by then.
+    tokio::time::sleep(ttl / 2).await;
 }
 
 /// One member is down, and the leader's disk is stalled. The expiry of a lease therefore reaches
 /// only the third member, and is not committed for a long time. The holder continues to send
 /// keep-alives.
+///
+/// The log would order a keep-alive after the expiry if the lease were marked as idle. To prevent the mark, the
+/// leader is kept busy with that of a shorter lease.
 async fn stalled_expiry(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let down = stage.others(leader)[0];
     let client = stage.client_of(&[leader]);
     stage.crash(down, Loss::Some, false).await;
     let leased = grant(&stage, &client, TTL).await;
+    grant(&stage, &client, TTL / 2).await;
+    tokio::time::sleep(ms(100)).await;
+    stage.member(leader).disk.stall(TTL);
+    tokio::time::sleep(TTL / 2).await;
     stage.member(leader).disk.stall(Duration::from_secs(8));
     tokio::time::sleep(TTL).await;
     let (lease, until) = (leased.id, now() + Duration::from_secs(8));
