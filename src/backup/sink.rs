@@ -132,7 +132,13 @@ impl Kind {
         let aborting = async {
             match self {
                 Kind::Upload(mut upload) => upload.abort().await.map_err(io::Error::from),
-                local => on_disk(move || Ok(local).map(drop)).await,
+                local => {
+                    on_disk(move || {
+                        drop(local);
+                        Ok(())
+                    })
+                    .await
+                }
             }
         };
         let _ = timeout(ABORT_TIME_MAX, aborting).await;

@@ -73,8 +73,8 @@ fn only_node(node: &Node) {
     let _: (NodeId, &Limits, &Config, Header) = (node.id(), node.limits(), node.config(), node.header("id"));
     let _: (tokio::sync::watch::Receiver<bool>, Vec<Member>) = (node.readiness(), node.members());
     let _: [bool; 3] = [node.is_removed(), node.is_out_of_touch(), node.is_in_joint_consensus()];
-    let _: tokio::task::JoinHandle<String> = tokio::spawn(node.failed());
-    let _: tokio::task::JoinHandle<()> = tokio::spawn(node.watches_closed());
+    let _failed: tokio::task::JoinHandle<String> = tokio::spawn(node.failed());
+    let _closed: tokio::task::JoinHandle<()> = tokio::spawn(node.watches_closed());
     yields::<()>(node.wait_until_out_of_touch());
     yields::<Status>(node.status());
     yields::<Answer<StateHash>>(node.state_hash(0u64));
