@@ -91,8 +91,8 @@ fn named(limits: &Limits, connections: &Connections) -> BTreeMap<String, u64> {
 impl v1::cluster_server::Cluster for Handlers {
     async fn members(&self, request: Request<v1::MembersRequest>) -> Reply<v1::MembersResponse> {
         let (call, _) = RpcContext::split(request)?;
-        let (header, members) = (Some(self.node.header(call.id()).into()), self.node.members());
-        Ok(Response::new(v1::MembersResponse { header, members }))
+        let header = Some(self.node.header(call.id()).into());
+        call.respond(self.node.known_members().map(|members| v1::MembersResponse { header, members }))
     }
 
     async fn change_members(

@@ -137,6 +137,7 @@ pub(super) async fn run_restore(
     if !matches!(point, RestorePoint::Newest) {
         note(describe_point(&restored));
     }
+    note_deleted_locks(&restored);
     if has_others {
         note("now start all members with `quorate serve`; the other members need empty data directories");
     }
@@ -167,6 +168,7 @@ pub(super) async fn run_recover(
         OutputForm::Json => output::json(out, &restored)?,
         _ => print(out, form, &restored.begins_with)?,
     }
+    note_deleted_locks(&restored);
     note(format_args!(
         "now start the member: quorate serve --id {id} --data-dir {shown} --member {id}={},{}",
         own.peer, own.client
@@ -192,15 +194,9 @@ fn since_epoch(time: SystemTime) -> Duration {
     time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
-/// Describes the restore point, and what became of leases and locks.
+/// Describes the restore point, and how many leases had to be granted again because they ended after it.
 fn describe_point(restored: &RestoredCluster) -> String {
-    let RestoredCluster {
-        restored_revision,
-        restored_time_ms,
-        leases_granted_again,
-        lock_entries_deleted,
-        ..
-    } = restored;
+    let RestoredCluster { restored_revision, restored_time_ms, leases_granted_again, .. } = restored;
     let time = restored_time_ms.map_or(String::new(), |unix_ms| format!(", reached at {}", time(unix_ms)));
     let ttl = Duration::from_millis(ENDED_LEASE_TTL_MS);
     let leases = match leases_granted_again {
@@ -208,13 +204,16 @@ fn describe_point(restored: &RestoredCluster) -> String {
         1 => format!("; 1 lease had ended since then, and was granted again for {ttl:?}"),
         count => format!("; {count} leases had ended since then, and were granted again for {ttl:?}"),
     };
-    let locks = match lock_entries_deleted {
-        0 => String::new(),
-        count => {
-            format!("; deleted the entries of locks and elections ({count}), because they may have ended")
-        }
-    };
-    format!("restored the keys as of revision {restored_revision}{time}{leases}{locks}")
+    format!("restored the keys as of revision {restored_revision}{time}{leases}")
+}
+
+fn note_deleted_locks(restored: &RestoredCluster) {
+    if restored.lock_entries_deleted > 0 {
+        note(format!(
+            "deleted the holders and waiters of locks and elections ({}), because their grants may have ended",
+            restored.lock_entries_deleted
+        ));
+    }
 }
 
 fn time(unix_ms: u64) -> String {

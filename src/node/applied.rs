@@ -108,6 +108,15 @@ impl Inner {
             && !Mutant::ReadBeforeCatchUp.is_on()
     }
 
+    /// Fails unless this member has caught up once, or [does so in time](Inner::await_first_catch_up).
+    pub async fn require_first_catch_up(&self, call: &Call) -> Result<(), Error> {
+        self.await_first_catch_up(call).await;
+        match self.awaits_first_catch_up() {
+            true => Err(Error::NotReady("it is new, and has not caught up with its cluster yet".to_owned())),
+            false => Ok(()),
+        }
+    }
+
     /// Holds a call of the embedding program back until this member has caught up once, or the deadline
     /// has passed. Other clients are not held back, because they can ask another member.
     pub async fn await_first_catch_up(&self, call: &Call) {

@@ -11,7 +11,7 @@
 //! listens for calls from a cluster that it has forgotten (`wiped`).
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU32, Ordering},
@@ -130,9 +130,13 @@ impl Bootstrap {
         self.update(|own| own.awaits_data = false).map(drop)
     }
 
-    /// Records on disk that these addresses have belonged to this member's cluster.
-    pub fn record_addresses(&self, addresses: Vec<String>) -> Result<(), Error> {
-        self.update(|own| own.addresses.extend(addresses)).map(drop)
+    /// Records on disk who founded this member's cluster, and that these addresses have belonged to it.
+    pub fn record_history(&self, founders: BTreeSet<NodeId>, addresses: Vec<String>) -> Result<(), Error> {
+        let record = |own: &mut Identity| {
+            own.founders = founders;
+            own.addresses.extend(addresses);
+        };
+        self.update(record).map(drop)
     }
 
     /// Records this member's promise on disk: how long it will refuse to vote for another candidate after
@@ -280,8 +284,9 @@ impl Bootstrap {
         if !missing.is_empty() {
             return Ok(missing);
         }
-        if self.identity().is_none() {
-            self.strangers.listen_before_founding(self.config.heartbeat).await?;
+        match self.identity() {
+            None => self.strangers.listen_before_founding(self.config.heartbeat).await?,
+            Some(_) => self.strangers.listen_before_restoring(self.config.heartbeat).await?,
         }
         let format = present.iter().map(|peer| peer.format).fold(LOG_FORMAT, u32::min);
         if format < format_min {
@@ -392,5 +397,9 @@ impl BootstrapHandler for Bootstrap {
 
     fn called_by_stranger(&self, call: Envelope) {
         self.strangers.note(call);
+    }
+
+    fn called_by_other_leader(&self, call: Envelope) {
+        self.strangers.note_leader(call);
     }
 }

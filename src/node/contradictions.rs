@@ -20,7 +20,7 @@ use super::{Inner, bootstrap::identify, identity::Identity};
 use crate::{
     config::Config,
     discovery::discover,
-    raft::{log_store::LogStore, peer_clients::PeerClients, types::Membership},
+    raft::{log_store::LogStore, peer_clients::PeerClients, types::StoredMembership},
 };
 
 /// A member calls its peers after this many heartbeat intervals without a leader, and then at that interval.
@@ -37,7 +37,7 @@ pub struct Stored {
     /// The highest id that the cluster has ever assigned.
     highest_id: NodeId,
     /// The ids of the founding members, or none if they are not known.
-    founders: BTreeSet<NodeId>,
+    pub founders: BTreeSet<NodeId>,
 }
 
 /// An entry of `members` or `join`.
@@ -50,11 +50,19 @@ struct Listed {
 
 impl Stored {
     /// `membership` is the newest one in the log, and `highest_id` is the highest id in the applied ones.
-    pub fn new(identity: Identity, membership: &Membership, highest_id: NodeId, log: &LogStore) -> Stored {
+    pub fn new(
+        identity: Identity,
+        membership: &StoredMembership,
+        highest_id: NodeId,
+        log: &LogStore,
+    ) -> Stored {
         let members: BTreeMap<_, _> =
             membership.nodes().map(|(id, peer)| (*id, peer.peer_addr.clone())).collect();
         let highest_id = members.keys().copied().fold(highest_id, NodeId::max);
+        // Older versions did not record the founders, and the first entry of the log may be purged.
+        let has_never_changed = highest_id == 1 || membership.log_id().is_some_and(|at| at.index == 0);
         let founders = match identity.founders.is_empty() {
+            true if has_never_changed => members.keys().copied().collect(),
             true => log.founders().unwrap_or_default(),
             false => identity.founders.clone(),
         };

@@ -89,7 +89,7 @@ pub struct Identity {
     /// Whether this member has yet to receive its cluster's data for the first time.
     #[serde(default, skip_serializing_if = "ops::Not::not")]
     pub awaits_data: bool,
-    /// The ids of the founding members. Empty if this member joined later, or an older version created it.
+    /// The ids of the founding members. Empty if they are not known.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub founders: BTreeSet<NodeId>,
     /// The addresses from the settings `members` and `join` that are known to have belonged to this cluster.

@@ -252,12 +252,10 @@ impl Inner {
 
     /// Rejects a local read unless this member [has recovered](Inner::is_recovered) in time.
     async fn await_recovery(&self, call: &Call) -> Result<(), Error> {
-        self.await_first_catch_up(call).await;
-        let why = match (self.is_recovered(), self.awaits_first_catch_up()) {
-            (true, _) => return Ok(()),
-            (false, true) => "it is new, and has not caught up with its cluster yet",
-            (false, false) => "it is applying its log after a restart",
-        };
-        Err(Error::NotReady(why.to_owned()))
+        self.require_first_catch_up(call).await?;
+        match self.is_recovered() {
+            true => Ok(()),
+            false => Err(Error::NotReady("it is applying its log after a restart".to_owned())),
+        }
     }
 }

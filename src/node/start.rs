@@ -18,7 +18,7 @@ use openraft::{
     errors::{InitializeError, RaftError},
 };
 use quorate_client::env::{Env, blocking};
-use quorate_types::{Error, LogId, mutant::Mutant};
+use quorate_types::{Error, LogId, NodeId, mutant::Mutant};
 use tokio::{sync::Mutex as AsyncMutex, time::sleep};
 use tracing::{info, warn};
 
@@ -61,7 +61,7 @@ use crate::{
         space::{DiskSpace, FollowerSpace},
         state_machine::Applier,
         tls,
-        types::{Peer, Raft},
+        types::{Peer, Raft, StoredMembership},
     },
     stages::Stages,
     transport::Acceptor,
@@ -289,8 +289,11 @@ impl Starting {
             return Ok(true);
         }
         Err(Error::Invalid(format!(
-            "the backup was restored for the members {restored:?}, but the configuration has {configured:?}: \
-             restore it again with this configuration, into an empty data directory"
+            "the data was restored or recovered for the members `{}`, but the configuration has `{}`: start with \
+             the former, and let further members join. Or restore the backup again with this configuration, into \
+             an empty data directory",
+            as_flags(&restored),
+            as_flags(&configured),
         )))
     }
 
@@ -302,12 +305,13 @@ impl Starting {
         members: &Members,
         log: &LogStore,
     ) -> Result<(), Error> {
-        let newest = raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
+        let newest =
+            raft.with_raft_state(|state| StoredMembership::clone(state.membership_state.effective()));
         let membership = newest.await.map_err(|fatal| Error::Invalid(format!("raft: {fatal}")))?;
         let Some(identity) = self.bootstrap.identity() else { return Ok(()) };
         let stored = Stored::new(identity, &membership, members.highest_id(), log);
         match stored.check(&self.config, &self.env).await {
-            Ok(confirmed) => self.bootstrap.record_addresses(confirmed),
+            Ok(confirmed) => self.bootstrap.record_history(stored.founders, confirmed),
             Err(error) => {
                 // The refusal matters more than a failure to stop cleanly.
                 let _ = raft.shutdown().await;
@@ -443,6 +447,13 @@ impl Inner {
             lifecycle.spawn("history", history::compact_periodically(self.clone()));
         }
     }
+}
+
+/// Lists members as they are written on the command line.
+fn as_flags(members: &BTreeMap<NodeId, Peer>) -> String {
+    let flag =
+        |(id, peer): (&NodeId, &Peer)| format!("--member {id}={},{}", peer.peer_addr, peer.client_addr);
+    members.iter().map(flag).collect::<Vec<_>>().join(" ")
 }
 
 /// Lets this member campaign once the promises that it made before the restart have expired

@@ -192,6 +192,16 @@ impl Node {
         self.inner.list_members()
     }
 
+    /// Returns the members for a client. A new member may know none yet, and a client that takes its endpoints
+    /// from the answer would be left without any.
+    pub(crate) fn known_members(&self) -> Result<Vec<Member>, Error> {
+        let members = self.members();
+        if members.is_empty() {
+            return Err(Error::NotReady("it does not know the members of its cluster yet".to_owned()));
+        }
+        Ok(members)
+    }
+
     /// Whether the voters are changing, as far as this member knows. Until the change is complete, every
     /// decision needs a majority of the old voters and a majority of the new ones.
     ///
@@ -224,6 +234,7 @@ impl Node {
     pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
         let node = &self.inner;
         let call = self.enter(CallOptions::default()).await?;
+        node.require_first_catch_up(&call).await?;
         let permit = node.admission.read(&call)?;
         let state = node.state.clone();
         let turn = node.admission.hash(&permit, &call).await?;

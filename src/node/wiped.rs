@@ -6,8 +6,10 @@
 //! before it founds a cluster.
 //!
 //! If the former cluster is down or cut off at that time, a sole founder cannot be told from a new one, and
-//! serves. It stops at the first call for its id, unless its new cluster has had a second member. Restored and
-//! recovered members never stop, because the members of their former cluster are expected to call.
+//! serves. It stops once that cluster calls for its id repeatedly, unless its new cluster has had a second member.
+//!
+//! Restored and recovered members expect calls from the remains of their former cluster. They refuse only their
+//! first start, and only if that cluster still has a leader.
 //! `docs/adr/0005-bootstrap.md` explains these choices.
 
 use std::{fs, io, sync::Arc, time::Duration};
@@ -33,8 +35,10 @@ pub struct Strangers {
     me: NodeId,
     /// The last call for any member id.
     last: watch::Sender<Option<Envelope>>,
-    /// The first call for this member's id.
-    first_for_me: watch::Sender<Option<Envelope>>,
+    /// The last call for this member's id, and whether a cluster has made two in a row.
+    for_me: watch::Sender<Option<(Envelope, bool)>>,
+    /// The last call from a leader.
+    from_leader: watch::Sender<Option<Envelope>>,
 }
 
 /// The contents of the file [`FORMER_CLUSTER`].
@@ -50,7 +54,8 @@ struct FormerCluster {
 
 impl Strangers {
     pub fn new(dir: Arc<DataDir>, me: NodeId) -> Strangers {
-        Strangers { dir, me, last: watch::Sender::default(), first_for_me: watch::Sender::default() }
+        let (last, for_me, from_leader) = Default::default();
+        Strangers { dir, me, last, for_me, from_leader }
     }
 
     /// Notes a call from another cluster.
@@ -60,17 +65,38 @@ impl Strangers {
         }
         self.last.send_replace(Some(call));
         if call.to == self.me {
-            self.first_for_me.send_modify(|first| *first = first.or(Some(call)));
+            self.for_me.send_modify(|last| match *last {
+                Some((_, true)) => {}
+                earlier => {
+                    *last = Some((call, earlier.is_some_and(|(it, _)| it.cluster_id == call.cluster_id)))
+                }
+            });
         }
+    }
+
+    /// Notes that a call from another cluster was an append, which only a leader sends.
+    pub fn note_leader(&self, call: Envelope) {
+        self.from_leader.send_replace(Some(call));
     }
 
     /// Fails if a cluster calls this address within a few heartbeats.
     pub async fn listen_before_founding(&self, heartbeat: Duration) -> Result<(), Error> {
-        // Earlier calls do not count: their cluster may have been dismantled while the founder waited.
-        let mut calls = self.last.subscribe();
-        let is_called = timeout(heartbeat * LISTEN_HEARTBEATS, calls.changed()).await.is_ok();
-        let call = *calls.borrow();
-        call.filter(|_| is_called).map_or(Ok(()), |call| Err(Error::Invalid(self.record(0, call))))
+        let call = listen(&self.last, heartbeat).await;
+        call.map_or(Ok(()), |call| Err(Error::Invalid(self.record(0, call))))
+    }
+
+    /// Fails if the leader of a running cluster calls this address within a few heartbeats.
+    pub async fn listen_before_restoring(&self, heartbeat: Duration) -> Result<(), Error> {
+        let Some(Envelope { cluster_id, from, to }) = listen(&self.from_leader, heartbeat).await else {
+            return Ok(());
+        };
+        Err(Error::Invalid(format!(
+            "data directory {} would found a new cluster, but cluster {cluster_id} is still running: its leader, \
+             member {from}, calls this address as its member {to}. To repair one member, start it on an empty \
+             directory with --join and --replace {to} (docs/runbook.md, \"Wiped voter\"). To replace that cluster, \
+             stop its members first",
+            self.dir.path().display()
+        )))
     }
 
     /// Fails if an earlier run found that this member has lost its data. `own_cluster_id` is the cluster that
@@ -117,16 +143,25 @@ impl Strangers {
     }
 }
 
-/// Permanently stops a member that founded a cluster alone, once another cluster calls it by its id.
+/// Returns the next call, if there is one within a few heartbeats. Earlier calls do not count: their cluster may
+/// have been dismantled while the founder waited.
+async fn listen(calls: &watch::Sender<Option<Envelope>>, heartbeat: Duration) -> Option<Envelope> {
+    let mut calls = calls.subscribe();
+    timeout(heartbeat * LISTEN_HEARTBEATS, calls.changed()).await.ok()?.ok()?;
+    *calls.borrow()
+}
+
+/// Permanently stops a member that founded a cluster alone, once another cluster calls it by its id. A cluster
+/// keeps calling a member that it misses, so one stray call does not count.
 pub async fn stop_when_called(node: Arc<Inner>) {
     if !node.bootstrap.identity().is_some_and(|own| own.founded_alone) {
         return;
     }
     let strangers = &node.bootstrap.strangers;
-    let mut calls = strangers.first_for_me.subscribe();
-    let call = calls.wait_for(Option::is_some).await.ok().and_then(|call| *call);
+    let mut calls = strangers.for_me.subscribe();
+    let repeated = calls.wait_for(|last| matches!(last, Some((_, true)))).await.ok().and_then(|last| *last);
     let has_grown = node.members.highest_id() > node.config.id || node.membership().nodes().count() > 1;
-    if let Some(call) = call.filter(|_| !has_grown) {
+    if let Some((call, _)) = repeated.filter(|_| !has_grown) {
         node.lifecycle.fail(&strangers.record(node.cluster_id, call));
     }
 }

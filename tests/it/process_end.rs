@@ -13,14 +13,14 @@ use crate::support::{
     cluster::{Cluster, Spec, signal},
 };
 
-/// To make the member hang, the test creates a FIFO at the path of its temporary identity file. Opening the
+/// To make the member hang, the test creates a FIFO at the path of a file that it reads first. Opening the
 /// FIFO blocks the member's only runtime thread.
 #[tokio::test]
 async fn a_hung_member_exits_on_a_signal() {
     let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
     let dir = cluster.data_dir(1);
     fs::create_dir_all(&dir).expect("the data directory");
-    let made = Command::new("mkfifo").arg(dir.join("identity.tmp")).status();
+    let made = Command::new("mkfifo").arg(dir.join("former-cluster")).status();
     assert!(made.expect("mkfifo runs").success());
 
     let mut command = cluster.serve_command(1, &["--threads", "1", "--shutdown-timeout", "100ms"]);

@@ -95,6 +95,21 @@ async fn a_wiped_founder_stops_for_good_when_its_former_cluster_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_founder_is_not_restored_into_its_running_cluster() {
+    let (mut cluster, dir) = (grown(3).await, tempfile::tempdir().expect("a directory"));
+    let backup = dir.path().join("backup");
+    cluster.cli(&["backup", "save", &backup.to_string_lossy()]).expect(0);
+    wipe(&mut cluster, 1);
+    cluster.leader_other_than(1).await;
+    cluster.restore(1, &backup).expect(0);
+    assert_refused(&cluster, &cluster.data_dir(1), 1, "is still running");
+    cluster.kill(2);
+    cluster.kill(3);
+    cluster.launch(1, &[]);
+    cluster.wait_ready(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_old_member_does_not_stop_a_recovered_one() {
     let mut cluster = grown(2).await;
     cluster.kill(1);
@@ -193,6 +208,9 @@ async fn a_new_member_answers_no_read_before_its_first_catch_up_even_after_a_res
             let read = node.get("k", level).await;
             assert!(matches!(read, Err(Error::NotReady(_))), "{read:?}");
         }
+        assert!(matches!(node.hash(0).await, Err(Error::NotReady(_))));
+        let list = crate::support::http::gateway(cluster.client_addr(2), "cluster/member/list", "{}").await;
+        assert_eq!(list.expect("an answer").0, 503);
         cluster.kill(2);
     }
     cluster.launch(2, &[]);

@@ -12,6 +12,7 @@
 //! They may expire between runs, so a resumed import starts by copying the leased keys again.
 
 mod leases;
+mod locks;
 mod position;
 mod source;
 
@@ -25,6 +26,7 @@ use tokio::time::sleep;
 
 use self::{
     leases::Leases,
+    locks::Locks,
     position::Position,
     source::{Change, Page, Source},
 };
@@ -48,8 +50,10 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
     let source = Source::connect(&args.from_etcd)?;
     let cluster = source.cluster_id().await?;
     let leases = Leases::new(&source, &context.client);
+    let position = Position::load(&context.client, cluster).await?;
     let mut import = Import {
-        position: Position::load(&context.client, cluster).await?,
+        locks: Locks::new(&source, &context.client, position.revision == 0),
+        position,
         leases: &leases,
         target: &context.client,
         source: &source,
@@ -78,6 +82,7 @@ struct Import<'a> {
     target: &'a Client,
     position: Position,
     leases: &'a Leases<'a>,
+    locks: Locks<'a>,
     progress: Progress,
     /// The number of changes written in this run.
     written: u64,
@@ -167,13 +172,16 @@ impl Import<'_> {
             match change {
                 Change::Delete(key) => import.deletions.push(key),
                 Change::Put(pair) => {
+                    self.locks.admit(&pair, source_revision).await?;
                     self.leases.copy(pair.lease).await?;
                     import.pairs.push(pair.into());
                 }
             }
         }
         import.pairs.push(position.into());
+        let deleted = import.deletions.clone();
         self.target.import(import).await?;
+        deleted.iter().for_each(|key| self.locks.forget(key));
         self.progress.print(&format!("{line}: {} changes written", self.written), false);
         Ok(())
     }

@@ -8,14 +8,16 @@
 //!
 //! The state machine uses these definitions, so changing one of them needs a new log format.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 
 use super::{Acquire, KeyRange, KeyValue, LeaseId, LockMode, mutant::Mutant};
 
 const SESSION_DIGITS: usize = 16;
 
-/// The lease ids that etcd and Quorate generate have at least this many hexadecimal digits.
-const GENERATED_DIGITS_MIN: usize = 14;
+/// The number of hexadecimal digits in the lease ids that etcd and Quorate generate.
+const GENERATED_DIGITS: RangeInclusive<usize> = 14..=16;
 
 /// The decoded key of an entry in a lock's queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +74,7 @@ impl LockKey {
     /// with a new lease rewrites the entry, whose key then still has the id of the former lease.
     fn of_etcd_entry(pair: &KeyValue) -> Option<LockKey> {
         let (name, digits) = split_etcd_key(&pair.key)?;
-        let is_resumed = pair.version > 1 && digits.len() >= GENERATED_DIGITS_MIN;
+        let is_resumed = pair.version > 1 && GENERATED_DIGITS.contains(&digits.len());
         let is_entry = pair.lease != 0 && (is_resumed || spells(digits, pair.lease));
         (is_entry && !Mutant::EtcdEntriesIgnored.is_on()).then_some(LockKey {
             name,
@@ -140,6 +142,7 @@ mod tests {
         assert!(entry("job/-1a", -26, 1) && entry("job/ffffffffffffffe6", -26, 1));
         assert!(entry("job/694d77aa9e38260f", 26, 2), "an election that was resumed with another lease");
         assert!(!entry("job/694d77aa9e38260f", 26, 1) && !entry("job/1b", 26, 2), "other data on a lease");
+        assert!(!entry("job/12345678901234567", 26, 2), "too long for a lease id");
         assert!(!entry("job/0", 0, 1) && !entry("job/", 26, 1) && !entry("job/a/1a", 26, 1));
     }
 

@@ -18,7 +18,7 @@ impl Etcd {
         if is_linearizable {
             self.catch_up(call, call.options()?).await?;
         }
-        Ok(self.to_etcd(self.node.members()))
+        Ok(self.to_etcd(self.node.known_members()?))
     }
 
     fn to_etcd(&self, members: Vec<v1::Member>) -> Vec<pb::Member> {

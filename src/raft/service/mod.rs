@@ -67,6 +67,9 @@ pub trait BootstrapHandler: Send + Sync + 'static {
 
     /// Notes that a cluster to which this member does not belong expects one of its members at this address.
     fn called_by_stranger(&self, call: Envelope);
+
+    /// Notes that such a call came from that cluster's leader.
+    fn called_by_other_leader(&self, call: Envelope);
 }
 
 /// Answers read index requests from followers.
@@ -210,11 +213,14 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     fn envelope<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
         let envelope = Envelope::open(request.metadata());
         let envelope = envelope.map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))?;
-        let Envelope { cluster_id, to, .. } = envelope;
-        if cluster_id != 0 && to != 0 && self.cluster_id.get() != Some(&cluster_id) {
+        if self.is_from_stranger(&envelope) {
             self.bootstrap.called_by_stranger(envelope);
         }
         Ok(envelope)
+    }
+
+    fn is_from_stranger(&self, Envelope { cluster_id, to, .. }: &Envelope) -> bool {
+        *cluster_id != 0 && *to != 0 && self.cluster_id.get() != Some(cluster_id)
     }
 
     /// Checks that a call is addressed to this member and comes from another one.
@@ -343,6 +349,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
 
     /// Handles appends one at a time. The first failure closes the stream.
     async fn append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
+        if let Some(call) = Envelope::open(request.metadata()).ok().filter(|call| self.is_from_stranger(call))
+        {
+            self.bootstrap.called_by_other_leader(call);
+        }
         let (_, caller) = self.admit(&request)?;
         let (me, context, refusals) = (self.me, self.context.clone(), self.refusals.clone());
         let answers = request.into_inner();

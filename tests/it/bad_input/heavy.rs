@@ -3,11 +3,7 @@
 
 use quorate_types::{KeyRange, LeaseId, Level, Op, Put, Range, Txn};
 
-use crate::support::{
-    SOON,
-    cluster::{Cluster, Spec},
-    eventually,
-};
+use crate::support::cluster::{Cluster, Spec};
 
 /// More keys than one revision can delete.
 const MANY: usize = 10_001;
@@ -52,19 +48,15 @@ async fn the_command_line_deletes_many_keys_in_several_revisions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lease_with_many_keys_is_fully_revoked_and_unusable_in_the_meantime() {
+async fn a_lease_with_many_keys_is_fully_revoked() {
     let cluster = member().await;
     let lease = cluster.cli(&["lease", "grant", "--ttl", "60s"]).expect(0).stdout.trim().to_owned();
     fill(&cluster, short_keys(), lease.parse().expect("an id")).await;
     let revoked = cluster.cli(&["lease", "revoke", &lease]).expect(0);
-    assert!(revoked.stdout.starts_with("revoked, 10000 keys deleted"), "{revoked:?}");
+    assert!(revoked.stdout.starts_with("revoked, 10001 keys deleted"), "{revoked:?}");
     cluster.cli(&["lease", "keep-alive", &lease, "--once"]).expect(1);
     cluster.cli(&["put", "k/new", "v", "--lease", &lease]).expect(1);
-    let deleted = async || match count(&cluster).await {
-        0 => Ok(()),
-        left => Err(format!("{left} keys are left")),
-    };
-    eventually("all keys are deleted", SOON, deleted).await;
+    assert_eq!(count(&cluster).await, 0);
     assert_eq!(
         cluster.cli(&["lease", "list", "-o", "json"]).expect(0).json()["leases"],
         serde_json::json!([])

@@ -106,3 +106,22 @@ async fn a_lock_keeps_its_holder_and_revisions_continue_above_the_source() {
     let ended = tokio::time::timeout(SOON, resumed).await.expect("the watch ends");
     assert!(matches!(ended, Err(Error::Compacted { .. })), "{ended:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_import_does_not_take_a_lock_from_a_client_of_the_target() {
+    let (from, to) = (api_server::start().await, api_server::start().await);
+    let [source, target] =
+        [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
+    source
+        .grant(Grant { id: 7, ttl: 100 * TTL, session: false }, CallOptions::default())
+        .await
+        .expect("a lease");
+    source.put("k/7", "").lease(7).await.expect("a write");
+    let held = target.lock("k").await.expect("a lock");
+    let arguments = ["import", "--from-etcd", &from.address, "--endpoints", &to.address];
+    let refused = tokio::task::block_in_place(|| cli::run(&arguments)).expect(2);
+    assert!(refused.stderr.contains("is held in Quorate"), "{refused:?}");
+    held.release().await.expect("the lock is still held");
+    let _import = Import::start(&from, &to);
+    wait_until_equal(&source, &target).await;
+}

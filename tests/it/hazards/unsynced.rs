@@ -148,6 +148,8 @@ impl BootstrapHandler for UnusedNode {
     }
 
     fn called_by_stranger(&self, _call: Envelope) {}
+
+    fn called_by_other_leader(&self, _call: Envelope) {}
 }
 
 impl ReadIndexHandler for UnusedNode {

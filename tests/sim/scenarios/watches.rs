@@ -5,9 +5,9 @@ use std::{sync::Arc, time::Duration};
 use futures::StreamExt;
 use quorate_client::{
     Client,
-    api::{KvApi, WatchApi},
+    api::{KvApi, WatchApi, WatchStream},
 };
-use quorate_types::{CallOptions, KeyRange, Op, Put, Revision, Txn, Watch, WatchUpdate};
+use quorate_types::{CallOptions, Error, KeyRange, Op, Put, Revision, Txn, Watch, WatchUpdate};
 use tokio::{sync::watch, task::JoinHandle};
 
 use super::{Scenario, Stage};
@@ -47,11 +47,11 @@ impl Watcher {
             ..Watch::new(KeyRange::prefix("k"))
         };
         let ((until, wanted), (reads, reading)) = (watch::channel(0), watch::channel(true));
-        let (stage, client) = (stage.clone(), client.clone());
+        let (stage, updates) = (stage.clone(), client.watch_with(watch.clone()).await);
         let task = tokio::spawn(async move {
             let name = "watch of the scripts' keys".to_owned();
             let mut watched = Watched { name, watch, from: 1, events: Vec::new(), until: 0 };
-            if let Err(why) = receive(&client, &mut watched, wanted, reading).await {
+            if let Err(why) = receive(updates, &mut watched, wanted, reading).await {
                 let until = watched.until;
                 stage
                     .world()
@@ -77,12 +77,12 @@ impl Watcher {
 }
 
 async fn receive(
-    client: &Client,
+    updates: Result<WatchStream, Error>,
     watched: &mut Watched,
     until: watch::Receiver<Revision>,
     mut reading: watch::Receiver<bool>,
 ) -> Result<(), String> {
-    let mut updates = client.watch_with(watched.watch.clone()).await.map_err(|error| error.to_string())?;
+    let mut updates = updates.map_err(|error| error.to_string())?;
     let mut deadline = None;
     while *until.borrow() == 0 || watched.until < *until.borrow() {
         if *until.borrow() > 0 && now() > *deadline.get_or_insert(now() + CATCH_UP_TIMEOUT) {

@@ -196,7 +196,7 @@ impl<A: Api> Observer<A> {
             WatchUpdate::Events { header, events } => (header, events),
         };
         self.seen = self.seen.max(header.revision);
-        events.retain(|event| self.can_lead(&event.kv.key));
+        events.retain(|event| self.can_lead(&event.kv));
         if events.is_empty() {
             return Ok(None);
         }
@@ -212,12 +212,16 @@ impl<A: Api> Observer<A> {
         Ok((self.leader != previous).then_some(ElectionLeader { header, leader }))
     }
 
-    /// Returns whether a change to `key` can affect the leadership. While there is a leader, only its own key
-    /// can. Otherwise, any candidate's key can.
-    fn can_lead(&self, key: &Bytes) -> bool {
+    /// Returns whether a change can affect the leadership. While there is a leader, only its own key can, or an
+    /// older entry that is imported. Otherwise, any candidate's key can.
+    fn can_lead(&self, changed: &KeyValue) -> bool {
+        let is_candidate = || LockKey::name_in(&changed.key).is_some_and(|name| name == self.name);
         match &self.leader {
-            Some(leader) => leader.key == *key,
-            None => LockKey::name_in(key).is_some_and(|name| name == self.name),
+            Some(leader) => {
+                leader.key == changed.key
+                    || ((1..leader.token).contains(&changed.create_revision) && is_candidate())
+            }
+            None => is_candidate(),
         }
     }
 }

@@ -11,7 +11,10 @@ use std::{
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, api::LeaseApi};
 use quorate_types::{CallOptions, Error, Grant, LeaseId};
-use tokio::time::{Instant, sleep};
+use tokio::{
+    sync::Mutex,
+    time::{Instant, sleep},
+};
 
 use super::{Failure, source::Source};
 
@@ -31,6 +34,8 @@ pub struct Leases<'a> {
     source: &'a Source,
     target: &'a Client,
     renewals: RefCell<HashMap<LeaseId, Renewal>>,
+    /// Held while a lease is replaced, so that its replacement is not revoked as well.
+    replacing: Mutex<()>,
 }
 
 struct Renewal {
@@ -40,7 +45,7 @@ struct Renewal {
 
 impl<'a> Leases<'a> {
     pub fn new(source: &'a Source, target: &'a Client) -> Self {
-        Leases { source, target, renewals: RefCell::default() }
+        Leases { source, target, renewals: RefCell::default(), replacing: Mutex::default() }
     }
 
     /// Grants a lease with the same id and time to live, unless this run is already renewing it.
@@ -49,22 +54,38 @@ impl<'a> Leases<'a> {
             return Ok(());
         }
         let ttl = self.source.lease_ttl(lease).await?.unwrap_or(ENDED_TTL);
-        // The lease may be left over from an earlier run and about to expire, so try to renew it first.
-        let copied = match self.target.keep_alive(lease, CallOptions::default()).await {
-            Err(Error::LeaseNotFound(_)) => self
-                .target
-                .grant(Grant { id: lease, ttl, session: false }, CallOptions::default())
-                .await
-                .map(drop),
-            renewed => renewed.map(drop),
-        };
-        match copied {
-            Ok(()) | Err(Error::LeaseExists(_)) => {}
-            Err(error) => return Err(error),
+        if !self.renew_or_grant(lease, ttl).await? {
+            self.replace(lease, ttl).await?;
         }
         let interval = ttl / RENEWALS;
         self.renewals.borrow_mut().insert(lease, Renewal { due: Instant::now() + interval, interval });
         Ok(())
+    }
+
+    /// Renews a lease that is left over from an earlier run, or grants it. Returns false if neither is possible.
+    async fn renew_or_grant(&self, lease: LeaseId, ttl: Duration) -> Result<bool, Error> {
+        match self.target.keep_alive(lease, CallOptions::default()).await {
+            Err(Error::LeaseNotFound(_)) => {}
+            renewed => return renewed.map(|_| true),
+        }
+        match self.target.grant(Grant { id: lease, ttl, session: false }, CallOptions::default()).await {
+            Err(Error::LeaseExists(_)) => Ok(false),
+            granted => granted.map(|_| true),
+        }
+    }
+
+    /// Ends a lease that cannot be renewed, for example after a restore, and grants it again. Its keys are then
+    /// copied like those of a lease that has expired.
+    async fn replace(&self, lease: LeaseId, ttl: Duration) -> Result<(), Error> {
+        let _turn = self.replacing.lock().await;
+        // A concurrent copy may just have granted the lease.
+        if self.renew_or_grant(lease, ttl).await? {
+            return Ok(());
+        }
+        match self.target.revoke(lease, CallOptions::default()).await {
+            Ok(_) | Err(Error::LeaseNotFound(_)) => self.renew_or_grant(lease, ttl).await.map(drop),
+            Err(error) => Err(error),
+        }
     }
 
     /// Copies new leases, including those without keys, and stops renewing those that are gone from etcd.

@@ -150,7 +150,10 @@ fn a_large_lease_is_revoked_in_steps() {
         let leases = vec![ExpiredLease { lease: 7, granted_at: 0 }];
         Operation::Expire(Expire { leases, term: 1 })
     };
-    assert_eq!(store.apply([Operation::Revoke(7)]), Outcome::Revoke(Revoked { deleted: KEYS_DELETED_MAX }));
+    assert_eq!(
+        store.apply([Operation::Revoke(7)]),
+        Outcome::Revoke(Revoked { deleted: 2 * KEYS_DELETED_MAX + 1 })
+    );
     store.machine = StateMachine::open(store.machine.engine()).expect("the state reopens");
     for use_of_lease in [put(0, 7), Operation::Revoke(7)] {
         assert_eq!(store.apply([use_of_lease]), Outcome::Refused(Refusal::LeaseNotFound(7)));
@@ -210,7 +213,7 @@ fn a_long_key_counts_as_several_deletes() {
     let all = delete(KeyRange::prefix("k/"));
     let refusal = store.machine.reader().check_work(&all).expect_err("too much work");
     assert_eq!(store.apply([all]), Outcome::Refused(refusal));
-    assert_eq!(store.apply([long(0), Operation::Revoke(7)]), Outcome::Revoke(Revoked { deleted: fit }));
+    assert_eq!(store.apply([long(0), Operation::Revoke(7)]), Outcome::Revoke(Revoked { deleted: fit + 2 }));
     let expire = Expire { leases: vec![ExpiredLease { lease: 7, granted_at: 0 }], term: 1 };
     assert_eq!(store.apply([Operation::Expire(expire)]), Outcome::Expire { leases: 1, deleted: 2 });
 }
