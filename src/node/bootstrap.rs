@@ -222,10 +222,19 @@ impl Bootstrap {
         present.iter().any(|peer| peer.initialized && Some(peer.cluster_id) == own)
     }
 
-    /// Fails if a peer has started Raft while this member has no identity.
+    /// Fails if a peer has started Raft while this member has not.
     fn refuse_existing_cluster(&self, present: &[IdentifyReply]) -> Result<(), Error> {
         match present.iter().find(|peer| peer.initialized) {
             None => Ok(()),
+            Some(peer) if self.identity().is_some() => Err(Error::Invalid(format!(
+                "data directory {} would found a new cluster, but member {} has the data of cluster {}. To \
+                 replace that cluster, stop that member and move its data aside. Otherwise member {} has lost \
+                 its data and must not come back under its old id (docs/runbook.md, \"Wiped voter\")",
+                self.dir.path().display(),
+                peer.member_id,
+                peer.cluster_id,
+                self.config.id
+            ))),
             Some(peer) => Err(Error::Invalid(format!(
                 "data directory {} is new, but member {} says that cluster {} already exists: member {} \
                  has lost its data and must not come back under its old id (docs/runbook.md, \

@@ -78,6 +78,7 @@ use self::{
     contact::LeaderContact, deadlines::Deadlines, identity::DataDir, lifecycle::Lifecycle,
     lock_calls::LockCalls, read_index::ReadIndex,
 };
+pub use crate::raft::format::LOG_FORMAT;
 use crate::{
     config::Config,
     raft::{

@@ -70,7 +70,7 @@ impl ClientCommand {
             Self::TransferLeader { id } => {
                 member_commands::change(context, MemberChange::Lead(id), false).await
             }
-            Self::Upgrade => member_commands::change(context, MemberChange::Upgrade, false).await,
+            Self::Upgrade => member_commands::upgrade(context).await,
             Self::Hash { revision } => cluster_commands::hash(context, revision).await,
         }
     }

@@ -6,7 +6,8 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_client::api::{KvApi, WatchApi, WatchStream};
 use quorate_types::{
-    CallOptions, Error, Header, KeyRange, KeyValue, Op, Put, Txn, TxnResult, Watch, WatchUpdate, WriteAnswer,
+    CallOptions, Error, Header, KeyRange, KeyValue, LeaseId, Op, Put, Txn, TxnResult, Watch, WatchUpdate,
+    WriteAnswer,
 };
 use tonic::{Request, Response};
 
@@ -49,7 +50,7 @@ impl Etcd {
     }
 
     async fn set_value(&self, leader: &LeaderKey, value: Bytes, call: &Call) -> Result<Header, EtcdError> {
-        let put = Put { key: leader.key.clone(), value, lease: leader.lease as u64, prev_kv: false };
+        let put = Put { key: leader.key.clone(), value, lease: lease_of(leader), prev_kv: false };
         let answer = self.if_leader(leader, Op::Put(put), call).await?;
         if answer.result.succeeded { Ok(answer.header) } else { Err(ELECTION_LOST) }
     }
@@ -77,6 +78,16 @@ impl Etcd {
         let (at, leader) = (found.0, found.1.ok_or(ELECTION_WITHOUT_LEADER)?);
         Ok(leader_response(at, leader))
     }
+}
+
+/// Returns the lease of a leader. If the client has left it out, it is taken from the key: without its lease,
+/// the entry would lead forever, and Quorate's own clients would not recognize it.
+fn lease_of(leader: &LeaderKey) -> LeaseId {
+    let in_key = || {
+        let digits = leader.key.rsplit(|byte| *byte == b'/').next()?;
+        LeaseId::from_str_radix(str::from_utf8(digits).ok()?, 16).ok()
+    };
+    if leader.lease == 0 { in_key().unwrap_or(0) } else { leader.lease as LeaseId }
 }
 
 fn leader_response(at: Header, leader: KeyValue) -> LeaderResponse {

@@ -23,7 +23,7 @@ const READINGS_PER_TTL: u32 = 10;
 /// It is also at most this fraction of the term so far. A leader that has just been elected is the most likely
 /// to be replaced.
 const READINGS_PER_TERM: u32 = 4;
-const READING_INTERVAL_MIN: Duration = Duration::from_millis(500);
+const READING_INTERVAL_MIN: Duration = Duration::from_millis(200);
 
 /// What the log knows about each lease, and what it must learn next.
 pub struct Progress {

@@ -79,6 +79,10 @@ impl Node {
         options: CallOptions,
     ) -> Result<ChangedMembers, Error> {
         let (node, call) = (&self.inner, &self.enter(options).await?);
+        if change == MemberChange::Upgrade && !node.leads() {
+            // A leader of an older version would report success, because it knows of no newer format.
+            node.check_versions(true).await?;
+        }
         let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
         let there = |_, mut client: PeerClient| {
             let request = request.clone();

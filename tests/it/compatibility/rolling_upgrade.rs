@@ -136,6 +136,9 @@ async fn no_request_fails_during_a_rolling_upgrade_and_rollback() {
                 cluster
                     .cli(&["transfer-leader", if id == 1 { "1" } else { "3" }, "--timeout", "30s"])
                     .expect(0);
+                // Whichever version leads or is asked, the upgrade cannot be completed yet.
+                cluster.cli_at(1, &["upgrade"]).expect(3);
+                cluster.cli_at(3, &["upgrade"]).expect(3);
                 revoke_a_large_lease(&client).await;
                 abandon_a_large_lease(&client).await;
             }
