@@ -54,7 +54,8 @@ impl v1::maintenance_server::Maintenance for Handlers {
 
     async fn state_hash(&self, request: Request<v1::StateHashRequest>) -> Reply<v1::StateHashResponse> {
         let (call, request) = RpcContext::split(request)?;
-        let hashed = call.within("the state hash", self.node.state_hash(request.revision)).await.flatten();
+        let hashed =
+            call.within("the state hash", self.node(&call).state_hash(request.revision)).await.flatten();
         call.respond(hashed.map(|hash| v1::StateHashResponse {
             header: Some(Header { request_id: call.id().into(), ..hash.header }.into()),
             hash: format!("{:032x}", hash.hash),

@@ -289,7 +289,7 @@ impl Starting {
             return Ok(true);
         }
         Err(Error::Invalid(format!(
-            "the data was restored or recovered for the members `{}`, but the configuration has `{}`: start with \
+            "the data was recovered or restored for the members `{}`, but the configuration has `{}`: start with \
              the former, and let further members join. Or restore the backup again with this configuration, into \
              an empty data directory",
             as_flags(&restored),

@@ -94,7 +94,8 @@ impl Etcd {
 
     /// Returns the hash of all pairs at a revision. 0 selects the newest revision.
     async fn hash_at(&self, revision: i64, call: &Call) -> Result<pb::HashKvResponse, EtcdError> {
-        let hashing = self.node.state_hash(revision.max(0) as u64);
+        let node = self.node(call);
+        let hashing = node.state_hash(revision.max(0) as u64);
         let hashed = call.context.within("the state hash", hashing).await.flatten()?;
         Ok(pb::HashKvResponse {
             header: Some(header(&hashed.header)),
