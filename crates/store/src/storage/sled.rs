@@ -316,10 +316,14 @@ mod tests {
             assert!(is_io(write_large(&failing).expect_err("the write fails")));
             assert!(is_io(failing.flush().expect_err("the flush fails")));
             assert!(is_io(failing.get(b"key").expect_err("the read fails")));
-            let file = fs::File::open(dir.path().join("failing/db")).expect("sled's log");
+            let file =
+                fs::File::options().write(true).open(dir.path().join("failing/db")).expect("sled's log");
+            file.set_len(64 << 20).expect("a long log");
             failing.remove_when_dropped(true);
             drop(failing);
-            assert_eq!(file.metadata().expect("a size").len(), 0, "the leaked file takes no space");
+            // sled's threads may still write the buffer that was in flight, at the start of the file.
+            let left = file.metadata().expect("a size").len();
+            assert!(left <= 1 << 20, "the leaked file still has {left} bytes");
             done.send(write_large(&other))
         });
         let written = is_done.recv_timeout(std::time::Duration::from_secs(30)).expect("nothing blocks");
