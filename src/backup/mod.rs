@@ -1,6 +1,6 @@
 //! Reads and writes backup files.
 //!
-//! A [`Location`] is a local path (`local`) or the URL of an object store (`object`). [`save`] writes a backup
+//! A [`Location`] is a local path (`local`) or the URL of an object store (`object`). `save` writes a backup
 //! to a [`Sink`], and a [`Source`] reads one. A file or an object appears under its name only once it is
 //! complete.
 

@@ -32,7 +32,7 @@ const LOCAL_PART_BYTES: usize = 512 << 10;
 /// How long to wait for the removal of an incomplete backup. The store may be unreachable.
 const ABORT_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// A location that is open for writing. Pass it to [`save`](super::save), or call [`Sink::abort`].
+/// A location that is open for writing. Pass it to `save`, or call [`Sink::abort`].
 pub struct Sink {
     kind: Kind,
     location: Location,

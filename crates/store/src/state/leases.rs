@@ -100,7 +100,7 @@ pub struct LeaseTime {
     pub record: LeaseRecord,
     /// The reading of the lease clock since which the lease has not been renewed, if one is recorded.
     pub idle_since_ms: Option<u64>,
-    /// See [`Leases::is_restored`].
+    /// Whether the lease was granted by the cluster that this one was restored from. It then only runs out.
     pub is_restored: bool,
 }
 
