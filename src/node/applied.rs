@@ -10,7 +10,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Inner, admission::Origin, call::Call, deadlines::Deadlines};
+use super::{Inner, admission::Origin, call::Call, leases::deadlines::Deadlines};
 use crate::{
     raft::state_machine::CommitSink,
     stages::{Stage, Stages},

@@ -2,56 +2,36 @@
 //!
 //! | to follow | start at |
 //! |---|---|
-//! | a read | `kv` (what each level waits for), `read_index` (how the leader confirms it) |
+//! | a read | `kv`, then `read` (how each consistency level is proved) |
 //! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
-//! | startup | `start`, `bootstrap` (a new cluster), `join` (a new member), `recover` (an existing data directory) |
-//! | what keeps a member out of the wrong cluster | `wiped` (it has lost its data), `contradictions` (it has the data of another) |
+//! | startup | `start`, then `data_dir` (a new cluster, a new member, a restart, a wiped disk, a restore) |
+//! | who leads, and a leadership transfer | `leader` |
 //! | membership changes | `members` |
-//! | client leases | `leases`, `deadlines`, `expirer` |
+//! | client leases, and their expiry | `leases` |
 //! | a client that waits for a lock | `lock_calls` |
-//! | backups | `backup`, `restore` (a new cluster from a backup), `disaster_recovery` (from the data of one member), `times` (for a point in time) |
-//! | compaction | `history` (which revisions to discard), `housekeeping` |
-//! | a leadership transfer | `handover` |
+//! | backups, and their schedule | `backup` |
+//! | compaction, snapshots and disk space | `maintenance` |
 //! | shutdown | `shutdown` |
 
 mod admission;
 mod applied;
 mod backup;
-mod bootstrap;
 mod call;
-mod contact;
-mod contradictions;
-mod deadlines;
-mod disaster_recovery;
-mod disk;
+mod data_dir;
 mod etcd;
-mod expirer;
-mod handover;
-mod history;
-mod housekeeping;
-mod identity;
-mod join;
 mod kv;
-mod leader_lease;
-mod leadership;
+mod leader;
 mod leases;
 mod lifecycle;
 mod lock_calls;
+mod maintenance;
 mod members;
 mod peers;
-mod quorum;
-mod read_index;
-mod recover;
-mod restore;
-mod scan;
+mod read;
 mod shutdown;
-mod staleness;
 mod start;
 mod status;
-mod stores;
-mod times;
 mod watches;
-mod wiped;
 mod write;
 
 use std::{
@@ -68,15 +48,22 @@ use tracing::error;
 
 pub use self::admission::{Load, Origin};
 pub use self::backup::ScheduledBackups;
-pub use self::disaster_recovery::Survivor;
-pub use self::restore::{RestorePoint, RestoredCluster, inspect_backup, restore};
+pub use self::data_dir::disaster_recovery::Survivor;
+pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
+pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
 pub use self::status::{StateHash, Status};
-pub use self::stores::{Disks, FreeSpace, Stores};
 pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
-    admission::Admission, applied::ApplyProgress, backup::Backups, bootstrap::Bootstrap, call::Call,
-    contact::LeaderContact, deadlines::Deadlines, identity::DataDir, lifecycle::Lifecycle,
-    lock_calls::LockCalls, read_index::ReadIndex,
+    admission::Admission,
+    applied::ApplyProgress,
+    backup::Backups,
+    call::Call,
+    data_dir::{bootstrap::Bootstrap, identity::DataDir},
+    leader::contact::LeaderContact,
+    leases::deadlines::Deadlines,
+    lifecycle::Lifecycle,
+    lock_calls::LockCalls,
+    read::index::ReadIndex,
 };
 pub use crate::raft::format::LOG_FORMAT;
 use crate::{

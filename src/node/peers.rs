@@ -1,4 +1,4 @@
-//! Handles calls from followers to the leader. Read index requests are handled in `read_index`.
+//! Handles calls from followers to the leader. Read index requests are handled in `read::index`.
 
 use std::sync::{Arc, Weak};
 
@@ -14,7 +14,7 @@ use super::{
     Inner,
     admission::Origin,
     call::Call,
-    recover::{RecoverError, end_of_log},
+    data_dir::crash_recovery::{RecoverError, end_of_log},
 };
 use crate::raft::{
     codec::log_id,

@@ -27,23 +27,27 @@ use super::{
     admission::{Admission, Origin},
     applied::{ApplyProgress, Publisher},
     backup::Backups,
-    bootstrap::Bootstrap,
-    contact::LeaderContact,
-    contradictions::{self, Stored},
-    deadlines::Deadlines,
-    expirer, history,
-    identity::DataDir,
-    join,
-    leader_lease::LeaderLease,
+    data_dir::{
+        bootstrap::Bootstrap,
+        contradictions::{self, Stored},
+        crash_recovery::{RecoverError, RecoveredState, recover, refuse_first_release_peers},
+        identity::DataDir,
+        join,
+        stores::{Disks, Stores},
+        wiped,
+    },
+    leader::contact::LeaderContact,
+    leases::{deadlines::Deadlines, expirer},
     lifecycle::Lifecycle,
     lock_calls::{self, LockCalls},
+    maintenance::auto_compaction,
     members,
     peers::NodeHandler,
-    read_index::{Batcher, JoinedReads, Proof, ReadIndex, mutants},
-    recover::{RecoverError, RecoveredState, recover, refuse_first_release_peers},
-    staleness::StalenessBounds,
-    stores::{Disks, Stores},
-    wiped,
+    read::{
+        index::{Batcher, JoinedReads, Proof, ReadIndex, mutants},
+        leader_lease::LeaderLease,
+        staleness::StalenessBounds,
+    },
 };
 use crate::{
     config::Config,
@@ -264,7 +268,7 @@ impl Starting {
         inner.accept_peers(context, guard);
         inner.initialize().await?;
         inner.spawn_tasks(quorum_reads, lease_reads, guard);
-        inner.spawn_housekeeping(compactor, applied_bytes);
+        inner.spawn_maintenance(compactor, applied_bytes);
         info!(id = inner.config.id, cluster_id, "member started");
         Ok(Node { inner, origin: Origin::Program })
     }
@@ -444,7 +448,7 @@ impl Inner {
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));
         lifecycle.spawn("lock calls", lock_calls::withdraw_unneeded(self.clone()));
         if !self.config.history_kept.is_zero() {
-            lifecycle.spawn("history", history::compact_periodically(self.clone()));
+            lifecycle.spawn("history", auto_compaction::compact_periodically(self.clone()));
         }
     }
 }

@@ -11,7 +11,7 @@ use quorate_types::{CallOptions, Error, Header, NodeId, WriteAnswer, WriteEviden
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::{Inner, Node, Origin, admission::Permit, call::Call, leadership::Leader};
+use super::{Inner, Node, Origin, admission::Permit, call::Call, leader::Leader};
 use crate::{
     raft::{
         space::{InFlight, Purpose},

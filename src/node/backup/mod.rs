@@ -7,6 +7,7 @@ mod files;
 mod names;
 mod schedule;
 mod slot;
+pub mod times;
 
 use std::{
     fs::File,

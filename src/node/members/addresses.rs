@@ -4,7 +4,7 @@ use quorate_types::{Error, NodeId, mutant::Mutant};
 
 use super::Plan;
 use crate::{
-    node::{Inner, bootstrap::identify},
+    node::{Inner, data_dir::bootstrap::identify},
     raft::peer_clients::PeerClients,
 };
 

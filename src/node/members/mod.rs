@@ -32,7 +32,7 @@ use tracing::info;
 
 use self::plan::{Current, Plan, check_syntax};
 pub use self::upkeep::{announce, complete_changes, stop_when_removed};
-use super::{Inner, Node, bootstrap::identify, call::Call, leadership::Leader, write};
+use super::{Inner, Node, call::Call, data_dir::bootstrap::identify, leader::Leader, write};
 use crate::raft::{
     format::LOG_FORMAT,
     peer_clients::PeerClient,

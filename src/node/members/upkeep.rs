@@ -15,7 +15,7 @@ use crate::{
     discovery::discover,
     node::{
         Inner,
-        join::{ask, follow_redirect},
+        data_dir::join::{ask, follow_redirect},
     },
     raft::{members::MemberStatus, types::StoredMembership, wire::JoinRequest},
 };

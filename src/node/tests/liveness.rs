@@ -4,6 +4,7 @@ use openraft::ChangeMembers;
 use quorate_types::MemberChange;
 
 use super::*;
+use crate::node::data_dir::join::join_if_needed;
 
 fn free_addr() -> String {
     ports::free_addr().expect("a port")
@@ -50,8 +51,8 @@ async fn a_new_member_that_has_an_id_starts_although_its_join_addresses_are_gone
     let cluster = Cluster::start(1, |_| ()).await;
     let config = joining(&cluster, "new", &cluster.nodes[0]);
     // The first run stops right after it has stored its id.
-    let dir = identity::DataDir::open(&config, Arc::new(Disks)).expect("a data directory");
-    let id = join::join_if_needed(config.clone(), &dir, &Env::real()).await.expect("an id").id;
+    let dir = DataDir::open(&config, Arc::new(Disks)).expect("a data directory");
+    let id = join_if_needed(config.clone(), &dir, &Env::real()).await.expect("an id").id;
     drop(dir);
 
     let node = start_when_unlocked(Arc::new(Disks), Config { join: vec![free_addr()], ..config }).await;

@@ -1,5 +1,8 @@
 //! Tracks the current leader and waits for leader changes.
 
+pub mod contact;
+pub mod transfer;
+
 use std::{future::pending, time::Duration};
 
 use openraft::{

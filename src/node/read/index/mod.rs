@@ -3,7 +3,7 @@
 //!
 //! A linearizable read at a follower takes this path to openraft:
 //!
-//! 1. `Node::range_with` and [`Inner::prove_level`] (`kv`) call [`Inner::wait_for_read_index`], which
+//! 1. `Node::range_with` and [`Inner::prove_level`] (`level`) call [`Inner::wait_for_read_index`], which
 //!    joins the next batch of reads ([`Batcher::join`]).
 //! 2. [`Inner::confirm_batches`] takes the batch. [`Inner::ask_leader`] sends one request for all
 //!    of its reads, over a stream that stays open (`PeerClient::read_index` in
@@ -34,13 +34,13 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{
-    Inner, call::Call, leader_lease::LeaderLease, leadership::Leader, peers::NodeHandler,
-    staleness::StalenessBounds,
-};
-use crate::raft::{
-    codec::log_id, peer_clients::ReadIndexStream, service::ReadIndexHandler, types::Peer,
-    wire::ReadIndexRequest,
+use super::{leader_lease::LeaderLease, staleness::StalenessBounds};
+use crate::{
+    node::{Inner, call::Call, leader::Leader, peers::NodeHandler},
+    raft::{
+        codec::log_id, peer_clients::ReadIndexStream, service::ReadIndexHandler, types::Peer,
+        wire::ReadIndexRequest,
+    },
 };
 
 /// How a member proves that it is still the leader.

@@ -16,10 +16,11 @@ use quorate_types::{ClusterId, Error, NodeId, mutant::Mutant};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tracing::warn;
 
-use super::{Inner, bootstrap::identify, identity::Identity};
+use super::{bootstrap::identify, identity::Identity};
 use crate::{
     config::Config,
     discovery::discover,
+    node::Inner,
     raft::{log_store::LogStore, peer_clients::PeerClients, types::StoredMembership},
 };
 

@@ -20,11 +20,8 @@ use serde::{Deserialize, Serialize};
 use tokio::{sync::watch, time::timeout};
 use tracing::warn;
 
-use super::{
-    Inner,
-    identity::{DataDir, FORMER_CLUSTER},
-};
-use crate::raft::envelope::Envelope;
+use super::identity::{DataDir, FORMER_CLUSTER};
+use crate::{node::Inner, raft::envelope::Envelope};
 
 /// How many heartbeat intervals a founder listens. A member without a leader calls at least every fourth.
 const LISTEN_HEARTBEATS: u32 = 7;

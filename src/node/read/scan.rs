@@ -9,7 +9,7 @@ use quorate_store::state::{self, Hold, Page, PageQuery};
 use quorate_types::{CallOptions, Consistency, Error, Header, KeyValue, Range, Scan};
 use tokio::time::Instant;
 
-use super::{
+use crate::node::{
     Node,
     admission::{Permit, ReadQueue},
     call::Call,

@@ -11,8 +11,10 @@ use quorate_types::{Error, mutant::Mutant};
 use tokio::time::{Instant, sleep};
 use tracing::{debug, info};
 
-use super::{Inner, write::Attempt};
-use crate::raft::format::CLAIMS_FORMAT;
+use crate::{
+    node::{Inner, write::Attempt},
+    raft::format::CLAIMS_FORMAT,
+};
 
 /// How often to check for expired leases and for a leader change.
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
@@ -57,7 +59,7 @@ pub async fn run(node: Arc<Inner>) -> Infallible {
 }
 
 impl Inner {
-    pub(super) fn leading_term(&self) -> Option<u64> {
+    pub(crate) fn leading_term(&self) -> Option<u64> {
         self.leads().then(|| self.term())
     }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use quorate_types::{NodeId, mutant::Mutant};
 
-use super::Inner;
+use crate::node::Inner;
 
 impl Inner {
     /// Whether this member and `other` form a quorum on their own.

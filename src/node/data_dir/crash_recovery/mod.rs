@@ -90,7 +90,7 @@ impl From<String> for RecoverError {
 }
 
 impl RecoverError {
-    /// Converts this into the error returned by [`Node::start`](super::Node::start).
+    /// Converts this into the error returned by [`Node::start`](crate::node::Node::start).
     pub fn explain(self, dir: &DataDir) -> Error {
         Error::Invalid(match self {
             RecoverError::Other(why) => dir.explain(why),

@@ -355,7 +355,7 @@ impl Bootstrap {
 impl Config {
     /// Returns whether this member bootstraps the cluster. The founder is the founding member with the
     /// lowest id.
-    pub(super) fn is_founder(&self) -> bool {
+    pub(crate) fn is_founder(&self) -> bool {
         self.join.is_empty() && self.members.keys().next() == Some(&self.id)
     }
 }

@@ -1,6 +1,9 @@
 //! Client leases. They are granted and revoked through the log. Only the leader tracks their
 //! deadlines, so only the leader renews them.
 
+pub mod deadlines;
+pub mod expirer;
+
 use std::time::Duration;
 
 use bytes::Bytes;

@@ -13,7 +13,7 @@ use quorate_types::{Error, Revision};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use super::Inner;
+use crate::node::Inner;
 
 /// The number of compactions per `history_kept`. Compactions should be rare, because each one scans the whole
 /// state. As a result, history is kept up to a quarter longer than configured.

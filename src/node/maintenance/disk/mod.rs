@@ -21,10 +21,12 @@ use tokio::time::{Instant, sleep};
 use tracing::{error, info, warn};
 
 use self::handover::HandoverSchedule;
-use super::Inner;
-use crate::raft::{
-    snapshots::{SnapshotFile, SnapshotStore},
-    space::Purpose,
+use crate::{
+    node::Inner,
+    raft::{
+        snapshots::{SnapshotFile, SnapshotStore},
+        space::Purpose,
+    },
 };
 
 /// How often to check the free space, and whether a snapshot is due.

@@ -27,10 +27,10 @@ mod disk;
 mod index;
 mod liveness;
 
-use super::*;
+use super::{read::index::Proof, *};
 use crate::{
     config::MemberAddr,
-    node::{peers::NodeHandler, read_index::Proof},
+    node::peers::NodeHandler,
     raft::{peer_clients::ReadIndexStream, service::ReadIndexHandler, types::Peer, wire::ReadIndexRequest},
 };
 

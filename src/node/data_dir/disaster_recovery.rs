@@ -15,9 +15,9 @@ use quorate_store::state::snapshot::backup;
 use quorate_types::{ClusterId, Error, LogId, NodeId};
 
 use super::{
+    crash_recovery::{RecoveredState, recover},
     identity::{DataDir, Identity, RECOVERY, remove_dir},
-    recover::{RecoveredState, recover},
-    restore::{RestorePoint, RestoredCluster, restore},
+    restore_backup::{RestorePoint, RestoredCluster, restore},
     stores::{Disks, Stores},
 };
 use crate::{

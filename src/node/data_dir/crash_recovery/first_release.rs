@@ -13,7 +13,7 @@ use tracing::info;
 
 use crate::{
     config::Config,
-    node::{bootstrap::identify, identity::DataDir},
+    node::data_dir::{bootstrap::identify, identity::DataDir},
     raft::{
         peer_clients::PeerClients,
         snapshots::{SnapshotFile, SnapshotStore},

@@ -11,13 +11,15 @@ use quorate_types::{Error, NodeId};
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
 
-use super::{
-    Inner, Node,
-    call::cooperate,
-    leadership::Leader,
-    members::{has_answered, lagging_error},
+use super::Leader;
+use crate::{
+    node::{
+        Inner, Node,
+        call::cooperate,
+        members::{has_answered, lagging_error},
+    },
+    raft::types::{RaftLogId, Vote, VoteRequest},
 };
-use crate::raft::types::{RaftLogId, Vote, VoteRequest};
 
 /// The minimum time to wait for a new leader during a handover. Even with a very short election timeout, an
 /// election needs time for disk syncs.

@@ -8,7 +8,7 @@ use std::{
 use openraft::async_runtime::{Instant as _, WatchReceiver};
 use quorate_client::env::Moment;
 
-use super::Inner;
+use crate::node::Inner;
 
 /// The time of the last message from a leader.
 pub struct LeaderContact {

@@ -1,0 +1,24 @@
+//! The data directory: how a member gets one, and what it checks before it trusts one. All of this happens
+//! before Raft starts.
+//!
+//! | the directory is | module |
+//! |---|---|
+//! | empty, and the cluster is new | `bootstrap` |
+//! | empty, and the member joins a cluster | `join` |
+//! | empty, because the disk was lost | `wiped` |
+//! | this member's, after a stop or a crash | `crash_recovery` |
+//! | another cluster's | `contradictions` |
+//! | made from a backup (`quorate restore`) | `restore_backup` |
+//! | all that is left of a cluster (`quorate recover`) | `disaster_recovery` |
+//!
+//! `identity` records whose data it is, and `stores` opens the log and the state.
+
+pub mod bootstrap;
+pub mod contradictions;
+pub mod crash_recovery;
+pub mod disaster_recovery;
+pub mod identity;
+pub mod join;
+pub mod restore_backup;
+pub mod stores;
+pub mod wiped;

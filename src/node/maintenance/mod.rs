@@ -1,0 +1,41 @@
+//! The background tasks that keep a member's data small and durable.
+//!
+//! `auto_compaction` decides which revisions to discard, and `compaction` removes their records. `flush` writes
+//! buffers out. `disk` takes snapshots and keeps space free.
+
+pub mod auto_compaction;
+mod compaction;
+pub mod disk;
+mod flush;
+
+use std::sync::{Arc, atomic::AtomicU64};
+
+use futures::FutureExt;
+use quorate_store::state::Compactor;
+
+use super::{
+    Inner,
+    backup::{self, times},
+    read::level::renew_staleness_bound,
+};
+
+impl Inner {
+    /// Starts the background tasks. `applied_bytes` counts the bytes applied since the last snapshot.
+    pub fn spawn_maintenance(self: &Arc<Self>, compactor: Compactor, applied_bytes: Arc<AtomicU64>) {
+        let lifecycle = &self.lifecycle;
+        lifecycle.spawn("staleness bounds", renew_staleness_bound(self.clone()));
+        lifecycle.spawn("snapshots", disk::take_snapshots(self.clone(), applied_bytes.clone()));
+        lifecycle.spawn("log sync", flush::sync_log(self.clone()));
+        lifecycle.spawn("disk check", disk::watch(self.clone()));
+        lifecycle.spawn("file rewrite", disk::rewrite_files(self.clone(), applied_bytes));
+        lifecycle.spawn("state flush", flush::flush_state(self.clone()));
+        lifecycle.spawn("compaction", compaction::compact(self.clone(), compactor));
+        if let Some(directory) = self.config.backup_location() {
+            lifecycle.spawn_last(
+                "scheduled backups",
+                backup::run_schedule(self.clone(), directory).map(|()| None),
+            );
+        }
+        lifecycle.spawn("recorded times", times::record_periodically(self.clone()));
+    }
+}
