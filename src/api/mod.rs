@@ -7,24 +7,16 @@
 //! The services keep no state between requests. The node handles queueing and admission control, and the
 //! client handles retries.
 
-mod cluster;
+pub mod context;
 mod deadline;
-mod election;
 pub mod etcd;
-mod health;
-mod kv;
-mod lease;
-mod lock;
-mod maintenance;
-mod metrics;
-mod pages;
-mod pipeline;
+mod native;
+mod probes;
 mod refusal;
 pub mod request;
 mod services;
 #[cfg(test)]
 mod tests;
-mod watch;
 
 use std::sync::Arc;
 
@@ -46,8 +38,12 @@ use quorate_types::Limits;
 use tonic::{Status, service::Routes};
 use tonic_reflection::server::Builder as Reflection;
 
-use self::request::RpcContext;
-pub use self::{health::Health, pages::Pages, request::RequestService, services::Services};
+use self::context::RpcContext;
+pub use self::{
+    probes::{health::Health, pages::Pages},
+    request::RequestService,
+    services::Services,
+};
 use crate::{
     node::Node,
     transport::{Acceptor, Connections},
@@ -89,7 +85,7 @@ type Messages<T> = BoxStream<'static, Result<T, Status>>;
 /// Returns the size of the largest message that a service accepts. This can exceed the limit per request,
 /// because a pipeline message carries many requests.
 pub fn message_bytes_max(limits: &Limits) -> usize {
-    limits.request_bytes_max.max(pipeline::REQUEST_BYTES_MIN)
+    limits.request_bytes_max.max(native::pipeline::REQUEST_BYTES_MIN)
 }
 
 /// Creates the services that `node` exposes over `connections`: all [`SERVICES`], the etcd API,

@@ -16,7 +16,7 @@ use tonic::{
     transport::{Channel, server::TcpIncoming},
 };
 
-use super::{RequestService, request::RpcContext};
+use super::{RequestService, context::RpcContext};
 use crate::{
     config::Config,
     transport::{self, Connections, Limits, Settings},

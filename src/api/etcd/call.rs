@@ -20,10 +20,8 @@ use tonic::{
     metadata::{AsciiMetadataValue, BinaryMetadataValue, MetadataMap},
 };
 
-use super::{
-    super::request::RpcContext,
-    error::{DEADLINE, EtcdError},
-};
+use super::error::{DEADLINE, EtcdError};
+use crate::api::context::RpcContext;
 
 const CONSISTENCY: &str = "quorate-consistency";
 const SESSION: &str = "quorate-session";

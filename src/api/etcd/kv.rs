@@ -11,10 +11,7 @@ use quorate_types::{
 use tonic::{Request, Response};
 
 use super::{
-    super::{
-        Messages, Reply,
-        kv::{bytes, check_answer, check_written},
-    },
+    super::{Messages, Reply},
     Etcd,
     call::{Call, with_deduplication, with_evidence},
     convert,
@@ -23,6 +20,7 @@ use super::{
     pb::{self, range_request::SortOrder},
     txn,
 };
+use crate::api::native::kv::{bytes, check_answer, check_written};
 
 /// The maximum size of a write. etcd has the same limit.
 const REQUEST_BYTES_MAX: usize = 1536 << 10;

@@ -9,12 +9,13 @@ use quorate_types::{Error, Grant, LeaseInfo, LeaseSummary};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    super::{Messages, Reply, lease::respond_concurrently},
+    super::{Messages, Reply},
     Etcd,
     call::Call,
     error::{EtcdError, LEASE_NOT_FOUND, TTL_TOO_LARGE},
     header, pb,
 };
+use crate::api::native::lease::respond_concurrently;
 
 /// The minimum time to live. Shorter ones are raised to it, as in etcd with default settings.
 const TTL_MIN_S: i64 = 2;

@@ -1,6 +1,6 @@
 //! `etcdserverpb.Watch`: many watches on one gRPC stream.
 //!
-//! As in [`quorate.v1.Watch`](super::super::watch), the client sets the pace: a stream buffers one
+//! As in [`quorate.v1.Watch`](crate::api::native::watch), the client sets the pace: a stream buffers one
 //! response, and each of its watches has a bounded buffer. Create requests are acknowledged
 //! immediately and in order, because clients match responses to requests by position.
 

@@ -9,7 +9,7 @@ use quorate_store::state::Import;
 use quorate_types::{Error, Header};
 use tonic::Request;
 
-use super::{Handlers, Messages, Reply, request::RpcContext};
+use crate::api::{Handlers, Messages, Reply, context::RpcContext};
 
 impl Handlers {
     /// Streams a backup file until it is complete or the deadline passes.

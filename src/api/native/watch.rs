@@ -21,8 +21,8 @@ use quorate_client::pb::{
 use quorate_types::{Error, Header, Revision, Watch};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Handlers, Messages, Reply, request::RpcContext};
 use crate::{
+    api::{Handlers, Messages, Reply, context::RpcContext},
     node::{Node, RevisionLimit},
     watch::{Output, ProgressRequest},
 };

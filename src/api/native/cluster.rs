@@ -10,8 +10,8 @@ use quorate_client::pb::{
 use quorate_types::{Header, Limits};
 use tonic::{Request, Response};
 
-use super::{Handlers, Reply, request::RpcContext};
 use crate::{
+    api::{Handlers, Reply, context::RpcContext},
     node::{ScheduledBackups, Status},
     transport::Connections,
 };

@@ -17,11 +17,9 @@ use quorate_types::{Error, Level};
 use tonic::body::Body;
 use tower::Service;
 
-use super::{
-    etcd::{Etcd, gateway},
-    metrics,
-};
+use super::metrics;
 use crate::{
+    api::etcd::{Etcd, gateway},
     node::Node,
     transport::{Acceptor, CallMemory, Connections},
 };

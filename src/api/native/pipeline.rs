@@ -30,9 +30,10 @@ use tokio::{
 };
 use tonic::Status;
 
-use super::{
-    Handlers, Messages, refusal,
-    request::{RpcContext, stream_from_task},
+use crate::api::{
+    Handlers, Messages,
+    context::{RpcContext, stream_from_task},
+    refusal,
 };
 
 /// The maximum number of calls per stream that are in flight or have unsent answers. At this limit
@@ -51,7 +52,7 @@ const MESSAGE_BYTES_MAX: usize = 256 << 10;
 const MESSAGE_ANSWERS_MAX: usize = 256;
 
 /// The member accepts messages of this size even if `limits.request_bytes_max` is smaller.
-pub(super) const REQUEST_BYTES_MIN: usize = 64 << 10;
+pub(crate) const REQUEST_BYTES_MIN: usize = 64 << 10;
 
 /// The maximum number of calls per message. An empty call takes two bytes on the wire but far more
 /// in memory, so the size of the message is not a sufficient bound.
@@ -80,7 +81,7 @@ const IDLE_MAX: Duration = Duration::from_millis(100);
 type Response = Result<v1::PipelineResponse, Status>;
 
 /// Answers the calls on a stream until the client closes it, or until it goes idle during shutdown.
-pub(super) fn responses(
+pub(crate) fn responses(
     handlers: Handlers,
     stream: RpcContext,
     requests: tonic::Streaming<v1::PipelineRequest>,
@@ -446,7 +447,7 @@ mod tests {
     use tokio::sync::Semaphore;
 
     use super::*;
-    use crate::api::request::tests::{call, limited_call};
+    use crate::api::context::tests::{call, limited_call};
 
     type Responses = Messages<v1::PipelineResponse>;
 

@@ -12,7 +12,8 @@ use quorate_client::{
 use quorate_types::{Error, KeyValue, Range, Scan};
 use tonic::{Request, Response, Streaming};
 
-use super::{Handlers, Messages, Reply, pipeline, request::RpcContext};
+use super::pipeline;
+use crate::api::{Handlers, Messages, Reply, context::RpcContext};
 
 /// Answers up to this size are sent even if the memory budget is exhausted, because an error in their place
 /// would take about as much memory.
@@ -20,7 +21,7 @@ const SMALL_ANSWER_BYTES_MAX: usize = 512;
 
 /// Unary calls and pipelined calls share these methods.
 impl Handlers {
-    pub(super) async fn range(
+    pub(crate) async fn range(
         &self,
         request: v1::RangeRequest,
         call: &RpcContext,
@@ -32,7 +33,7 @@ impl Handlers {
         Ok(answer.into())
     }
 
-    pub(super) async fn put(
+    pub(crate) async fn put(
         &self,
         request: v1::PutRequest,
         call: &RpcContext,
@@ -43,7 +44,7 @@ impl Handlers {
         Ok(answer.into())
     }
 
-    pub(super) async fn delete(
+    pub(crate) async fn delete(
         &self,
         request: v1::DeleteRequest,
         call: &RpcContext,
@@ -54,7 +55,7 @@ impl Handlers {
         Ok(answer.into())
     }
 
-    pub(super) async fn txn(
+    pub(crate) async fn txn(
         &self,
         request: v1::TxnRequest,
         call: &RpcContext,
@@ -102,18 +103,18 @@ impl Handlers {
 }
 
 /// Returns the total size of the keys and values.
-pub(super) fn bytes(kvs: &[KeyValue]) -> usize {
+pub(crate) fn bytes(kvs: &[KeyValue]) -> usize {
     kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
 }
 
 /// Checks that an answer is small or fits in the memory budget.
-pub(super) fn check_answer(call: &RpcContext, bytes: usize) -> Result<(), Error> {
+pub(crate) fn check_answer(call: &RpcContext, bytes: usize) -> Result<(), Error> {
     if bytes <= SMALL_ANSWER_BYTES_MAX { Ok(()) } else { call.memory().check(bytes) }
 }
 
 /// Checks that the response to a write fits in the memory budget. If it does not, the client gets
 /// an unknown-outcome error.
-pub(super) fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
+pub(crate) fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
     let lost = |error| Error::UnknownOutcome(format!("the {bytes}-byte response was dropped: {error}"));
     check_answer(call, bytes).map_err(lost)
 }
@@ -167,7 +168,7 @@ impl v1::kv_server::Kv for Handlers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::request::tests::limited_call;
+    use crate::api::context::tests::limited_call;
 
     #[test]
     fn a_small_answer_is_sent_even_when_memory_is_exhausted() {

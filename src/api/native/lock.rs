@@ -9,8 +9,10 @@ use quorate_client::{
 use quorate_types::{Acquire, Error, Guard, LockKey};
 use tonic::Request;
 
-use super::{Handlers, Messages, Reply, request::RpcContext};
-use crate::node::Node;
+use crate::{
+    api::{Handlers, Messages, Reply, context::RpcContext},
+    node::Node,
+};
 
 /// Chooses how a failed call leaves the queue.
 fn clean_up(node: &Node, acquire: &Acquire) -> CleanUp {

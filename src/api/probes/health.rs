@@ -12,7 +12,7 @@ use tonic_health::{
     server::{HealthReporter, HealthService},
 };
 
-use super::{Reply, SERVICES};
+use crate::api::{Reply, SERVICES};
 
 /// Sets the status that the health service reports. Cheap to clone; all clones control the same
 /// service.
@@ -23,7 +23,7 @@ pub struct Health {
 
 impl Health {
     /// Creates the health service with status `NOT_SERVING`.
-    pub(super) async fn new() -> (Health, HealthServer<Checks>) {
+    pub(crate) async fn new() -> (Health, HealthServer<Checks>) {
         let health = Health { reporter: HealthReporter::new() };
         health.set(false).await;
         let service = HealthService::from_health_reporter(health.reporter.clone());

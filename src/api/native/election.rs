@@ -9,7 +9,7 @@ use quorate_client::{
 use quorate_types::{Error, Guard};
 use tonic::Request;
 
-use super::{Handlers, Messages, Reply, request::RpcContext};
+use crate::api::{Handlers, Messages, Reply, context::RpcContext};
 
 #[tonic::async_trait]
 impl v1::election_server::Election for Handlers {

@@ -22,7 +22,7 @@ use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{Handlers, Messages, Reply, request::RpcContext};
+use crate::api::{Handlers, Messages, Reply, context::RpcContext};
 
 /// The maximum number of keep-alives per stream that are in flight or have unread responses. At
 /// this limit the member stops reading the stream.
@@ -123,7 +123,7 @@ impl Session for Handlers {
 /// Each request runs in its own task. The response stream is polled only while the client reads, so
 /// a request driven by that stream could stall while holding its admission permit. Dropping the
 /// stream aborts the tasks.
-pub(super) fn respond_concurrently<Req, Resp, F>(
+pub(crate) fn respond_concurrently<Req, Resp, F>(
     call: RpcContext,
     requests: impl Stream<Item = Result<Req, Status>> + Send + 'static,
     handle: impl Fn(Req) -> F + Send + 'static,
@@ -177,7 +177,7 @@ mod tests {
     use tokio::{sync::Semaphore, task::yield_now, time::sleep};
 
     use super::*;
-    use crate::api::request::tests::{call, limited_call};
+    use crate::api::context::tests::{call, limited_call};
 
     #[tokio::test(start_paused = true)]
     async fn keep_alives_release_their_permits_even_if_no_response_is_read() {

@@ -1,0 +1,10 @@
+//! Quorate's own API, `quorate.v1`: one file for each gRPC service.
+
+pub mod cluster;
+pub mod election;
+pub mod kv;
+pub mod lease;
+pub mod lock;
+pub mod maintenance;
+pub mod pipeline;
+pub mod watch;

@@ -1,0 +1,5 @@
+//! What monitoring asks a member: gRPC health checks, the HTTP probes, and the metrics.
+
+pub mod health;
+pub mod metrics;
+pub mod pages;
