@@ -1,25 +1,22 @@
 //! The `quorate` command line.
 //!
-//! `args` and `client_options` parse the arguments. This module holds the commands that need the server code,
-//! local files or the test lab: `serve`, `backup_commands`, `cert_command` and `lab`. The client commands are
-//! in [`quorate_commands`].
+//! `args` and `client_options` parse the arguments. This module holds the commands that need the server code
+//! or local files, one file for each. The client commands are in [`quorate_commands`], and `check`, `torture` and
+//! `bench` are in the crate `quorate-lab`.
 //!
 //! Exit codes: 0 success, 1 negative answer (not found, compare failed), 2 usage error, 3 server or
 //! network error, 4 the member was removed from its cluster. A failure prints one line on standard
 //! error; with `-o json`, it also prints an object on standard output.
 
 mod args;
-mod backup_commands;
-mod byte_size;
-mod cert_command;
+mod backup;
+mod cert;
 mod client_options;
 mod help;
-#[cfg(feature = "lab")]
-mod lab;
+mod recover;
+mod restore;
 mod serve;
-mod serve_args;
 mod usage_error;
-mod watchdog;
 
 use std::{
     ffi::OsString,
@@ -114,14 +111,10 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     match cli.command {
         Command::Serve(args) => serve::serve(*args, out).await,
         Command::Client(command) => command.run(global, out).await,
-        Command::Backup(command) => {
-            backup_commands::run(&mut Context::new(global, out, false)?, command).await
-        }
-        Command::Restore(args) => backup_commands::run_restore(*args, global.output, out).await,
-        Command::Recover { data_dir, yes } => {
-            backup_commands::run_recover(data_dir, yes, global.output, out).await
-        }
-        Command::Cert(command) => cert_command::run(command, out),
+        Command::Backup(command) => backup::run(&mut Context::new(global, out, false)?, command).await,
+        Command::Restore(args) => restore::run(*args, global.output, out).await,
+        Command::Recover { data_dir, yes } => recover::run(data_dir, yes, global.output, out).await,
+        Command::Cert(command) => cert::run(command, out),
         Command::Completion { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut client_options::definition(), "quorate", &mut script);
@@ -131,7 +124,12 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::RunLocked(args) => supervisor::run(args),
         Command::GuardLocked(args) => supervisor::guard(args).await,
         #[cfg(feature = "lab")]
-        Command::Lab(command) => command.run(&global, out).await,
+        Command::Lab(command) => {
+            if let Some(filter) = command.log_filter() {
+                telemetry::init(telemetry::LogFormat::Human, Some(filter)).map_err(Failure::usage)?;
+            }
+            command.run(&global, out).await
+        }
     }
 }
 

@@ -17,7 +17,7 @@ use quorate_types::{Consistency, Guard, Level, Revision, Route, SortBy};
 
 use super::help;
 
-/// Options of the client commands. Each has one line of help. `src/cli/client_options.rs` in the
+/// Options of the client commands. Each has one line of help. `src/cli/client_options` in the
 /// root package defines which command accepts which option.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Client options")]

@@ -5,27 +5,22 @@
 //! answers as text, JSON or a table. The root package adds `serve` and the other commands in `src/cli`.
 
 mod args;
-mod child;
-mod cluster_commands;
+pub mod byte_size;
+mod cluster;
 mod context;
-mod descendants;
 pub mod evidence;
 mod failure;
 mod help;
 mod import;
-mod kv_commands;
-mod lease_commands;
-mod leftovers;
-mod lock_commands;
-mod member_commands;
+mod kv;
+mod lease;
+mod lock;
+mod member;
 pub mod output;
-mod process;
 pub mod progress;
 pub mod signals;
-pub mod supervisor;
-mod terminal;
 mod txn;
-mod watch_command;
+mod watch;
 
 use std::{
     fmt::Display,
@@ -39,6 +34,7 @@ pub use self::{
     args::{ClientCommand, GlobalArgs, GuardLockedArgs, MemberCommand, OutputForm, RunLockedArgs},
     context::Context,
     failure::Failure,
+    lock::supervisor,
 };
 
 impl ClientCommand {
@@ -52,26 +48,24 @@ impl ClientCommand {
         let needs_session = matches!(&self, Self::Lock(_) | Self::Elect(_) | Self::Import(_));
         let context = &mut Context::new(global, out, needs_session)?;
         match self {
-            Self::Get(args) => kv_commands::get(context, args).await,
-            Self::Put(args) => kv_commands::put(context, args).await,
-            Self::Del(args) => kv_commands::del(context, args).await,
-            Self::Txn(args) => kv_commands::txn(context, args).await,
-            Self::Watch(args) => watch_command::watch(context, args).await,
-            Self::Lease(command) => lease_commands::run(context, command).await,
-            Self::Lock(args) => lock_commands::lock(context, args).await,
-            Self::Elect(args) => lock_commands::elect(context, args).await,
-            Self::Observe { name, after } => lock_commands::observe(context, name, after).await,
-            Self::Scan(args) => kv_commands::scan(context, args).await,
-            Self::Compact { revision } => kv_commands::compact(context, revision).await,
+            Self::Get(args) => kv::get(context, args).await,
+            Self::Put(args) => kv::put(context, args).await,
+            Self::Del(args) => kv::del(context, args).await,
+            Self::Txn(args) => kv::txn(context, args).await,
+            Self::Watch(args) => watch::watch(context, args).await,
+            Self::Lease(command) => lease::run(context, command).await,
+            Self::Lock(args) => lock::lock(context, args).await,
+            Self::Elect(args) => lock::elect(context, args).await,
+            Self::Observe { name, after } => lock::observe(context, name, after).await,
+            Self::Scan(args) => kv::scan(context, args).await,
+            Self::Compact { revision } => kv::compact(context, revision).await,
             Self::Import(args) => import::run(context, args).await,
-            Self::Status { stages } => cluster_commands::status(context, stages).await,
-            Self::Members => cluster_commands::members(context).await,
-            Self::Member(command) => member_commands::run(context, command).await,
-            Self::TransferLeader { id } => {
-                member_commands::change(context, MemberChange::Lead(id), false).await
-            }
-            Self::Upgrade => member_commands::upgrade(context).await,
-            Self::Hash { revision } => cluster_commands::hash(context, revision).await,
+            Self::Status { stages } => cluster::status(context, stages).await,
+            Self::Members => cluster::members(context).await,
+            Self::Member(command) => member::run(context, command).await,
+            Self::TransferLeader { id } => member::change(context, MemberChange::Lead(id), false).await,
+            Self::Upgrade => member::upgrade(context).await,
+            Self::Hash { revision } => cluster::hash(context, revision).await,
         }
     }
 }

@@ -4,14 +4,14 @@ use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Parser, Subcommand};
 use quorate_commands::{ClientCommand, GlobalArgs, GuardLockedArgs, RunLockedArgs};
+#[cfg(feature = "lab")]
+use quorate_lab::cli::LabCommand;
 use quorate_types::Revision;
 
-#[cfg(feature = "lab")]
-use super::lab::LabCommand;
 use super::{
-    cert_command::CertCommand,
+    cert::CertCommand,
     help,
-    serve_args::{ConfigArgs, ServeArgs, hide_while_offline},
+    serve::args::{ConfigArgs, ServeArgs, hide_while_offline},
 };
 use crate::backup::Location;
 

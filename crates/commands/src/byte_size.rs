@@ -7,7 +7,7 @@ const UNITS: [(&str, u64); 5] = [("", 1), ("b", 1), ("kib", 1 << 10), ("mib", 1 
 ///
 /// # Errors
 /// Fails if the text is not a size, or if the size does not fit into `T`.
-pub(super) fn parse<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
+pub fn parse<T: TryFrom<u64>>(text: &str) -> Result<T, String> {
     let expected = || "expected bytes, e.g. 67108864 or 64MiB (units: KiB, MiB, GiB)".to_owned();
     let text = text.trim();
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());

@@ -11,20 +11,19 @@ use std::{
 
 use clap::Args;
 use quorate_commands::{
-    Failure, GlobalArgs, OutputForm,
+    Failure, GlobalArgs, OutputForm, byte_size,
     output::{self, ErrorObject},
     progress::Progress,
     success_if,
-};
-use quorate_lab::bench::{
-    self, BenchError, Data, Distribution, Driver, LiveStats, Load, NoopServer, Options, Ratio, Report,
-    Workload,
 };
 use quorate_types::Route;
 use serde::Serialize;
 
 use super::duration_from;
-use crate::cli::byte_size;
+use crate::bench::{
+    self, BenchError, Data, Distribution, Driver, LiveStats, Load, NoopServer, Options, Ratio, Report,
+    Workload,
+};
 
 #[derive(Debug, Args)]
 pub struct BenchArgs {

@@ -19,32 +19,34 @@ use tokio::{
 };
 
 use super::{
-    Failure,
-    args::{HoldArgs, OutputForm},
     descendants::{self, Descendants},
     leftovers::Leftovers,
-    signals::Signals,
     supervisor::Supervised,
     terminal::Terminal,
+};
+use crate::{
+    Failure,
+    args::{HoldArgs, OutputForm},
+    signals::Signals,
 };
 
 /// The command gets SIGTERM when the lock has `ttl / TERM_FRACTION` left.
 const TERM_FRACTION: u32 = 4;
 /// The command gets SIGKILL when the lock has `ttl / KILL_FRACTION` left.
-pub(super) const KILL_FRACTION: u32 = 16;
+pub(crate) const KILL_FRACTION: u32 = 16;
 /// Leftovers get SIGKILL when the lock has `ttl / LEFTOVERS_KILL_FRACTION` left. That is earlier than for the
 /// command, because they must be found first.
 const LEFTOVERS_KILL_FRACTION: u32 = 8;
 /// How often to check the lock's remaining time. A single long timer would not count time spent suspended.
-pub(super) const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// How often to report to the supervisor.
 const REPORT_INTERVAL: Duration = Duration::from_millis(100);
 /// Time between SIGTERM and SIGKILL when this process receives a signal.
-pub(super) const GRACE: Duration = Duration::from_secs(10);
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
 
 /// Sends SIGTERM to a child, and SIGKILL if it is still running when `give_up` resolves. Returns
 /// its exit status.
-pub(super) async fn terminate<T>(
+pub(crate) async fn terminate<T>(
     exit: &mut JoinHandle<T>,
     send: impl Fn(Signal),
     give_up: impl Future<Output = ()>,
@@ -59,7 +61,7 @@ pub(super) async fn terminate<T>(
 
 /// The outcome of a command that ran under a lock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Exit {
+pub(crate) enum Exit {
     /// The command exited with this code, either on its own or after this process received a signal.
     Code(u8),
     /// The command or its leftovers were terminated because the lock was about to expire.
@@ -93,7 +95,7 @@ impl Interruption {
 /// Runs a command in its own process group while holding a lock, with the lock's key and fencing token in
 /// its environment. Terminates the command if the lock is about to expire, or on a signal. When this function
 /// returns, all processes started by the command have exited, except those that created their own session.
-pub(super) async fn run_locked(
+pub(crate) async fn run_locked(
     args: &HoldArgs,
     form: OutputForm,
     guard: &LockGuard<Client>,

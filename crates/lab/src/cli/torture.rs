@@ -14,12 +14,9 @@ use std::{
 use clap::Args;
 use quorate_client::env::random;
 use quorate_commands::{Failure, GlobalArgs, OutputForm, output, progress::Progress, signals::Signals};
-use quorate_lab::torture::{
-    self, Drill, LiveStats, Nemesis, Options, Part, Phase, Script, Summary, TortureError,
-};
 
 use super::duration_from;
-use crate::telemetry::{self, LogFormat};
+use crate::torture::{self, Drill, LiveStats, Nemesis, Options, Part, Phase, Script, Summary, TortureError};
 
 #[derive(Debug, Args)]
 pub struct TortureArgs {
@@ -142,7 +139,6 @@ pub(super) async fn torture(
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
     let (options, drills) = args.options(global)?;
-    telemetry::init(LogFormat::Human, Some("off,quorate_lab::torture=warn")).map_err(Failure::usage)?;
     let (seed, duration, dir) = (options.seed, options.duration, options.out.display());
     let _ = writeln!(io::stderr(), "seed {seed}, {duration:?}, output in {dir}");
     let progress = &Progress::new(PROGRESS_INTERVAL);

@@ -31,7 +31,7 @@ const HUNG: i32 = 3;
 const INTERRUPTED: i32 = 130;
 
 /// The handles through which `serve` and the watchdog communicate.
-pub(super) struct Watchdog {
+pub(crate) struct Watchdog {
     /// Cancelled at the first SIGTERM or SIGINT.
     pub shutdown: CancellationToken,
     /// Sends the watchdog a future that resolves when the member fails.

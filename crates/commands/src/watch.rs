@@ -16,7 +16,7 @@ use tokio::{task::spawn_blocking, time::sleep};
 use super::{
     Context, Failure,
     args::{OutputForm, WatchArgs},
-    child::{GRACE, terminate},
+    lock::child::{GRACE, terminate},
     note,
     output::{self, EventObject, ProgressObject},
     signals::Signals,

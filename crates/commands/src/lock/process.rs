@@ -9,7 +9,7 @@ use std::{
 use nix::unistd::getsid;
 use rustix::process::{Pid, Signal, kill_process};
 
-pub(super) struct Process {
+pub(crate) struct Process {
     pub pid: Pid,
     pub name: String,
     pub parent: Option<Pid>,

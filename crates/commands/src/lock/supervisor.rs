@@ -40,10 +40,12 @@ use tokio::{
 };
 
 use super::{
-    Failure,
-    args::{GuardLockedArgs, OutputForm, RunLockedArgs},
     child::{CHECK_INTERVAL, GRACE, KILL_FRACTION},
     descendants,
+};
+use crate::{
+    Failure,
+    args::{GuardLockedArgs, OutputForm, RunLockedArgs},
     signals::Signals,
 };
 
@@ -55,7 +57,7 @@ const TERM_FRACTION: u32 = 8;
 const MARKER_PREFIX: &str = "QUORATE_HOLDER_";
 
 /// The lock holder's handle to a command and its supervisor.
-pub(super) struct Supervised {
+pub(crate) struct Supervised {
     /// The command's process id, which is also its process group id.
     pub group: Pid,
     supervisor: Child,

@@ -9,7 +9,8 @@ use std::{fmt::Write, time::Duration};
 use rustix::process::{Pid, Signal};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{descendants::Descendants, note, process::Process};
+use super::{descendants::Descendants, process::Process};
+use crate::note;
 
 /// The time between SIGTERM and SIGKILL.
 const KILL_AFTER: Duration = Duration::from_secs(3);
@@ -30,7 +31,7 @@ const PAUSE_MAX: Duration = Duration::from_millis(100);
 const NAMES_MAX: usize = 5;
 
 /// The processes of a command that has exited.
-pub(super) struct Leftovers<'a>(pub &'a Descendants);
+pub(crate) struct Leftovers<'a>(pub &'a Descendants);
 
 impl Leftovers<'_> {
     /// Gives the processes `grace` to exit, and output writers more while they work. Then ends them.

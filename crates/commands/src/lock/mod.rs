@@ -1,5 +1,12 @@
 //! `lock`, `elect` and `observe`.
 
+pub mod child;
+pub mod descendants;
+pub mod leftovers;
+pub mod process;
+pub mod supervisor;
+pub mod terminal;
+
 use std::{ffi::OsString, io, os::unix::ffi::OsStringExt, process::ExitCode, time::Duration};
 
 use futures::StreamExt;
@@ -11,10 +18,10 @@ use quorate_types::{
     ElectionLeader, Error, Guard, Held, LockEntry, LockMode, LockProgress, LockState, Revision,
 };
 
+use self::child::Exit;
 use super::{
     Context, Failure,
     args::{ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
-    child::{self, Exit},
     note,
     output::{self, AnswerObject, BytesField, HeldObject, LeaderObject, LockEntryObject, LockQueueObject},
     signals::Signals,

@@ -13,6 +13,7 @@ use self::{bench::BenchArgs, check::CheckArgs, torture::TortureArgs};
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
+#[non_exhaustive]
 pub enum LabCommand {
     /// Check a recorded history for consistency violations.
     #[command(after_help = CHECK)]
@@ -33,11 +34,17 @@ pub enum LabCommand {
 
 impl LabCommand {
     /// Returns whether the command is a server, in which case it gets as many threads as a member.
-    pub(super) fn is_server(&self) -> bool {
+    pub fn is_server(&self) -> bool {
         matches!(self, LabCommand::NoopServer { .. })
     }
 
-    pub(super) async fn run(self, global: &GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
+    /// Returns the filter for the log on standard error, if the command has a log.
+    pub fn log_filter(&self) -> Option<&'static str> {
+        matches!(self, LabCommand::Torture(_)).then_some("off,quorate_lab::torture=warn")
+    }
+
+    /// Runs the command, and returns its exit code.
+    pub async fn run(self, global: &GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         match self {
             LabCommand::Check(args) => check::check(&args, global, out),
             LabCommand::Torture(args) => torture::torture(args, global, out).await,

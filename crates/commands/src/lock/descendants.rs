@@ -17,7 +17,7 @@ const KILLS_MAX: u32 = 50;
 
 /// The descendants of a command. They are in its process group, or in other groups of the same session, such
 /// as those created by `timeout` or a shell with job control.
-pub(super) struct Descendants {
+pub(crate) struct Descendants {
     /// The processes of this session that were running before the command. This process may have inherited
     /// some of them as children from the shell, such as `gzip` in `quorate lock … > >(gzip)`.
     earlier: Vec<Process>,
@@ -86,7 +86,7 @@ impl Descendants {
 
 /// Blocks until the leader of the process group `command` exits, reaping orphans in the meantime. A command
 /// suspended with Ctrl-Z is resumed, because it would otherwise sit idle while the lock is held.
-pub(super) fn wait_for(command: Pid) -> io::Result<ExitStatus> {
+pub(crate) fn wait_for(command: Pid) -> io::Result<ExitStatus> {
     loop {
         let (pid, status) = match wait(WaitOptions::UNTRACED) {
             Ok(Some(changed)) => changed,
@@ -107,7 +107,7 @@ pub(super) fn wait_for(command: Pid) -> io::Result<ExitStatus> {
 
 /// Kills the processes of this session that have the environment variable `marker`. The supervisor finds a
 /// command's descendants this way, because it is not their ancestor.
-pub(super) async fn kill_marked(marker: &str) {
+pub(crate) async fn kill_marked(marker: &str) {
     for _ in 0..KILLS_MAX {
         let marked = Process::in_session().into_iter().filter(|process| process.has_variable(marker));
         if marked.filter(|process| kill_process(process.pid, Signal::KILL).is_ok()).count() == 0 {

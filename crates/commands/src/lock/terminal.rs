@@ -16,7 +16,7 @@ use rustix::{
 };
 
 /// The terminal, if this process may control it.
-pub(super) struct Terminal(Option<File>);
+pub(crate) struct Terminal(Option<File>);
 
 impl Terminal {
     /// Opens the terminal, unless another process in the same group may need it. That is the case if standard

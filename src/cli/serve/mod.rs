@@ -1,5 +1,8 @@
 //! `serve`: runs a member of a cluster.
 
+pub mod args;
+pub mod watchdog;
+
 use std::{
     fs::File,
     io::{self, Write},
@@ -13,7 +16,7 @@ use quorate_client::env;
 use quorate_commands::{Failure, signals};
 use quorate_types::Error;
 
-use super::{serve_args::ServeArgs, watchdog::Watchdog};
+use self::{args::ServeArgs, watchdog::Watchdog};
 use crate::{
     config::Config,
     server::{self, ServerError},

@@ -15,9 +15,7 @@ use quorate_check::{
     self as check, History, Model, Options, Verdict,
     format::{self, Format, jepsen},
 };
-use quorate_commands::{Failure, GlobalArgs, OutputForm, output};
-
-use crate::cli::byte_size;
+use quorate_commands::{Failure, GlobalArgs, OutputForm, byte_size, output};
 
 mod verdict;
 

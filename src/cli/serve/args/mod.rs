@@ -6,6 +6,7 @@
 use std::{collections::BTreeSet, fmt::Display, fs, ops, path::PathBuf};
 
 use clap::{Arg, Args};
+use quorate_commands::byte_size::parse as byte_size;
 use quorate_store::log;
 use quorate_types::{Limits, NodeId};
 use serde::{
@@ -13,7 +14,6 @@ use serde::{
     de::{IntoDeserializer, value},
 };
 
-use super::byte_size::parse as byte_size;
 use crate::{
     config::{Config, MemberAddr},
     telemetry::{self, LogFormat},

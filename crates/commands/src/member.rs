@@ -9,7 +9,7 @@ use tokio::time::{Instant, sleep};
 use super::{
     Context, Failure,
     args::{MemberAddrArg, MemberCommand, OutputForm},
-    cluster_commands, note,
+    cluster, note,
 };
 
 /// How long `upgrade` waits for the endpoints to apply the new log format, and how often it asks them.
@@ -23,7 +23,7 @@ pub(super) async fn run(context: &mut Context<'_>, command: MemberCommand) -> Re
         ..NewMember::default()
     };
     match command {
-        MemberCommand::List => cluster_commands::members(context).await,
+        MemberCommand::List => cluster::members(context).await,
         MemberCommand::Add { addresses, learner } => {
             change(context, MemberChange::Add(NewMember { is_replica: learner, ..new(addresses) }), false)
                 .await
@@ -56,7 +56,7 @@ pub(super) async fn upgrade(context: &mut Context<'_>) -> Result<ExitCode, Failu
         }
         sleep(POLL_INTERVAL).await;
     }
-    cluster_commands::print_members(context, answer.header, answer.members)?;
+    cluster::print_members(context, answer.header, answer.members)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -75,7 +75,7 @@ pub(super) async fn change(
     force: bool,
 ) -> Result<ExitCode, Failure> {
     let answer = context.client.change_members(change.clone(), force, context.options()).await?;
-    cluster_commands::print_members(context, answer.header, answer.members)?;
+    cluster::print_members(context, answer.header, answer.members)?;
     if let MemberChange::Add(member) = change
         && context.global.output != OutputForm::Json
     {
