@@ -3,9 +3,9 @@
 
 /// The files that spawn tasks or threads, each with a note on how a panic or early exit is detected.
 const SUPERVISED: &[(&str, &str)] = &[
-    ("crates/store/src/log/queue.rs", "the log fails, and the node checks it every second"),
-    ("crates/store/src/log/wal.rs", "the writer joins the thread"),
-    ("crates/store/src/storage/write_buffer.rs", "the next write or flush fails"),
+    ("crates/store/src/log/queue/mod.rs", "the log fails, and the node checks it every second"),
+    ("crates/store/src/log/wal/mod.rs", "the writer joins the thread"),
+    ("crates/store/src/storage/write_buffer/mod.rs", "the next write or flush fails"),
     ("src/api/etcd/queue.rs", "the task logs its failure, and the entry expires with its lease"),
     ("src/api/native/lease.rs", "the call waits for the task"),
     ("src/api/probes/metrics.rs", "the scrape waits for the task"),

@@ -8,7 +8,7 @@ use quorate_types::{
     Revision, Revoked, SessionSeq, Txn, TxnResult,
 };
 
-use super::{
+use super::apply::{
     claims::{Claim, LockCall},
     etcd::{EtcdOp, EtcdTxn},
     import::Import,

@@ -24,10 +24,12 @@ use quorate_types::{FIRST_REVISION, Revision, mutant::Mutant};
 
 use super::{
     Corruption,
-    block::{self, BLOCK_BYTES, Block, Packer, Record, RecordId},
-    codec::{self, Malformed, put_varint},
     core::Core,
-    digest::SetDigest,
+    format::{
+        block::{self, BLOCK_BYTES, Block, Packer, Record, RecordId},
+        codec::{self, Malformed, put_varint},
+        digest::SetDigest,
+    },
     machine::SharedCore,
 };
 use crate::storage::{Batch, Engine, Key};
@@ -40,7 +42,7 @@ const INDEX_CHUNK_KEYS: usize = 256;
 
 /// The progress of physical compaction.
 #[derive(Debug)]
-pub(super) struct Progress {
+pub(crate) struct Progress {
     /// The compact revision that the current pass works towards.
     target: Revision,
     /// Where the next step starts; `None` if the pass is complete.
@@ -119,7 +121,7 @@ pub enum Step {
 /// Removes superseded records. There can be several handles; only one step runs at a time.
 #[derive(Clone)]
 pub struct Compactor {
-    pub(super) shared: Arc<SharedCore>,
+    pub(crate) shared: Arc<SharedCore>,
 }
 
 impl Compactor {

@@ -14,15 +14,15 @@ use quorate_types::{KeyRange, LogId, Revision, mutant::Mutant};
 
 use super::{
     Corruption, Membership, ReadError, View,
-    block::{self, Record, RecordId, RecordMeta, RecordReader},
-    cache::RecordCache,
     compaction::Progress,
-    digest::SetDigest,
-    head::{self, Head},
-    holds::Holds,
-    index::{Deleted, Index},
-    journal::Journal,
-    leases::Leases,
+    format::{
+        block::{self, Record, RecordId, RecordMeta, RecordReader},
+        digest::SetDigest,
+        head::{self, Head},
+    },
+    index::{Deleted, Index, cache::RecordCache},
+    leases::{Leases, journal::Journal},
+    read::holds::Holds,
     times::RevisionTimes,
 };
 use crate::storage::{Engine, Key};
@@ -33,7 +33,7 @@ const CHUNK_KEYS: usize = 1024;
 
 /// The committed state in memory. A commit changes all of it under one lock.
 #[derive(Default)]
-pub(super) struct Published {
+pub(crate) struct Published {
     pub index: Index,
     /// Newest records of recently used keys. Always consistent with the index.
     pub cache: RecordCache,
@@ -84,7 +84,7 @@ impl Published {
 
 /// A key that exists at the revision being read, without its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct FoundKey {
+pub(crate) struct FoundKey {
     pub key: Bytes,
     pub meta: RecordMeta,
     /// The index of the record in the apply batch that wrote it; `None` if it is committed.
@@ -98,7 +98,7 @@ impl FoundKey {
 }
 
 /// The version of a key that is visible at some revision.
-pub(super) struct KeyVersion {
+pub(crate) struct KeyVersion {
     pub meta: RecordMeta,
     /// Set if the record was cached.
     record: Option<Record>,
@@ -107,7 +107,7 @@ pub(super) struct KeyVersion {
 }
 
 /// One instance of the state. An instance replaced by a snapshot stays alive until the last reader drops it.
-pub(super) struct Core {
+pub(crate) struct Core {
     pub engine: Arc<dyn Engine>,
     pub published: RwLock<Published>,
     /// The progress of compaction. While it is locked, no compaction step runs and no new snapshot can be
@@ -231,7 +231,7 @@ fn build_index(engine: &dyn Engine, head: Head) -> Result<(Index, SetDigest), Co
 
 /// Iterates in order over a key range as of a given revision. Looks up the keys one chunk
 /// at a time.
-pub(super) struct Walk<'a> {
+pub(crate) struct Walk<'a> {
     core: &'a Core,
     keys: &'a KeyRange,
     revision: Revision,

@@ -7,18 +7,18 @@ use quorate_types::{LeaseId, LogId, mutant::Mutant};
 
 use super::{
     ApplyBatch, Compactor, Corruption, Event, Membership, PinnedSnapshot, StateReader,
-    block::{BLOCK_BYTES, Packer},
-    cache::RecordCache,
     core::{Core, Published},
-    head::{self, ContentDigest, Head},
-    journal::Journal,
-    lease_op::LeaseOp,
-    leases::LeaseRecord,
+    format::{
+        block::{BLOCK_BYTES, Packer},
+        head::{self, ContentDigest, Head},
+    },
+    index::cache::RecordCache,
+    leases::{LeaseRecord, journal::Journal, op::LeaseOp},
 };
 use crate::storage::{Batch, Engine};
 
 /// The current state, shared by all handles. Installing a snapshot replaces it as a whole.
-pub(super) struct SharedCore {
+pub(crate) struct SharedCore {
     core: RwLock<Arc<Core>>,
 }
 

@@ -63,63 +63,45 @@
 //!   on them ([`Claim`]).
 
 mod apply;
-mod batch;
-mod block;
-mod budget;
-mod cache;
-mod claims;
-mod codec;
 mod command;
 mod compaction;
 mod core;
-mod digest;
-mod etcd;
-mod guards;
-mod head;
-mod history;
-mod holds;
-mod import;
+mod format;
 mod index;
-mod journal;
-mod key_history;
-mod lease_commands;
-mod lease_op;
 mod leases;
 mod machine;
-mod range;
-mod reader;
+mod read;
 mod rules;
 pub mod snapshot;
-mod stored;
 #[cfg(test)]
 mod testing;
 mod times;
-mod tombstones;
-mod txn;
-mod validate;
-mod value_reads;
 mod view;
 
 pub use self::{
-    batch::ApplyBatch,
-    budget::{BYTES_READ_MAX, KEYS_DELETED_MAX, KEYS_VISITED_MAX},
-    claims::{Claim, Claimant, LockCall},
-    codec::Malformed,
+    apply::{
+        batch::ApplyBatch,
+        budget::{BYTES_READ_MAX, KEYS_DELETED_MAX, KEYS_VISITED_MAX},
+        claims::{Claim, Claimant, LockCall},
+        etcd::{EtcdOp, EtcdPut, EtcdRange, EtcdTxn},
+        import::Import,
+        validate::{validate_command, validate_range},
+    },
     command::{
         Applied, Command, Expire, ExpiredLease, GrantLease, IdleLease, LeaseProgress, Operation, Outcome,
         Refusal, SetAlarm,
     },
     compaction::{Compactor, Step},
-    etcd::{EtcdOp, EtcdPut, EtcdRange, EtcdTxn},
-    history::{HistoryBounds, HistoryPage},
-    holds::Hold,
-    import::Import,
+    format::codec::Malformed,
     leases::{GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord, LeaseTime, LeaseTimes},
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
-    reader::{LeaseKeys, Page, PageQuery, RevisionHash, StateReader},
+    read::{
+        history::{HistoryBounds, HistoryPage},
+        holds::Hold,
+        reader::{LeaseKeys, Page, PageQuery, RevisionHash, StateReader},
+    },
     rules::Rules,
     snapshot::PinnedSnapshot,
     times::{RevisionTime, RevisionTimes},
-    validate::{validate_command, validate_range},
     view::{Corruption, Event, Membership, ReadError, View},
 };

@@ -9,7 +9,7 @@ use quorate_types::Revision;
 
 use super::{
     Corruption,
-    codec::{self, Input, Malformed, put_varint},
+    format::codec::{self, Input, Malformed, put_varint},
 };
 use crate::storage::{Batch, Engine, Key};
 

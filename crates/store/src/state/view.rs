@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_types::{Error, KeyValue, LogId, Revision};
 
-use super::{
+use super::format::{
     block::{Record, RecordMeta},
     codec::Malformed,
 };

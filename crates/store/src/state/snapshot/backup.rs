@@ -10,7 +10,7 @@ use quorate_types::{ClusterId, Revision};
 use serde::Serialize;
 
 use super::{SnapshotError, SnapshotSummary, read::SnapshotReader, read_header};
-use crate::state::{RevisionTimes, codec, index::Index};
+use crate::state::{RevisionTimes, format::codec, index::Index};
 
 const MAGIC: &[u8; 8] = b"QUORBKUP";
 const FORMAT: u32 = 1;

@@ -12,13 +12,13 @@ use super::{
 use crate::{
     state::{
         StateMachine,
-        block::{BLOCK_BYTES, Block, Packer, Record, RecordId},
-        codec::{self, Input, Malformed},
-        digest::SetDigest,
-        head::{ContentDigest, Head, put_membership},
-        journal::Journal,
-        lease_op::LeaseOp,
-        leases::Leases,
+        format::{
+            block::{BLOCK_BYTES, Block, Packer, Record, RecordId},
+            codec::{self, Input, Malformed},
+            digest::SetDigest,
+            head::{ContentDigest, Head, put_membership},
+        },
+        leases::{Leases, journal::Journal, op::LeaseOp},
         times::RevisionTimes,
     },
     storage::{Batch, Engine, Key},

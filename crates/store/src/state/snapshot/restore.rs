@@ -26,11 +26,12 @@ use super::{
 use crate::{
     state::{
         Applied, Corruption, LeaseRecord, RevisionTimes, StateMachine,
-        block::{BLOCK_BYTES, Packer, Record, RecordId, RecordMeta},
-        digest::SetDigest,
+        format::{
+            block::{BLOCK_BYTES, Packer, Record, RecordId, RecordMeta},
+            digest::SetDigest,
+        },
         index::Index,
-        lease_op::LeaseOp,
-        leases::Leases,
+        leases::{Leases, op::LeaseOp},
     },
     storage::{Batch, Engine},
 };

@@ -14,12 +14,13 @@ use super::{
 };
 use crate::{
     state::{
-        block::{self, BLOCK_BYTES, Block, Packer, RecordId},
-        codec::{self, put_bytes, put_log_id, put_varint},
         core::Core,
-        head::Head,
-        lease_op::LeaseOp,
-        leases::Leases,
+        format::{
+            block::{self, BLOCK_BYTES, Block, Packer, RecordId},
+            codec::{self, put_bytes, put_log_id, put_varint},
+            head::Head,
+        },
+        leases::{Leases, op::LeaseOp},
         times::RevisionTimes,
     },
     storage::EngineError,

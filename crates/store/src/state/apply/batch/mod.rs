@@ -1,0 +1,309 @@
+//! The apply batch: uncommitted changes from consecutive log entries, on top of the committed state.
+//!
+//! Commands read the state only through the batch, so an entry sees the effects of all earlier ones,
+//! committed or not. Batch boundaries therefore never affect an answer.
+
+use std::{collections::BTreeMap, iter, ops::Bound, sync::Arc};
+
+use bytes::Bytes;
+use quorate_types::{KeyRange, LeaseId, LogId, Revision};
+
+use super::budget::deletable_and_next;
+use crate::state::{
+    Applied, Command, Corruption, Membership, ReadError, Rules, apply,
+    core::{Core, FoundKey, Walk},
+    format::{
+        block::{Record, RecordMeta, RecordReader},
+        head::Head,
+    },
+    index::{Deleted, Index, LeasedKeys},
+    leases::{Leases, op::LeaseOp},
+    times::RevisionTimes,
+};
+
+/// Changes that are applied but not committed. Dropping the batch discards them.
+pub struct ApplyBatch {
+    pub(crate) core: Arc<Core>,
+    /// The head before the batch.
+    pub(crate) base: Head,
+    pub(crate) head: Head,
+    pub(crate) membership: Option<Membership>,
+    /// The new records, in order.
+    pub(crate) changes: Vec<Record>,
+    /// The changes to each key, as indexes into `changes`, in order.
+    by_key: BTreeMap<Bytes, Vec<usize>>,
+    /// The keys in `by_key` that are attached to a lease. With this index, expiring a lease visits only its
+    /// own keys, not the whole batch. A member that is catching up can expire many leases in one batch.
+    leased: LeasedKeys,
+    /// The lease table after the batch.
+    pub(crate) leases: Leases,
+    pub(crate) lease_ops: Vec<LeaseOp>,
+    /// The recorded times after the batch.
+    pub(crate) times: RevisionTimes,
+    pub(crate) rules: Rules,
+}
+
+/// A point to which a batch can be rolled back.
+pub(crate) struct Savepoint {
+    head: Head,
+    changes: usize,
+    lease_ops: usize,
+    leases: Leases,
+}
+
+impl ApplyBatch {
+    pub(crate) fn new(core: Arc<Core>) -> ApplyBatch {
+        let (base, leases, times) = {
+            let published = core.published.read();
+            (published.head, published.leases.clone(), published.times.clone())
+        };
+        ApplyBatch {
+            core,
+            base,
+            head: base,
+            membership: None,
+            changes: Vec::new(),
+            by_key: BTreeMap::new(),
+            leased: LeasedKeys::default(),
+            leases,
+            lease_ops: Vec::new(),
+            times,
+            rules: Rules::default(),
+        }
+    }
+
+    /// Selects the rules for the commands that follow. A new batch has the newest rules.
+    pub fn set_rules(&mut self, rules: Rules) {
+        self.rules = rules;
+    }
+
+    /// Returns the last log entry applied, in this batch or before it.
+    pub fn applied(&self) -> Option<LogId> {
+        self.head.applied
+    }
+
+    /// Applies a command. `at` is its log entry, which must directly follow the last one applied.
+    /// Deterministic: the answer depends only on the log up to `at`.
+    pub fn apply(&mut self, at: LogId, command: &Command) -> Result<Applied, Corruption> {
+        self.advance(at)?;
+        apply::apply(self, at, command)
+    }
+
+    /// Applies an entry without a command, such as the blank one that begins a leader's term.
+    pub fn apply_blank(&mut self, at: LogId) -> Result<(), Corruption> {
+        self.advance(at)
+    }
+
+    /// Applies an entry that changes the membership. The state stores the bytes without decoding
+    /// them.
+    pub fn apply_membership(&mut self, at: LogId, membership: Bytes) -> Result<(), Corruption> {
+        self.advance(at)?;
+        self.membership = Some((at, membership));
+        Ok(())
+    }
+
+    /// Sets the applied position to the next log entry. Fails if the entry does not follow the last
+    /// one.
+    fn advance(&mut self, at: LogId) -> Result<(), Corruption> {
+        let applied = self.head.applied;
+        let follows = match applied {
+            None => at.index == 0,
+            Some(applied) => at.index == applied.index + 1 && at.term >= applied.term,
+        };
+        if !follows {
+            return Err(Corruption::LogGap { term: at.term, index: at.index, applied });
+        }
+        self.head.applied = Some(at);
+        Ok(())
+    }
+
+    pub(crate) fn savepoint(&self) -> Savepoint {
+        Savepoint {
+            head: self.head,
+            changes: self.changes.len(),
+            lease_ops: self.lease_ops.len(),
+            leases: self.leases.clone(),
+        }
+    }
+
+    pub(crate) fn roll_back(&mut self, savepoint: Savepoint) {
+        self.head = savepoint.head;
+        self.lease_ops.truncate(savepoint.lease_ops);
+        self.leases = savepoint.leases;
+        while self.changes.len() > savepoint.changes {
+            let Some(Record { meta, key, .. }) = self.changes.pop() else { return };
+            let changes = self.by_key.entry(key.clone()).or_default();
+            changes.pop();
+            let lease = changes.last().map_or(0, |change| self.changes[*change].meta.lease);
+            if changes.is_empty() {
+                self.by_key.remove(&key);
+            }
+            self.leased.move_key(&key, meta.lease, lease);
+        }
+    }
+
+    /// Adds a record to the batch.
+    pub(crate) fn push(&mut self, record: Record) {
+        let changes = self.by_key.entry(record.key.clone()).or_default();
+        let old_lease = changes.last().map_or(0, |change| self.changes[*change].meta.lease);
+        changes.push(self.changes.len());
+        self.leased.move_key(&record.key, old_lease, record.meta.lease);
+        self.changes.push(record);
+    }
+
+    pub(crate) fn push_lease_op(&mut self, op: LeaseOp) {
+        self.leases.apply(&op);
+        self.lease_ops.push(op);
+    }
+
+    /// Returns a lease's keys in order: as many as `deletes_left` allows a command to delete, plus one more
+    /// so that the caller can tell whether any remain.
+    pub(crate) fn keys_of_lease(&self, lease: LeaseId, deletes_left: u64) -> Vec<Bytes> {
+        let published = self.core.published.read();
+        let committed = published.index.leased.keys(lease).filter(|key| !self.by_key.contains_key(key));
+        let changed = deletable_and_next(self.leased.keys(lease), deletes_left);
+        let mut keys: Vec<Bytes> = deletable_and_next(committed, deletes_left).chain(changed).collect();
+        keys.sort();
+        deletable_and_next(keys.into_iter(), deletes_left).collect()
+    }
+
+    /// Counts the keys of a lease, in time that depends only on the size of the batch.
+    pub(crate) fn count_keys_of_lease(&self, lease: LeaseId) -> usize {
+        let published = self.core.published.read();
+        let was_attached = |key: &&Bytes| published.newest(key).is_some_and(|meta| meta.lease == lease);
+        let changed = self.by_key.keys().filter(was_attached).count();
+        published.index.leased.count(lease) - changed + self.leased.count(lease)
+    }
+
+    /// Looks up the newest version of a key. Returns `None` if it does not exist.
+    pub(crate) fn find(&self, key: &Bytes) -> Option<FoundKey> {
+        match self.by_key.get(key) {
+            Some(changes) => self.found(key, changes),
+            None => {
+                let meta = self.core.published.read().newest(key)?;
+                Some(FoundKey::committed(key.clone(), meta))
+            }
+        }
+    }
+
+    /// Returns a key's version after the last of `changes`, or `None` if that change deleted the key.
+    fn found(&self, key: &Bytes, changes: &[usize]) -> Option<FoundKey> {
+        let change = *changes.last()?;
+        let meta = self.changes[change].meta;
+        (!meta.tombstone).then(|| FoundKey { key: key.clone(), meta, change: Some(change) })
+    }
+
+    /// Iterates over the keys in a range that exist at a revision, in order. [`Revision::MAX`] includes the
+    /// command that is being applied.
+    pub(crate) fn range<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        revision: Revision,
+    ) -> impl Iterator<Item = Result<FoundKey, Corruption>> + 'a {
+        let until = move |(key, changes): (&'a Bytes, &'a Vec<usize>)| {
+            let count = changes.partition_point(|change| self.changes[*change].meta.main <= revision);
+            (count > 0).then(|| (key, &changes[..count]))
+        };
+        let mut changed = self.changed_keys(keys).filter_map(until).peekable();
+        let mut committed = Walk::new(&self.core, keys, revision.min(self.base.revision), None).peekable();
+        iter::from_fn(move || {
+            loop {
+                let next = changed.next_if(|(key, _)| match committed.peek() {
+                    Some(Ok(committed)) => **key <= committed.key,
+                    Some(Err(_)) => false,
+                    None => true,
+                });
+                let Some((key, changes)) = next else {
+                    return committed.next().map(|found| found.map_err(unexpected));
+                };
+                // The batch has changed this key, so its committed version is shadowed.
+                committed
+                    .next_if(|committed| committed.as_ref().is_ok_and(|committed| committed.key == *key));
+                if let Some(found) = self.found(key, changes) {
+                    return Some(Ok(found));
+                }
+            }
+        })
+    }
+
+    /// Returns the existing keys in a range, unordered, or `None` if the range has more than `limit` keys.
+    /// Deleted keys count until they are compacted: see [`ApplyBatch::uncompacted`].
+    pub(crate) fn find_up_to(&self, keys: &KeyRange, limit: usize) -> Option<Vec<(Bytes, RecordMeta)>> {
+        let published = self.core.published.read();
+        let counted = self.uncompacted(&published.index, keys).take(limit + 1);
+        let mut found: Vec<_> = counted.map(|(key, newest)| (Bytes::copy_from_slice(key), newest)).collect();
+        if found.len() > limit {
+            return None;
+        }
+        found.retain(|(_, newest)| !newest.tombstone);
+        Some(found)
+    }
+
+    /// Counts the keys in a range, up to `limit`. Deleted keys count until they are compacted: see
+    /// [`ApplyBatch::uncompacted`].
+    pub(crate) fn count_up_to(&self, keys: &KeyRange, limit: usize) -> usize {
+        let published = self.core.published.read();
+        self.uncompacted(&published.index, keys).take(limit).count()
+    }
+
+    /// Counts the keys in a range that the command being applied has deleted.
+    pub(crate) fn count_just_deleted(&self, keys: &KeyRange) -> usize {
+        let newest = self.newest_changes(keys);
+        newest.filter(|(_, meta)| meta.tombstone && meta.main > self.head.revision).count()
+    }
+
+    /// Iterates over the keys in a range, unordered, each with its newest change.
+    ///
+    /// A deleted key is included until the compact revision passes its deletion, regardless of when this
+    /// member removes the record. All members therefore see the same keys.
+    fn uncompacted<'a>(
+        &'a self,
+        index: &'a Index,
+        keys: &'a KeyRange,
+    ) -> impl Iterator<Item = (&'a [u8], RecordMeta)> {
+        index
+            .range(keys, None, Revision::MAX, Deleted::Since(self.head.compact_revision))
+            .filter(move |(key, _)| !self.by_key.contains_key(*key))
+            .filter_map(|(key, newest)| Some((key, newest?)))
+            .chain(self.newest_changes(keys))
+            .filter(move |(_, newest)| !newest.tombstone || newest.main >= self.head.compact_revision)
+    }
+
+    /// Iterates over the keys in a range that this batch has changed, each with its newest change.
+    fn newest_changes<'a>(&'a self, keys: &'a KeyRange) -> impl Iterator<Item = (&'a [u8], RecordMeta)> {
+        self.changed_keys(keys)
+            .filter_map(move |(key, changes)| Some((&key[..], self.changes[*changes.last()?].meta)))
+    }
+
+    fn changed_keys<'a>(&'a self, keys: &'a KeyRange) -> impl Iterator<Item = (&'a Bytes, &'a Vec<usize>)> {
+        let end = keys.end.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
+        // `BTreeMap::range` panics if the start is above the end.
+        let bounds = (!keys.is_empty()).then_some((Bound::Included(&keys.start), end));
+        bounds.into_iter().flat_map(|bounds| self.by_key.range::<Bytes, _>(bounds))
+    }
+
+    /// Creates a reader of committed records, for [`ApplyBatch::record`].
+    pub(crate) fn record_reader(&self) -> RecordReader<'_> {
+        RecordReader::new(&*self.core.engine)
+    }
+
+    /// Reads the record of a key that was found through this batch.
+    pub(crate) fn record(&self, reader: &mut RecordReader, found: &FoundKey) -> Result<Record, Corruption> {
+        match found.change {
+            Some(change) => Ok(self.changes[change].clone()),
+            None => self.core.record(reader, found, self.base.revision).map_err(unexpected),
+        }
+    }
+}
+
+/// Converts an error from a read at the newest revision. Compaction cannot affect that revision, so
+/// any error means that the state is corrupt.
+fn unexpected(error: ReadError) -> Corruption {
+    match error {
+        ReadError::Broken(corruption) => corruption,
+        other => Corruption::Damaged(format!("the newest revision cannot be read: {other}")),
+    }
+}
+
+#[cfg(test)]
+mod tests;

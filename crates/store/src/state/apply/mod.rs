@@ -1,0 +1,363 @@
+//! Executes one command on a batch: session deduplication first, then guards, then the operation.
+//!
+//! The size of an answer is bounded by constants, not by the configuration, because all members must give the
+//! same answer even if they are configured differently. If a range inside a transaction is too large, its
+//! result is truncated and has `more` set. Previous pairs (`prev_kv`) cannot be truncated without returning a
+//! wrong answer, so a command that asks for too many of them is refused.
+
+pub mod batch;
+pub mod budget;
+pub mod claims;
+pub mod etcd;
+pub mod guards;
+pub mod import;
+pub mod leases;
+pub mod txn;
+pub mod validate;
+pub mod value_reads;
+
+use bytes::Bytes;
+use quorate_types::{
+    Alarm, Delete, DeleteResult, KeyRange, KeyValue, LeaseId, LogId, Put, Range, RangeResult, Revision,
+    SessionSeq,
+};
+
+use self::{
+    batch::ApplyBatch,
+    budget::{Budget, KEYS_VISITED_MAX},
+};
+use super::{
+    Applied, Command, Corruption, Outcome, Refusal, Rules,
+    command::{Operation, SetAlarm, is_range},
+    core::FoundKey,
+    format::{
+        block::{Record, RecordId, RecordMeta, RecordReader},
+        head::Head,
+    },
+    leases::op::LeaseOp,
+    read::range::{self, AnswerLimits},
+    times::RevisionTime,
+};
+
+/// Maximum size of the answer to one command: keys, values, and [`PAIR_OVERHEAD_BYTES`] per pair.
+pub(crate) const ANSWER_BYTES_MAX: usize = 3 << 20;
+
+/// Allowance for a pair's metadata in an answer.
+const PAIR_OVERHEAD_BYTES: usize = 64;
+
+/// The reason a command's execution was aborted.
+pub(crate) enum Abort {
+    /// The command is refused. Its changes are rolled back.
+    Refused(Refusal),
+    /// The state is corrupt.
+    Broken(Corruption),
+}
+
+impl From<Corruption> for Abort {
+    fn from(corruption: Corruption) -> Abort {
+        Abort::Broken(corruption)
+    }
+}
+
+impl From<Refusal> for Abort {
+    fn from(refusal: Refusal) -> Abort {
+        Abort::Refused(refusal)
+    }
+}
+
+/// Applies the command in log entry `at`.
+pub(crate) fn apply(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Applied, Corruption> {
+    let Some(request) = &command.session else { return apply_new(batch, at, command) };
+    match batch.leases.look_up(request) {
+        Ok(Some(stored)) => Ok(stored),
+        Ok(None) => apply_and_store(batch, at, command, request),
+        Err(Abort::Refused(refusal)) => Ok(applied(batch, at, Outcome::Refused(refusal))),
+        Err(Abort::Broken(corruption)) => Err(corruption),
+    }
+}
+
+/// Applies a command that is not a retry. If it is refused, the batch is unchanged.
+fn apply_new(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Applied, Corruption> {
+    let savepoint = batch.savepoint();
+    let budget = Budget::new(batch.rules);
+    let mut execution = Execution { batch, changes: 0, budget, answer_budget: ANSWER_BYTES_MAX };
+    let outcome = match execution.command(at, command) {
+        Ok(outcome) => outcome,
+        Err(Abort::Refused(refusal)) => {
+            batch.roll_back(savepoint);
+            Outcome::Refused(refusal)
+        }
+        Err(Abort::Broken(corruption)) => return Err(corruption),
+    };
+    Ok(applied(batch, at, outcome))
+}
+
+fn applied(batch: &ApplyBatch, at: LogId, outcome: Outcome) -> Applied {
+    let revision = batch.head.revision;
+    Applied { log_index: at.index, log_term: at.term, revision, outcome, deduplicated: false }
+}
+
+/// Applies a new request from a session and stores its response. If the response does not fit, the command is
+/// rolled back and refused. A refusal caused by a limit is not stored, so that the client can retry the
+/// request under the same sequence number.
+fn apply_and_store(
+    batch: &mut ApplyBatch,
+    at: LogId,
+    command: &Command,
+    request: &SessionSeq,
+) -> Result<Applied, Corruption> {
+    let is_v1 = batch.rules == Rules::V1;
+    if is_v1 && let Err(refusal) = batch.leases.check_request_v1(request) {
+        return Ok(applied(batch, at, Outcome::Refused(refusal)));
+    }
+    let savepoint = batch.savepoint();
+    let answer = apply_new(batch, at, command)?;
+    if matches!(answer.outcome, Outcome::Refused(Refusal::TooMany { .. })) {
+        return Ok(answer);
+    }
+    let response = answer.encode();
+    if !is_v1 && let Err(refusal) = batch.leases.check_response(request, &response) {
+        batch.roll_back(savepoint);
+        return Ok(applied(batch, at, Outcome::Refused(refusal)));
+    }
+    // The lease table is copy-on-write. Drop the savepoint's reference first, so that storing the response
+    // copies less.
+    drop(savepoint);
+    store_response(batch, request, response);
+    Ok(answer)
+}
+
+/// Stores the response in the request's session. If the command closed its own session, this has no effect.
+fn store_response(batch: &mut ApplyBatch, request: &SessionSeq, response: Bytes) {
+    let SessionSeq { id: session, seq, ack_below } = *request;
+    if ack_below > 0 {
+        batch.push_lease_op(LeaseOp::Acknowledge { session, below: ack_below.min(seq) });
+    }
+    batch.push_lease_op(LeaseOp::Respond { session, seq, response });
+}
+
+/// A command being executed. All its changes belong to one revision.
+pub(crate) struct Execution<'a> {
+    pub(crate) batch: &'a mut ApplyBatch,
+    /// The number of keys changed so far.
+    changes: u32,
+    /// The work done so far.
+    pub(crate) budget: Budget,
+    /// What is left of [`ANSWER_BYTES_MAX`].
+    answer_budget: usize,
+}
+
+impl Execution<'_> {
+    /// Executes the command, and advances the store's revision if any key has changed.
+    fn command(&mut self, at: LogId, command: &Command) -> Result<Outcome, Abort> {
+        guards::check(self.batch, &command.guards)?;
+        self.check_alarms(&command.op)?;
+        let outcome = self.operation(at, &command.op)?;
+        self.batch.head.revision += u64::from(self.changes > 0);
+        Ok(outcome)
+    }
+
+    fn operation(&mut self, at: LogId, op: &Operation) -> Result<Outcome, Abort> {
+        match op {
+            Operation::Put(put) => self.put(put).map(Outcome::Put),
+            Operation::Delete(delete) => self.delete(delete).map(Outcome::Delete),
+            Operation::Txn(txn) => self.txn(txn).map(Outcome::Txn),
+            Operation::Compact(revision) => self.compact(*revision),
+            Operation::Marker => Ok(Outcome::Marker),
+            Operation::Grant(grant) => self.grant(at, grant),
+            Operation::Revoke(lease) => self.revoke(*lease),
+            Operation::Expire(expire) => Ok(self.expire(at, expire)),
+            Operation::Time { unix_ms } => Ok(self.record_time(*unix_ms)),
+            Operation::EtcdTxn(txn) => self.etcd_txn(txn).map(Outcome::Txn),
+            Operation::SetAlarm(set) => self.set_alarm(*set),
+            Operation::LeaseProgress(progress) => Ok(self.record_progress(at, progress)),
+            Operation::Claim(claim) => self.claim(claim),
+            Operation::Withdraw(calls) => Ok(self.withdraw(calls)),
+            Operation::Import(import) => self.import(import),
+        }
+    }
+
+    /// Refuses operations that a raised alarm blocks. Markers, recorded times, the countdown and expiry of
+    /// leases, and alarm changes are always allowed.
+    fn check_alarms(&self, op: &Operation) -> Result<(), Refusal> {
+        let refuse = |alarm, forbidden: bool| match forbidden && self.batch.leases.is_raised(alarm) {
+            true => Err(Refusal::Alarm(alarm)),
+            false => Ok(()),
+        };
+        let is_exempt = matches!(
+            op,
+            Operation::Marker
+                | Operation::Time { .. }
+                | Operation::LeaseProgress(_)
+                | Operation::Expire(_)
+                | Operation::SetAlarm(_)
+        );
+        refuse(Alarm::Corrupt, !is_exempt)?;
+        refuse(Alarm::NoSpace, op.adds_data())
+    }
+
+    fn set_alarm(&mut self, set: SetAlarm) -> Result<Outcome, Abort> {
+        self.batch.leases.check_alarm(&set)?;
+        self.batch.push_lease_op(LeaseOp::SetAlarm(set));
+        Ok(Outcome::SetAlarm)
+    }
+
+    pub(crate) fn put(&mut self, put: &Put) -> Result<Option<KeyValue>, Abort> {
+        self.check_lease(put.lease)?;
+        let previous = self.batch.find(&put.key);
+        let answer = match &previous {
+            Some(found) if put.prev_kv => Some(self.previous_pair(found)?),
+            _ => None,
+        };
+        let RecordId { main, sub } = self.next_id();
+        let (create, version) = match &previous {
+            Some(found) => (found.meta.create, found.meta.version + 1),
+            None => (main, 1),
+        };
+        let meta =
+            RecordMeta { main, sub, create, modified: main, version, lease: put.lease, tombstone: false };
+        self.write(Record { meta, key: put.key.clone(), value: put.value.clone() });
+        Ok(answer)
+    }
+
+    /// Checks that a key can be attached to `lease`. 0 means no lease.
+    pub(crate) fn check_lease(&self, lease: LeaseId) -> Result<(), Refusal> {
+        if lease == 0 || self.batch.leases.is_live(lease) {
+            Ok(())
+        } else {
+            Err(Refusal::LeaseNotFound(lease))
+        }
+    }
+
+    pub(crate) fn delete(&mut self, delete: &Delete) -> Result<DeleteResult, Abort> {
+        self.charge_just_deleted(&delete.keys)?;
+        let mut keys = Vec::new();
+        for found in self.batch.range(&delete.keys, Revision::MAX) {
+            let found = found?;
+            self.budget.delete(&found.key)?;
+            keys.push(found);
+        }
+        let mut result = DeleteResult { deleted: keys.len() as u64, prev_kvs: Vec::new() };
+        for found in keys {
+            if delete.prev_kv {
+                result.prev_kvs.push(self.previous_pair(&found)?);
+            }
+            self.remove(found.key);
+        }
+        Ok(result)
+    }
+
+    pub(crate) fn remove(&mut self, key: Bytes) {
+        let meta = RecordMeta::tombstone(self.next_id());
+        self.write(Record { meta, key, value: Bytes::new() });
+    }
+
+    pub(crate) fn write(&mut self, record: Record) {
+        self.drop_claims(&record.key);
+        self.batch.push(record);
+    }
+
+    /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0
+    /// means the newest, including this command's earlier changes.
+    ///
+    /// A range at an old revision also has to skip keys that did not exist then. To account for that work,
+    /// the command is charged in advance for every key in the range, including deleted keys that are not yet
+    /// compacted.
+    pub(crate) fn visit<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        revision: Revision,
+    ) -> Result<impl Iterator<Item = Result<FoundKey, Abort>> + 'a, Refusal> {
+        let revision = if revision == 0 { Revision::MAX } else { revision };
+        let prepaid = revision < self.batch.head.revision && is_range(keys);
+        if prepaid {
+            self.budget.visit(self.batch.count_up_to(keys, KEYS_VISITED_MAX as usize + 1))?;
+        } else {
+            self.charge_just_deleted(keys)?;
+        }
+        Ok(self.batch.range(keys, revision).map(move |found| -> Result<FoundKey, Abort> {
+            if !prepaid {
+                self.budget.visit(1)?;
+            }
+            Ok(found?)
+        }))
+    }
+
+    /// Charges for the keys in a range that this command has deleted. They stay in the index until the batch
+    /// is committed, so every later range has to skip them.
+    fn charge_just_deleted(&self, keys: &KeyRange) -> Result<(), Refusal> {
+        if self.changes == 0 || !is_range(keys) {
+            return Ok(());
+        }
+        self.budget.visit(self.batch.count_just_deleted(keys))
+    }
+
+    /// Reads a record and charges it to the budget.
+    pub(crate) fn read(&self, reader: &mut RecordReader, found: &FoundKey) -> Result<Record, Abort> {
+        let record = self.batch.record(reader, found)?;
+        self.budget.read(&record)?;
+        Ok(record)
+    }
+
+    pub(crate) fn range(&mut self, range: &Range) -> Result<RangeResult, Abort> {
+        let bytes = self.answer_budget;
+        let mut reader = self.batch.record_reader();
+        let limits = AnswerLimits { pairs: bytes / PAIR_OVERHEAD_BYTES, bytes };
+        let read = |found: &FoundKey| self.read(&mut reader, found);
+        let mut result = range::select(range, limits, self.visit(&range.keys, range.revision)?, read)?;
+        // Even the first pair is dropped if earlier operations of the transaction have used up the
+        // budget.
+        let fits = result.kvs.iter().take_while(|pair| self.reserve(pair)).count();
+        result.more |= fits < result.kvs.len();
+        result.kvs.truncate(fits);
+        Ok(result)
+    }
+
+    /// Reads the pair that a change is about to replace, to return it as `prev_kv`.
+    fn previous_pair(&mut self, found: &FoundKey) -> Result<KeyValue, Abort> {
+        let pair = self.read(&mut self.batch.record_reader(), found)?.into_pair();
+        if self.reserve(&pair) {
+            return Ok(pair);
+        }
+        let actual = ANSWER_BYTES_MAX - self.answer_budget + answer_bytes(&pair);
+        Err(Abort::Refused(Refusal::AnswerTooLarge { limit: ANSWER_BYTES_MAX as u64, actual: actual as u64 }))
+    }
+
+    /// Deducts a pair from the answer's budget. Returns false, and deducts nothing, if the pair does not fit.
+    fn reserve(&mut self, pair: &KeyValue) -> bool {
+        let left = self.answer_budget.checked_sub(answer_bytes(pair));
+        self.answer_budget = left.unwrap_or(self.answer_budget);
+        left.is_some()
+    }
+
+    /// Advances the compact revision. [`super::Compactor`] removes the records later. Compacting to the
+    /// current compact revision again is allowed.
+    fn compact(&mut self, requested: Revision) -> Result<Outcome, Abort> {
+        let head = &mut self.batch.head;
+        let (current, compacted) = (head.revision, head.compact_revision);
+        if requested > current {
+            return Err(Abort::Refused(Refusal::FutureRevision { requested, current }));
+        }
+        if requested < compacted {
+            return Err(Abort::Refused(Refusal::Compacted { requested, compacted }));
+        }
+        head.compact_revision = requested;
+        Ok(Outcome::Compact)
+    }
+
+    fn record_time(&mut self, unix_ms: u64) -> Outcome {
+        let Head { revision, compact_revision, .. } = self.batch.head;
+        self.batch.times.record(RevisionTime { revision, unix_ms }, compact_revision);
+        Outcome::Marker
+    }
+
+    pub(crate) fn next_id(&mut self) -> RecordId {
+        let id = RecordId { main: self.batch.head.revision + 1, sub: self.changes };
+        self.changes += 1;
+        id
+    }
+}
+
+fn answer_bytes(pair: &KeyValue) -> usize {
+    PAIR_OVERHEAD_BYTES + range::size(pair)
+}

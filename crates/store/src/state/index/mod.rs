@@ -1,0 +1,420 @@
+//! The in-memory index of all keys and their histories. It is built from the records when the state is
+//! opened.
+//!
+//! The index holds everything but the values, so counts, revision filters, most compares and the bookkeeping
+//! of a put never need to read a record. A key with a single change, the usual case, costs about 64 bytes
+//! plus the key.
+//!
+//! Histories are stored in a slab next to the tree of keys. Walking the tree is the most expensive part of a
+//! put, because of cache misses; a [`Hint`] lets the put skip the walk. The slot of a removed key is reused,
+//! so the size of the slab tracks the peak number of keys, at 40 bytes each.
+
+pub mod cache;
+pub mod key_history;
+pub mod tombstones;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    iter,
+    ops::Bound,
+};
+
+use bytes::Bytes;
+use quorate_types::{KeyRange, LeaseId, Revision};
+
+use self::{key_history::KeyHistory, tombstones::Tombstones};
+use super::format::block::{RecordId, RecordMeta};
+
+/// The estimated overhead of a key in a tree, including unused room in the nodes and in its allocation.
+const ENTRY_BYTES: usize = 48;
+
+/// The slot of a history in the slab.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Slot(pub u32);
+
+/// A slot that is believed to hold the history of a key. The hint is valid while `newest` is still the last
+/// change in that slot. Record ids are unique, so a slot that was reused for another key never matches.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Hint {
+    pub slot: Slot,
+    pub newest: RecordId,
+}
+
+/// A slab of histories. It grows in fixed-size chunks, so growing never copies.
+#[derive(Default)]
+struct HistorySlab {
+    chunks: Vec<Vec<Option<KeyHistory>>>,
+    free: Vec<Slot>,
+}
+
+/// The number of slots per chunk. A chunk takes 160 KiB.
+const CHUNK_SLOTS: usize = 4096;
+
+impl HistorySlab {
+    fn get(&self, slot: Slot) -> Option<&KeyHistory> {
+        let slot = slot.0 as usize;
+        self.chunks.get(slot / CHUNK_SLOTS)?.get(slot % CHUNK_SLOTS)?.as_ref()
+    }
+
+    fn get_mut(&mut self, slot: Slot) -> Option<&mut Option<KeyHistory>> {
+        let slot = slot.0 as usize;
+        self.chunks.get_mut(slot / CHUNK_SLOTS)?.get_mut(slot % CHUNK_SLOTS)
+    }
+
+    fn add(&mut self, history: KeyHistory) -> Slot {
+        let slot = self.free.pop().unwrap_or_else(|| self.grow());
+        self.set(slot, Some(history));
+        slot
+    }
+
+    fn grow(&mut self) -> Slot {
+        if self.chunks.last().is_none_or(|last| last.len() == CHUNK_SLOTS) {
+            self.chunks.push(Vec::with_capacity(CHUNK_SLOTS));
+        }
+        let full = self.chunks.len() - 1;
+        let last = &mut self.chunks[full];
+        last.push(None);
+        // Cannot overflow: 2^32 keys need more memory than any machine has.
+        Slot((full * CHUNK_SLOTS + last.len() - 1) as u32)
+    }
+
+    /// Replaces a history; `None` frees its slot.
+    fn set(&mut self, slot: Slot, history: Option<KeyHistory>) {
+        if history.is_none() {
+            self.free.push(slot);
+        }
+        if let Some(at) = self.get_mut(slot) {
+            *at = history;
+        }
+    }
+}
+
+/// The keys that are currently attached to leases.
+#[derive(Default)]
+pub(crate) struct LeasedKeys {
+    by_lease: BTreeMap<LeaseId, BTreeSet<Box<[u8]>>>,
+    /// The estimated memory of these copies of the keys.
+    bytes: usize,
+}
+
+impl LeasedKeys {
+    /// Moves a key from one lease to another. Lease 0 means none.
+    pub fn move_key(&mut self, key: &[u8], from: LeaseId, to: LeaseId) {
+        if from == to {
+            return;
+        }
+        if let Some(keys) = self.by_lease.get_mut(&from) {
+            if keys.remove(key) {
+                self.bytes -= ENTRY_BYTES + key.len();
+            }
+            if keys.is_empty() {
+                self.by_lease.remove(&from);
+            }
+        }
+        if to != 0 && self.by_lease.entry(to).or_default().insert(key.into()) {
+            self.bytes += ENTRY_BYTES + key.len();
+        }
+    }
+
+    /// Iterates over the keys of a lease, in order.
+    pub fn keys(&self, lease: LeaseId) -> impl Iterator<Item = Bytes> {
+        self.keys_after(lease, b"")
+    }
+
+    /// Iterates in order over a lease's keys that sort after `after`. Keys are never empty, so an empty
+    /// `after` selects them all.
+    pub fn keys_after(&self, lease: LeaseId, after: &[u8]) -> impl Iterator<Item = Bytes> {
+        let range = (Bound::Excluded(after), Bound::Unbounded);
+        let keys = self.by_lease.get(&lease).into_iter();
+        keys.flat_map(move |keys| keys.range::<[u8], _>(range)).map(|key| Bytes::copy_from_slice(key))
+    }
+
+    /// Iterates over the leases that have keys, in order.
+    pub fn leases(&self) -> impl Iterator<Item = LeaseId> {
+        self.by_lease.keys().copied()
+    }
+
+    pub fn count(&self, lease: LeaseId) -> usize {
+        self.by_lease.get(&lease).map_or(0, BTreeSet::len)
+    }
+}
+
+/// All keys and their histories.
+///
+/// Deleted keys remain until their deletion is compacted. They have their own tree, so that
+/// reads of the newest revision never visit them.
+#[derive(Default)]
+pub(crate) struct Index {
+    /// The keys that exist at the newest revision.
+    keys: BTreeMap<Box<[u8]>, Slot>,
+    /// The keys whose last change is a tombstone.
+    deleted: Tombstones,
+    histories: HistorySlab,
+    pub leased: LeasedKeys,
+    /// The sum of [`Index::key_bytes`] over all keys.
+    bytes: usize,
+}
+
+/// Which deleted keys an iterator over the index visits. Reads of earlier revisions need them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Deleted {
+    /// Visits the keys that were deleted at this revision or later.
+    Since(Revision),
+    Skip,
+}
+
+impl Index {
+    /// Returns the number of keys that exist at the newest revision.
+    pub fn live(&self) -> u64 {
+        self.keys.len() as u64
+    }
+
+    /// Returns an estimate of the memory that the index uses.
+    pub fn bytes(&self) -> u64 {
+        (self.bytes + self.leased.bytes) as u64
+    }
+
+    /// Estimates the memory of a key and its history.
+    ///
+    /// A key that was deleted at the compact revision counts as 0 bytes. Only a compaction to a later
+    /// revision removes it. If such keys counted, they could make the leader refuse puts, and that later
+    /// revision might never be created.
+    fn key_bytes(&self, key: &[u8], slot: Slot) -> usize {
+        match self.histories.get(slot) {
+            None => 0,
+            Some(KeyHistory::One(change)) if change.unpack().tombstone => 0,
+            Some(history) => ENTRY_BYTES + key.len() + size_of::<KeyHistory>() + history.heap_bytes(),
+        }
+    }
+
+    /// Adds the newest change to a key. Returns the slot of its history.
+    pub fn insert(&mut self, key: &[u8], change: RecordMeta, hint: Option<Hint>) -> Slot {
+        let known = hint.filter(|hint| self.is_valid(hint)).map(|hint| hint.slot);
+        let known = known.or_else(|| self.slot(key));
+        self.bytes -= known.map_or(0, |slot| self.key_bytes(key, slot));
+        let (slot, replaced) = match known {
+            Some(slot) => (slot, self.push(slot, change)),
+            None => (self.histories.add(KeyHistory::One(change.into())), None),
+        };
+        self.bytes += self.key_bytes(key, slot);
+        if change.tombstone {
+            let owned = self.keys.remove_entry(key).map_or_else(|| key.into(), |(owned, _)| owned);
+            self.deleted.insert(owned, slot, change.main);
+        } else if replaced.is_none() {
+            let owned = known.and_then(|_| self.deleted.remove(key)).unwrap_or_else(|| key.into());
+            self.keys.insert(owned, slot);
+        }
+        let old_lease = replaced.map_or(0, |replaced| replaced.lease);
+        self.leased.move_key(key, old_lease, change.lease);
+        slot
+    }
+
+    /// Returns the slot of a key's history if `newest` is its last change.
+    pub fn slot_of(&self, key: &[u8], newest: RecordId) -> Option<Slot> {
+        let slot = self.slot(key)?;
+        self.is_valid(&Hint { slot, newest }).then_some(slot)
+    }
+
+    fn is_valid(&self, hint: &Hint) -> bool {
+        let newest = self.histories.get(hint.slot).and_then(KeyHistory::newest);
+        newest.is_some_and(|newest| newest.id() == hint.newest)
+    }
+
+    /// Appends a change to a history. Returns the previous one, unless it was a tombstone.
+    fn push(&mut self, slot: Slot, change: RecordMeta) -> Option<RecordMeta> {
+        let history = self.histories.get_mut(slot)?.as_mut()?;
+        let newest = history.newest().filter(|newest| !newest.tombstone);
+        history.push(change);
+        newest
+    }
+
+    fn slot(&self, key: &[u8]) -> Option<Slot> {
+        self.keys.get(key).copied().or_else(|| self.deleted.get(key))
+    }
+
+    fn history(&self, key: &[u8]) -> Option<&KeyHistory> {
+        self.histories.get(self.slot(key)?)
+    }
+
+    /// Returns the newest change to a key, or `None` if the key does not exist.
+    pub fn newest(&self, key: &[u8]) -> Option<RecordMeta> {
+        self.histories.get(*self.keys.get(key)?)?.newest()
+    }
+
+    /// Returns the change to a key that is visible at a revision, or `None` if the key did not exist then.
+    pub fn at(&self, key: &[u8], revision: Revision) -> Option<RecordMeta> {
+        self.history(key)?.at(revision).filter(|change| !change.tombstone)
+    }
+
+    /// Iterates over the keys in a range, starting after the key `after`. Each key comes with its last change
+    /// at or below `revision`, if any. That change can be a tombstone. With `Deleted::Skip`, the iterator
+    /// visits only keys that exist at the newest revision.
+    pub fn range<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        after: Option<&'a [u8]>,
+        revision: Revision,
+        deleted: Deleted,
+    ) -> impl Iterator<Item = (&'a [u8], Option<RecordMeta>)> {
+        let bounds = bounds(keys, after);
+        let existing = bounds.into_iter().flat_map(|bounds| self.keys.range::<[u8], _>(bounds));
+        let mut existing = existing.map(|(key, slot)| (&**key, *slot)).peekable();
+        let deleted = match deleted {
+            Deleted::Since(since) => bounds.map(|bounds| self.deleted.range(bounds, since)),
+            Deleted::Skip => None,
+        };
+        let mut deleted = deleted.into_iter().flatten().peekable();
+        let slots = iter::from_fn(move || match (existing.peek(), deleted.peek()) {
+            (Some((next, _)), Some((deleted_key, _))) if next < deleted_key => existing.next(),
+            (_, Some(_)) => deleted.next(),
+            (_, None) => existing.next(),
+        });
+        slots.map(move |(key, slot)| (key, self.histories.get(slot).and_then(|history| history.at(revision))))
+    }
+
+    /// Returns whether a compaction to `revision` must keep a record.
+    pub fn keeps(&self, key: &[u8], id: RecordId, revision: Revision) -> bool {
+        if id.main >= revision {
+            return true;
+        }
+        let current = self.history(key).and_then(|history| history.at(revision));
+        current.is_some_and(|change| change.id() == id && !change.tombstone)
+    }
+
+    /// Compacts the history of one key to `revision`.
+    pub fn compact(&mut self, key: &[u8], revision: Revision) {
+        let Some(slot) = self.slot(key) else { return };
+        self.bytes -= self.key_bytes(key, slot);
+        let history = self.histories.get_mut(slot).and_then(Option::take);
+        let compacted = history.and_then(|history| history.compacted(revision));
+        if compacted.is_none() {
+            self.deleted.remove(key);
+        }
+        self.histories.set(slot, compacted);
+        self.bytes += self.key_bytes(key, slot);
+    }
+}
+
+pub(crate) type Bounds<'a> = (Bound<&'a [u8]>, Bound<&'a [u8]>);
+
+/// Converts a range to bounds for `BTreeMap::range`. Returns `None` for an empty range, because
+/// that method panics if the start is above the end.
+fn bounds<'a>(keys: &'a KeyRange, after: Option<&'a [u8]>) -> Option<Bounds<'a>> {
+    let start = match after {
+        Some(after) if after >= &*keys.start => Bound::Excluded(after),
+        _ => Bound::Included(&*keys.start),
+    };
+    let Some(end) = keys.end.as_deref() else { return Some((start, Bound::Unbounded)) };
+    let (Bound::Included(first) | Bound::Excluded(first)) = start else { return None };
+    (first < end).then_some((start, Bound::Excluded(end)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn put(main: Revision) -> RecordMeta {
+        RecordMeta { main, create: main, modified: main, version: 1, lease: 0, sub: 0, tombstone: false }
+    }
+
+    fn tombstone(main: Revision) -> RecordMeta {
+        RecordMeta::tombstone(RecordId { main, sub: 0 })
+    }
+
+    fn changes(index: &Index, key: &[u8]) -> Vec<RecordMeta> {
+        index.history(key).into_iter().flat_map(KeyHistory::changes).collect()
+    }
+
+    #[test]
+    fn compaction_keeps_what_is_visible_at_its_revision() {
+        let mut index = Index::default();
+        for meta in [put(2), put(3), tombstone(5), put(7)] {
+            index.insert(b"a", meta, None);
+        }
+        let id = |main| RecordId { main, sub: 0 };
+        assert!(index.keeps(b"a", id(3), 4) && !index.keeps(b"a", id(2), 4));
+        assert!(!index.keeps(b"a", id(3), 5) && index.keeps(b"a", id(5), 5) && !index.keeps(b"a", id(5), 6));
+        index.compact(b"a", 4);
+        assert_eq!(changes(&index, b"a"), [put(3), tombstone(5), put(7)]);
+        index.compact(b"a", 6);
+        assert_eq!(changes(&index, b"a"), [put(7)]);
+        assert_eq!(index.live(), 1);
+    }
+
+    #[test]
+    fn compaction_removes_a_deleted_key() {
+        let mut index = Index::default();
+        index.insert(b"a", put(2), None);
+        index.insert(b"a", tombstone(3), None);
+        assert_eq!((index.live(), index.newest(b"a")), (0, None));
+        index.compact(b"a", 3);
+        assert_eq!(changes(&index, b"a"), [tombstone(3)], "the deletion can still be watched");
+        index.compact(b"a", 4);
+        assert!(index.slot(b"a").is_none());
+    }
+
+    #[test]
+    fn reads_of_the_newest_revision_do_not_visit_deleted_keys() {
+        let mut index = Index::default();
+        for (key, main) in [(b"a", 2), (b"b", 3), (b"c", 4)] {
+            index.insert(key, put(main), None);
+        }
+        for (key, main) in [(b"a", 5), (b"b", 6)] {
+            index.insert(key, tombstone(main), None);
+        }
+        index.insert(b"b", put(7), None);
+        let all = KeyRange::all();
+        let visit = |revision, deleted| -> Vec<_> {
+            index
+                .range(&all, None, revision, deleted)
+                .map(|(key, meta)| (key, meta.map(|m| m.main)))
+                .collect()
+        };
+        let (a, b, c) = (&b"a"[..], &b"b"[..], &b"c"[..]);
+        assert_eq!(visit(7, Deleted::Skip), [(b, Some(7)), (c, Some(4))]);
+        assert_eq!(visit(3, Deleted::Since(0)), [(a, Some(2)), (b, Some(3)), (c, None)]);
+        assert_eq!(visit(5, Deleted::Since(6)), [(b, Some(3)), (c, Some(4))]);
+    }
+
+    #[test]
+    fn the_size_counts_leased_keys_twice_and_deleted_keys_until_compaction() {
+        let (mut index, key) = (Index::default(), [b'k'; 1000]);
+        index.insert(&key, RecordMeta { lease: 7, ..put(2) }, None);
+        assert_eq!(index.bytes(), 1088 + 1048);
+        index.insert(&key, tombstone(3), None);
+        assert_eq!(index.bytes(), 1088 + 2 * 64);
+        index.compact(&key, 3);
+        assert_eq!(index.bytes(), 0);
+        index.insert(&key, put(4), None);
+        index.compact(&key, 4);
+        assert_eq!(index.bytes(), 1088);
+    }
+
+    #[test]
+    fn a_stale_hint_is_ignored() {
+        let mut index = Index::default();
+        let slot = index.insert(b"a", put(2), None);
+        let hint = |main| Some(Hint { slot, newest: RecordId { main, sub: 0 } });
+        assert_eq!(index.insert(b"a", put(3), hint(2)), slot);
+        index.insert(b"b", put(4), hint(2));
+        let newest = |index: &Index, key: &[u8]| index.newest(key).map(|meta| meta.main);
+        assert_eq!((newest(&index, b"a"), newest(&index, b"b"), index.live()), (Some(3), Some(4), 2));
+        index.insert(b"a", tombstone(5), hint(3));
+        index.compact(b"a", 6);
+        assert_eq!(index.insert(b"c", put(7), hint(5)), slot, "the free slot is reused");
+        index.insert(b"d", put(8), hint(5));
+        let all = [&b"a"[..], b"b", b"c", b"d"].map(|key| newest(&index, key));
+        assert_eq!((all, index.live()), ([None, Some(4), Some(7), Some(8)], 3));
+    }
+
+    #[test]
+    fn an_inverted_or_exhausted_range_yields_no_keys() {
+        let mut index = Index::default();
+        index.insert(b"b", put(2), None);
+        let keys = |start: &'static [u8], end: &'static [u8]| KeyRange::interval(start, Some(end.into()));
+        for (keys, after) in [(keys(b"c", b"a"), None), (keys(b"a", b"c"), Some(&b"c"[..]))] {
+            assert_eq!(index.range(&keys, after, 9, Deleted::Since(0)).count(), 0);
+        }
+        assert_eq!(index.range(&keys(b"a", b"c"), Some(b"0"), 9, Deleted::Since(0)).count(), 1);
+    }
+}

@@ -1,0 +1,98 @@
+//! A *hold* protects a revision from compaction while a scan is reading it.
+//!
+//! A hold only delays the removal of records on this member. The compact revision still advances with the
+//! log, and commands and new reads never look at holds.
+
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
+
+use quorate_types::Revision;
+
+/// Keeps a revision readable for [`StateReader::scan_page`](crate::state::StateReader::scan_page) until the hold is
+/// dropped. The hold is released early if a snapshot replaces the state or the compactor breaks the hold.
+#[derive(Debug)]
+pub struct Hold {
+    _holders: Arc<()>,
+}
+
+/// The held revisions. There is at most one for each running scan.
+#[derive(Default)]
+pub(crate) struct Holds(BTreeMap<Revision, Weak<()>>);
+
+impl Holds {
+    /// Holds a revision, which must not be compacted.
+    pub fn add(&mut self, revision: Revision) -> Hold {
+        self.0.retain(|_, holders| holders.strong_count() > 0);
+        let holders = self.0.get(&revision).and_then(Weak::upgrade).unwrap_or_default();
+        self.0.insert(revision, Arc::downgrade(&holders));
+        Hold { _holders: holders }
+    }
+
+    pub fn contains(&self, revision: Revision) -> bool {
+        self.0.get(&revision).is_some_and(|holders| holders.strong_count() > 0)
+    }
+
+    pub fn oldest(&self) -> Option<Revision> {
+        self.0.keys().copied().find(|revision| self.contains(*revision))
+    }
+
+    pub fn break_below(&mut self, revision: Revision) {
+        self.0 = self.0.split_off(&revision);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_types::{KeyRange, Limits, Range};
+
+    use super::*;
+    use crate::{
+        state::{
+            PageQuery, ReadError, StateMachine, Step,
+            testing::{compact, finish, put},
+        },
+        storage::MemoryEngine,
+    };
+
+    /// Holds revision 3, overwrites its keys, and compacts.
+    fn compacted_while_held() -> (StateMachine, Hold) {
+        let mut machine = StateMachine::open(Arc::new(MemoryEngine::default())).unwrap();
+        ["a", "b"].iter().for_each(|key| put(&mut machine, key));
+        let (hold, _) = machine.reader().hold(0).unwrap();
+        ["a", "b"].iter().for_each(|key| put(&mut machine, key));
+        compact(&mut machine, 5);
+        assert_eq!(finish(&machine.compactor()), Step::Held);
+        (machine, hold)
+    }
+
+    /// Returns the mod revisions of all keys at revision 3.
+    fn scan(machine: &StateMachine) -> Result<Vec<Revision>, ReadError> {
+        let keys = &KeyRange::all();
+        let query = PageQuery { keys, revision: 3, after: None, bytes_max: usize::MAX, keys_only: false };
+        Ok(machine.reader().scan_page(&query)?.kvs.iter().map(|kv| kv.mod_revision).collect())
+    }
+
+    #[test]
+    fn a_running_scan_survives_a_compaction_and_new_reads_are_refused() {
+        let (machine, hold) = compacted_while_held();
+        assert_eq!(scan(&machine).unwrap(), [2, 3]);
+        let range = Range { revision: 3, ..Range::new(KeyRange::all()) };
+        assert!(matches!(
+            machine.reader().range(&range, &Limits::default()),
+            Err(ReadError::Compacted { .. })
+        ));
+        assert!(matches!(machine.reader().hold(3), Err(ReadError::Compacted { .. })));
+        drop(hold);
+        assert_eq!(finish(&machine.compactor()), Step::Idle);
+    }
+
+    #[test]
+    fn a_scan_whose_hold_was_broken_fails() {
+        let (machine, _hold) = compacted_while_held();
+        machine.compactor().break_holds();
+        assert_eq!(finish(&machine.compactor()), Step::Idle);
+        assert!(matches!(scan(&machine), Err(ReadError::Compacted { .. })));
+    }
+}
