@@ -23,36 +23,22 @@
 //!
 //! # Source code
 //!
-//! - `requests`, `kv`, `scan`, `lease`, `watch`, `cluster`, `backup`: the calls.
-//! - `call`: the retry loop. `routing` selects the member, and `retry` decides what to do after an error.
-//!   `breaker` holds calls back from a member that has stopped answering. `failure`: why an attempt failed.
-//! - `channel`: connections. `pipeline`: many calls on one stream. `session`: exactly-once writes.
+//! - `requests` builds the calls, and `rpc` and `watch` send them.
+//! - `call`: the retry loop, the choice of a member, the circuit breaker, and exactly-once writes.
+//! - `connection`: the pool of connections, and many calls on one stream.
 //! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and elections, built
 //!   on these traits.
 //! - `env`: clock, network and randomness, which the simulator replaces. `tls` encrypts connections.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-mod addresses;
 pub mod api;
-mod backup;
-mod breaker;
 mod call;
-mod channel;
-mod cluster;
+mod connection;
 pub mod env;
-mod failure;
-mod import;
-mod kv;
-mod lease;
-mod nearest;
 pub mod pb;
-mod pipeline;
 pub mod recipes;
 pub mod requests;
-mod retry;
-mod routing;
-mod scan;
-mod session;
+mod rpc;
 pub mod tls;
 mod watch;
 
@@ -61,16 +47,19 @@ use std::{fmt, sync::Arc, time::Duration};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 
-pub use self::backup::{BackupAnswer, BackupStream};
+pub use self::call::retry::unreachable;
 pub use self::requests::GetAnswer;
-pub use self::retry::unreachable;
-pub use self::scan::{ScanAnswer, ScanStream};
+pub use self::rpc::backup::{BackupAnswer, BackupStream};
+pub use self::rpc::scan::{ScanAnswer, ScanStream};
 pub use self::tls::TlsFiles;
 pub use bytes::Bytes;
 pub use quorate_types::*;
 
 use self::{
-    channel::Pool, env::Env, retry::Budget, routing::ClusterView, session::Session, tls::TlsNet,
+    call::{retry::Budget, routing::ClusterView, session::Session},
+    connection::Pool,
+    env::Env,
+    tls::TlsNet,
     watch::SharedStream,
 };
 
@@ -237,7 +226,7 @@ impl ClientBuilder {
     pub fn build(mut self) -> Result<Client, Error> {
         let mut unique = Vec::new();
         for endpoint in std::mem::take(&mut self.endpoints) {
-            channel::endpoint(&endpoint)?;
+            connection::endpoint(&endpoint)?;
             if !unique.contains(&endpoint) {
                 unique.push(endpoint);
             }

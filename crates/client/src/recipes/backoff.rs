@@ -80,7 +80,7 @@ mod tests {
     use tokio::time::Instant;
 
     use super::*;
-    use crate::{Client, failure::Failure};
+    use crate::{Client, call::failure::Failure};
 
     #[test]
     fn pauses_double_up_to_a_limit() {

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use tokio::{io::copy, sync::watch};
 
 use super::*;
-use crate::api::LeaseApi;
+use crate::{api::LeaseApi, connection::services};
 
 #[tokio::test]
 async fn concurrent_writes_share_one_probe() {
@@ -51,7 +51,7 @@ async fn late_answers_do_not_close_the_connection() {
     let (proxy, is_open) = holding_proxy(address).await;
     let connection =
         Pool::new(Arc::new(Tcp), Duration::from_secs(10)).get(&proxy).await.expect("a connection");
-    let read = async || kv::service(connection.channel.clone()).range(v1::RangeRequest::default()).await;
+    let read = async || services::kv(connection.channel.clone()).range(v1::RangeRequest::default()).await;
     read().await.expect("an answer");
     for _ in 0..20 {
         is_open.send_replace(false);

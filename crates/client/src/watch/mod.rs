@@ -27,9 +27,11 @@ pub(super) use self::stream::SharedStream;
 use self::{cursor::Cursor, mailbox::Interruption, stream::Subscription};
 use super::{
     Client,
-    call::boxed,
-    failure::Failure,
-    retry::{self, Kind, Retry},
+    call::{
+        boxed,
+        failure::Failure,
+        retry::{self, Kind, Retry},
+    },
 };
 use crate::{
     api::{AsyncResult, WatchApi, WatchStream, started_watch},

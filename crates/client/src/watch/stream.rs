@@ -18,7 +18,7 @@ use tonic::Streaming;
 use super::mailbox::{Interruption, Mailbox};
 use crate::{
     ANSWER_BYTES_MAX, Client, Inner,
-    channel::Connection,
+    connection::Connection,
     pb::{
         convert::{self, RequestKind},
         v1::{self, watch_client::WatchClient, watch_request},

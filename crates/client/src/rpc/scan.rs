@@ -10,17 +10,14 @@ use quorate_types::{CallOptions, Consistency, Error, Evidence, Header, KeyValue,
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::{
+use crate::{
     Client,
-    call::{Answered, boxed},
-    kv::service,
-    pipeline::Transport,
-    retry::Kind,
-    routing::route_of_read,
-};
-use crate::pb::{
-    convert::{self, RequestKind, answer},
-    v1,
+    call::{Answered, boxed, retry::Kind, routing::route_of_read},
+    connection::{pipeline::Transport, services},
+    pb::{
+        convert::{self, RequestKind, answer},
+        v1,
+    },
 };
 
 /// A scan in progress. Returned by [`Client::scan`].
@@ -91,7 +88,7 @@ impl Client {
                 consistency: Some(consistency.into()),
             };
             let send = |to: Transport, request| async move {
-                read_first(service(to.channel).scan(without_deadline(request)).await?).await
+                read_first(services::kv(to.channel).scan(without_deadline(request)).await?).await
             };
             let answered = self.call(&plan, || request.clone(), send).await?;
             let (first, rest) = answered.split_first("scan", chunk_timeout)?;
@@ -105,7 +102,7 @@ impl Client {
     }
 
     /// Converts the header and the evidence in the first message of a stream, and updates the cluster view.
-    pub(super) fn begin_stream(
+    pub(crate) fn begin_stream(
         &self,
         endpoint: &str,
         header: Option<v1::Header>,
@@ -122,13 +119,13 @@ impl Client {
 
 /// Removes the deadline of the whole call, because a stream can run arbitrarily long. Each of its chunks has
 /// a timeout instead.
-pub(super) fn without_deadline<T>(mut request: Request<T>) -> Request<T> {
+pub(crate) fn without_deadline<T>(mut request: Request<T>) -> Request<T> {
     request.metadata_mut().remove("grpc-timeout");
     request
 }
 
 /// A stream whose first message has been read.
-pub(super) struct Opened<T> {
+pub(crate) struct Opened<T> {
     /// `None` if the stream was empty.
     first: Option<T>,
     stream: Streaming<T>,
@@ -136,7 +133,7 @@ pub(super) struct Opened<T> {
 
 /// Waits for the first message of a stream. The wait is part of the retried attempt, because a member that
 /// cannot meet the consistency level sends an error instead of that message.
-pub(super) async fn read_first<T>(response: Response<Streaming<T>>) -> Result<Response<Opened<T>>, Status> {
+pub(crate) async fn read_first<T>(response: Response<Streaming<T>>) -> Result<Response<Opened<T>>, Status> {
     let mut stream = response.into_inner();
     let first = stream.message().await?;
     Ok(Response::new(Opened { first, stream }))
@@ -153,7 +150,7 @@ impl<T> Answered<Opened<T>> {
 }
 
 /// The remainder of a stream after its first chunk.
-pub(super) struct Rest<T> {
+pub(crate) struct Rest<T> {
     stream: Streaming<T>,
     pub endpoint: String,
     chunk_timeout: Duration,

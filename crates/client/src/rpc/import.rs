@@ -3,10 +3,14 @@
 use futures::future::BoxFuture;
 use quorate_types::{CallOptions, Error, WriteAnswer};
 
-use super::{Client, call::boxed, pipeline::Transport};
-use crate::pb::{
-    convert::answer,
-    v1::{ImportRequest, maintenance_client::MaintenanceClient},
+use crate::{
+    Client,
+    call::boxed,
+    connection::pipeline::Transport,
+    pb::{
+        convert::answer,
+        v1::{ImportRequest, maintenance_client::MaintenanceClient},
+    },
 };
 
 impl Client {

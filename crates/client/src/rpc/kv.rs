@@ -6,27 +6,21 @@ use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, Header, KeyValue, Put, Range, RangeAnswer,
     Revision, Route, Txn, TxnResult, WriteAnswer,
 };
-use tonic::{Request, Response, Status, transport::Channel};
+use tonic::{Request, Response, Status};
 
-use super::{
-    ANSWER_BYTES_MAX, Client,
-    call::boxed,
-    pipeline::{Pipelined, Transport},
-    retry::Kind,
-    routing::route_of_read,
-    session::SequenceNumber,
-};
 use crate::{
+    Client,
     api::{AsyncResult, KvApi},
+    call::{boxed, retry::Kind, routing::route_of_read, session::SequenceNumber},
+    connection::{
+        pipeline::{Pipelined, Transport},
+        services,
+    },
     pb::{
         convert::{self, answer},
-        v1::{self, kv_client::KvClient},
+        v1,
     },
 };
-
-pub(super) fn service(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
-}
 
 impl KvApi for Client {
     fn range_with(
@@ -75,7 +69,8 @@ impl KvApi for Client {
 
     fn compact(&self, revision: Revision, options: CallOptions) -> impl AsyncResult<WriteAnswer<()>> {
         boxed(async move {
-            let send = |to: Transport, request| async move { service(to.channel).compact(request).await };
+            let send =
+                |to: Transport, request| async move { services::kv(to.channel).compact(request).await };
             let request = |write_options| v1::CompactRequest { revision, write_options };
             if !options.guards.is_empty() {
                 return self.write(options, request, send, answer::compact).await;
@@ -107,7 +102,7 @@ impl Client {
     /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
     /// one or sessions are disabled. A `WrongCluster` error means that the endpoint belongs to a different
     /// cluster, and that the write was applied there.
-    pub(super) async fn write<M, A, S, F, T>(
+    pub(crate) async fn write<M, A, S, F, T>(
         &self,
         options: CallOptions,
         message: impl Fn(Option<v1::WriteOptions>) -> M,
@@ -148,7 +143,7 @@ impl Client {
     ///
     /// # Errors
     /// `WrongCluster`.
-    pub(super) fn learn_from_read(
+    pub(crate) fn learn_from_read(
         &self,
         endpoint: &str,
         header: &Header,
@@ -166,7 +161,7 @@ impl Client {
     ///
     /// # Errors
     /// `WrongCluster`.
-    pub(super) fn learn_term(&self, endpoint: &str, header: &Header) -> Result<(), Error> {
+    pub(crate) fn learn_term(&self, endpoint: &str, header: &Header) -> Result<(), Error> {
         let mut view = self.view();
         view.learn_cluster(endpoint, header.cluster_id)?;
         view.learn_term(header.term);

@@ -1,5 +1,12 @@
 //! The per-call retry loop. It tries members until one gives a definite answer or the deadline passes.
 
+pub mod breaker;
+pub mod failure;
+pub mod nearest;
+pub mod retry;
+pub mod routing;
+pub mod session;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     future::Future,
@@ -15,20 +22,18 @@ use tokio::{
 };
 use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
 
+use self::{
+    failure::Failure,
+    retry::{Kind, Retry},
+};
 use super::{
     Client,
-    channel::Connection,
-    failure::Failure,
-    pipeline::Transport,
-    retry::{self, Kind, Retry},
+    connection::{Connection, pipeline::Transport},
 };
 use crate::pb::{
     convert::error::ANSWER_FROM,
     metadata::{REQUEST_ID, check_options},
 };
-
-/// Longer timeouts are clamped to this, so that they cannot overflow an `Instant`.
-pub(super) const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// The parameters shared by all attempts of a call.
 pub(super) struct Plan {
@@ -70,7 +75,7 @@ impl Client {
         check_options(&options)?;
         let timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
         let request_id = options.request_id.unwrap_or_else(|| self.inner.settings.env.request_id());
-        let deadline = Instant::now() + timeout.min(TIMEOUT_MAX);
+        let deadline = Instant::now() + timeout.min(retry::TIMEOUT_MAX);
         Ok(Plan { kind, route, deadline, is_urgent: false, request_id: parse_request_id(&request_id)? })
     }
 

@@ -6,15 +6,13 @@ use bytes::Bytes;
 use futures::{Stream, TryStreamExt, future::BoxFuture};
 use quorate_types::{CallOptions, Consistency, Error, Evidence, Header};
 
-use super::{
+use super::scan::{read_first, without_deadline};
+use crate::{
     Client,
-    call::boxed,
-    pipeline::Transport,
-    retry::Kind,
-    routing::route_of_read,
-    scan::{read_first, without_deadline},
+    call::{boxed, retry::Kind, routing::route_of_read},
+    connection::pipeline::Transport,
+    pb::v1::{self, maintenance_client::MaintenanceClient},
 };
-use crate::pb::v1::{self, maintenance_client::MaintenanceClient};
 
 /// A backup in progress. Returned by [`Client::backup`].
 ///

@@ -5,20 +5,18 @@ use futures::stream;
 use quorate_types::{
     CallOptions, Error, Grant, Granted, KeptAlive, LeaseId, LeaseInfo, LeaseList, Revoked, Route, WriteAnswer,
 };
-use tonic::{Response, Status, transport::Channel};
+use tonic::{Response, Status};
 
-use super::{ANSWER_BYTES_MAX, Client, call::boxed, pipeline::Transport, retry::Kind};
 use crate::{
+    Client,
     api::{AsyncResult, LeaseApi},
+    call::{boxed, retry::Kind},
+    connection::{pipeline::Transport, services},
     pb::{
         convert::{self, error, lease},
-        v1::{self, lease_client::LeaseClient},
+        v1,
     },
 };
-
-fn service(channel: Channel) -> LeaseClient<Channel> {
-    LeaseClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
-}
 
 impl LeaseApi for Client {
     fn grant(&self, grant: Grant, options: CallOptions) -> impl AsyncResult<WriteAnswer<Granted>> {
@@ -29,7 +27,8 @@ impl LeaseApi for Client {
                         .into(),
                 ));
             }
-            let send = |to: Transport, request| async move { service(to.channel).grant(request).await };
+            let send =
+                |to: Transport, request| async move { services::lease(to.channel).grant(request).await };
             let message =
                 |write_options| v1::LeaseGrantRequest { write_options, ..v1::LeaseGrantRequest::from(grant) };
             self.write(options, message, send, lease::granted).await
@@ -38,7 +37,8 @@ impl LeaseApi for Client {
 
     fn revoke(&self, id: LeaseId, options: CallOptions) -> impl AsyncResult<WriteAnswer<Revoked>> {
         boxed(async move {
-            let send = |to: Transport, request| async move { service(to.channel).revoke(request).await };
+            let send =
+                |to: Transport, request| async move { services::lease(to.channel).revoke(request).await };
             let message = |write_options| v1::LeaseRevokeRequest { id, write_options };
             self.write(options, message, send, lease::revoked).await
         })
@@ -50,7 +50,7 @@ impl LeaseApi for Client {
             let send = |to: Transport, request: tonic::Request<v1::LeaseKeepAliveRequest>| async move {
                 let (metadata, extensions, message) = request.into_parts();
                 let one = tonic::Request::from_parts(metadata, extensions, stream::iter([message]));
-                first(service(to.channel).keep_alive(one).await?.into_inner()).await
+                first(services::lease(to.channel).keep_alive(one).await?.into_inner()).await
             };
             let answered = self.call(&plan, || v1::LeaseKeepAliveRequest { id }, send).await?;
             let kept = lease::kept_alive(answered.message)?;
@@ -67,8 +67,9 @@ impl LeaseApi for Client {
     ) -> impl AsyncResult<LeaseInfo> {
         boxed(async move {
             let plan = self.plan(Kind::Read, Route::Any, options)?;
-            let send =
-                |to: Transport, request| async move { service(to.channel).time_to_live(request).await };
+            let send = |to: Transport, request| async move {
+                services::lease(to.channel).time_to_live(request).await
+            };
             let message = || v1::LeaseTimeToLiveRequest {
                 id,
                 keys: keys_after.is_some(),
@@ -84,7 +85,8 @@ impl LeaseApi for Client {
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList> {
         boxed(async move {
             let plan = self.plan(Kind::Read, Route::Any, options)?;
-            let send = |to: Transport, request| async move { service(to.channel).list(request).await };
+            let send =
+                |to: Transport, request| async move { services::lease(to.channel).list(request).await };
             let answered = self.call(&plan, || v1::LeaseListRequest { after, limit }, send).await?;
             let list = lease::lease_list(answered.message)?;
             self.learn_term(&answered.endpoint, &list.header)?;

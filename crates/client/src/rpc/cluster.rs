@@ -6,18 +6,15 @@ use std::{sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use quorate_types::{CallOptions, Error, MemberChange, Revision, Route};
 use tokio::time::{Instant, timeout};
-use tonic::transport::Channel;
 
-use super::{
-    ANSWER_BYTES_MAX, Client,
-    call::{Plan, boxed},
-    channel::Connection,
-    pipeline::Transport,
-    retry::Kind,
-};
-use crate::pb::{
-    convert::{self, RequestKind},
-    v1::{self, cluster_client::ClusterClient, maintenance_client::MaintenanceClient},
+use crate::{
+    Client,
+    call::{Plan, boxed, retry::Kind},
+    connection::{Connection, pipeline::Transport, services},
+    pb::{
+        convert::{self, RequestKind},
+        v1::{self, maintenance_client::MaintenanceClient},
+    },
 };
 
 /// The minimum interval between member list refreshes triggered by a failure or an unknown leader.
@@ -27,10 +24,6 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 const MEMBERS_AGE_MAX: Duration = Duration::from_secs(30);
 /// The maximum time that a request for the member list may delay a call.
 const REFRESH_TIMEOUT: Duration = Duration::from_millis(500);
-
-pub(super) fn service(channel: Channel) -> ClusterClient<Channel> {
-    ClusterClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
-}
 
 impl Client {
     /// Lists the members of the cluster. Any member can serve this call.
@@ -50,7 +43,8 @@ impl Client {
     pub fn members(&self, options: CallOptions) -> BoxFuture<'_, Result<v1::MembersResponse, Error>> {
         boxed(async move {
             let plan = self.plan(Kind::Read, Route::Any, options)?;
-            let send = |to: Transport, request| async move { service(to.channel).members(request).await };
+            let send =
+                |to: Transport, request| async move { services::cluster(to.channel).members(request).await };
             let answered = self.call(&plan, || v1::MembersRequest {}, send).await?;
             self.learn_members(&answered.endpoint, &answered.message)?;
             Ok(answered.message)
@@ -80,8 +74,9 @@ impl Client {
         boxed(async move {
             let plan = self.plan(Kind::Write, Route::Leader, options)?;
             let request = v1::ChangeMembersRequest { change: Some(change.into()), force };
-            let send =
-                |to: Transport, request| async move { service(to.channel).change_members(request).await };
+            let send = |to: Transport, request| async move {
+                services::cluster(to.channel).change_members(request).await
+            };
             let answered = self.call(&plan, || request.clone(), send).await?;
             Ok(answered.message)
         })
@@ -110,7 +105,8 @@ impl Client {
     ) -> BoxFuture<'a, Result<v1::StatusResponse, Error>> {
         boxed(async move {
             let plan = self.plan(Kind::Read, Route::Any, options)?;
-            let send = |to: Transport, request| async move { service(to.channel).status(request).await };
+            let send =
+                |to: Transport, request| async move { services::cluster(to.channel).status(request).await };
             let status = self.attempt(&plan, endpoint, plan.remaining(), v1::StatusRequest {}, &send).await?;
             let header = status.header.clone().unwrap_or_default().into();
             let leader = Some(status.leader_id).filter(|id| *id != 0);
@@ -157,7 +153,7 @@ impl Client {
 
     /// Refreshes the member list if a member has failed, or if the call needs a leader or member address that
     /// is not yet known. Errors are ignored: if the members cannot be reached, the call itself fails.
-    pub(super) async fn refresh_if_needed(&self, plan: &Plan) {
+    pub(crate) async fn refresh_if_needed(&self, plan: &Plan) {
         let needed = match plan.route {
             Route::Nearest => return self.measure_if_due(plan).await,
             Route::Member(id) => !self.view().knows(id),
@@ -177,7 +173,7 @@ impl Client {
     }
 
     /// Refreshes the member list in the background if it is stale.
-    pub(super) fn refresh_if_old(&self) {
+    pub(crate) fn refresh_if_old(&self) {
         if self.refresh_due(MEMBERS_AGE_MAX) {
             let client = self.clone();
             // Failures are harmless: the next call refreshes the list if a member is unresponsive.
@@ -207,7 +203,7 @@ impl Client {
     /// # Errors
     /// `Connection` if the member does not answer within half of the time until `deadline`; `WrongCluster`. In
     /// both cases, the write has not been sent.
-    pub(super) async fn check_responsive(
+    pub(crate) async fn check_responsive(
         &self,
         connection: &Arc<Connection>,
         deadline: Instant,
@@ -243,7 +239,7 @@ impl Client {
     ///
     /// # Errors
     /// `WrongCluster`.
-    pub(super) fn learn_members(&self, endpoint: &str, answer: &v1::MembersResponse) -> Result<(), Error> {
+    pub(crate) fn learn_members(&self, endpoint: &str, answer: &v1::MembersResponse) -> Result<(), Error> {
         let header = answer.header.clone().unwrap_or_default();
         let mut view = self.view();
         view.learn_cluster(endpoint, header.cluster_id)?;

@@ -20,9 +20,11 @@ use tokio::{
 };
 use tracing::debug;
 
-use super::{Client, Inner, call::boxed, pipeline::Transport, retry::Kind};
+use super::{boxed, retry::Kind};
 use crate::{
+    Client, Inner,
     api::LeaseApi,
+    connection::pipeline::Transport,
     pb::{
         convert::lease,
         v1::{self, session_client::SessionClient},
@@ -40,7 +42,7 @@ const IDLE_KEEP_ALIVES_MAX: u32 = 3;
 /// within the cluster's limit on stored responses.
 const WINDOW: u64 = SESSION_RESPONSES_MAX as u64 - 1;
 
-pub(super) struct Session {
+pub(crate) struct Session {
     id: LeaseId,
     state: Mutex<State>,
     /// Notified when a write finishes and drops its [`SequenceNumber`].
@@ -60,7 +62,7 @@ struct State {
 /// The sequence number of a write in flight. Dropping it marks the write as finished. Once all earlier writes
 /// have finished too, the next request acknowledges the number, and from then on the cluster refuses to apply
 /// this write.
-pub(super) struct SequenceNumber {
+pub(crate) struct SequenceNumber {
     session: Arc<Session>,
     seq: u64,
 }
@@ -130,7 +132,7 @@ impl Client {
     /// # Errors
     /// `Overloaded` if the window stays full until the deadline; `Deadline` and others if no session can be
     /// opened.
-    pub(super) async fn sequence_number(&self, deadline: Instant) -> Result<SequenceNumber, Error> {
+    pub(crate) async fn sequence_number(&self, deadline: Instant) -> Result<SequenceNumber, Error> {
         loop {
             let session = self.session(deadline).await?;
             // Register for notifications before checking the window, so that a write that finishes right

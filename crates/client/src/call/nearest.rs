@@ -9,8 +9,12 @@ use futures::{
 use quorate_types::{CallOptions, Route};
 use tokio::time::{Instant, timeout};
 
-use super::{Client, call::Plan, cluster::service, pipeline::Transport, retry::Kind};
-use crate::pb::v1::MembersRequest;
+use super::{Plan, retry::Kind};
+use crate::{
+    Client,
+    connection::{pipeline::Transport, services},
+    pb::v1::MembersRequest,
+};
 
 /// How often round-trip times are measured.
 const MEASURE_INTERVAL: Duration = Duration::from_secs(10);
@@ -25,7 +29,7 @@ const FIRST_WAIT_MAX: Duration = Duration::from_millis(500);
 impl Client {
     /// Starts a measurement in the background if the last one is stale. Only the first measurement is
     /// awaited.
-    pub(super) async fn measure_if_due(&self, plan: &Plan) {
+    pub(crate) async fn measure_if_due(&self, plan: &Plan) {
         let is_first = {
             let mut measured = self.inner.measured.lock();
             if measured.is_some_and(|at| at.elapsed() < MEASURE_INTERVAL) {
@@ -61,7 +65,8 @@ impl Client {
     /// there.
     async fn round_trip(&self, address: &str) -> Option<Duration> {
         let plan = self.plan(Kind::Read, Route::Any, probe_options()).ok()?;
-        let send = |to: Transport, request| async move { service(to.channel).members(request).await };
+        let send =
+            |to: Transport, request| async move { services::cluster(to.channel).members(request).await };
         let mut shortest = Duration::MAX;
         for _ in 0..PROBES {
             let sent = Instant::now();

@@ -30,11 +30,14 @@ use tokio::{
 };
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
-use super::{Client, kv::service};
-use crate::pb::{
-    convert::{error::status_of_failure, to_status},
-    metadata::REQUEST_ID,
-    v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
+use super::services;
+use crate::{
+    Client,
+    pb::{
+        convert::{error::status_of_failure, to_status},
+        metadata::REQUEST_ID,
+        v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
+    },
 };
 
 /// The maximum number of calls queued for the transport. Further callers wait until there is capacity.
@@ -52,7 +55,7 @@ const MESSAGE_BYTES_MAX: usize = 32 << 10;
 const CALL_BYTES_EXTRA: usize = 128;
 
 /// A request that can be sent through a pipeline or as a separate gRPC call.
-pub(super) trait Pipelined: Message + Sized {
+pub(crate) trait Pipelined: Message + Sized {
     type Answer: Send;
 
     fn wrap(self) -> pipeline_call::Request;
@@ -96,7 +99,7 @@ pipelined!(v1::DeleteRequest, v1::DeleteResponse, Delete, delete);
 pipelined!(v1::TxnRequest, v1::TxnResponse, Txn, txn);
 
 /// The connection and deadline of one attempt.
-pub(super) struct Transport {
+pub(crate) struct Transport {
     pub channel: Channel,
     pub pipeline: Arc<Pipeline>,
     pub deadline: Instant,
@@ -117,7 +120,7 @@ impl Transport {
         {
             return self.send_pipelined(queue, request).await;
         }
-        R::send_unary(service(self.channel), request).await
+        R::send_unary(services::kv(self.channel), request).await
     }
 
     async fn send_pipelined<R: Pipelined>(
@@ -147,7 +150,7 @@ impl Transport {
 }
 
 /// The pipeline of one connection. It opens a stream when one is needed.
-pub(super) struct Pipeline {
+pub(crate) struct Pipeline {
     address: String,
     /// Locked while a stream is being opened, so that concurrent calls open only one.
     stream: AsyncMutex<Option<PipelineStream>>,
@@ -186,7 +189,7 @@ impl Pipeline {
         let (queue, queued) = mpsc::channel(QUEUED_MAX);
         let unanswered = Arc::new(Mutex::default());
         let messages = Messages { queued, next: None, unanswered: unanswered.clone() };
-        match service(channel.clone()).pipeline(messages).await {
+        match services::kv(channel.clone()).pipeline(messages).await {
             Ok(answers) => {
                 tokio::spawn(deliver_answers(answers.into_inner(), unanswered.clone()));
                 *stream = Some(PipelineStream { queue: queue.clone(), unanswered });
@@ -306,7 +309,7 @@ impl Messages {
 }
 
 /// A guard that counts a call as in flight until dropped.
-pub(super) struct InFlight {
+pub(crate) struct InFlight {
     _count: Arc<()>,
     /// Whether enough calls are in flight to use the pipeline.
     pub pipelined: bool,
@@ -314,7 +317,7 @@ pub(super) struct InFlight {
 
 impl Client {
     /// Registers a new `KvApi` call as in flight.
-    pub(super) fn kv_call_started(&self) -> InFlight {
+    pub(crate) fn kv_call_started(&self) -> InFlight {
         let count = self.inner.kv_calls.clone();
         // Exclude the client's own reference and this call's clone.
         let others = Arc::strong_count(&count) - 2;

@@ -17,7 +17,7 @@ const NAMES_MAX: usize = 128;
 
 /// The connection history of each name that resolves to several addresses.
 #[derive(Default)]
-pub(super) struct Addresses(Mutex<BTreeMap<String, Name>>);
+pub(crate) struct Addresses(Mutex<BTreeMap<String, Name>>);
 
 struct Name {
     connected: String,

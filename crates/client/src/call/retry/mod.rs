@@ -23,12 +23,15 @@ const PAUSE_MIN: Duration = Duration::from_millis(20);
 /// The longest pause, unless the server asks for more.
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
+/// Longer timeouts are clamped to this, so that they cannot overflow an `Instant`.
+pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(24 * 3600);
+
 /// A write is not retried if less time than this remains before the deadline.
 const WRITE_TIME_MIN: Duration = Duration::from_millis(100);
 
 /// Whether a call can be retried if its outcome is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(crate) enum Kind {
     /// Changes nothing, so it can be retried.
     Read,
     /// Must not be retried unless it is known to have failed.
@@ -48,7 +51,7 @@ impl Kind {
 
 /// What to do after an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Retry {
+pub(crate) enum Retry {
     /// Return the error to the caller.
     Never,
     /// The error is specific to one member. Try another one immediately, or pause if none is left.
@@ -61,7 +64,7 @@ pub(super) enum Retry {
 }
 
 /// Decides what to do after `error`.
-pub(super) fn decide(kind: Kind, error: &Error) -> Retry {
+pub(crate) fn decide(kind: Kind, error: &Error) -> Retry {
     if !is_repeatable(kind, error) {
         return Retry::Never;
     }
@@ -97,14 +100,14 @@ fn is_unanswered(error: &Error) -> bool {
 
 /// The pause before retry `round`, counted from 0. It is 20 ms, doubled each round up to 500 ms, and then
 /// reduced by up to half according to `jitter`, a random number in 0..1.
-pub(super) fn pause(round: u32, jitter: f64) -> Duration {
+pub(crate) fn pause(round: u32, jitter: f64) -> Duration {
     let full = PAUSE_MIN.saturating_mul(1 << round.min(10)).min(PAUSE_MAX);
     full.mul_f64(0.5 + jitter.clamp(0.0, 1.0) / 2.0)
 }
 
 /// Returns the timeout for one attempt. A retryable call holds back half of the remaining time if there are
 /// `others` left to try. A write that cannot be retried uses all of it.
-pub(super) fn attempt_time(kind: Kind, remaining: Duration, others: usize) -> Duration {
+pub(crate) fn attempt_time(kind: Kind, remaining: Duration, others: usize) -> Duration {
     match kind {
         Kind::Read | Kind::IdempotentWrite if others > 0 => remaining / 2,
         _ => remaining,
@@ -114,7 +117,7 @@ pub(super) fn attempt_time(kind: Kind, remaining: Duration, others: usize) -> Du
 /// Whether enough time remains for another attempt after `pause`. A write needs a minimum amount of time: if
 /// the retry timed out, the caller would get an unknown outcome instead of the previous attempt's definite
 /// error.
-pub(super) fn has_time_for_another(kind: Kind, pause: Duration, remaining: Duration) -> bool {
+pub(crate) fn has_time_for_another(kind: Kind, pause: Duration, remaining: Duration) -> bool {
     let minimum = match kind {
         Kind::Read => Duration::ZERO,
         Kind::Write | Kind::IdempotentWrite => WRITE_TIME_MIN,
@@ -125,7 +128,7 @@ pub(super) fn has_time_for_another(kind: Kind, pause: Duration, remaining: Durat
 /// Whether the replicated state machine itself refused the write. The refusal then holds for
 /// earlier attempts too. `Invalid` and `TooLarge` do not count: they depend on the limits of one
 /// member, and another member may have accepted an earlier attempt.
-pub(super) fn is_final_refusal(error: &Error) -> bool {
+pub(crate) fn is_final_refusal(error: &Error) -> bool {
     matches!(
         error,
         Error::Compacted { .. }
@@ -152,7 +155,7 @@ pub fn unreachable(failed: &BTreeMap<String, String>) -> Option<Error> {
 /// refunds a fraction of one. During a long outage the bucket runs dry: each call then gets a single attempt,
 /// and retries do not multiply the load.
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(crate) struct Budget {
     tokens: Mutex<f64>,
     max: f64,
 }

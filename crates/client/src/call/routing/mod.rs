@@ -15,7 +15,6 @@ use tokio::time::Instant;
 
 use super::{
     breaker::Breaker,
-    call::TIMEOUT_MAX,
     failure::Failure,
     retry::{self, Kind, Retry},
 };
@@ -28,7 +27,7 @@ const ADVERTISED_MAX: usize = 64;
 
 /// Returns the effective route of a read: the requested route, or the leader for levels that only the leader
 /// serves.
-pub(super) fn route_of_read(consistency: Consistency) -> Route {
+pub(crate) fn route_of_read(consistency: Consistency) -> Route {
     match (consistency.route, consistency.level) {
         (Route::Any | Route::Nearest, Level::LeaderLocal | Level::Lease | Level::LeaseOrIndex) => {
             Route::Leader
@@ -39,7 +38,7 @@ pub(super) fn route_of_read(consistency: Consistency) -> Route {
 
 /// Orders endpoints, best first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Rank {
+pub(crate) struct Rank {
     down: bool,
     /// How well the member's role suits the route.
     tier: u8,
@@ -81,7 +80,7 @@ impl Endpoint {
 
 /// What the client knows about the cluster.
 #[derive(Debug, Default)]
-pub(super) struct ClusterView {
+pub(crate) struct ClusterView {
     endpoints: Vec<Endpoint>,
     /// The index of the next endpoint in round-robin order.
     next: usize,
@@ -287,7 +286,7 @@ impl ClusterView {
 
     /// Records that an overloaded member has asked for a backoff.
     pub fn learn_backoff(&mut self, retry_after: Duration, now: Instant) {
-        self.backoff_until = self.backoff_until.max(Some(now + retry_after.min(TIMEOUT_MAX)));
+        self.backoff_until = self.backoff_until.max(Some(now + retry_after.min(retry::TIMEOUT_MAX)));
     }
 
     /// The time until every backoff that a member has asked for is over.

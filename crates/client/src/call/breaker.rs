@@ -18,7 +18,7 @@ use tokio::{
     time::{Instant, sleep_until},
 };
 
-use crate::failure::Failure;
+use super::failure::Failure;
 
 /// The number of calls that can be in flight right after the breaker has tripped.
 const WINDOW_MIN: usize = 8;
@@ -37,7 +37,7 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(4);
 
 /// The circuit breaker of one endpoint.
 #[derive(Debug, Default)]
-pub(super) struct Breaker(Mutex<State>);
+pub(crate) struct Breaker(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
@@ -66,7 +66,7 @@ impl Drop for Window {
 
 /// Permission to send one call. Dropping it without [`Pass::record_answer`] counts as silence, whether the
 /// call timed out or was cancelled.
-pub(super) struct Pass {
+pub(crate) struct Pass {
     breaker: Arc<Breaker>,
     /// When the call was let through, and the number of answers until then. `None` while it waits.
     sent: Option<(Instant, u64)>,

@@ -4,6 +4,10 @@
 //! Connecting is separate from sending. If connecting fails, nothing was sent, and a write can be retried
 //! safely. Concurrent calls share one connection attempt and its result.
 
+pub mod addresses;
+pub mod pipeline;
+pub mod services;
+
 use std::{collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use futures::{
@@ -19,7 +23,7 @@ use tonic::{
     transport::{Channel, Endpoint, Uri},
 };
 
-use super::{addresses::Addresses, cluster, pipeline::Pipeline};
+use self::{addresses::Addresses, pipeline::Pipeline};
 use crate::{
     env::Net,
     pb::{convert::root_cause, v1},
@@ -72,7 +76,7 @@ impl Connection {
         let mut latest = self.probe.lock();
         let pending = latest.as_ref().and_then(WeakShared::upgrade).filter(|probe| probe.peek().is_none());
         let probe = pending.unwrap_or_else(|| {
-            let mut service = cluster::service(self.channel.clone());
+            let mut service = services::cluster(self.channel.clone());
             let probe = async move { service.members(v1::MembersRequest {}).await.map(Response::into_inner) };
             probe.boxed().shared()
         });

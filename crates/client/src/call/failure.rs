@@ -6,14 +6,12 @@
 use quorate_types::Error;
 use tonic::{Code, Status};
 
-use crate::{
-    pb::convert,
-    retry::{self, Kind, Retry},
-};
+use super::retry::{self, Kind, Retry};
+use crate::pb::convert;
 
 /// A failed attempt, with the error that the caller would see.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     /// The circuit breaker did not let the call through, so nothing was sent.
     HeldBack(Error),
     /// The call was sent, and the client timed out. A timeout that the member reports is an answer.

@@ -1,0 +1,20 @@
+//! The generated gRPC clients, set up to accept the largest answers.
+
+use tonic::transport::Channel;
+
+use crate::{
+    ANSWER_BYTES_MAX,
+    pb::v1::{cluster_client::ClusterClient, kv_client::KvClient, lease_client::LeaseClient},
+};
+
+pub fn kv(channel: Channel) -> KvClient<Channel> {
+    KvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
+
+pub fn lease(channel: Channel) -> LeaseClient<Channel> {
+    LeaseClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
+
+pub fn cluster(channel: Channel) -> ClusterClient<Channel> {
+    ClusterClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}

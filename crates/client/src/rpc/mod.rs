@@ -1,0 +1,8 @@
+//! The client's calls over gRPC: one file for each subject. Watches are in `watch`.
+
+pub mod backup;
+pub mod cluster;
+pub mod import;
+pub mod kv;
+pub mod lease;
+pub mod scan;
