@@ -70,7 +70,7 @@ mutants: compiler ## Check that the simulator catches each known bug: docs/mutan
 chaos: compiler ## Kill members under load, in a release build: make chaos ROUNDS=200
 	$(CARGO) build --release --locked --bin quorate
 	QUORATE_TEST_BIN=$(CURDIR)/target/release/quorate QUORATE_CHAOS_ROUNDS=$(or $(ROUNDS),200) \
-		$(CARGO) test --locked --test it -- --nocapture --test-threads=1 process_chaos
+		$(CARGO) test --locked --test it -- --nocapture --test-threads=1 process::chaos
 
 $(OLD)/Cargo.toml:
 	mkdir -p $(OLD)

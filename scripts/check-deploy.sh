@@ -1,6 +1,6 @@
 #!/bin/sh
 # Checks the files in deploy/ against their schemas. A check whose tool is missing is
-# reported and skipped. The tests in tests/it/process_deploy run the commands in these files.
+# reported and skipped. The tests in tests/it/process/deploy run the commands in these files.
 set -eu
 cd "$(dirname "$0")/.."
 

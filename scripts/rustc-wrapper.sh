@@ -7,6 +7,6 @@
 case "${CARGO_PKG_NAME:-} $* " in
     # These tests are CPU-bound, so they stay optimized.
     "quorate-check "* | "quorate-store "*) ;;
-    *" opt-level=1 "*" --test "* | *" examples/"*" opt-level=1 "*) exec "$@" -C opt-level=0 ;;
+    *" opt-level=1 "*" --test "* | *" examples/"*" opt-level=1 "* | *" scripts/"*" opt-level=1 "*) exec "$@" -C opt-level=0 ;;
 esac
 exec "$@"

@@ -7,7 +7,7 @@ use tokio::{
     net::TcpStream,
 };
 
-use super::super::api_server::{self, Member};
+use crate::api::server::{self, Member};
 
 /// Sends a request and returns the connection, from which the caller reads the response.
 async fn send(member: &Member, request: &str, body: &str) -> BufReader<TcpStream> {
@@ -47,7 +47,7 @@ async fn answer(member: &Member, request: &str, body: &str) -> (String, String) 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn json_is_translated_in_both_directions() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     let (status, body) = answer(&member, "POST /v3/kv/put", r#"{"key":"YQ==","value":"MQ=="}"#).await;
     assert!(status == "200" && body.contains(r#""revision":"2""#), "{status} {body}");
     let (_, body) = answer(&member, "POST /v3/kv/range", r#"{"key":"YQ=="}"#).await;
@@ -63,7 +63,7 @@ async fn json_is_translated_in_both_directions() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_is_a_stream_of_lines() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     let mut lines = send(&member, "POST /v3/watch", r#"{"create_request":{"key":"YQ=="}}"#).await.lines();
     let created = next(&mut lines).await;
     assert!(created.contains(r#""created":true"#), "{created}");
@@ -74,7 +74,7 @@ async fn a_watch_is_a_stream_of_lines() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn fragments_stay_together_and_progress_follows_the_last_event() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     put_megabytes(&member, 6).await;
     let create = r#"{"create_request":{"key":"YQ==","range_end":"Yg==","start_revision":1,"fragment":true}}"#;
     let requests = [create, create, r#"{"progress_request":{}}"#].concat();
@@ -95,7 +95,7 @@ async fn fragments_stay_together_and_progress_follows_the_last_event() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_response_may_exceed_the_default_grpc_size_limit() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     put_megabytes(&member, 5).await;
     let (status, body) = answer(&member, "POST /v3/kv/range", r#"{"key":"YQ==","range_end":"Yg=="}"#).await;
     assert!(status == "200" && body.len() > 5_000_000, "{status}, {} bytes", body.len());
@@ -103,7 +103,7 @@ async fn a_response_may_exceed_the_default_grpc_size_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_error_has_its_reason_in_a_header() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     let mut text = String::new();
     let mut connection = send(&member, "POST /v3/kv/put", r#"{"key":"YQ==","lease":7}"#).await;
     connection.read_to_string(&mut text).await.expect("an answer");

@@ -6,7 +6,7 @@ use futures::TryStreamExt;
 use quorate::{CallOptions, Client, Error, Grant, KeyRange, LeaseApi, Watch, WatchApi, recipes::election};
 
 use crate::{
-    api_server::{self, Member},
+    api::server::{self, Member},
     support::{SOON, cli, eventually},
 };
 
@@ -42,7 +42,7 @@ async fn wait_until_equal(source: &Client, target: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart() {
-    let (from, to) = (api_server::start().await, api_server::start().await);
+    let (from, to) = (server::start().await, server::start().await);
     let [source, target] =
         [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
     for number in 0..250 {
@@ -76,7 +76,7 @@ async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_keeps_its_holder_and_revisions_continue_above_the_source() {
-    let (from, to) = (api_server::start().await, api_server::start().await);
+    let (from, to) = (server::start().await, server::start().await);
     let [source, target] =
         [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
     // The target has already used the source's revisions.
@@ -109,7 +109,7 @@ async fn a_lock_keeps_its_holder_and_revisions_continue_above_the_source() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_does_not_take_a_lock_from_a_client_of_the_target() {
-    let (from, to) = (api_server::start().await, api_server::start().await);
+    let (from, to) = (server::start().await, server::start().await);
     let [source, target] =
         [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
     source

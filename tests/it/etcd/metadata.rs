@@ -5,10 +5,8 @@ use tonic::{Request, Response, Status, client::Grpc, metadata::MetadataMap};
 
 use prost_reflect::DynamicMessage;
 
-use super::{
-    super::api_server::{self, Member},
-    text::{self, Codec, Names},
-};
+use super::text::{self, Codec, Names};
+use crate::api::server::{self, Member};
 
 async fn send(
     member: &Member,
@@ -32,7 +30,7 @@ fn text<'a>(metadata: &'a MetadataMap, name: &str) -> Option<&'a str> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_read_says_how_fresh_it_is_and_can_ask_for_any_level() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     send(&member, "KV.Put key='a' value='1'", &[]).await.expect("put");
     for (request, metadata, level) in [
         ("KV.Range key='a'", None, "linearizable"),
@@ -54,7 +52,7 @@ async fn a_read_says_how_fresh_it_is_and_can_ask_for_any_level() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_has_a_fencing_token_that_guards_writes() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     send(&member, "Lease.LeaseGrant ID=255 TTL=60", &[]).await.expect("a lease");
     let locked = send(&member, "Lock.Lock name='m' lease=255", &[]).await.expect("the lock");
     let token = text(locked.metadata(), "quorate-fencing-token").expect("a token").to_owned();
@@ -77,7 +75,7 @@ async fn a_lock_has_a_fencing_token_that_guards_writes() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_in_a_session_is_applied_once() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     let open = [("quorate-session", "open")];
     let session = send(&member, "Lease.LeaseGrant TTL=60", &open).await.expect("a session").into_inner();
     let id = session.get_field_by_name("ID").expect("a field").as_i64().expect("a number");

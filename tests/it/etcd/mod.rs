@@ -15,7 +15,7 @@ use quorate::{Client, Limits};
 use tonic::{Status, client::Grpc, transport::Channel};
 
 use self::text::{Codec, Names, pool};
-use super::api_server::{self, Member};
+use super::api::server::{self, Member};
 
 /// Sends a message whose type is known only from its descriptor.
 async fn call(
@@ -100,7 +100,7 @@ async fn differences(member: &Member, scenario: Scenario<'_>) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn responses_match_those_recorded_from_etcd() {
-    let member = api_server::start().await;
+    let member = server::start().await;
     let dir = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/etcd/recorded");
     let (mut count, mut found) = (0, Vec::new());
     for file in fs::read_dir(dir).expect("the recorded answers") {
@@ -119,7 +119,7 @@ async fn responses_match_those_recorded_from_etcd() {
 /// header sent in a later message.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_pairs_of_a_stream_come_with_its_header() {
-    let (member, names) = (api_server::start().await, Names::default());
+    let (member, names) = (server::start().await, Names::default());
     for key in ["a", "b"] {
         prepare(&member, &names, &format!("KV.Put key='{key}'")).await;
     }
@@ -136,7 +136,7 @@ async fn the_last_pairs_of_a_stream_come_with_its_header() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_range_is_served_within_a_small_memory_budget() {
     let limits = Limits { client_bytes_max: Some(16 << 20), range_pairs_max: 2, ..Limits::default() };
-    let (member, names) = (api_server::start_with(limits).await, Names::default());
+    let (member, names) = (server::start_with(limits).await, Names::default());
     let client = Client::connect([&member.address]).expect("an endpoint");
     for key in ["a", "b", "c"] {
         client.put(key, "small").await.expect("a write");

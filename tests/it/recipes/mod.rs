@@ -1,5 +1,5 @@
 //! Locks and elections on three members in this process: order, exclusion, tokens, faults, and
-//! invalid use. `process_locks` covers real processes.
+//! invalid use. `process::locks` covers real processes.
 
 mod elections;
 mod faults;

@@ -70,7 +70,7 @@ impl Drop for Running {
 
 pub fn names(program: &Path, cluster: &Cluster) -> Names {
     let dir = tempfile::tempdir().unwrap();
-    let history = Path::new(ROOT).join("tests/it/check/histories/stale-read.jsonl");
+    let history = Path::new(ROOT).join("crates/check/tests/histories/stale-read.jsonl");
     fs::copy(history, dir.path().join("history.jsonl")).unwrap();
     let command = |arguments: &[&str]| {
         let mut command = cli::isolated(Command::new(program));

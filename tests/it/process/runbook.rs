@@ -16,7 +16,7 @@ use crate::support::{
     eventually, ports,
 };
 
-const RUNBOOK: &str = include_str!("../../docs/runbook.md");
+const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
 
 /// One step in a runbook section.
 #[derive(Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use quorate_client::{CallOptions, Client, ClientBuilder, TlsFiles};
 use tempfile::TempDir;
 use tokio_util::sync::CancellationToken;
 
-use super::support::{
+use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
     eventually, http,

@@ -1,6 +1,6 @@
 //! Runs the example that README.md links to.
 
-#[path = "../../../examples/embedded.rs"]
+#[path = "../../../../examples/embedded.rs"]
 mod example;
 
 #[test]

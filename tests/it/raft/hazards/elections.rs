@@ -26,7 +26,7 @@ use tempfile::TempDir;
 
 use super::fixture::{AgreeingPeers, Machine, config, disk_with, followers, log_store, promises, protected};
 use crate::{
-    openraft_suite::Machine as Toy,
+    raft::openraft_suite::Machine as Toy,
     support::{SOON, eventually},
 };
 

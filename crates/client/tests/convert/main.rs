@@ -1,5 +1,6 @@
 //! Conversions between the API's types and protobuf messages: values survive a round trip, and
 //! invalid messages are refused with an error that names the field.
+#![allow(clippy::unwrap_used)]
 
 mod strategies;
 
@@ -123,7 +124,7 @@ fn error_table() -> Vec<(Error, Code)> {
 
 #[test]
 fn every_error_has_its_code_and_a_row_in_the_documentation() {
-    let documentation = include_str!("../../docs/api.md");
+    let documentation = include_str!("../../../../docs/api.md");
     let table = error_table();
     for (error, code) in &table {
         assert_eq!(convert::code(error), *code, "{error:?}");
@@ -141,7 +142,7 @@ fn every_error_has_its_code_and_a_row_in_the_documentation() {
 fn every_configurable_limit_has_a_row_in_the_documentation() {
     let limits = serde_json::to_value(Limits::default()).expect("plain data");
     let limits: BTreeSet<_> = limits.as_object().expect("fields").keys().map(String::as_str).collect();
-    let rows = include_str!("../../docs/api.md").lines();
+    let rows = include_str!("../../../../docs/api.md").lines();
     let rows: BTreeSet<_> =
         rows.filter_map(|line| line.strip_prefix("| `limits.")?.split('`').next()).collect();
     assert_eq!(rows, limits);

@@ -1,9 +1,16 @@
 //! Tests the output and exit codes of `quorate check`.
 
-use std::{fs, path::Path};
+use std::{
+    fs,
+    path::{Path, PathBuf},
+};
 
-use super::known::path;
 use crate::support::cli::{self, Done};
+
+/// Returns the path of one of the checker's known histories.
+fn path(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("crates/check/tests/histories").join(name)
+}
 
 fn check(name: &str, options: &[&str]) -> Done {
     let path = path(name);

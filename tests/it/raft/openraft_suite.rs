@@ -13,9 +13,9 @@ use quorate::raft::{
     log_store::LogStore,
     types::{EntryPayload, RaftLogId, Response, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
+use quorate_store::log::{self, Disk, Kind, Owner};
+use tempfile::TempDir;
 use tokio::sync::Mutex;
-
-use crate::log_contract::Store;
 
 /// The applied position and membership, which is all that the suite checks.
 #[derive(Clone, Debug, Default)]
@@ -90,24 +90,26 @@ impl RaftStateMachine<TypeConfig> for Machine {
 
 /// Creates a new store for each test of the suite.
 struct Builder {
-    /// Index into [`Store::all`].
-    nth: usize,
+    kind: Kind,
     cache_bytes: usize,
 }
 
-impl StoreBuilder<TypeConfig, LogStore, Machine, Store> for Builder {
-    async fn build(&self) -> Result<(Store, LogStore, Machine), StorageError<TypeConfig>> {
-        let store = Store::all().remove(self.nth);
-        let log = LogStore::new(store.open(), self.cache_bytes);
-        Ok((store, log, Machine::default()))
+impl StoreBuilder<TypeConfig, LogStore, Machine, TempDir> for Builder {
+    async fn build(&self) -> Result<(TempDir, LogStore, Machine), StorageError<TypeConfig>> {
+        let dir = tempfile::tempdir().unwrap();
+        let log = match self.kind {
+            Kind::Memory => Disk::default().open_threaded().unwrap(),
+            kind => log::open(kind, dir.path(), Owner { cluster_id: 1, node_id: 1 }).unwrap(),
+        };
+        Ok((dir, LogStore::new(log, self.cache_bytes), Machine::default()))
     }
 }
 
 /// Runs the suite twice, reading entries once from the cache and once from the log. The runs are
 /// concurrent because the suite spends much of its time sleeping.
-fn run(nth: usize) {
+fn run(kind: Kind) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let suite = |cache_bytes| Suite::test_all(Builder { nth, cache_bytes });
+    let suite = |cache_bytes| Suite::test_all(Builder { kind, cache_bytes });
     let (cached, uncached) = runtime.block_on(async { tokio::join!(suite(1 << 20), suite(0)) });
     cached.unwrap();
     uncached.unwrap();
@@ -115,15 +117,15 @@ fn run(nth: usize) {
 
 #[test]
 fn wal_passes() {
-    run(0);
+    run(Kind::Wal);
 }
 
 #[test]
 fn sled_passes() {
-    run(1);
+    run(Kind::Sled);
 }
 
 #[test]
 fn memory_passes() {
-    run(2);
+    run(Kind::Memory);
 }

@@ -47,7 +47,7 @@ use super::{
     snapshots::{Image, PeerCaller},
 };
 use crate::{
-    openraft_suite::Machine as Toy,
+    raft::openraft_suite::Machine as Toy,
     support::{SOON, ports},
 };
 

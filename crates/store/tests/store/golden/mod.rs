@@ -59,7 +59,7 @@ impl Runner for Mirror {
 }
 
 fn script(name: &str) {
-    let path = format!("{}/tests/golden/state/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../../tests/golden/state/{name}", env!("CARGO_MANIFEST_DIR"));
     goldenscript::run(&mut Mirror::new(), path).expect("a script");
 }
 

@@ -11,7 +11,7 @@ use std::{
 
 use quorate_store::log::{self, Disk, Kind, Record, Vote};
 
-use crate::log_contract::{OWNER, append, at, entries, record, wait};
+use super::contract::{OWNER, append, at, entries, record, wait};
 
 /// The environment variable through which [`run_victim`] passes the log's kind and directory to the child
 /// process.
@@ -129,7 +129,7 @@ fn durable_entries_survive_kill_9() {
 /// the index of the last reported entry.
 fn run_victim(kind: Kind, dir: &Path, entries: u64) -> io::Result<Option<u64>> {
     let mut child = Command::new(env::current_exe()?)
-        .args(["--exact", "log_crash::victim", "--nocapture", "--ignored"])
+        .args(["--exact", "log::crash::victim", "--nocapture", "--ignored"])
         .env(VICTIM, format!("{kind}:{}", dir.display()))
         .stdout(Stdio::piped())
         .stderr(Stdio::null())

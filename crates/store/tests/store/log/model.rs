@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use quorate_store::log::{LogState, RaftLog, Vote};
 use quorate_types::LogId;
 
-use crate::log_contract::{Store, at, record, wait};
+use super::contract::{Store, at, record, wait};
 
 /// An operation on the log. Positions are relative to the log's current start or end.
 #[derive(Clone, Copy, Debug)]

@@ -42,8 +42,8 @@ const KNOWN: [(&str, &str); 26] = [
 ];
 
 /// Returns the path of a history.
-pub fn path(name: &str) -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/it/check/histories").join(name)
+fn path(name: &str) -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/histories").join(name)
 }
 
 fn check_file(name: &str) -> Findings {

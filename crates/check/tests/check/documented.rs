@@ -7,7 +7,7 @@ use quorate_check::{
 
 /// Returns the document's fenced code blocks for `language`.
 fn examples(language: &str) -> Vec<String> {
-    let text = include_str!("../../../docs/history-format.md");
+    let text = include_str!("../../../../docs/history-format.md");
     let fence = format!("```{language}\n");
     text.split(&fence).skip(1).map(|rest| rest.split("```").next().unwrap_or("").to_owned()).collect()
 }

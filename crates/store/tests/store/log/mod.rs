@@ -1,0 +1,5 @@
+//! Tests that every log store must pass.
+
+mod contract;
+mod crash;
+mod model;

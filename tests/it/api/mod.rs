@@ -1,0 +1,4 @@
+//! Tests of the native gRPC API, through the generated clients.
+
+mod pipeline;
+pub mod server;
