@@ -90,7 +90,7 @@ pub use quorate_store::log::Kind as LogStoreKind;
 pub use quorate_types::{
     Acquire, Alarm, CallOptions, ClusterId, Compare, CompareTarget, Consistency, Delete, DeleteResult,
     ElectionLeader, Error, Evidence, Grant, Granted, Guard, Header, Held, KeptAlive, KeyRange, KeyValue,
-    LeaderHint, LeaseId, LeaseInfo, LeaseList, LeaseSummary, Level, Limits, LockEntry, LockMode,
+    LeaderHint, LeaseId, LeaseInfo, LeaseList, LeaseSummary, Level, Limit, Limits, LockEntry, LockMode,
     LockProgress, LockState, Mechanism, MemberChange, MemberRole, NewMember, NodeId, Op, OpResult, Operator,
     Put, Range, RangeAnswer, RangeResult, Revision, Revoked, Route, Scan, SessionSeq, SortBy, Txn, TxnResult,
     Waited, Watch, WatchEvent, WatchUpdate, WriteAnswer, WriteEvidence,

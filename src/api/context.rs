@@ -13,7 +13,7 @@ use quorate_client::{
         v1,
     },
 };
-use quorate_types::{CallOptions, Error};
+use quorate_types::{CallOptions, Error, Limit};
 use tokio::{
     sync::mpsc,
     time::{Instant, timeout, timeout_at},
@@ -137,7 +137,7 @@ impl RpcContext {
                 let stream = &self.request_id[..self.request_id.len().min(STREAM_ID_BYTES_MAX)];
                 format!("{stream}/{}", call.id)
             }
-            own => checked_id("request_id", own.as_bytes())?,
+            own => checked_id(Limit::RequestIdField, own.as_bytes())?,
         };
         let timeout = match call.timeout_ms {
             0 => self.timeouts.default,
@@ -298,11 +298,11 @@ fn requested_timeout(metadata: &HeaderMap) -> Result<Option<Duration>, Error> {
 /// Returns the id that the client chose, or a random one.
 fn request_id(metadata: &HeaderMap) -> Result<String, Error> {
     let Some(value) = metadata.get(REQUEST_ID_HEADER) else { return Ok(random_id()) };
-    checked_id(REQUEST_ID, value.as_bytes())
+    checked_id(Limit::RequestIdHeader, value.as_bytes())
 }
 
-/// Validates a request id. `name` is the field or metadata key that the error mentions.
-fn checked_id(name: &str, bytes: &[u8]) -> Result<String, Error> {
+/// Validates a request id. The limit is named after the field or metadata key that holds the id.
+fn checked_id(name: Limit, bytes: &[u8]) -> Result<String, Error> {
     if bytes.len() > REQUEST_ID_BYTES_MAX {
         return Err(Error::too_large(name, REQUEST_ID_BYTES_MAX, bytes.len()));
     }

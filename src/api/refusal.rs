@@ -6,7 +6,7 @@
 
 use http::Response;
 use quorate_client::pb::convert;
-use quorate_types::Error;
+use quorate_types::{Error, Limit};
 use tonic::{Code, Status, body::Body};
 
 /// Replaces the response if tonic itself refused the request. Statuses from our own handlers carry
@@ -37,7 +37,7 @@ fn too_large(message: &str) -> Option<Error> {
         rest.split_once(' ')?.0.parse().ok()
     };
     let (actual, limit) = (number_after("found ")?, number_after("limit is: ")?);
-    Some(Error::TooLarge { what: "limits.request_bytes_max".into(), limit, actual })
+    Some(Error::TooLarge { what: Limit::RequestBytes.into(), limit, actual })
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::{
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_client::api::{WatchApi, WatchStream, started_watch};
 use quorate_store::state;
-use quorate_types::{CallOptions, Error, Header, Range, Watch, WatchUpdate};
+use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
 use tokio::{task::coop::poll_proceed, time::sleep};
 
 use super::{Node, Origin, call::cooperate};
@@ -32,8 +32,8 @@ pub type WatchOutputs = Pin<Box<dyn Stream<Item = Result<Output, Error>> + Send>
 /// Limits the size of a revision that is sent in one piece.
 #[derive(Clone, Copy, Debug)]
 pub struct RevisionLimit {
-    /// The name of the limit in the error.
-    pub name: &'static str,
+    /// The limit that the error reports.
+    pub name: Limit,
     /// Bytes of keys and values, plus a small overhead per event.
     pub bytes: usize,
 }
@@ -46,7 +46,7 @@ impl WatchApi for Node {
         self.inner.await_first_catch_up(&self.begin(CallOptions::default())).await;
         watch.progress_interval.take_if(|interval| interval.is_zero());
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
-        let limit = RevisionLimit { name: "of a watch with prev_kv", bytes };
+        let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes };
         let (outputs, _) = self.open_watch(watch, Some(limit))?;
         let node = self.clone();
         let mut updates = outputs.map_ok(move |output| node.watch_update(output));
@@ -211,10 +211,13 @@ mod tests {
 
     #[test]
     fn a_revision_above_the_limit_is_too_large() {
-        let limit = RevisionLimit { name: "it", bytes: 2000 };
+        let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes: 2000 };
         assert_eq!(limit.check(&events(&[1000])), Ok(()));
-        let error =
-            Error::TooLarge { what: "it".to_owned(), limit: 2000, actual: 1000 + 900 + 2 * 64 + 4 + 3 };
+        let error = Error::TooLarge {
+            what: Limit::PrevKvRevisionBytes.into(),
+            limit: 2000,
+            actual: 1000 + 900 + 2 * 64 + 4 + 3,
+        };
         assert_eq!(limit.check(&events(&[1000, 900])), Err(error));
     }
 }

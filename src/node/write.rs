@@ -7,7 +7,7 @@ use bytes::Bytes;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use quorate_client::env::blocking;
 use quorate_store::state::{self, Applied, Command, Operation, Outcome};
-use quorate_types::{CallOptions, Error, Header, NodeId, WriteAnswer, WriteEvidence};
+use quorate_types::{CallOptions, Error, Header, Limit, NodeId, WriteAnswer, WriteEvidence};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -94,7 +94,7 @@ impl Inner {
         let proposal = Proposal::new(command)?;
         let bytes_max = self.config.limits.request_bytes_max;
         if proposal.size() > bytes_max {
-            return Err(Error::too_large("limits.request_bytes_max", bytes_max, proposal.size()));
+            return Err(Error::too_large(Limit::RequestBytes, bytes_max, proposal.size()));
         }
         let mut search = self.search_leader(call);
         loop {
@@ -214,7 +214,7 @@ impl Inner {
         }
         let (limit, actual) = (self.config.index_bytes_max, self.state.index_bytes());
         if actual > limit {
-            return Err(Error::TooLarge { what: "index_bytes_max".to_owned(), limit, actual });
+            return Err(Error::TooLarge { what: Limit::IndexBytes.into(), limit, actual });
         }
         Ok(())
     }

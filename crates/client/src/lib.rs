@@ -235,7 +235,7 @@ impl ClientBuilder {
             return Err(Error::Invalid("no endpoints specified".into()));
         }
         if unique.len() > ENDPOINTS_MAX {
-            return Err(Error::too_large("endpoints", ENDPOINTS_MAX, unique.len()));
+            return Err(Error::too_large(Limit::Endpoints, ENDPOINTS_MAX, unique.len()));
         }
         let start = self.env.random() as usize % unique.len();
         let net = match self.tls.clone() {

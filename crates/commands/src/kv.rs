@@ -10,8 +10,8 @@ use std::{
 use futures::StreamExt;
 use quorate_client::api::KvApi;
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, KeyRange, KeyValue, OpResult, Put, Range,
-    RangeAnswer, RangeResult, Revision, Scan, Txn, TxnResult, WriteAnswer, work,
+    CallOptions, Consistency, Delete, DeleteResult, Error, KeyRange, KeyValue, Limit, OpResult, Put, Range,
+    RangeAnswer, RangeResult, Revision, Scan, Txn, TxnResult, WriteAnswer,
 };
 
 use super::{
@@ -124,7 +124,9 @@ pub(super) async fn del(context: &mut Context<'_>, args: DelArgs) -> Result<Exit
     let delete = Delete { keys: args.keys.range(), prev_kv: args.prev_kv };
     let options = context.guarded(args.guards);
     let answer = match context.client.delete_with(delete.clone(), options.clone()).await {
-        Err(Error::TooLarge { what, limit, .. }) if what == work::KEYS_DELETED && !delete.prev_kv => {
+        Err(error @ Error::TooLarge { limit, .. })
+            if error.limit() == Some(Limit::KeysDeleted) && !delete.prev_kv =>
+        {
             note(format_args!("more than {limit} keys: deleting them in several revisions"));
             delete_in_batches(context, delete.keys, options, limit).await?
         }
@@ -286,7 +288,7 @@ fn read_stdin() -> Result<Vec<u8>, Failure> {
     let read = io::stdin().lock().take(STDIN_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Failure::usage(format!("cannot read standard input: {error}")))?;
     if bytes.len() > STDIN_BYTES_MAX {
-        return Err(Error::too_large("standard input", STDIN_BYTES_MAX, bytes.len()).into());
+        return Err(Error::too_large(Limit::StandardInputBytes, STDIN_BYTES_MAX, bytes.len()).into());
     }
     Ok(bytes)
 }

@@ -4,7 +4,7 @@ use std::{any::Any, time::Duration};
 
 use bytes::Bytes;
 
-use crate::{Alarm, NodeId, Revision, work};
+use crate::{Alarm, Limit, NodeId, Revision};
 
 /// The current leader, as reported by a member that refuses a request.
 ///
@@ -51,7 +51,7 @@ pub enum Error {
     /// The request exceeds a limit.
     #[error("{}", excess(.what, *.limit, *.actual))]
     TooLarge {
-        /// The name of the limit, such as `limits.key_bytes_max`.
+        /// The name of the limit, such as `limits.key_bytes_max`. [`Error::limit`] returns it as a type.
         what: String,
         /// The limit.
         limit: u64,
@@ -253,17 +253,22 @@ impl Error {
         Error::Deadline { waiting_for: waiting_for.into(), maybe_committed: false }
     }
 
-    /// Creates the error for a request that exceeds the limit called `what`.
+    /// Creates the error for a request that exceeds the limit `what`: a [`Limit`], or its name.
     ///
     /// ```
     /// # use quorate_types as quorate;
-    /// use quorate::Error;
+    /// use quorate::{Error, Limit};
     ///
-    /// let error = Error::too_large("limits.key_bytes_max", 8192, 10_000);
+    /// let error = Error::too_large(Limit::KeyBytes, 8192, 10_000);
     /// assert!(!error.retryable());
     /// ```
     pub fn too_large(what: impl Into<String>, limit: usize, actual: usize) -> Error {
         Error::TooLarge { what: what.into(), limit: limit as u64, actual: actual as u64 }
+    }
+
+    /// The limit that the request has exceeded, if that is the error and this version knows the limit.
+    pub fn limit(&self) -> Option<Limit> {
+        if let Error::TooLarge { what, .. } = self { Limit::named(what) } else { None }
     }
 
     /// Whether the failed write may have been applied, or may still be.
@@ -342,27 +347,10 @@ impl Error {
     }
 }
 
-/// Formats the message for [`Error::TooLarge`]. Known limits get specific wording that includes the unit; the
-/// rest use a generic fallback.
+/// Formats the message for [`Error::TooLarge`].
 fn excess(what: &str, limit: u64, actual: u64) -> String {
-    let (subject, unit) = match what {
-        "limits.key_bytes_max" => ("the key is", " bytes"),
-        "limits.value_bytes_max" => ("the value is", " bytes"),
-        "limits.request_bytes_max" => ("the request is", " bytes"),
-        "limits.txn_ops_max" => ("the transaction has", " operations"),
-        "limits.txn_depth_max" => ("the transaction is nested", " deep"),
-        "index_bytes_max" => ("the stored keys take", " bytes of memory (delete keys and compact)"),
-        work::KEYS_VISITED => ("the write visits at least", " keys"),
-        work::KEYS_DELETED => ("the write deletes at least", " keys and must be split up"),
-        work::BYTES_READ => ("the write reads at least", " bytes"),
-        "of a message" => ("the message has at least", " operations"),
-        "of a watch without fragment" | "of a watch with prev_kv" => ("one revision has at least", " bytes"),
-        _ => return format!("{what}: {actual} exceeds the limit of {limit}"),
-    };
-    match what.strip_prefix("of ") {
-        Some(limited) => format!("{subject} {actual}{unit}; the limit on {limited} is {limit}"),
-        None => format!("{subject} {actual}{unit}; {what} is {limit}"),
-    }
+    let known = Limit::named(what).and_then(|known| known.excess(limit, actual));
+    known.unwrap_or_else(|| format!("{what}: {actual} exceeds the limit of {limit}"))
 }
 
 /// The length at which [`printable`] truncates a key.
@@ -406,6 +394,7 @@ fn warning(maybe_committed: bool) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::work;
 
     /// Covers the limit names used across the workspace.
     #[test]

@@ -9,6 +9,7 @@ pub mod error;
 pub mod json;
 mod kv;
 mod lease;
+mod limit;
 mod limits;
 mod lock_key;
 mod log_id;
@@ -29,6 +30,7 @@ pub use self::lease::{
     Acquire, ElectionLeader, Grant, Granted, Guard, Held, KeptAlive, LeaseInfo, LeaseList, LeaseSummary,
     LockEntry, LockMode, LockProgress, LockState, Revoked, SESSION_RESPONSES_MAX, SessionSeq,
 };
+pub use self::limit::Limit;
 pub use self::limits::{Limits, MESSAGE_PARTS_MAX, work};
 pub use self::lock_key::LockKey;
 pub use self::log_id::LogId;

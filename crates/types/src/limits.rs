@@ -9,12 +9,14 @@ pub const MESSAGE_PARTS_MAX: usize = 32 << 10;
 /// The names that [`Error::TooLarge`](crate::Error::TooLarge) reports for the limits on the work of one
 /// write. These limits are not configurable, because all members must refuse the same writes.
 pub mod work {
+    use crate::Limit;
+
     /// The limit on existing keys visited by a transaction's compares and reads.
-    pub const KEYS_VISITED: &str = "of keys visited by one write";
+    pub const KEYS_VISITED: &str = Limit::KeysVisited.name();
     /// The limit on keys removed by one delete or transaction.
-    pub const KEYS_DELETED: &str = "of keys deleted by one write";
+    pub const KEYS_DELETED: &str = Limit::KeysDeleted.name();
     /// The limit on bytes of keys and values read by one write.
-    pub const BYTES_READ: &str = "of bytes read by one write";
+    pub const BYTES_READ: &str = Limit::BytesRead.name();
 }
 
 /// Limits on requests, part of a member's configuration. Sizes are in bytes.

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_types::{Alarm, Error, work};
+use quorate_types::{Alarm, Error, Limit};
 use tonic::Code::{self, *};
 
 /// An error as etcd reports it.
@@ -83,11 +83,16 @@ fn counterpart(error: &Error) -> EtcdError {
         Error::LeaseExists(_) => LEASE_EXISTS,
         Error::Compacted { .. } => COMPACTED,
         Error::FutureRevision { .. } => FUTURE_REVISION,
-        Error::TooLarge { what, .. } => match &**what {
-            "limits.txn_ops_max" | "limits.txn_depth_max" | "of a message" => TOO_MANY_OPS,
-            "index_bytes_max" => NO_SPACE,
-            work::KEYS_VISITED | work::KEYS_DELETED | work::BYTES_READ => own(ResourceExhausted, error),
-            what if what.starts_with("limits.") => TOO_LARGE,
+        Error::TooLarge { .. } => match error.limit() {
+            Some(Limit::TxnOps | Limit::TxnDepth | Limit::MessageParts) => TOO_MANY_OPS,
+            Some(
+                Limit::KeyBytes
+                | Limit::ValueBytes
+                | Limit::RequestBytes
+                | Limit::Guards
+                | Limit::LockPermits,
+            ) => TOO_LARGE,
+            Some(Limit::IndexBytes) => NO_SPACE,
             _ => own(ResourceExhausted, error),
         },
         Error::Overloaded { .. } => TOO_MANY_REQUESTS,

@@ -5,8 +5,8 @@ use prost::Message;
 use quorate_client::api::{KvApi, LeaseApi};
 use quorate_store::state::{EtcdOp, EtcdTxn};
 use quorate_types::{
-    Consistency, DeleteResult, Error, KeyRange, Level, Limits, OpResult, Range, RangeAnswer, RangeResult,
-    Scan, SortBy, WriteAnswer,
+    Consistency, DeleteResult, Error, KeyRange, Level, Limit, Limits, OpResult, Range, RangeAnswer,
+    RangeResult, Scan, SortBy, WriteAnswer,
 };
 use tonic::{Request, Response};
 
@@ -90,10 +90,8 @@ impl Etcd {
         let result = read?;
         if range.limit == 0 && is_truncated(&result, &range) {
             let (what, limit, actual) = match result.kvs.len() {
-                RANGE_PAIRS_MAX => {
-                    ("pairs in a range without a limit", RANGE_PAIRS_MAX, result.count as usize)
-                }
-                _ => ("bytes in a range without a limit", bytes_max, bytes_max + 1),
+                RANGE_PAIRS_MAX => (Limit::EtcdRangePairs, RANGE_PAIRS_MAX, result.count as usize),
+                _ => (Limit::EtcdRangeBytes, bytes_max, bytes_max + 1),
             };
             return Err(Error::too_large(what, limit, actual).into());
         }

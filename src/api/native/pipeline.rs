@@ -22,7 +22,7 @@ use quorate_client::pb::{
     convert,
     v1::{self, pipeline_answer::Answer, pipeline_call::Request},
 };
-use quorate_types::Error;
+use quorate_types::{Error, Limit};
 use tokio::{
     sync::mpsc::{self, error::SendError},
     task::{unconstrained, yield_now},
@@ -333,8 +333,7 @@ impl<M> Calls<M> {
     fn accept(&mut self, message: v1::PipelineRequest) {
         self.arrived = Instant::now();
         if message.calls.len() > MESSAGE_CALLS_MAX {
-            let error =
-                Error::too_large("the calls of a pipeline message", MESSAGE_CALLS_MAX, message.calls.len());
+            let error = Error::too_large(Limit::PipelineCalls, MESSAGE_CALLS_MAX, message.calls.len());
             return self.end_with(self.stream.status(&error));
         }
         let bytes = allocated_bytes(&message.calls) + message.calls.iter().map(parts_bytes).sum::<usize>();

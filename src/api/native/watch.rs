@@ -18,7 +18,7 @@ use quorate_client::pb::{
     convert,
     v1::{self, watch_request},
 };
-use quorate_types::{Error, Header, Revision, Watch};
+use quorate_types::{Error, Header, Limit, Revision, Watch};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::{
@@ -29,7 +29,8 @@ use crate::{
 
 /// The size limit per revision for a watch without `fragment`, where a revision must fit in one
 /// response. gRPC clients accept 4 MiB per message by default.
-const REVISION_LIMIT: RevisionLimit = RevisionLimit { name: "of a watch without fragment", bytes: 4 << 20 };
+const REVISION_LIMIT: RevisionLimit =
+    RevisionLimit { name: Limit::UnfragmentedRevisionBytes, bytes: 4 << 20 };
 
 #[tonic::async_trait]
 impl v1::watch_server::Watch for Handlers {

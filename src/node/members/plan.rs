@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::ChangeMembers;
-use quorate_types::{Error, MemberChange, NewMember, NodeId};
+use quorate_types::{Error, Limit, MemberChange, NewMember, NodeId};
 
 use crate::raft::{
     format::{self, LOG_FORMAT},
@@ -126,7 +126,7 @@ impl Current<'_> {
         }
         let count = self.membership.nodes().count();
         if count >= MEMBERS_MAX {
-            return Err(Error::too_large("members", MEMBERS_MAX, count + 1));
+            return Err(Error::too_large(Limit::Members, MEMBERS_MAX, count + 1));
         }
         check_syntax(&peer_addr, &client_addr)?;
         self.check_unused(replaces, [&peer_addr, &client_addr])?;
@@ -249,7 +249,7 @@ impl Current<'_> {
 pub fn check_syntax(peer_addr: &str, client_addr: &str) -> Result<(), Error> {
     let longest = peer_addr.len().max(client_addr.len());
     if longest > ADDRESS_BYTES_MAX {
-        return Err(Error::too_large("member address", ADDRESS_BYTES_MAX, longest));
+        return Err(Error::too_large(Limit::MemberAddressBytes, ADDRESS_BYTES_MAX, longest));
     }
     if peer_addr.is_empty() {
         return Err(Error::Invalid("a member needs a peer address".to_owned()));

@@ -12,7 +12,7 @@ use prost::{
     Message,
     encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field},
 };
-use quorate_types::{Error, MESSAGE_PARTS_MAX as PARTS_MAX};
+use quorate_types::{Error, Limit, MESSAGE_PARTS_MAX as PARTS_MAX};
 use tonic::{
     Status,
     codec::{DecodeBuf, Decoder},
@@ -163,7 +163,7 @@ pub fn check(message: &[u8], shape: &Shape) -> Result<(), Error> {
     }
     let mut parts = 0;
     count(message, shape, DEPTH_MAX, &mut parts);
-    if parts <= PARTS_MAX { Ok(()) } else { Err(Error::too_large("of a message", PARTS_MAX, parts)) }
+    if parts <= PARTS_MAX { Ok(()) } else { Err(Error::too_large(Limit::MessageParts, PARTS_MAX, parts)) }
 }
 
 /// Adds the number of parts in a message to `parts`. Stops early and returns `None` if the limit is exceeded

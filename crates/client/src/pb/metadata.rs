@@ -1,6 +1,6 @@
 //! The gRPC metadata that clients and members share.
 
-use quorate_types::{CallOptions, Error};
+use quorate_types::{CallOptions, Error, Limit};
 
 /// The metadata key of the request id, in requests and responses.
 pub const REQUEST_ID: &str = "x-request-id";
@@ -28,7 +28,7 @@ pub fn check_options(options: &CallOptions) -> Result<(), Error> {
 
 fn check_request_id(id: &str) -> Result<(), Error> {
     if id.len() > REQUEST_ID_BYTES_MAX {
-        return Err(Error::too_large("request id", REQUEST_ID_BYTES_MAX, id.len()));
+        return Err(Error::too_large(Limit::RequestIdOption, REQUEST_ID_BYTES_MAX, id.len()));
     }
     if !is_printable_id(id) {
         return Err(Error::Invalid(format!(

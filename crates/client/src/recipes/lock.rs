@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use quorate_types::{
-    Acquire, CallOptions, Delete, Error, Guard, Header, Held, KeyRange, LockKey, LockMode, LockState,
+    Acquire, CallOptions, Delete, Error, Guard, Header, Held, KeyRange, Limit, LockKey, LockMode, LockState,
     WriteAnswer, error::printable, mutant::Mutant,
 };
 use tokio::task::coop::consume_budget;
@@ -204,7 +204,7 @@ fn check(acquire: &Acquire, permits_max: u32) -> Result<(), Error> {
     match acquire.mode {
         LockMode::Permits(0) => Err(Error::Invalid("permits is 0: the lock could never be held".into())),
         LockMode::Permits(permits) if permits > permits_max => {
-            Err(Error::too_large("limits.lock_permits_max", permits_max as usize, permits as usize))
+            Err(Error::too_large(Limit::LockPermits, permits_max as usize, permits as usize))
         }
         _ => Ok(()),
     }

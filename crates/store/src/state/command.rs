@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    Alarm, Delete, DeleteResult, Error, Granted, Guard, KeyRange, KeyValue, LeaseId, NodeId, Op, Put,
+    Alarm, Delete, DeleteResult, Error, Granted, Guard, KeyRange, KeyValue, LeaseId, Limit, NodeId, Op, Put,
     Revision, Revoked, SessionSeq, Txn, TxnResult,
 };
 
@@ -299,7 +299,7 @@ impl From<Refusal> for Error {
                 Error::LockLost { owner_key, token, current_token }
             }
             Refusal::AnswerTooLarge { limit, actual } => {
-                Error::TooLarge { what: "the answer with prev_kv".to_owned(), limit, actual }
+                Error::TooLarge { what: Limit::PrevKvAnswerBytes.into(), limit, actual }
             }
         }
     }

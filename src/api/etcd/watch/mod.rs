@@ -17,7 +17,7 @@ use futures::{
     future::{self, AbortHandle, BoxFuture, FusedFuture},
     stream::{self, BoxStream, FuturesUnordered, StreamFuture, abortable},
 };
-use quorate_types::{Error, KeyRange, Revision, Watch};
+use quorate_types::{Error, KeyRange, Limit, Revision, Watch};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -49,7 +49,8 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 const BEHIND_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The size limit per revision for a watch without `fragment`, where a revision must fit in one response.
-const REVISION_LIMIT: RevisionLimit = RevisionLimit { name: "of a watch without fragment", bytes: 16 << 20 };
+const REVISION_LIMIT: RevisionLimit =
+    RevisionLimit { name: Limit::UnfragmentedRevisionBytes, bytes: 16 << 20 };
 
 /// The metadata key that makes a stream fail when the member has no leader, so the client can fail over.
 const REQUIRE_LEADER: &str = "hasleader";

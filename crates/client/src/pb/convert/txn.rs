@@ -1,6 +1,6 @@
 //! Conversions of transactions.
 
-use quorate_types::{Compare, CompareTarget, Error, Op, Operator, Txn, same_variants};
+use quorate_types::{Compare, CompareTarget, Error, Limit, Op, Operator, Txn, same_variants};
 
 use super::{all, each, enumerated, kv::key_range, required};
 use crate::pb::v1;
@@ -63,7 +63,7 @@ pub fn txn(txn: v1::Txn, depth_max: usize) -> Result<Txn, Error> {
 
 fn nested(txn: v1::Txn, depth: usize, depth_max: usize) -> Result<Txn, Error> {
     if depth > depth_max {
-        return Err(Error::too_large("limits.txn_depth_max", depth_max, depth));
+        return Err(Error::too_large(Limit::TxnDepth, depth_max, depth));
     }
     let op = |op: v1::Op| {
         Ok(match required("op (put, delete, range or txn)", op.op)? {

@@ -10,7 +10,8 @@
 use std::collections::VecDeque;
 
 use quorate_types::{
-    Compare, Delete, Error, KeyValue, Limits, OpResult, Put, Range, RangeResult, Revision, SortBy, TxnResult,
+    Compare, Delete, Error, KeyValue, Limit, Limits, OpResult, Put, Range, RangeResult, Revision, SortBy,
+    TxnResult,
 };
 
 use super::{ANSWER_BYTES_MAX, Abort, Execution, validate};
@@ -129,7 +130,7 @@ impl EtcdTxn {
 
     /// Counts the compares and operations. A nested transaction itself counts as one operation.
     fn count(&self, depth: usize, limits: &Limits) -> Result<usize, Error> {
-        validate::within("limits.txn_depth_max", limits.txn_depth_max, depth)?;
+        validate::within(Limit::TxnDepth, limits.txn_depth_max, depth)?;
         let mut total = self.compares.len();
         for op in self.ops() {
             total += 1;
@@ -153,7 +154,7 @@ impl EtcdTxn {
 
 /// Validates the sizes. The API layer has already checked everything else against etcd's rules.
 pub(crate) fn check_sizes(txn: &EtcdTxn, limits: &Limits) -> Result<(), Error> {
-    validate::within("limits.txn_ops_max", limits.txn_ops_max.saturating_mul(LISTS), txn.count(1, limits)?)?;
+    validate::within(Limit::TxnOps, limits.txn_ops_max.saturating_mul(LISTS), txn.count(1, limits)?)?;
     txn.validate_sizes(limits)
 }
 

@@ -7,7 +7,7 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
-use quorate_types::{KeyRange, Op, work};
+use quorate_types::{KeyRange, Limit, Op};
 
 use crate::state::{
     EtcdOp, Operation, Refusal, Rules,
@@ -50,12 +50,12 @@ impl Budget {
 
     /// Counts visited keys.
     pub fn visit(&self, keys: usize) -> Result<(), Refusal> {
-        self.spend(&self.visited, keys as u64, work::KEYS_VISITED, KEYS_VISITED_MAX)
+        self.spend(&self.visited, keys as u64, Limit::KeysVisited, KEYS_VISITED_MAX)
     }
 
     /// Counts a key that the command deletes.
     pub fn delete(&self, key: &[u8]) -> Result<(), Refusal> {
-        self.spend(&self.deleted, delete_cost(key), work::KEYS_DELETED, KEYS_DELETED_MAX)
+        self.spend(&self.deleted, delete_cost(key), Limit::KeysDeleted, KEYS_DELETED_MAX)
     }
 
     /// Returns how many more keys the command may delete, if none is longer than `DELETED_KEY_BYTES`.
@@ -66,16 +66,16 @@ impl Budget {
     /// Counts a record that was read.
     pub fn read(&self, record: &Record) -> Result<(), Refusal> {
         let bytes = (record.key.len() + record.value.len()) as u64;
-        self.spend(&self.read, bytes.max(RECORD_BYTES_MIN), work::BYTES_READ, BYTES_READ_MAX)
+        self.spend(&self.read, bytes.max(RECORD_BYTES_MIN), Limit::BytesRead, BYTES_READ_MAX)
     }
 
-    fn spend(&self, spent: &Cell<u64>, amount: u64, what: &str, limit: u64) -> Result<(), Refusal> {
+    fn spend(&self, spent: &Cell<u64>, amount: u64, what: Limit, limit: u64) -> Result<(), Refusal> {
         let actual = spent.get() + amount;
         spent.set(actual);
         if actual <= limit || self.is_unlimited {
             return Ok(());
         }
-        Err(Refusal::TooMuchWork { what: what.to_owned(), limit, actual })
+        Err(Refusal::TooMuchWork { what: what.into(), limit, actual })
     }
 }
 

@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_types::{Delete, Error, KeyRange, KeyValue, Limits, Put, Revision, error::printable};
+use quorate_types::{Delete, Error, KeyRange, KeyValue, Limit, Limits, Put, Revision, error::printable};
 
 use super::{Abort, Execution, validate};
 use crate::state::{
@@ -43,7 +43,7 @@ impl Import {
                 "source_revision is {source_revision}: it must be at most {SOURCE_REVISION_MAX}"
             )));
         }
-        validate::within("limits.txn_ops_max", limits.txn_ops_max, pairs.len() + deletions.len())?;
+        validate::within(Limit::TxnOps, limits.txn_ops_max, pairs.len() + deletions.len())?;
         let mut seen = BTreeSet::new();
         for key in pairs.iter().map(|pair| &pair.key).chain(deletions) {
             validate::validate_key(key, limits)?;
@@ -55,7 +55,7 @@ impl Import {
     }
 
     fn validate_pair(&self, pair: &KeyValue, limits: &Limits) -> Result<(), Error> {
-        validate::within("limits.value_bytes_max", limits.value_bytes_max, pair.value.len())?;
+        validate::within(Limit::ValueBytes, limits.value_bytes_max, pair.value.len())?;
         if pair.mod_revision == 0 || self.keeps_revisions_of(pair) {
             return Ok(());
         }

@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use quorate_types::{
-    Compare, CompareTarget, Delete, Error, Guard, KeyRange, Limits, Op, Put, Range, SessionSeq, Txn,
+    Compare, CompareTarget, Delete, Error, Guard, KeyRange, Limit, Limits, Op, Put, Range, SessionSeq, Txn,
     error::printable,
 };
 
@@ -20,7 +20,7 @@ pub fn validate_command(command: &Command, limits: &Limits) -> Result<(), Error>
     if let Some(request) = &command.session {
         validate_session(request)?;
     }
-    within("limits.guards_max", limits.guards_max, command.guards.len())?;
+    within(Limit::Guards, limits.guards_max, command.guards.len())?;
     command.guards.iter().try_for_each(|guard| validate_guard(guard, limits))?;
     validate(&command.op, limits)
 }
@@ -92,11 +92,11 @@ pub fn validate_range(range: &Range, limits: &Limits) -> Result<(), Error> {
 
 pub(crate) fn put(put: &Put, limits: &Limits) -> Result<(), Error> {
     validate_key(&put.key, limits)?;
-    within("limits.value_bytes_max", limits.value_bytes_max, put.value.len())
+    within(Limit::ValueBytes, limits.value_bytes_max, put.value.len())
 }
 
 fn txn(txn: &Txn, limits: &Limits) -> Result<(), Error> {
-    within("limits.txn_ops_max", limits.txn_ops_max, count_ops(txn, 1, limits)?)?;
+    within(Limit::TxnOps, limits.txn_ops_max, count_ops(txn, 1, limits)?)?;
     validate_txn(txn, limits)?;
     effects_of_txn(txn).map(drop)
 }
@@ -105,7 +105,7 @@ pub(crate) fn validate_key(key: &Bytes, limits: &Limits) -> Result<(), Error> {
     if key.is_empty() {
         return invalid("key is empty");
     }
-    within("limits.key_bytes_max", limits.key_bytes_max, key.len())
+    within(Limit::KeyBytes, limits.key_bytes_max, key.len())
 }
 
 fn validate_keys(keys: &KeyRange, limits: &Limits) -> Result<(), Error> {
@@ -122,20 +122,16 @@ pub(crate) fn key_sizes(keys: &KeyRange, limits: &Limits) -> Result<(), Error> {
     if let Some(key) = keys.single() {
         return validate_key(key, limits);
     }
-    within("limits.key_bytes_max", limits.key_bytes_max, keys.start.len())?;
+    within(Limit::KeyBytes, limits.key_bytes_max, keys.start.len())?;
     // The end is exclusive, so it can be one byte longer than the longest key.
     let end = keys.end.as_ref().map_or(0, |end| end.len());
-    if end > limits.key_bytes_max + 1 {
-        within("limits.key_bytes_max", limits.key_bytes_max, end)
-    } else {
-        Ok(())
-    }
+    if end > limits.key_bytes_max + 1 { within(Limit::KeyBytes, limits.key_bytes_max, end) } else { Ok(()) }
 }
 
 /// Counts the compares and operations of a transaction, including nested ones. A nested transaction
 /// itself counts as one operation.
 fn count_ops(txn: &Txn, depth: usize, limits: &Limits) -> Result<usize, Error> {
-    within("limits.txn_depth_max", limits.txn_depth_max, depth)?;
+    within(Limit::TxnDepth, limits.txn_depth_max, depth)?;
     let mut total = txn.compares.len();
     for op in txn.ops() {
         total += 1;
@@ -160,7 +156,7 @@ fn validate_compare(compare: &Compare, limits: &Limits) -> Result<(), Error> {
 pub(crate) fn compare_sizes(compare: &Compare, limits: &Limits) -> Result<(), Error> {
     key_sizes(&compare.keys, limits)?;
     match &compare.target {
-        CompareTarget::Value(value) => within("limits.value_bytes_max", limits.value_bytes_max, value.len()),
+        CompareTarget::Value(value) => within(Limit::ValueBytes, limits.value_bytes_max, value.len()),
         _ => Ok(()),
     }
 }
@@ -236,7 +232,7 @@ fn effects(ops: &[Op]) -> Result<Effects, Error> {
     Ok(all)
 }
 
-pub(crate) fn within(what: &str, limit: usize, actual: usize) -> Result<(), Error> {
+pub(crate) fn within(what: Limit, limit: usize, actual: usize) -> Result<(), Error> {
     if actual <= limit { Ok(()) } else { Err(Error::too_large(what, limit, actual)) }
 }
 
