@@ -29,11 +29,11 @@ use std::{any::Any, convert::Infallible, io, net::IpAddr, pin::pin, sync::Arc, t
 
 use futures::{Stream, StreamExt};
 use http::{Request, Response};
-use quorate_client::env::BoxIo;
+use quorate_client::{env::BoxIo, log_limit::LogLimit};
 use tokio::{
     io::{AsyncRead, AsyncWrite},
     task::JoinSet,
-    time::{Instant, sleep},
+    time::sleep,
 };
 use tokio_util::sync::CancellationToken;
 use tonic::{
@@ -51,9 +51,6 @@ pub use self::{
 /// Pause after a failed accept. The usual cause, a lack of file descriptors, persists, and retrying
 /// immediately would keep a core busy.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
-
-/// Minimum time between two log lines about connections that are not accepted.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Settings for serving connections on a port.
 #[derive(Clone)]
@@ -115,7 +112,7 @@ async fn accept<IO, F>(
     F: Future<Output = ()> + Send + 'static,
 {
     let mut incoming = pin!(incoming);
-    let mut logged: Option<Instant> = None;
+    let log: LogLimit = LogLimit::default();
     loop {
         let accepted = tokio::select! {
             accepted = incoming.next() => accepted,
@@ -136,8 +133,7 @@ async fn accept<IO, F>(
             }
             None => return,
         };
-        if logged.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
-            logged = Some(Instant::now());
+        if log.allows() {
             tracing::warn!(
                 failure,
                 "cannot accept a connection; similar failures are temporarily suppressed"

@@ -10,7 +10,10 @@ use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture, stream};
 use h2::client::SendRequest;
 use http_body::Body as _;
-use tokio::io::{AsyncReadExt, DuplexStream, duplex};
+use tokio::{
+    io::{AsyncReadExt, DuplexStream, duplex},
+    time::Instant,
+};
 
 use super::*;
 

@@ -35,6 +35,8 @@ pub mod api;
 mod call;
 mod connection;
 pub mod env;
+#[doc(hidden)]
+pub mod log_limit;
 pub mod pb;
 pub mod recipes;
 pub mod requests;

@@ -14,7 +14,6 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use parking_lot::Mutex;
 use rustls::{
     ClientConfig, CommonState, RootCertStore,
     crypto::{CryptoProvider, ring},
@@ -23,10 +22,7 @@ use rustls::{
         pem::{self, PemObject},
     },
 };
-use tokio::{
-    io::AsyncBufReadExt,
-    time::{Instant, timeout},
-};
+use tokio::{io::AsyncBufReadExt, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
 pub use self::{
@@ -35,13 +31,11 @@ pub use self::{
     reloaded::{Configure, Reloaded, Requirement},
 };
 use crate::env::{BoxIo, Listener, Net};
+pub use crate::log_limit::LogLimit;
 
 /// Maximum time to wait for a server's first bytes after the handshake. The wait must be bounded, because a
 /// member behind a proxy may stay silent until the client has sent something.
 const FIRST_BYTES_TIME_MAX: Duration = Duration::from_millis(200);
-
-/// Minimum time between two log lines about failed handshakes.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The PEM files of one side of a TLS connection. An empty path means that the file is not used.
 ///
@@ -158,22 +152,6 @@ impl Certificates {
 #[allow(deprecated, reason = "`aws-lc-rs` has post-quantum algorithms but builds a large C library")]
 pub fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
-}
-
-/// Rate-limits logging to one line every ten seconds.
-#[derive(Default)]
-pub struct LogLimit(Mutex<Option<Instant>>);
-
-impl LogLimit {
-    /// Whether a line may be logged now.
-    pub fn allows(&self) -> bool {
-        let mut last = self.0.lock();
-        let allows = last.is_none_or(|last| last.elapsed() >= LOG_INTERVAL);
-        if allows {
-            *last = Some(Instant::now());
-        }
-        allows
-    }
 }
 
 /// A network that encrypts the connections it opens. The peer's certificate must be valid for the host in the
