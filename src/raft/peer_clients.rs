@@ -227,11 +227,12 @@ impl PeerClient {
     }
 
     /// Converts the status of a failed call. Also detects whether this member has been removed from
-    /// the cluster.
+    /// the cluster. It then stops, and the error says so: the request that it was serving can go to another member.
     pub fn failed(&self, status: &Status, kind: RequestKind) -> Error {
         let error = from_status(status, &format!("member {}", self.link.envelope.to), kind);
         if error == Error::Removed(self.link.envelope.from) {
             self.removed.send_replace(true);
+            return Error::Stopped(error.to_string());
         }
         error
     }
@@ -319,4 +320,20 @@ impl<Q: Clone, A> RequestStream<Q, A> {
 
 fn broken() -> Status {
     Status::unavailable("the stream has ended")
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::{env::Env, pb::convert::to_status};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_that_learns_of_its_removal_from_a_forwarded_call_lets_the_client_retry() {
+        let clients = PeerClients::new(3, 7, Env::real().net(), BTreeMap::new());
+        let leader = clients.to(1, "127.0.0.1:1").unwrap();
+        let error = leader.failed(&to_status(&Error::Removed(3), ""), RequestKind::Write);
+        assert!(error.retryable() && !error.maybe_committed(), "{error:?}");
+        assert!(*clients.removal().borrow());
+    }
 }
