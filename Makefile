@@ -13,7 +13,7 @@ QUORATE_OLD_BIN ?= $(OLD)/target/debug/quorate
 export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
-.PHONY: help backup-s3 deps compiler build check proto fix test sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
+.PHONY: help backup-s3 deps compiler build check proto fix test test-all sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
 	million bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release
 
 help: ## Show the tasks
@@ -52,11 +52,19 @@ fix: ## Format the code, and apply the fixes that clippy suggests
 	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
-test: deps ## Run all tests except the long ones; the summary comes last
-	if $(CARGO) nextest --version >/dev/null 2>&1; then \
-		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && \
-		$(CARGO) nextest run --locked --test-threads $$((2 * $$(nproc))); \
-	else $(CARGO) test --locked; fi
+# The tests that `make test` leaves to `make test-all`: most of the simulator, and processes under long load.
+LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) \
+	+ (binary(it) & test(/^(raft::openraft_suite|process::(bench|chaos|leases|locks::(counter|ends)|overload|recency|runbook|slow_links|snapshot|torture|watch))::/))
+HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
+NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
+
+test: deps ## Run the quick tests, with a few seeds and scenarios of the simulator
+	@if $(HAS_NEXTEST); then \
+		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && $(NEXTEST) -E 'not ($(LONG))'; \
+	else echo "note: cargo-nextest is not installed: all tests run, which takes longer"; $(CARGO) test --locked; fi
+
+test-all: test ## Run `make test`, and then the rest of the tests
+	@if $(HAS_NEXTEST); then $(NEXTEST) -E '$(LONG)'; fi
 
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
 	@scripts/sim.sh run --seed $(or $(SEED),1) $(if $(filter file,$(origin NODES)),,--nodes $(NODES)) $(if $(TRACE),--trace) $(ARGS)
