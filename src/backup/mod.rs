@@ -4,6 +4,7 @@
 //! to a [`Sink`], and a [`Source`] reads one. A file or an object appears under its name only once it is
 //! complete.
 
+mod error;
 mod local;
 mod location;
 mod object;
@@ -13,9 +14,10 @@ mod sink;
 mod source;
 
 pub use self::{
+    error::SaveError,
     local::{private, unfinished_target},
     location::{Location, StorageError},
-    save::{SaveError, save},
+    save::save,
     sink::Sink,
     source::Source,
 };

@@ -7,42 +7,10 @@ use quorate_store::state::snapshot::SnapshotError;
 use quorate_types::Error;
 use tokio::sync::mpsc;
 
-use super::{Sink, StorageError, reader::PartReader};
+use super::{SaveError, Sink, reader::PartReader};
 
 /// The maximum number of received parts awaiting verification. Each is at most 1 MiB.
 const UNVERIFIED_PARTS_MAX: usize = 4;
-
-/// Why a backup was not saved.
-#[derive(Debug, thiserror::Error)]
-pub enum SaveError {
-    /// The location cannot take a backup.
-    #[error("cannot save a backup to {location}: {why}")]
-    Unsuitable { location: String, why: &'static str },
-    /// The member did not send the whole backup.
-    #[error(transparent)]
-    Receive(#[from] Error),
-    /// The backup failed verification.
-    #[error("the member sent a damaged backup: {0}")]
-    Damaged(SnapshotError),
-    /// The member is newer than this program.
-    #[error("cannot verify the member's backup: {0}")]
-    UnknownFormat(SnapshotError),
-    /// The backup could not be written to its location.
-    #[error(transparent)]
-    Store(#[from] StorageError),
-    /// The caller cancelled the backup.
-    #[error("stopped by {0}; nothing was saved")]
-    Stopped(String),
-}
-
-impl From<SnapshotError> for SaveError {
-    fn from(error: SnapshotError) -> SaveError {
-        match error {
-            SnapshotError::UnknownFormat { .. } => SaveError::UnknownFormat(error),
-            error => SaveError::Damaged(error),
-        }
-    }
-}
 
 /// Writes the parts of a backup to `sink`, and returns the result of `verify`.
 ///

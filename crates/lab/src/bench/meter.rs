@@ -95,6 +95,12 @@ fn resident_bytes(pid: u32) -> Option<u64> {
     Some(pages * page_size() as u64)
 }
 
+/// Resource usage at the start and end of the measurement window.
+pub(super) struct Usage {
+    pub before: Sample,
+    pub after: Sample,
+}
+
 #[cfg(test)]
 mod tests {
     use std::time::Instant;

@@ -3,9 +3,9 @@
 use serde::Serialize;
 
 use super::{
+    meter::Usage,
     options::{Driver, Options, Workload},
     recorder::{Errors, Latencies, millis},
-    run::Usage,
     workload::Shared,
 };
 

@@ -10,7 +10,7 @@ use tokio::{runtime::Builder, time::sleep_until};
 use super::{
     BenchError, connection,
     keys::Keys,
-    meter::{Meter, Sample},
+    meter::{Meter, Usage},
     options::Options,
     recorder::LiveStats,
     report::Report,
@@ -68,12 +68,6 @@ async fn measure(
     // Wait for operations in flight, because the slowest ones determine the tail latency.
     threads.finish(shared.options.load.timeout + TICK).await;
     Ok(Report::new(&shared, &usage))
-}
-
-/// Resource usage at the start and end of the measurement window.
-pub(super) struct Usage {
-    pub before: Sample,
-    pub after: Sample,
 }
 
 async fn report_until(end: Instant, shared: &Shared, on_progress: &impl Fn(&LiveStats)) {

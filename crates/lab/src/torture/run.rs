@@ -23,7 +23,7 @@ use super::{
     monitor::Monitor,
     nemesis::{Drill, FaultInjector, Nemesis, Plan, SharedCluster},
     recorder::{LiveStats, Recorder},
-    summary::Summary,
+    summary::{Convergence, Summary},
     workload::Workload,
 };
 
@@ -130,19 +130,6 @@ async fn run_phases(
     let summary = Summary::new(options, &history, &findings, &live, tally, convergence);
     summary.write(&options.out.join("summary.json")).map_err(TortureError::io("cannot write the summary"))?;
     Ok(summary)
-}
-
-/// Whether the members reached the same state after all faults had ended.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Convergence {
-    /// All members reached the same revision. Their hashes and a final read of every key are in the
-    /// history.
-    Converged,
-    /// The members did not reach the same revision in time, which is a violation. Contains the
-    /// reason.
-    Diverged(String),
-    /// A hash or a final read is missing. Contains the reason.
-    Unverified(String),
 }
 
 /// The cluster under test.

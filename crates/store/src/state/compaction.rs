@@ -24,13 +24,12 @@ use quorate_types::{FIRST_REVISION, Revision, mutant::Mutant};
 
 use super::{
     Corruption,
-    core::Core,
+    core::{Core, SharedCore},
     format::{
         block::{self, BLOCK_BYTES, Block, Packer, Record, RecordId},
         codec::{self, Malformed, put_varint},
         digest::SetDigest,
     },
-    machine::SharedCore,
 };
 use crate::storage::{Batch, Engine, Key};
 

@@ -309,3 +309,14 @@ impl Iterator for Walk<'_> {
         self.chunk.next().map(Ok)
     }
 }
+
+/// The current state, shared by all handles. Installing a snapshot replaces it as a whole.
+pub(crate) struct SharedCore {
+    pub core: RwLock<Arc<Core>>,
+}
+
+impl SharedCore {
+    pub fn core(&self) -> Arc<Core> {
+        self.core.read().clone()
+    }
+}

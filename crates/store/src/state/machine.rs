@@ -7,7 +7,7 @@ use quorate_types::{LeaseId, LogId, mutant::Mutant};
 
 use super::{
     ApplyBatch, Compactor, Corruption, Event, Membership, PinnedSnapshot, StateReader,
-    core::{Core, Published},
+    core::{Core, Published, SharedCore},
     format::{
         block::{BLOCK_BYTES, Packer},
         head::{self, ContentDigest, Head},
@@ -16,17 +16,6 @@ use super::{
     leases::{LeaseRecord, journal::Journal, op::LeaseOp},
 };
 use crate::storage::{Batch, Engine};
-
-/// The current state, shared by all handles. Installing a snapshot replaces it as a whole.
-pub(crate) struct SharedCore {
-    core: RwLock<Arc<Core>>,
-}
-
-impl SharedCore {
-    pub fn core(&self) -> Arc<Core> {
-        self.core.read().clone()
-    }
-}
 
 /// The changes that a commit made visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -66,6 +66,7 @@ mod apply;
 mod command;
 mod compaction;
 mod core;
+mod error;
 mod format;
 mod index;
 mod leases;
@@ -92,6 +93,7 @@ pub use self::{
         Refusal, SetAlarm,
     },
     compaction::{Compactor, Step},
+    error::{Corruption, ReadError},
     format::codec::Malformed,
     leases::{GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord, LeaseTime, LeaseTimes},
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
@@ -103,5 +105,5 @@ pub use self::{
     rules::Rules,
     snapshot::PinnedSnapshot,
     times::{RevisionTime, RevisionTimes},
-    view::{Corruption, Event, Membership, ReadError, View},
+    view::{Event, Membership, View},
 };

@@ -20,9 +20,21 @@ pub use self::hostile::HostileImpact;
 use super::{
     Options,
     recorder::{LiveStats, Tally},
-    run::Convergence,
     workload::count_in,
 };
+
+/// Whether the members reached the same state after all faults had ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Convergence {
+    /// All members reached the same revision. Their hashes and a final read of every key are in the
+    /// history.
+    Converged,
+    /// The members did not reach the same revision in time, which is a violation. Contains the
+    /// reason.
+    Diverged(String),
+    /// A hash or a final read is missing. Contains the reason.
+    Unverified(String),
+}
 
 /// The verdict of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

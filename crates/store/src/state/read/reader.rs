@@ -14,10 +14,9 @@ use super::{
 use crate::state::{
     Corruption, HistoryBounds, HistoryPage, Hold, LockCall, Operation, ReadError, Refusal, View,
     apply::{budget, value_reads::ValueReads},
-    core::{Core, Walk},
+    core::{Core, SharedCore, Walk},
     format::block::{Record, RecordId, RecordReader},
     leases::{LeaseRecord, LeaseTimes},
-    machine::SharedCore,
     snapshot::{PinnedSnapshot, SnapshotError},
     times::RevisionTimes,
 };

@@ -1,6 +1,6 @@
 //! Converts the fields of a row that describe the request and its result.
 
-use super::{FieldError, operation::required};
+use super::{FieldError, required};
 use crate::{
     format::{
         jsonl::row::{ConditionRow, FoundRow, Function, Name, Named, OperationRow, PairRow, StepRow, Str},

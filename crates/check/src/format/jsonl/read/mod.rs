@@ -193,3 +193,8 @@ fn convert_event(row: EventRow, texts: &mut Interner) -> Event {
         previous: previous.map(|previous| previous.map(|value| texts.get(&value.0))),
     }
 }
+
+/// Returns a field that must be present.
+fn required<T>(field: Option<T>, name: &'static str) -> Result<T, FieldError> {
+    field.ok_or_else(|| FieldError::new(name, format!("expected a field \"{name}\", found none")))
+}

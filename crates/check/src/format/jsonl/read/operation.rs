@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_types::Level;
 
-use super::{FieldError, action};
+use super::{FieldError, action, required};
 use crate::{
     format::{
         jsonl::row::{End, Name, OperationRow},
@@ -28,11 +28,6 @@ pub(super) fn operation(mut row: OperationRow, texts: &mut Interner) -> Result<O
     let session = row.session.unwrap_or(process);
     let action = action::action(&mut row, outcome == Outcome::Ok, texts)?;
     Ok(Operation { index, process, session, part, call, ret, action, outcome, level, seen })
-}
-
-/// Returns a field that must be present.
-pub(super) fn required<T>(field: Option<T>, name: &'static str) -> Result<T, FieldError> {
-    field.ok_or_else(|| FieldError::new(name, format!("expected a field \"{name}\", found none")))
 }
 
 fn outcome(row: &OperationRow, texts: &mut Interner) -> Result<Outcome, FieldError> {
