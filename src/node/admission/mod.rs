@@ -441,7 +441,7 @@ mod tests {
         assert!(matches!(admission.write(&call(1)), Err(Error::ShuttingDown)));
     }
 
-    /// A client that issued thousands of writes used to starve all others.
+    /// A client that issued thousands of writes must not starve all others.
     #[tokio::test]
     async fn a_greedy_client_cannot_starve_other_clients() {
         let admission = admission(100);

@@ -105,7 +105,7 @@ async fn a_follower_with_a_full_disk_waits_and_catches_up() {
         .await;
 }
 
-/// Followers used to reject a delete that the leader had accepted, which blocked every later entry.
+/// A follower that rejected a delete which the leader had accepted would block every later entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() {
     let cluster = Cluster::start(3, short_timeouts).await;

@@ -1,7 +1,7 @@
 //! Tests that the checker copes with large histories and respects its limits.
 //!
-//! The ignored tests produce the measurements in `docs/`. Run them in a release build:
-//! `cargo test --release --test it check_core::large -- --ignored --nocapture`.
+//! The ignored tests measure the checker. Run them in a release build:
+//! `cargo test --release --test check large -- --ignored --nocapture`.
 
 use std::{
     cmp::Reverse,

@@ -1,5 +1,5 @@
 //! Hazard S3 in `docs/adr/0002-openraft-alpha.md`: openraft's core panics if it is about to apply entries
-//! that were purged for a snapshot it has accepted but not yet installed (openraft issue 2116).
+//! that were purged for a snapshot it has accepted but not yet installed.
 
 use std::pin::pin;
 

@@ -1,7 +1,7 @@
 //! The segment files of a log. Each has a fixed size and is filled with zeros before it is used.
 //!
 //! Overwriting existing blocks and syncing them does not change the file system's metadata, whereas
-//! every sync of a growing file does (`docs/performance.md`).
+//! every sync of a growing file does (docs/adr/0011-write-ahead-log.md).
 
 use std::{
     fs::{self, File, OpenOptions},

@@ -3,7 +3,7 @@
 //!
 //! Applying an entry therefore does not normally wait for the engine. Many batches are written as one, so the
 //! state's head record, which every batch updates, is written only once. This matters because sled needs 0.5
-//! ms and a dozen thread wake-ups even for a batch with one put (`docs/performance.md`). A crash loses a
+//! ms and a dozen thread wake-ups even for a batch with one put. A crash loses a
 //! suffix of the batches, as it does without the buffer.
 //!
 //! Batches go to the *active* memtable. A full memtable becomes *immutable* and waits in a queue until the
