@@ -8,6 +8,7 @@ pub mod http;
 pub mod load;
 pub mod node;
 pub mod ports;
+pub mod repository;
 pub mod stalled_leases;
 
 use std::{

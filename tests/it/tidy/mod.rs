@@ -1,43 +1,13 @@
 //! Checks rules that neither the compiler nor clippy can enforce: the dependencies between the modules of
-//! `src/`, which files may start tasks, and the validity of links in documents.
+//! `src/`, which files may start tasks, and the links and paths in documents.
 
 mod layers;
 mod markdown;
 mod tasks;
 
-use std::{
-    fs,
-    path::{Path, PathBuf},
-};
+use std::fs;
 
-/// The repository's root.
-fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
-}
-
-/// All files with extension `ext` under `dir`, sorted and excluding build output and hidden directories.
-fn files(dir: &Path, ext: &str) -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    let mut dirs = vec![dir.to_owned()];
-    while let Some(dir) = dirs.pop() {
-        for entry in fs::read_dir(&dir).expect("a directory in the repository").flatten() {
-            let path = entry.path();
-            let hidden = entry.file_name().to_string_lossy().starts_with('.');
-            if path.is_dir() && !hidden && entry.file_name() != "target" {
-                dirs.push(path);
-            } else if path.extension().is_some_and(|e| e == ext) {
-                found.push(path);
-            }
-        }
-    }
-    found.sort();
-    found
-}
-
-/// Fails with all findings, one per line.
-fn report(findings: Vec<String>) {
-    assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));
-}
+use crate::support::repository::{files, report, root};
 
 #[test]
 fn modules_use_only_what_the_architecture_allows() {
@@ -89,7 +59,7 @@ fn the_readme_starts_with_an_example_that_compiles() {
 }
 
 #[test]
-fn documents_have_one_title_and_no_broken_links() {
+fn documents_have_one_title_and_no_broken_links_or_paths() {
     let documents = files(&root(), "md");
     let findings = documents.iter().flat_map(|path| {
         let text = fs::read_to_string(path).expect("a readable document");

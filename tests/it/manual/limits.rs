@@ -1,0 +1,110 @@
+//! Tests docs/limits.md against the default configuration, the constants, and the names that errors report.
+
+use std::{collections::BTreeSet, fs, path::Path};
+
+use quorate_types::Limit;
+
+use super::{
+    constant,
+    quantity::Quantity,
+    settings::{self, check_default},
+    table::{Row, Table},
+};
+use crate::support::repository::{files, report, root};
+
+const PAGE: &str = "docs/limits.md";
+const NAMES: &str = "name in the error";
+
+/// The code that can report a limit.
+const SOURCES: [&str; 5] =
+    ["src", "crates/types/src", "crates/store/src", "crates/client/src", "crates/commands/src"];
+
+/// The errors that name a limit with a string, and what precedes that string in the code.
+const REFUSALS: [&str; 2] = ["Error::Overloaded {", "Refusal::TooMany {"];
+const BEFORE_NAME: [&str; 3] = ["what: \"", "what = \"", "check_below(\""];
+
+#[test]
+fn every_configurable_limit_has_its_default() {
+    let (table, mut defaults) = (Table::read(PAGE, "setting"), settings::defaults());
+    defaults.retain(|key, _| key.starts_with("limits.") || table.has(key));
+    report(table.compare(&defaults, |row, default| {
+        vec![check_default(row, default.as_ref()), row.require_filled("beyond it")]
+    }));
+}
+
+#[test]
+fn every_fixed_limit_has_the_value_of_its_constant() {
+    let table = Table::read(PAGE, "limit");
+    report(
+        table
+            .rows
+            .iter()
+            .flat_map(|row| [check_value(row), row.require_filled("beyond it")])
+            .flatten()
+            .collect(),
+    );
+}
+
+#[test]
+fn every_limit_of_too_large_has_a_row() {
+    let (settings, fixed) = (Table::read(PAGE, "setting"), Table::read(PAGE, "limit"));
+    let is_fixed = |name: &str| fixed.rows.iter().any(|row| row.names_in(NAMES).any(|listed| listed == name));
+    let names = Limit::ALL.iter().map(|limit| limit.name());
+    report(names.filter(|name| !settings.has(name) && !is_fixed(name)).map(missing).collect());
+}
+
+/// These names have no type, so they are looked up in the code.
+#[test]
+fn every_limit_of_overloaded_is_on_the_page() {
+    let page = fs::read_to_string(root().join(PAGE)).expect("the page");
+    let code: String =
+        sources().filter(|text| REFUSALS.iter().any(|refusal| text.contains(refusal))).collect();
+    let after = |start| code.split(start).skip(1).filter_map(|rest| rest.split('"').next());
+    let names: BTreeSet<&str> = BEFORE_NAME.into_iter().flat_map(after).collect();
+    assert!(names.contains("raised alarms"), "the names of limits were not found: {names:?}");
+    report(names.into_iter().filter(|name| !page.contains(&format!("`{name}`"))).map(missing).collect());
+}
+
+#[test]
+fn every_name_on_the_page_is_in_the_code() {
+    let (table, code) = (Table::read(PAGE, "limit"), sources().collect::<String>());
+    // `…` stands for the part of a name that varies.
+    let literal =
+        |name: &str| name.strip_suffix('…').map_or(format!("\"{name}\""), |start| format!("\"{start}"));
+    let obsolete = |row: &Row| {
+        let name = row.names_in(NAMES).find(|name| !code.contains(&literal(name)))?;
+        Some(row.finding(format!("no error has the name `{name}`")))
+    };
+    report(table.rows.iter().filter_map(obsolete).collect());
+}
+
+fn missing(name: &str) -> String {
+    format!("{PAGE}: add a row with `{name}` in the column \"{NAMES}\"")
+}
+
+fn check_value(row: &Row) -> Option<String> {
+    match constant_of(row) {
+        Ok(value) => row.require("value", Quantity::parse(row.cell("value")) == value, value),
+        Err(problem) => Some(row.finding(problem)),
+    }
+}
+
+/// Follows the link in the column "constant".
+fn constant_of(row: &Row) -> Result<Quantity, String> {
+    let link = row.cell("constant").strip_prefix("[`").and_then(|link| link.strip_suffix(')'));
+    let (name, file) =
+        link.and_then(|link| link.split_once("`](../")).ok_or("write the constant as [`NAME`](../FILE)")?;
+    let source = fs::read_to_string(root().join(file)).map_err(|error| format!("{file}: {error}"))?;
+    constant::value(&source, name).map_err(|problem| format!("{file}: {problem}"))
+}
+
+/// Returns the files in [`SOURCES`] without their tests, which invent names.
+fn sources() -> impl Iterator<Item = String> {
+    let is_test = |path: &Path| {
+        path.strip_prefix(root()).unwrap().iter().any(|part| part == "tests" || part == "tests.rs")
+    };
+    let paths =
+        SOURCES.iter().flat_map(|dir| files(&root().join(dir), "rs")).filter(move |path| !is_test(path));
+    let texts = paths.map(|path| fs::read_to_string(path).expect("a source file"));
+    texts.map(|text| text.split("\nmod tests {").next().unwrap_or_default().to_owned())
+}
