@@ -1,35 +1,98 @@
-//! Checks documents: each has one title, and its relative links are valid.
+//! Checks documents: each has one title, and the files, headings and paths that it refers to exist.
 
-use std::path::Path;
+use std::{fs, path::Path};
+
+use crate::support::repository::root;
+
+/// Text in backticks is a path in the repository if it begins with one of these.
+const FOLDERS: [&str; 7] = ["src/", "crates/", "tests/", "scripts/", "proto/", "deploy/", "docs/"];
 
 /// Returns the problems in the document `text` at `path`.
 pub fn check(path: &Path, text: &str) -> Vec<String> {
-    let mut fenced = false;
-    let prose: Vec<(usize, &str)> = text
-        .lines()
-        .enumerate()
-        .filter(|(_, line)| {
-            fenced ^= line.trim_start().starts_with("```");
-            !fenced
-        })
-        .map(|(at, line)| (at + 1, line))
-        .collect();
-    let titles = prose.iter().filter(|(_, line)| line.starts_with("# ")).count();
-    let mut found = Vec::new();
-    if titles != 1 {
-        found.push(format!("{}:1: {titles} titles (`# …`), expected one", path.display()));
-    }
-    for (line, target) in prose.iter().flat_map(|(at, line)| link_targets(line).map(|link| (*at, link))) {
-        let file = target.split('#').next().unwrap_or_default();
-        let external = target.contains("://") || target.starts_with("mailto:") || file.is_empty();
-        if !external && !path.parent().is_some_and(|dir| dir.join(file).exists()) {
-            found.push(format!("{}:{line}: the link target `{target}` does not exist", path.display()));
-        }
-    }
-    found
+    let titles = prose(text).filter(|(_, line)| line.starts_with("# ")).count();
+    let title = (titles != 1).then(|| (1, format!("{titles} titles (`# …`), expected one")));
+    let references = prose(text).flat_map(|(number, line)| {
+        let links = link_targets(line).filter_map(|target| check_link(path, text, target));
+        links.chain(paths(line).filter_map(check_path)).map(move |problem| (number, problem))
+    });
+    let name = path.strip_prefix(root()).unwrap_or(path).display();
+    title
+        .into_iter()
+        .chain(references)
+        .map(|(number, problem)| format!("{name}:{number}: {problem}"))
+        .collect()
 }
 
-/// The targets of `[text](target)` in a line.
+/// The lines outside of code blocks, with their numbers.
+fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
+    let mut fenced = false;
+    (1..).zip(text.lines()).filter(move |(_, line)| {
+        fenced ^= line.trim_start().starts_with("```");
+        !fenced
+    })
+}
+
+/// The targets of `[text](target)` in a line, except those on other sites.
 fn link_targets(line: &str) -> impl Iterator<Item = &str> {
-    line.split("](").skip(1).filter_map(|rest| rest.split([')', ' ']).next())
+    let targets = line.split("](").skip(1).filter_map(|rest| rest.split([')', ' ']).next());
+    targets.filter(|target| !target.contains("://") && !target.starts_with("mailto:"))
+}
+
+/// Checks a link in the document `text` at `path`.
+fn check_link(path: &Path, text: &str, target: &str) -> Option<String> {
+    let (file, anchor) = target.split_once('#').unwrap_or((target, ""));
+    let linked = path.parent()?.join(file);
+    if !linked.exists() {
+        return Some(format!("the link target `{target}` does not exist"));
+    }
+    let has_anchor = match file {
+        _ if anchor.is_empty() => true,
+        "" => has_heading(text, anchor),
+        _ => fs::read_to_string(linked).is_ok_and(|text| has_heading(&text, anchor)),
+    };
+    (!has_anchor).then(|| format!("no heading has the anchor of `{target}`"))
+}
+
+fn has_heading(text: &str, anchor: &str) -> bool {
+    let mut headings = prose(text).filter_map(|(_, line)| line.strip_prefix('#'));
+    headings.any(|heading| anchor_of(heading.trim_start_matches('#').trim()) == anchor)
+}
+
+/// Returns the anchor that GitHub gives to a heading.
+fn anchor_of(heading: &str) -> String {
+    let kept = |c: char| c.is_alphanumeric() || " -_".contains(c);
+    heading.to_lowercase().replace(|c| !kept(c), "").replace(' ', "-")
+}
+
+/// The paths that follow a backtick, without arguments, line numbers or anchors.
+fn paths(line: &str) -> impl Iterator<Item = &str> {
+    let words = line.split('`').skip(1).filter_map(|code| code.split([' ', ':', '#']).next());
+    words.filter(|word| FOLDERS.iter().any(|folder| word.starts_with(folder)))
+}
+
+/// Checks a path up to its first placeholder, such as `*`, `…` or `NAME`.
+fn check_path(path: &str) -> Option<String> {
+    let is_placeholder =
+        |part: &&str| part.contains(['*', '…', '{', '<']) || part.chars().all(|c| c.is_ascii_uppercase());
+    let known =
+        path.split('/').take_while(|part| !is_placeholder(part)).fold(root(), |at, part| at.join(part));
+    (!known.exists()).then(|| format!("the path `{path}` does not exist in the repository"))
+}
+
+#[test]
+fn broken_references_are_found() {
+    let text = "# Title\n## The `Node`, again\n\
+                [a](#the-node-again) [b](api.md#errors) `src/lib.rs:3` `crates/*/src` `scripts/demo.sh --help`\n\
+                [c](#node) [d](api.md#mistakes) [e](none.md) `src/none.rs` `tests/none/NAME`\n\
+                ```\n# Comment `src/none.rs`\n```\n";
+    assert_eq!(
+        check(&root().join("docs/page.md"), text),
+        [
+            "docs/page.md:4: no heading has the anchor of `#node`",
+            "docs/page.md:4: no heading has the anchor of `api.md#mistakes`",
+            "docs/page.md:4: the link target `none.md` does not exist",
+            "docs/page.md:4: the path `src/none.rs` does not exist in the repository",
+            "docs/page.md:4: the path `tests/none/NAME` does not exist in the repository",
+        ]
+    );
 }
