@@ -19,8 +19,8 @@ fn main() -> ExitCode {
         Err(code) => return code,
     };
     // Disable the huge pages that mimalloc requests: they cost 60 MB per member, and each takes 100 µs to
-    // zero. If the kernel does not support this call, huge pages stay enabled.
-    let _ = rustix::thread::disable_transparent_huge_pages(true);
+    // zero.
+    quorate_platform::disable_huge_pages();
     let runtime = match cli::runtime(&cli) {
         Ok(runtime) => runtime,
         Err(error) => {

@@ -1,13 +1,13 @@
 //! Handles termination signals.
 
 use std::{
-    fs,
     future::poll_fn,
     io,
     task::{Context, Poll},
     time::{Duration, Instant},
 };
 
+use quorate_platform::{OWN_TERMINATING_SIGNALS, is_signal_ignored};
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
@@ -15,9 +15,9 @@ use tokio::signal::unix::{self, SignalKind};
 /// twice: from the terminal and from a process supervisor.
 const REPEAT_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The signals that terminate this process by default, excluding real-time and crash signals.
+/// The signals that terminate a process by default on every system, excluding crash signals.
 /// SIGPIPE is not listed, because Rust programs ignore it.
-const TERMINATING: [(Signal, &str); 14] = [
+const TERMINATING: [(Signal, &str); 11] = [
     (Signal::TERM, "SIGTERM"),
     (Signal::INT, "SIGINT"),
     (Signal::HUP, "SIGHUP"),
@@ -25,13 +25,10 @@ const TERMINATING: [(Signal, &str); 14] = [
     (Signal::USR1, "SIGUSR1"),
     (Signal::USR2, "SIGUSR2"),
     (Signal::ALARM, "SIGALRM"),
-    (Signal::STKFLT, "SIGSTKFLT"),
     (Signal::XCPU, "SIGXCPU"),
     (Signal::XFSZ, "SIGXFSZ"),
     (Signal::VTALARM, "SIGVTALRM"),
     (Signal::PROF, "SIGPROF"),
-    (Signal::IO, "SIGIO"),
-    (Signal::POWER, "SIGPWR"),
 ];
 
 /// A signal listener. Once it is created, the signals that it handles no longer terminate the process.
@@ -50,14 +47,15 @@ impl Signals {
     /// Receives every catchable signal that would terminate the process, except for SIGHUP if the
     /// process was started with SIGHUP ignored, as under `nohup`.
     pub fn all() -> io::Result<Signals> {
-        let hangup_ignored = is_ignored(Signal::HUP);
+        let hangup_ignored = is_signal_ignored(Signal::HUP);
         Signals::receive(|signal| signal != Signal::HUP || !hangup_ignored)
     }
 
     /// Receives the terminating signals for which `wanted` returns true.
     pub fn receive(wanted: impl Fn(Signal) -> bool) -> io::Result<Signals> {
         let mut received = Vec::new();
-        for (signal, name) in TERMINATING.into_iter().filter(|(signal, _)| wanted(*signal)) {
+        let terminating = TERMINATING.iter().chain(OWN_TERMINATING_SIGNALS);
+        for &(signal, name) in terminating.filter(|(signal, _)| wanted(*signal)) {
             received.push((name, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
         }
         Ok(Signals { received, last: None })
@@ -89,12 +87,4 @@ impl Signals {
 pub fn survive_file_size_limit() -> io::Result<()> {
     // The handler stays installed after the listener is dropped.
     Signals::receive(|signal| signal == Signal::XFSZ).map(drop)
-}
-
-/// Whether this process ignores a signal, according to the kernel.
-fn is_ignored(signal: Signal) -> bool {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
-    mask.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
 }

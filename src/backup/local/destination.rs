@@ -10,10 +10,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use rustix::{
-    fs::{OFlags, PROC_SUPER_MAGIC, statfs},
-    io::Errno,
-};
+use quorate_platform::is_descriptor_path;
+use rustix::{fs::OFlags, io::Errno};
 
 use super::parent;
 
@@ -58,12 +56,12 @@ impl Destination {
     fn follow_links(path: &Path) -> io::Result<Destination> {
         let mut path = path.to_owned();
         for _ in 0..=LINKS_MAX {
+            // An open file need not have a name that could be replaced.
+            if is_descriptor_path(&path) {
+                return Destination::open(&path);
+            }
             if !path.is_symlink() {
                 return Ok(Destination::File(path));
-            }
-            // A link such as /dev/fd/3 stands for an open file, which need not have a name.
-            if statfs(parent(&path)).is_ok_and(|system| system.f_type == PROC_SUPER_MAGIC) {
-                return Destination::open(&path);
             }
             path = parent(&path).join(fs::read_link(&path)?);
         }

@@ -61,7 +61,7 @@ pub fn delete_if_abandoned(path: &Path, age: Duration) -> io::Result<()> {
 
 /// Syncs a file, unless it is of a kind that cannot be synced, such as a pipe.
 pub fn sync(file: &File) -> io::Result<()> {
-    ignoring(&[Errno::INVAL, Errno::NOTSUP, Errno::NOSYS], file.sync_all())
+    ignoring(&[Errno::INVAL, Errno::NOTSUP, Errno::NOSYS], quorate_platform::sync_any(file))
 }
 
 /// Syncs a directory, unless the file system or the permissions do not allow that.

@@ -10,7 +10,7 @@ use std::{
     path::{self, Path},
 };
 
-use rustix::fs::OFlags;
+use quorate_platform::anonymous_file_flags;
 
 use super::{parent, sync_directory};
 
@@ -24,10 +24,11 @@ pub fn create_file(path: &Path) -> io::Result<File> {
     open(File::options().create_new(true), path)
 }
 
-/// Creates a file without a name. It disappears when it is closed, however the process ends. Most shares do
-/// not support this.
+/// Creates a file without a name. It disappears when it is closed, however the process ends. macOS and most
+/// shares do not support this.
 pub(super) fn create_anonymous_file(directory: &Path) -> io::Result<File> {
-    open(File::options().read(true).custom_flags(OFlags::TMPFILE.bits().cast_signed()), directory)
+    let flags = anonymous_file_flags().ok_or(ErrorKind::Unsupported)?;
+    open(File::options().read(true).custom_flags(flags.bits().cast_signed()), directory)
 }
 
 fn open(options: &mut OpenOptions, path: &Path) -> io::Result<File> {
@@ -48,7 +49,8 @@ pub fn restrict_directory(path: &Path) -> io::Result<()> {
 /// the program alone: the umask of an embedding program is not ours to change.
 #[cfg(feature = "cli")]
 pub fn restrict_new_files() {
-    rustix::process::umask(rustix::fs::Mode::from_raw_mode(OTHERS_MODE));
+    use rustix::fs::Mode;
+    rustix::process::umask(Mode::RWXG | Mode::RWXO);
 }
 
 /// Creates a directory and its missing parents, durably. Existing directories keep their modes.

@@ -12,6 +12,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_platform::descriptor_path;
 use rustix::fs::{AtFlags, CWD, linkat};
 
 use super::{delete_if_abandoned, names, parent, private, sync, sync_directory};
@@ -78,8 +79,7 @@ impl Drop for Staging {
 }
 
 fn link(anonymous: &File, path: &Path) -> io::Result<()> {
-    let descriptor = format!("/proc/self/fd/{}", anonymous.as_raw_fd());
-    Ok(linkat(CWD, descriptor, CWD, path, AtFlags::SYMLINK_FOLLOW)?)
+    Ok(linkat(CWD, descriptor_path(anonymous.as_raw_fd()), CWD, path, AtFlags::SYMLINK_FOLLOW)?)
 }
 
 fn copy(mut from: &File, mut to: File) -> io::Result<()> {

@@ -2,7 +2,7 @@
 
 use std::{ops::Add, time::Duration};
 
-use rustix::time::{ClockId, clock_gettime};
+use quorate_platform::{time_awake, time_since_1970, time_since_boot};
 
 use super::skew::process_time;
 
@@ -46,29 +46,22 @@ pub trait Clock: Send + Sync + 'static {
     }
 }
 
-/// The machine's clock: `CLOCK_BOOTTIME`. Its offset from `CLOCK_MONOTONIC` is the time spent suspended.
+/// The machine's clock: `CLOCK_BOOTTIME` on Linux, and `CLOCK_MONOTONIC_RAW` on macOS.
 pub struct SystemClock;
-
-impl SystemClock {
-    fn read(id: ClockId) -> Duration {
-        let time = clock_gettime(id);
-        Duration::new(time.tv_sec.unsigned_abs(), time.tv_nsec.unsigned_abs() as u32)
-    }
-}
 
 impl Clock for SystemClock {
     fn now(&self) -> Moment {
-        Moment(process_time(|| SystemClock::read(ClockId::Boottime)))
+        Moment(process_time(time_since_boot))
     }
 
     fn suspended(&self) -> Duration {
-        // Read the monotonic clock first: if time passes between the two calls, the difference is too large,
-        // never too small.
-        let monotonic = SystemClock::read(ClockId::Monotonic);
-        SystemClock::read(ClockId::Boottime).saturating_sub(monotonic)
+        // Read the time awake first: if time passes between the two calls, the difference is too large, never
+        // too small.
+        let awake = time_awake();
+        time_since_boot().saturating_sub(awake)
     }
 
     fn since_1970(&self) -> Duration {
-        SystemClock::read(ClockId::Realtime)
+        time_since_1970()
     }
 }

@@ -1,14 +1,13 @@
-//! Tracks the processes started by a command under a lock. This process is their subreaper, so it
-//! adopts them when their parent exits.
+//! Tracks the processes started by a command under a lock.
+//!
+//! On Linux, this process adopts them when their parent exits. macOS cannot do that, so there an orphan is
+//! recognized by the command's process group or by its marker variable.
 
 use std::{io, os::unix::process::ExitStatusExt, process::ExitStatus, time::Duration};
 
-use rustix::process::{
-    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, wait,
-};
+use quorate_platform::{Process, adopt_orphans};
+use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, wait};
 use tokio::time::sleep;
-
-use super::process::Process;
 
 /// The interval between attempts to kill a command's leftover processes. The attempts are bounded,
 /// because a process blocked on a broken disk cannot be killed.
@@ -23,13 +22,20 @@ pub(crate) struct Descendants {
     earlier: Vec<Process>,
     /// The supervisor is a child of this process too.
     supervisor: Option<Pid>,
+    adopts_orphans: bool,
+    /// The command's process group, and the name of the variable that its descendants inherit.
+    command: Option<(Pid, String)>,
 }
 
 impl Descendants {
-    /// Makes orphaned descendants children of this process. Call it before the command starts.
+    /// Makes orphaned descendants children of this process, if possible. Call it before the command starts.
     pub fn adopt() -> io::Result<Descendants> {
-        set_child_subreaper(Some(getpid()))?;
-        Ok(Descendants { earlier: Process::in_session(), supervisor: None })
+        let adopts_orphans = adopt_orphans()?;
+        Ok(Descendants { earlier: Process::in_session(), supervisor: None, adopts_orphans, command: None })
+    }
+
+    pub fn of_command(self, group: Pid, marker: &str) -> Descendants {
+        Descendants { command: Some((group, marker.to_owned())), ..self }
     }
 
     pub fn without_supervisor(self, supervisor: Pid) -> Descendants {
@@ -38,31 +44,46 @@ impl Descendants {
 
     /// Lists the descendants. Call it only after the command has exited, because it reaps children.
     ///
-    /// The list includes zombies. A process that forks and exits while `/proc` is being read would otherwise
+    /// The list includes zombies. A process that forks and exits while the list is being read would otherwise
     /// hide its child.
     pub fn running(&self) -> Vec<Process> {
         self.list(|_| true)
     }
 
     /// Lists the descendants, without output writers and their descendants. An output writer is a process
-    /// whose standard input is a pipe that the command has set up.
+    /// whose standard input is a pipe that the command has set up. Where the system does not tell, every
+    /// process counts as a writer, so that no output is cut off.
     pub fn except_writers(&self) -> Vec<Process> {
-        self.list(|process| !process.reads_own_pipe())
+        self.list(|process| process.reads_own_pipe() == Some(false))
+    }
+
+    fn list(&self, wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
+        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+        self.walk(wanted)
     }
 
     /// Walks down from the children of this process, and skips each subtree whose root is not `wanted`.
-    fn list(&self, wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
-        while let Ok(Some(_)) = wait(WaitOptions::NOHANG) {}
+    fn walk(&self, wanted: impl Fn(&Process) -> bool) -> Vec<Process> {
         let mut session = Process::in_session();
         session.retain(|process| !self.is_unrelated(process));
         let (mut found, mut parents) = (Vec::new(), vec![getpid()]);
         while let Some(parent) = parents.pop() {
-            for child in session.extract_if(.., |process| process.parent == Some(parent) && wanted(process)) {
+            let is_child = |process: &Process| {
+                process.parent == Some(parent) || (parent == getpid() && self.stands_in_for_child(process))
+            };
+            for child in session.extract_if(.., |process| is_child(process) && wanted(process)) {
                 parents.push(child.pid);
                 found.push(child);
             }
         }
         found
+    }
+
+    /// Whether a process counts as a child, because this process could not adopt it if it were an orphan.
+    fn stands_in_for_child(&self, process: &Process) -> bool {
+        let is_of =
+            |(group, marker): &(Pid, String)| process.group == Some(*group) || process.has_variable(marker);
+        !self.adopts_orphans && self.command.as_ref().is_some_and(is_of)
     }
 
     fn is_unrelated(&self, process: &Process) -> bool {
@@ -114,5 +135,41 @@ pub(crate) async fn kill_marked(marker: &str) {
             return;
         }
         sleep(KILL_INTERVAL).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{
+        io::{BufRead, BufReader},
+        os::unix::process::CommandExt,
+        process::{Command, Stdio},
+    };
+
+    use super::*;
+
+    /// Starts a process group whose leader exits at once. Returns the group and the orphan that remains in it.
+    fn leave_orphan(variable: &str) -> (Pid, Process) {
+        let mut command = Command::new("sh");
+        // The orphan never calls exec, during which its environment could not be read.
+        command.args(["-c", "(sleep 60; true) & echo $!"]).env(variable, "1");
+        let mut leader =
+            command.process_group(0).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+        let orphan = BufReader::new(leader.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+        leader.wait().unwrap();
+        (Pid::from_child(&leader), Process::find(orphan.parse().unwrap()).unwrap())
+    }
+
+    #[test]
+    fn without_adoption_orphans_are_found_by_group_or_marker() {
+        let orphans = ["UNMARKED", "MARKER_OF_THIS_TEST", "UNMARKED"].map(leave_orphan);
+        let descendants =
+            Descendants { earlier: Vec::new(), supervisor: None, adopts_orphans: false, command: None };
+        let found = descendants.of_command(orphans[0].0, "MARKER_OF_THIS_TEST").walk(|_| true);
+        for (group, _) in &orphans {
+            kill_process_group(*group, Signal::KILL).unwrap();
+        }
+        let is_found = orphans.map(|(_, orphan)| found.iter().any(|process| process.pid == orphan.pid));
+        assert_eq!(is_found, [true, true, false]);
     }
 }

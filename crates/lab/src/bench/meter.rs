@@ -1,12 +1,8 @@
-//! Reads the resource usage of processes from `/proc`. Values that cannot be read are `None`, as is
-//! always the case on systems other than Linux.
+//! Reads the resource usage of processes. Values that cannot be read are `None`.
 
-use std::{fs, time::Duration};
+use std::time::Duration;
 
-use rustix::{
-    param::{clock_ticks_per_second, page_size},
-    time::{ClockId, clock_gettime},
-};
+use quorate_platform::{Process, disk_flushes, own_cpu_time};
 
 use super::BenchError;
 
@@ -35,7 +31,7 @@ impl Meter {
     /// # Errors
     /// `Invalid` if a process does not exist.
     pub fn new(pids: &[u32]) -> Result<Meter, BenchError> {
-        match pids.iter().find(|pid| cpu_time(**pid).is_none()) {
+        match pids.iter().find(|pid| Process::find(**pid).is_none()) {
             Some(pid) => {
                 Err(BenchError::Invalid(format!("--server-pids: there is no process {pid} on this machine")))
             }
@@ -44,55 +40,22 @@ impl Meter {
     }
 
     pub fn sample(&self) -> Sample {
-        let own = clock_gettime(ClockId::ProcessCPUTime);
-        let own_cpu = Duration::new(own.tv_sec.unsigned_abs(), own.tv_nsec.unsigned_abs() as u32);
+        let resident = |pid: &u32| Process::find(*pid)?.resident_bytes();
         Sample {
-            server_cpu: self.sum(cpu_time),
-            own_cpu,
-            written_bytes: self.sum(written_bytes),
-            flushes: self.pids.first().and_then(|_| flushes(&fs::read_to_string("/proc/diskstats").ok()?)),
-            resident: self.pids.iter().map(|pid| resident_bytes(*pid).unwrap_or(0)).collect(),
+            own_cpu: own_cpu_time(),
+            server_cpu: self.sum(|server| Some(server.cpu_time)),
+            written_bytes: self.sum(Process::written_bytes),
+            flushes: self.pids.first().and_then(|_| disk_flushes()),
+            resident: self.pids.iter().map(|pid| resident(pid).unwrap_or(0)).collect(),
         }
     }
 
     /// Returns the sum over all servers. `None` if there are no servers or any value cannot be
     /// read.
-    fn sum<T: std::iter::Sum>(&self, value: impl Fn(u32) -> Option<T>) -> Option<T> {
+    fn sum<T: std::iter::Sum>(&self, value: impl Fn(&Process) -> Option<T>) -> Option<T> {
         self.pids.first()?;
-        self.pids.iter().map(|pid| value(*pid)).sum()
+        self.pids.iter().map(|pid| value(&Process::find(*pid)?)).sum()
     }
-}
-
-fn cpu_time(pid: u32) -> Option<Duration> {
-    let ticks = cpu_ticks(&fs::read_to_string(format!("/proc/{pid}/stat")).ok()?)?;
-    Some(Duration::from_secs_f64(ticks as f64 / clock_ticks_per_second() as f64))
-}
-
-/// Returns the sum of fields 14 (user time) and 15 (system time) of `/proc/PID/stat`. The command
-/// name in field 2 may contain spaces and parentheses, so the fields are counted from its closing
-/// parenthesis.
-fn cpu_ticks(stat: &str) -> Option<u64> {
-    let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace().skip(11);
-    let (user, system): (u64, u64) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
-    Some(user + system)
-}
-
-fn written_bytes(pid: u32) -> Option<u64> {
-    let io = fs::read_to_string(format!("/proc/{pid}/io")).ok()?;
-    io.lines().find_map(|line| line.strip_prefix("write_bytes:"))?.trim().parse().ok()
-}
-
-/// Returns the sum of the flushes in `/proc/diskstats`: field 19 of each line, since Linux 5.5.
-fn flushes(diskstats: &str) -> Option<u64> {
-    let flushes = |line: &str| line.split_ascii_whitespace().nth(18)?.parse().ok();
-    let counts: Vec<u64> = diskstats.lines().filter_map(flushes).collect();
-    (!counts.is_empty()).then(|| counts.iter().sum())
-}
-
-fn resident_bytes(pid: u32) -> Option<u64> {
-    let statm = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?;
-    let pages: u64 = statm.split_ascii_whitespace().nth(1)?.parse().ok()?;
-    Some(pages * page_size() as u64)
 }
 
 /// Resource usage at the start and end of the measurement window.
@@ -106,20 +69,6 @@ mod tests {
     use std::time::Instant;
 
     use super::*;
-
-    #[test]
-    fn parentheses_in_the_command_name_do_not_shift_the_fields() {
-        let stat = "7 (a ) b (c) S 1 7 7 0 -1 4194560 100 0 0 0 250 50 3 4 20 0 9 0 12345 1 2";
-        assert_eq!(cpu_ticks(stat), Some(300));
-        assert_eq!(cpu_ticks("7 (x) S 1"), None);
-    }
-
-    #[test]
-    fn flushes_are_summed_if_the_kernel_counts_them() {
-        let line = |flushes: u64| format!(" 254 0 vda 1 0 1 1 1 0 1 1 0 1 1 0 0 0 0 {flushes} 9\n");
-        assert_eq!(flushes(&(line(5) + &line(7))), Some(12));
-        assert_eq!(flushes(" 254 0 vda 1 0 1 1 1 0 1 1 0 1 1\n"), None);
-    }
 
     #[test]
     fn cpu_time_is_measured_for_this_process_and_the_server() {

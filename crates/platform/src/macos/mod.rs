@@ -1,0 +1,124 @@
+//! macOS.
+
+mod process;
+
+use std::{
+    env,
+    fs::{self, File},
+    io,
+    mem::MaybeUninit,
+    os::fd::RawFd,
+    path::{Path, PathBuf},
+    ptr,
+    time::Duration,
+};
+
+use nix::{libc, time::ClockId};
+use rustix::{
+    fs::{OFlags, fsync},
+    io::Errno,
+    process::{Resource, Rlimit, Signal, getrlimit, setrlimit},
+};
+use sysinfo::{MemoryRefreshKind, System};
+
+const DESCRIPTORS: &str = "/dev/fd";
+
+/// `OPEN_MAX`. The hard limit on open files is usually infinite, but `setrlimit` may refuse more than this.
+const OPEN_FILES_MAX: u64 = 10_240;
+
+/// The signals that terminate a process on this system, but not on every system.
+pub const OWN_TERMINATING_SIGNALS: &[(Signal, &str)] = &[];
+
+/// The time since the machine was booted, including the time during which it was asleep.
+pub fn time_since_boot() -> Duration {
+    read_raw_clock(libc::CLOCK_MONOTONIC_RAW)
+}
+
+/// The part of [`time_since_boot`] during which the machine was not asleep. `Instant` reads this clock.
+pub fn time_awake() -> Duration {
+    read_raw_clock(libc::CLOCK_UPTIME_RAW)
+}
+
+/// Neither raw clock is ever adjusted, so their difference grows only while the machine is asleep.
+fn read_raw_clock(id: libc::clockid_t) -> Duration {
+    ClockId::from_raw(id).now().expect("macOS has had the raw clocks since 10.12").into()
+}
+
+/// The path of this program. If its file has been replaced, the path runs the new one.
+pub fn this_program() -> io::Result<PathBuf> {
+    env::current_exe()
+}
+
+/// Returns false: launchd adopts every orphan.
+pub fn adopt_orphans() -> io::Result<bool> {
+    Ok(false)
+}
+
+/// Whether this process ignores a signal.
+#[expect(unsafe_code, reason = "neither rustix nor nix can read an action without replacing it")]
+pub fn is_signal_ignored(signal: Signal) -> bool {
+    let mut action = MaybeUninit::<libc::sigaction>::zeroed();
+    // SAFETY: Without a new action, `sigaction` only writes the current one to `action`. All zeros are a valid
+    // action too.
+    unsafe {
+        libc::sigaction(signal.as_raw(), ptr::null(), action.as_mut_ptr());
+        action.assume_init().sa_sigaction == libc::SIG_IGN
+    }
+}
+
+/// A path that opens what a descriptor of this process refers to. Opening it duplicates the descriptor, so
+/// flags such as `O_NONBLOCK` must be set afterwards.
+pub fn descriptor_path(descriptor: RawFd) -> PathBuf {
+    format!("{DESCRIPTORS}/{descriptor}").into()
+}
+
+/// Whether a path such as `/dev/fd/3` stands for an open file.
+pub fn is_descriptor_path(path: &Path) -> bool {
+    let directory = path.parent().and_then(|directory| directory.canonicalize().ok());
+    directory.is_some_and(|directory| directory == Path::new(DESCRIPTORS))
+}
+
+/// The number of descriptors that this process has open.
+pub fn open_descriptors() -> Option<usize> {
+    fs::read_dir(DESCRIPTORS).ok().map(Iterator::count)
+}
+
+/// Raises the soft limit on open files, which is 256 by default, as far as every version of macOS allows.
+pub fn raise_descriptor_limit() -> io::Result<()> {
+    let limit = getrlimit(Resource::Nofile);
+    let wanted = limit.maximum.unwrap_or(u64::MAX).min(OPEN_FILES_MAX);
+    let current = limit.current.map(|current| current.max(wanted));
+    Ok(setrlimit(Resource::Nofile, Rlimit { current, ..limit })?)
+}
+
+/// Returns `None`: every file has a name.
+pub fn anonymous_file_flags() -> Option<OFlags> {
+    None
+}
+
+/// Syncs a file that may be of any kind and on any file system. Pipes, devices and many shares refuse
+/// `F_FULLFSYNC`, and get a plain `fsync`.
+pub fn sync_any(file: &File) -> io::Result<()> {
+    const REFUSALS: [Errno; 5] = [Errno::NOTSUP, Errno::NOTTY, Errno::NODEV, Errno::INVAL, Errno::BADF];
+    match file.sync_all() {
+        Err(error) if Errno::from_io_error(&error).is_some_and(|code| REFUSALS.contains(&code)) => {
+            Ok(fsync(file)?)
+        }
+        synced => synced,
+    }
+}
+
+/// Returns `None`: the system does not count flushes.
+pub fn disk_flushes() -> Option<u64> {
+    None
+}
+
+/// Does nothing: the system has no transparent huge pages.
+pub fn disable_huge_pages() {}
+
+/// The machine's memory in bytes.
+pub fn usable_memory() -> Option<u64> {
+    let mut system = System::new().ok()?;
+    system.refresh_memory_specifics(MemoryRefreshKind::nothing().with_ram());
+    Some(system.total_memory()).filter(|bytes| *bytes > 0)
+}
