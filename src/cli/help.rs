@@ -122,3 +122,8 @@ Examples:
   quorate completion bash > ~/.local/share/bash-completion/completions/quorate
   quorate completion zsh > ~/.zfunc/_quorate
   quorate completion fish > ~/.config/fish/completions/quorate.fish";
+
+pub(super) const MANUAL: &str = "\
+Example:
+  quorate manual ~/.local/share/man/man1
+  man quorate-get";

@@ -13,6 +13,7 @@ mod backup;
 mod cert;
 mod client_options;
 mod help;
+mod manual;
 mod recover;
 mod restore;
 mod serve;
@@ -121,6 +122,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
             out.write_all(&script)?;
             Ok(ExitCode::SUCCESS)
         }
+        Command::Manual { dir } => manual::run(&dir),
         Command::RunLocked(args) => supervisor::run(args),
         Command::GuardLocked(args) => supervisor::guard(args).await,
         #[cfg(feature = "lab")]

@@ -68,6 +68,12 @@ pub enum Command {
         /// The shell.
         shell: clap_complete::Shell,
     },
+    /// Write a manual page for each command.
+    #[command(after_help = help::MANUAL)]
+    Manual {
+        /// The directory for the pages. It is created if necessary.
+        dir: PathBuf,
+    },
 }
 
 /// Subcommands of `backup`.

@@ -224,3 +224,19 @@ async fn a_follower_echoes_the_request_id() {
     let answer = cluster.cli_at(follower, &put).expect(0).json();
     assert_eq!(answer["header"]["request_id"], "find-me-in-the-logs");
 }
+
+#[test]
+fn manual_pages_show_the_public_commands_with_the_options_that_they_accept() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let pages = dir.path().join("man/man1");
+    cli::run(&["manual", &pages.to_string_lossy()]).expect(0);
+    let page = |name: &str| std::fs::read_to_string(pages.join(name)).unwrap_or_default();
+    assert!(page("quorate.1").contains(r"quorate\-get(1)"));
+    assert!(page("quorate-backup-save.1").contains(r"\-\-endpoints"));
+    assert!(page("quorate-serve.1").contains(r"\-\-data\-dir"));
+    assert!(!page("quorate-serve.1").contains(r"\fB\-\-endpoints"));
+    assert_eq!(page("quorate-run-locked.1"), "");
+
+    let refused = cli::run(&["manual", &pages.join("quorate.1").to_string_lossy()]).expect(2);
+    assert!(refused.stderr.contains("cannot write the manual pages to"), "{refused:?}");
+}
