@@ -14,7 +14,8 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test test-all sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release
+	million bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release \
+	package install-test check-macos haproxy
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -28,14 +29,15 @@ compiler:
 build: compiler ## Build target/release/quorate
 	$(CARGO) build --release --locked --bin quorate
 
-check: deps ## Check without changing anything: format, clippy, documentation, scripts, dependencies, deploy/
+check: deps ## Check without changing anything: format, clippy, documentation, scripts, dependencies, deploy/, macOS
 	$(CARGO) fmt --all -- --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
 	$(CARGO) clippy --locked --features cloud --lib -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --workspace --exclude quorate-codegen --lib
-	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh deploy/debian/postinst .ci/run; fi
+	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh deploy/debian/p* .ci/run; fi
 	@scripts/check-deploy.sh
+	@scripts/check-macos.sh
 	@if ! $(CARGO) deny --version >/dev/null 2>&1; then \
 		echo "note: cargo-deny is not installed: dependencies are not checked"; \
 	elif $(CARGO) deny --locked fetch db 2>/dev/null; then \
@@ -44,6 +46,15 @@ check: deps ## Check without changing anything: format, clippy, documentation, s
 		echo "note: the database of advisories cannot be reached: advisories are not checked"; \
 		$(CARGO) deny --locked check bans licenses sources; \
 	fi
+
+check-macos: compiler ## Type-check the library and the program for macOS
+	@scripts/check-macos.sh
+
+package: $(if $(QUORATE_BIN),,build) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
+	@scripts/package.sh
+
+install-test: compiler ## Install and embed the last commit as a user would; needs root: make install-test [PROFILE=quick]
+	@scripts/install-test.sh $(or $(PROFILE),release)
 
 proto: ## Generate the Rust code of the protobuf files
 	$(CARGO) run --locked --profile quick -p quorate-codegen
@@ -116,6 +127,9 @@ examples: compiler ## Run the examples of locks and elections
 
 patroni: build ## Run PostgreSQL under Patroni on three members, and kill the primary: make patroni [ARGS=--keep]
 	@scripts/patroni.sh $(ARGS)
+
+haproxy: build ## Route a web service's traffic to its leader with HAProxy, then kill and pause the leader
+	@scripts/haproxy.sh $(ARGS)
 
 cluster: build ## Start a local cluster: make cluster NODES=3 DIR=.cluster
 	@scripts/cluster.sh start --nodes $(NODES) --dir $(DIR)
