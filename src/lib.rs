@@ -27,23 +27,27 @@
 //! | to do this | use |
 //! |---|---|
 //! | run a member inside a program | [`Node::start`] with a [`Config`] |
-//! | run a member that also serves clients over the network | [`serve`] |
+//! | run a member that also serves clients over the network | [`Node::serve`], or [`serve`] |
+//! | wait for the cluster | [`Node::ready`] |
 //! | read | [`Node::get`], [`Node::range`], with a [`Level`] |
-//! | write | [`Node::put`], [`Node::delete`], [`Node::txn`] |
+//! | write | [`Node::put`], [`Node::delete`], [`Node::txn`], [`Node::update`] |
+//! | store your own types | `Node::typed`, with the feature `serde` |
 //! | stream changes | [`Node::watch`] |
 //! | back up | [`Node::backup`], and `quorate restore` |
 //! | coordinate processes | [`Node::lock`], [`Node::elect`] |
+//! | export metrics | [`Node::metrics`] |
+//! | test against a real cluster | [`testing::Cluster`] |
 //!
 //! Requests are async and need a tokio runtime. They fail with an [`Error`], which says whether the
 //! request can be retried and whether a failed write may have been applied.
 //!
 //! This crate also builds the `quorate` binary. To omit the binary and its dependencies, set
-//! `default-features = false`. In the repository, `docs/consistency.md` defines each level, and
-//! `ARCHITECTURE.md` describes the code.
+//! `default-features = false`. In the repository, `docs/library.md` is the manual of this API,
+//! `docs/consistency.md` defines each level, and `ARCHITECTURE.md` describes the code.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-// The modules are visible to the integration tests. Only the names that are re-exported below are
-// the public API.
+// The hidden modules are visible to the integration tests. Only `testing` and the names that are
+// re-exported below are the public API.
 #[doc(hidden)]
 pub mod api;
 #[doc(hidden)]
@@ -66,6 +70,7 @@ pub mod stages;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod telemetry;
+pub mod testing;
 #[doc(hidden)]
 pub mod transport;
 #[doc(hidden)]
@@ -73,6 +78,11 @@ pub mod watch;
 
 #[doc(no_inline)]
 pub use bytes::Bytes;
+#[doc(no_inline)]
+pub use prometheus_client;
+#[cfg(feature = "serde")]
+#[doc(inline)]
+pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
     BackupAnswer, BackupStream, Client, ClientBuilder, GetAnswer, ScanAnswer, ScanStream, TlsFiles,
@@ -98,8 +108,14 @@ pub use quorate_types::{
 
 #[doc(inline)]
 pub use self::{
+    api::Metrics,
     config::{Config, MemberAddr},
     discovery::discover,
     node::{Node, ScheduledBackups, StateHash, Status},
-    server::{ServerError, run as serve},
+    server::{Server, ServerError, run as serve},
 };
+
+/// Compiles the examples in the manual.
+#[cfg(doctest)]
+#[doc = include_str!("../docs/library.md")]
+struct Manual;

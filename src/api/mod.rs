@@ -40,14 +40,11 @@ use tonic_reflection::server::Builder as Reflection;
 
 use self::context::RpcContext;
 pub use self::{
-    probes::{health::Health, pages::Pages},
+    probes::{health::Health, metrics::ClientPort, pages::Pages, registry::Metrics},
     request::RequestService,
     services::Services,
 };
-use crate::{
-    node::Node,
-    transport::{Acceptor, Connections},
-};
+use crate::{node::Node, transport::Connections};
 
 /// The full names of all services in the package `quorate.v1`.
 pub const SERVICES: [&str; 8] = [
@@ -88,15 +85,11 @@ pub fn message_bytes_max(limits: &Limits) -> usize {
     limits.request_bytes_max.max(native::pipeline::REQUEST_BYTES_MIN)
 }
 
-/// Creates the services that `node` exposes over `connections`: all [`SERVICES`], the etcd API,
+/// Creates the services that `node` exposes on `port`: all [`SERVICES`], the etcd API,
 /// health, reflection, and the operator pages. The health service initially reports `NOT_SERVING`.
-pub async fn services(
-    node: &Node,
-    connections: Arc<Connections>,
-    tls: Option<Arc<Acceptor>>,
-) -> (Pages<RequestService<Services>>, Health) {
+pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Services>>, Health) {
     let bytes_max = node.limits().request_bytes_max;
-    let handlers = Handlers { node: node.clone(), connections: connections.clone() };
+    let handlers = Handlers { node: node.clone(), connections: port.connections.clone() };
     let (health, health_service) = Health::new().await;
     let others = Routes::new(health_service.max_decoding_message_size(bytes_max))
         .add_service(LeaseServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
@@ -111,7 +104,7 @@ pub async fn services(
     let kv = KvServer::new(handlers).max_decoding_message_size(message_bytes_max(node.limits()));
     let services = Services { kv, etcd_kv: etcd.kv(), others: add_reflection(others, bytes_max).prepare() };
     let grpc = RequestService::new(node.config(), services);
-    (Pages { grpc, node: node.clone(), connections, tls, etcd }, health)
+    (Pages { grpc, node: node.clone(), port, etcd }, health)
 }
 
 /// Adds both versions of server reflection, since many tools support only the older one.

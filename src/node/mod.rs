@@ -36,7 +36,7 @@ mod write;
 
 use std::{
     future::Future,
-    sync::{Arc, atomic::AtomicU64},
+    sync::{Arc, Weak, atomic::AtomicU64},
     time::Duration,
 };
 
@@ -44,6 +44,7 @@ use quorate_client::{api::Api, env::Env};
 use quorate_store::state::{ReadError, StateReader, View};
 use quorate_types::{CallOptions, ClusterId, Error, Header, Limits, NodeId};
 use tokio::sync::{Mutex as AsyncMutex, watch};
+use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 pub use self::admission::{Load, Origin};
@@ -138,7 +139,28 @@ struct Inner {
     committed: AtomicU64,
 }
 
+/// A handle that does not keep a stopped member's files open.
+#[derive(Clone, Debug)]
+pub(crate) struct WeakNode(Weak<Inner>);
+
+impl WeakNode {
+    /// Returns the member, unless it has been shut down.
+    pub fn running(&self) -> Option<Node> {
+        let node = Node { inner: self.0.upgrade()?, origin: Origin::Program };
+        (!node.stopping().is_cancelled()).then_some(node)
+    }
+}
+
 impl Node {
+    pub(crate) fn downgrade(&self) -> WeakNode {
+        WeakNode(Arc::downgrade(&self.inner))
+    }
+
+    /// Returns a token that is cancelled once a shutdown has drained the requests.
+    pub(crate) fn stopping(&self) -> CancellationToken {
+        self.inner.lifecycle.stopping()
+    }
+
     /// Returns a handle for the requests of one client, so that admission control can give each
     /// client its fair share.
     pub(crate) fn on_behalf_of(&self, origin: Origin) -> Node {
@@ -199,7 +221,8 @@ impl Node {
     }
 
     /// Subscribes to this member's readiness. The value becomes true once the member has recovered and a
-    /// quorum has confirmed its position, and false when the member fails or shuts down.
+    /// quorum has confirmed its position, and false when the member fails or shuts down. To wait
+    /// once, use [`Node::ready`].
     ///
     /// ```no_run
     /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
@@ -255,6 +278,14 @@ impl Api for Node {
 
     fn fails_over(&self) -> bool {
         false
+    }
+
+    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
+        timeout.unwrap_or(self.inner.config.default_timeout).min(self.inner.config.timeout_max)
+    }
+
+    fn reports_readiness(&self) -> bool {
+        self.inner.lifecycle.is_ready()
     }
 }
 

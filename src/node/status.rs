@@ -124,6 +124,11 @@ impl Node {
     /// ```
     pub async fn status(&self) -> Status {
         cooperate().await;
+        self.status_now()
+    }
+
+    /// Like [`Node::status`], for callers that are not async.
+    pub(crate) fn status_now(&self) -> Status {
         let node = &self.inner;
         let metrics = node.raft.metrics().borrow_watched().clone();
         let view = node.state.view();

@@ -2,7 +2,7 @@
 
 use std::{io, net::SocketAddr};
 
-use tokio::net::{TcpSocket, lookup_host};
+use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tonic::transport::server::TcpIncoming;
 
 use super::ServerError;
@@ -74,18 +74,29 @@ fn bind_one(address: SocketAddr) -> io::Result<TcpSocket> {
 }
 
 impl BoundPort {
-    /// Starts listening. Returns the bound address and the stream of incoming connections. The address
-    /// includes the actual port if port 0 was configured.
-    pub fn listen(self) -> Result<(SocketAddr, TcpIncoming), ServerError> {
-        let listener = self.socket.listen(BACKLOG).map_err(|why| self.address.error(why))?;
-        let address = listener.local_addr().map_err(|why| self.address.error(why))?;
-        Ok((address, TcpIncoming::from(listener).with_nodelay(Some(true))))
+    /// Starts listening.
+    pub fn listen(self) -> Result<Listener, ServerError> {
+        self.socket.listen(BACKLOG).and_then(Listener::new).map_err(|why| self.address.error(why))
+    }
+}
+
+/// An open client port.
+pub(super) struct Listener {
+    /// The bound address. It includes the actual port if port 0 was configured.
+    pub address: SocketAddr,
+    pub incoming: TcpIncoming,
+}
+
+impl Listener {
+    pub fn new(listener: TcpListener) -> io::Result<Listener> {
+        let address = listener.local_addr()?;
+        Ok(Listener { address, incoming: TcpIncoming::from(listener).with_nodelay(Some(true)) })
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use tokio::net::{TcpListener, TcpStream};
+    use tokio::net::TcpStream;
 
     use super::*;
 
@@ -115,8 +126,8 @@ mod tests {
         let address = bound.socket.local_addr().expect("its address");
         let refused = TcpStream::connect(address).await.expect_err("not open yet");
         assert_eq!(refused.kind(), io::ErrorKind::ConnectionRefused);
-        let (opened, _incoming) = bound.listen().expect("opened");
-        assert_eq!(opened, address);
+        let opened = bound.listen().expect("opened");
+        assert_eq!(opened.address, address);
         TcpStream::connect(address).await.expect("open now");
     }
 }

@@ -6,39 +6,23 @@
 //!
 //! Signals and exit codes are handled by the command line.
 
+mod clients;
+mod handle;
 mod listen;
 mod resources;
 
-use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
+use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc};
 
-use futures::Stream;
 use quorate_types::Error;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
-use tonic::transport::server::Connected;
+use tokio::net::TcpListener;
+use tokio_util::task::AbortOnDropHandle;
 
-use self::listen::BoundPort;
-pub use self::resources::raise_descriptor_limit;
-use crate::{
-    api,
-    config::Config,
-    node::Node,
-    transport::{self, Acceptor, Connections},
+pub use self::{clients::serve_clients, handle::Server, resources::raise_descriptor_limit};
+use self::{
+    handle::{shut_down, wait_for_end},
+    listen::{BoundPort, Listener},
 };
-
-/// Maximum number of concurrent calls on a connection; HTTP/2 delays further ones. The node's
-/// admission control limits the total over all connections.
-const CALLS_PER_CONNECTION_MAX: u32 = 1024;
-
-/// How long a client can be silent before it is pinged.
-const PING_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Time to wait for the response to a ping before the connection is closed.
-const PING_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// The grace period after which an overdue shutdown is abandoned. The node enforces its own
-/// timeout, so this only guards against bugs.
-const BACKSTOP: Duration = Duration::from_secs(1);
+use crate::{config::Config, node::Node, transport::Acceptor};
 
 /// Why a member did not start, or why it stopped.
 ///
@@ -85,7 +69,8 @@ pub enum ServerError {
     Shutdown(Error),
 }
 
-/// Runs a member until `shutdown` resolves or the member fails.
+/// Runs a member until `shutdown` resolves or the member fails. A program that also wants to use the member
+/// itself calls [`Node::start`] and [`Node::serve`] instead.
 ///
 /// The client port is bound before the member starts, but refuses connections until the member has recovered.
 /// A client whose connection is refused tries another member immediately, and knows that its request was not
@@ -113,8 +98,7 @@ pub async fn run_observed(
     on_start: impl FnOnce(&Node),
 ) -> Result<(), ServerError> {
     config.validate().map_err(ServerError::Config)?;
-    let tls = config.client_tls().map(Acceptor::for_clients).transpose();
-    let tls = tls.map_err(|why| ServerError::Config(Error::Invalid(format!("TLS for clients: {why}"))))?;
+    let tls = acceptor(&config)?;
     let mut shutdown = pin!(shutdown);
     let port = listen::bind(&config).await?;
     let node = tokio::select! {
@@ -122,47 +106,82 @@ pub async fn run_observed(
         () = &mut shutdown => return Ok(()),
     };
     on_start(&node);
-    let stop = CancellationToken::new();
-    let listener = tokio::spawn(run_listener(node.clone(), port, tls.map(Arc::new), stop.clone()));
-    let ended = tokio::select! {
-        () = shutdown => Ok(()),
-        reason = node.failed() => Err(match node.is_removed() {
-            true => ServerError::Removed(reason),
-            false => ServerError::Failed(reason),
-        }),
-        () = stop.cancelled() => Ok(()), // The listener stopped; `served` has the reason.
+    let served = match port.map(BoundPort::listen).transpose() {
+        Ok(Some(listener)) => {
+            let server = Server::start(node.clone(), listener, tls);
+            let _announcing = announce(&node, Some(server.local_addr()));
+            return server.run_until(shutdown).await;
+        }
+        Ok(None) => {
+            let _announcing = announce(&node, None);
+            wait_for_end(&node, shutdown).await
+        }
+        Err(error) => Err(error),
     };
-    match &ended {
-        Ok(()) => tracing::info!("shutting down"),
-        Err(error) => tracing::error!(%error, "shutting down"),
-    }
-    stop.cancel();
-    let stopped = shut_down(&node).await;
-    let served = listener.await.unwrap_or_else(|panic| Err(ServerError::Serve(panic.to_string())));
-    ended.and(served).and(stopped)
+    served.and(shut_down(&node).await)
 }
 
-/// Serves clients until `stop`. Cancels `stop` if the listener exits first. Without a client
-/// address, just waits for `stop`.
-async fn run_listener(
-    node: Node,
-    port: Option<BoundPort>,
-    tls: Option<Arc<Acceptor>>,
-    stop: CancellationToken,
-) -> Result<(), ServerError> {
-    let _stop_on_exit = stop.clone().drop_guard();
-    let Some(port) = port else {
-        let _announcing = announce(&node, None);
-        stop.cancelled().await;
-        return Ok(());
-    };
-    let (address, incoming) = port.listen()?;
-    let _announcing = announce(&node, Some(address));
-    serve_clients(node, tls, incoming, stop.cancelled()).await;
-    match stop.is_cancelled() {
-        true => Ok(()),
-        false => Err(ServerError::Serve("the listener stopped".to_owned())),
+impl Node {
+    /// Starts to serve clients on the configured client address, with the configured TLS files. The port has
+    /// everything that `quorate serve` offers: Quorate's API, etcd's API, the probes and `/metrics`.
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
+    /// let node = quorate::Node::start(quorate::Config::standalone("data")).await?;
+    /// let server = node.serve().await?;
+    /// node.put("greeting", "hello").await?; // `quorate get greeting` now prints it.
+    /// server.shutdown().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ServerError::Config`] if there is no client address, or a TLS file cannot be used.
+    /// [`ServerError::Listen`] if the address cannot be bound. The member keeps running.
+    pub async fn serve(&self) -> Result<Server, ServerError> {
+        let tls = acceptor(self.config())?;
+        let port = listen::bind(self.config()).await?.ok_or_else(|| {
+            let why = "the member has no client address: set advertise_client, or call serve_on";
+            ServerError::Config(Error::Invalid(why.into()))
+        })?;
+        Ok(Server::start(self.clone(), port.listen()?, tls))
     }
+
+    /// Like [`serve`](Self::serve), on a listener of the program. Clients learn each member's address from the
+    /// cluster, so [`Config::advertise_client`] should lead to this listener.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let dir = tempfile::tempdir()?;
+    /// # let config = quorate::Config { listen_peer: "127.0.0.1:0".into(), ..quorate::Config::standalone(dir.path()) };
+    /// use quorate::{Client, Config, Node};
+    ///
+    /// let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
+    /// let address = listener.local_addr()?.to_string();
+    /// let node = Node::start(Config { advertise_client: address.clone(), ..config }).await?;
+    /// let server = node.serve_on(listener)?;
+    /// node.ready().await?;
+    /// node.put("greeting", "hello").await?;
+    /// assert!(Client::connect([address])?.get("greeting").await?.kv.is_some());
+    /// server.shutdown().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`ServerError::Config`] if a TLS file cannot be used.
+    ///
+    /// # Panics
+    /// Panics outside of a tokio runtime.
+    pub fn serve_on(&self, listener: TcpListener) -> Result<Server, ServerError> {
+        let tls = acceptor(self.config())?;
+        let listener = Listener::new(listener).map_err(|error| ServerError::Serve(error.to_string()))?;
+        Ok(Server::start(self.clone(), listener, tls))
+    }
+}
+
+/// Loads the TLS files of the client port, if there are any.
+fn acceptor(config: &Config) -> Result<Option<Arc<Acceptor>>, ServerError> {
+    let tls = config.client_tls().map(|files| Acceptor::for_clients(files).map(Arc::new)).transpose();
+    tls.map_err(|why| ServerError::Config(Error::Invalid(format!("TLS for clients: {why}"))))
 }
 
 /// Logs "started" immediately, and "ready" once the member is ready.
@@ -176,57 +195,4 @@ fn announce(node: &Node, clients: Option<SocketAddr>) -> AbortOnDropHandle<()> {
             tracing::info!(member, clients = clients.map(tracing::field::display), peers, "ready");
         }
     }))
-}
-
-/// Shuts down the node. The timeout applies only if the node exceeds its own `shutdown_timeout`.
-async fn shut_down(node: &Node) -> Result<(), ServerError> {
-    let late = |_| Err(Error::deadline("the node to shut down"));
-    tokio::time::timeout(node.config().shutdown_timeout + BACKSTOP, node.shutdown())
-        .await
-        .unwrap_or_else(late)
-        .map_err(ServerError::Shutdown)
-}
-
-/// Serves client connections from `incoming` until `shutdown` resolves. Intended for applications that embed
-/// a node and provide their own listener.
-///
-/// Returns at most `shutdown_timeout` after `shutdown` resolves; the node keeps running. Dropping
-/// the future closes all connections.
-pub async fn serve_clients<IO>(
-    node: Node,
-    tls: Option<Arc<Acceptor>>,
-    incoming: impl Stream<Item = io::Result<IO>> + Send,
-    shutdown: impl Future<Output = ()>,
-) where
-    IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
-{
-    let config = node.config();
-    let connections = Connections::new(&transport::Limits {
-        connections_max: resources::client_connections_max(),
-        bytes_name: "limits.client_bytes_max",
-        bytes_max: resources::client_bytes_max(&config.limits),
-    });
-    let settings = transport::Settings {
-        calls_max: CALLS_PER_CONNECTION_MAX,
-        message_bytes_max: api::message_bytes_max(&config.limits),
-        ping_interval: PING_INTERVAL,
-        ping_timeout: PING_TIMEOUT,
-        http1: true,
-        tls: tls.clone(),
-    };
-    let (services, health) = api::services(&node, connections.clone(), tls).await;
-    let follow = health.clone().follow(node.readiness());
-    let stop = CancellationToken::new();
-    let mut serving = pin!(transport::serve(connections.clone(), settings, services, incoming, stop.clone()));
-    tokio::select! {
-        () = &mut serving => return,
-        () = follow => {} // The node has stopped.
-        () = shutdown => {}
-    }
-    health.set(false).await;
-    stop.cancel();
-    let (served, ()) = tokio::join!(tokio::time::timeout(config.shutdown_timeout, serving), health.close());
-    if served.is_err() {
-        tracing::warn!(open = connections.count(), "shutdown timed out; closing the remaining connections");
-    }
 }

@@ -288,4 +288,16 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     fn required_backoff(&self, retry_after: Duration) -> Duration {
         retry_after
     }
+
+    /// The time that a call gets if it asks for `timeout`. Requests that make several calls share it among them.
+    #[doc(hidden)]
+    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
+        timeout.unwrap_or(crate::DEFAULT_TIMEOUT)
+    }
+
+    /// Whether an embedded member reports that it is ready. Always true for a client.
+    #[doc(hidden)]
+    fn reports_readiness(&self) -> bool {
+        true
+    }
 }

@@ -51,6 +51,8 @@ use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 
 pub use self::call::retry::unreachable;
 pub use self::requests::GetAnswer;
+#[cfg(feature = "serde")]
+pub use self::requests::typed;
 pub use self::rpc::backup::{BackupAnswer, BackupStream};
 pub use self::rpc::scan::{ScanAnswer, ScanStream};
 pub use self::tls::TlsFiles;
@@ -67,6 +69,9 @@ use self::{
 
 /// The largest answer that the client accepts, in bytes. Members send far smaller ones.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// The timeout of a call, unless the call or the client sets another.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The maximum number of configured endpoints.
 const ENDPOINTS_MAX: usize = 64;
@@ -143,7 +148,7 @@ impl ClientBuilder {
     pub fn new<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
         ClientBuilder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
-            timeout: Duration::from_secs(5),
+            timeout: DEFAULT_TIMEOUT,
             connect_timeout: Duration::from_secs(1),
             retry_budget: 50,
             sessions: true,
@@ -309,6 +314,10 @@ impl api::Api for Client {
     /// Leaves out the backoff that only a circuit breaker asks for: the retry can use another member.
     fn required_backoff(&self, retry_after: Duration) -> Duration {
         retry_after.min(self.view().backoff_left(Instant::now()))
+    }
+
+    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
+        timeout.unwrap_or(self.inner.settings.timeout)
     }
 }
 

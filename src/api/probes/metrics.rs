@@ -3,6 +3,7 @@
 use std::{
     collections::BTreeMap,
     fmt, fs,
+    sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
 
@@ -49,48 +50,72 @@ type Sample = (&'static str, &'static str, Option<Unit>, f64);
 
 /// A snapshot of all metrics.
 #[derive(Debug)]
-struct Samples {
+pub(super) struct Samples {
     gauges: Vec<Sample>,
     counters: Vec<Sample>,
     /// Each follower's id and its lag in log entries.
     lag: Vec<(u64, u64)>,
     /// Each port's name, and when its certificate expires, if it has one.
-    expiries: [(&'static str, Option<SystemTime>); 2],
+    expiries: Vec<(&'static str, Option<SystemTime>)>,
+    /// Whether to include the errors returned to clients.
+    serves_clients: bool,
     load: [Load; 2],
     stages: Vec<(&'static str, Buckets)>,
     info: [(&'static str, String); 2],
 }
 
-/// Renders the current metrics. `connections` and `tls` belong to the client port.
-pub async fn page(
-    node: &Node,
-    connections: &Connections,
-    tls: Option<&Acceptor>,
-) -> Result<String, fmt::Error> {
+/// The port on which a member serves clients.
+#[derive(Clone)]
+pub struct ClientPort {
+    /// The open connections.
+    pub connections: Arc<Connections>,
+    /// The acceptor, if the port uses TLS.
+    pub tls: Option<Arc<Acceptor>>,
+}
+
+/// Renders the current metrics of a member, its client port and its process.
+pub async fn page(node: &Node, port: &ClientPort) -> Result<String, fmt::Error> {
     let usage = usage().await;
-    let status = node.status().await;
-    let samples = Samples {
-        gauges: gauges(node, &status, connections, usage),
-        counters: counters(&status),
-        lag: status.lag.iter().map(|lag| (lag.id, lag.entries)).collect(),
-        expiries: [("client", tls.map(Acceptor::expiry)), ("peer", node.peer_certificate_expiry())],
-        load: node.load(),
-        stages: node.latencies().buckets().collect(),
-        info: [("version", env!("CARGO_PKG_VERSION").into()), ("log_store", status.log_store.to_string())],
-    };
+    let mut samples = Samples::take(node, Some(port));
+    samples.gauges.extend(process_gauges(usage));
+    render(samples)
+}
+
+/// Renders metrics in the Prometheus text format.
+pub(super) fn render(metrics: impl Collector) -> Result<String, fmt::Error> {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(samples));
+    registry.register_collector(Box::new(metrics));
     let mut page = String::new();
     prometheus_text::encode(&mut page, &registry)?;
     Ok(page)
 }
 
-fn gauges(node: &Node, status: &Status, connections: &Connections, usage: Usage) -> Vec<Sample> {
+impl Samples {
+    pub(super) fn take(node: &Node, port: Option<&ClientPort>) -> Samples {
+        let status = node.status_now();
+        let mut gauges = member_gauges(node, &status);
+        gauges.extend(port.into_iter().flat_map(|port| port_gauges(&port.connections)));
+        let client_expiry = port.map(|port| ("client", port.tls.as_deref().map(Acceptor::expiry)));
+        Samples {
+            gauges,
+            counters: counters(&status),
+            lag: status.lag.iter().map(|lag| (lag.id, lag.entries)).collect(),
+            expiries: client_expiry.into_iter().chain([("peer", node.peer_certificate_expiry())]).collect(),
+            serves_clients: port.is_some(),
+            load: node.load(),
+            stages: node.latencies().buckets().collect(),
+            info: [
+                ("version", env!("CARGO_PKG_VERSION").into()),
+                ("log_store", status.log_store.to_string()),
+            ],
+        }
+    }
+}
+
+fn member_gauges(node: &Node, status: &Status) -> Vec<Sample> {
     let (bytes, seconds) = (Some(Unit::Bytes), Some(Unit::Seconds));
     let flag = |is: bool| f64::from(u8::from(is));
-    let memory = connections.memory();
     let (index_bytes, index_bytes_max) = (node.index_bytes(), node.config().index_bytes_max);
-    let descriptors_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let pending = status.last_log_index.saturating_sub(status.commit_index);
     let mut gauges: Vec<Sample> = vec![
         ("quorate_ready", "1 if the member can serve linearizable reads", None, flag(status.ready)),
@@ -113,10 +138,6 @@ fn gauges(node: &Node, status: &Status, connections: &Connections, usage: Usage)
             None,
             flag(status.low_space.is_some()),
         ),
-        ("quorate_client_connections", "The number of client connections", None, connections.count() as f64),
-        ("quorate_client_connections_max", "The limit on connections", None, connections.max() as f64),
-        ("quorate_client_memory", "The memory used by calls", bytes.clone(), memory.held() as f64),
-        ("quorate_client_memory_max", "The memory limit for calls", bytes.clone(), memory.bytes_max() as f64),
         ("quorate_is_learner", "1 if the member cannot vote", None, flag(status.role == MemberRole::Learner)),
         ("quorate_log_format", "The log format that the cluster writes", None, status.log_format.into()),
         ("quorate_entries_pending", "The number of uncommitted log entries", None, pending as f64),
@@ -128,11 +149,8 @@ fn gauges(node: &Node, status: &Status, connections: &Connections, usage: Usage)
             bytes.clone(),
             status.watch_bytes as f64,
         ),
-        ("quorate_session_memory", "The memory used by sessions", bytes.clone(), status.session_bytes as f64),
-        ("process_max_fds", "The limit on open file descriptors", None, descriptors_max as f64),
+        ("quorate_session_memory", "The memory used by sessions", bytes, status.session_bytes as f64),
         ("quorate_uptime", "The time since the member started", seconds.clone(), status.uptime.as_secs_f64()),
-        ("process_resident_memory", "The resident set size", bytes, usage.resident_bytes),
-        ("process_open_fds", "The number of open file descriptors", None, usage.descriptors),
     ];
     gauges.extend(status.backups.completed_at_ms.map(|unix_ms| {
         let help = "When the member completed its last periodic backup, in Unix time";
@@ -143,6 +161,25 @@ fn gauges(node: &Node, status: &Status, connections: &Connections, usage: Usage)
         ("quorate_leader_contact_age", help, seconds, age.as_secs_f64())
     }));
     gauges
+}
+
+fn port_gauges(connections: &Connections) -> [Sample; 4] {
+    let (bytes, memory) = (Some(Unit::Bytes), connections.memory());
+    [
+        ("quorate_client_connections", "The number of client connections", None, connections.count() as f64),
+        ("quorate_client_connections_max", "The limit on connections", None, connections.max() as f64),
+        ("quorate_client_memory", "The memory used by calls", bytes.clone(), memory.held() as f64),
+        ("quorate_client_memory_max", "The memory limit for calls", bytes, memory.bytes_max() as f64),
+    ]
+}
+
+fn process_gauges(usage: Usage) -> [Sample; 3] {
+    let descriptors_max = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
+    [
+        ("process_max_fds", "The limit on open file descriptors", None, descriptors_max as f64),
+        ("process_resident_memory", "The resident set size", Some(Unit::Bytes), usage.resident_bytes),
+        ("process_open_fds", "The number of open file descriptors", None, usage.descriptors),
+    ]
 }
 
 fn counters(status: &Status) -> Vec<Sample> {
@@ -190,10 +227,8 @@ impl Collector for Samples {
                 ConstGauge::new(*value).encode(gauge)?;
             }
         }
-        let help = "The number of errors returned to clients";
-        let mut errors = encoder.encode_descriptor("quorate_errors", help, None, MetricType::Counter)?;
-        for (reason, count) in ERRORS.lock().iter() {
-            ConstCounter::new(*count).encode(errors.encode_family(&[("reason", *reason)])?)?;
+        if self.serves_clients {
+            encode_errors(&mut encoder)?;
         }
         for (name, help, unit, value) in &self.counters {
             let counter = encoder.encode_descriptor(name, help, unit.as_ref(), MetricType::Counter)?;
@@ -222,7 +257,7 @@ impl Samples {
         let name = "quorate_certificate_expiry_time";
         let mut metric = encoder.encode_descriptor(name, help, Some(&Unit::Seconds), MetricType::Gauge)?;
         let unix_time = |time: SystemTime| time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64();
-        for (port, expiry) in self.expiries {
+        for &(port, expiry) in &self.expiries {
             metric
                 .encode_family(&[("port", port)])?
                 .encode_gauge(&expiry.map_or(f64::INFINITY, unix_time))?;
@@ -253,6 +288,15 @@ impl Samples {
         let mut metric = encoder.encode_descriptor(name, help, seconds, MetricType::Histogram)?;
         load().into_iter().try_for_each(|(kind, load)| histogram(&mut metric, ("kind", kind), &load.times))
     }
+}
+
+fn encode_errors(encoder: &mut DescriptorEncoder) -> fmt::Result {
+    let help = "The number of errors returned to clients";
+    let mut errors = encoder.encode_descriptor("quorate_errors", help, None, MetricType::Counter)?;
+    for (reason, count) in ERRORS.lock().iter() {
+        ConstCounter::new(*count).encode(errors.encode_family(&[("reason", *reason)])?)?;
+    }
+    Ok(())
 }
 
 fn histogram(encoder: &mut MetricEncoder, label: (&str, &str), times: &Buckets) -> fmt::Result {

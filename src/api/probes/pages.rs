@@ -17,11 +17,11 @@ use quorate_types::{Error, Level};
 use tonic::body::Body;
 use tower::Service;
 
-use super::metrics;
+use super::metrics::{self, ClientPort};
 use crate::{
     api::etcd::{Etcd, gateway},
     node::Node,
-    transport::{Acceptor, CallMemory, Connections},
+    transport::CallMemory,
 };
 
 /// How long `/readyz?sync` waits for the member to catch up.
@@ -35,9 +35,7 @@ const SILENT_TIMEOUTS: u32 = 3;
 pub struct Pages<S> {
     pub grpc: S,
     pub node: Node,
-    pub connections: Arc<Connections>,
-    /// The acceptor of the client port, if it uses TLS.
-    pub tls: Option<Arc<Acceptor>>,
+    pub port: ClientPort,
     pub etcd: Etcd,
 }
 
@@ -63,14 +61,13 @@ where
                 return Either::Left(self.grpc.call(request));
             }
         }
-        let (node, connections, etcd) = (self.node.clone(), self.connections.clone(), self.etcd.clone());
-        let tls = self.tls.clone();
+        let (node, port, etcd) = (self.node.clone(), self.port.clone(), self.etcd.clone());
         let (head, _) = request.into_parts();
         let answering = async move {
             if let Err(error) = check_memory(&head) {
                 return Ok(text(StatusCode::SERVICE_UNAVAILABLE, format!("{error}\n")));
             }
-            let mut response = answer(&head, &node, &connections, tls.as_deref(), &etcd).await;
+            let mut response = answer(&head, &node, &port, &etcd).await;
             if head.method == Method::HEAD {
                 *response.body_mut() = Body::empty();
             }
@@ -89,13 +86,7 @@ fn check_memory(request: &Parts) -> Result<(), Error> {
     }
 }
 
-async fn answer(
-    request: &Parts,
-    node: &Node,
-    connections: &Connections,
-    tls: Option<&Acceptor>,
-    etcd: &Etcd,
-) -> Response<Body> {
+async fn answer(request: &Parts, node: &Node, port: &ClientPort, etcd: &Etcd) -> Response<Body> {
     if !matches!(request.method, Method::GET | Method::HEAD) {
         let why = "pages require GET, and gRPC requires HTTP/2\n";
         return text(StatusCode::METHOD_NOT_ALLOWED, why.to_owned());
@@ -111,7 +102,7 @@ async fn answer(
             }
             report(&checks, has("verbose"))
         }
-        "/metrics" => match metrics::page(node, connections, tls).await {
+        "/metrics" => match metrics::page(node, port).await {
             Ok(page) => with_type(StatusCode::OK, metrics::CONTENT_TYPE, page),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
         },

@@ -5,11 +5,10 @@ use std::time::Duration;
 use futures::{Stream, StreamExt};
 use quorate::{
     CallOptions, Client, ClientBuilder, Config, Error, Grant, KeyValue, LeaseApi, LeaseId, Limits,
-    LogStoreKind, MemberAddr, Node, server,
+    LogStoreKind, MemberAddr, Node, Server,
 };
 use tempfile::TempDir;
-use tokio::{sync::oneshot, time::timeout};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::time::timeout;
 
 use crate::support::{SOON, ports};
 
@@ -22,7 +21,7 @@ pub const LONG: Duration = Duration::from_secs(600);
 /// A single-member cluster in this process, which also serves clients.
 pub struct Member {
     pub node: Node,
-    _serving: AbortOnDropHandle<Result<(), quorate::ServerError>>,
+    _server: Server,
     _dir: TempDir,
 }
 
@@ -38,12 +37,10 @@ impl Member {
             limits: Limits { watches_max: WATCHES_MAX, ..Limits::default() },
             ..Config::default()
         };
-        let (started, node) = oneshot::channel();
-        let on_start = |node: &Node| drop(started.send(node.clone()));
-        let serving = tokio::spawn(server::run_observed(config, std::future::pending(), on_start));
-        let node = node.await.expect("the member starts");
-        soon(node.readiness().wait_for(|ready| *ready)).await.expect("the member is running");
-        Member { node, _serving: AbortOnDropHandle::new(serving), _dir: dir }
+        let node = Node::start(config).await.expect("the member starts");
+        let server = node.serve().await.expect("a client port");
+        soon(node.ready()).await.expect("the member is running");
+        Member { node, _server: server, _dir: dir }
     }
 
     pub fn client(&self) -> Client {

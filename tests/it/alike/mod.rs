@@ -2,7 +2,7 @@
 //! `start`. The other modules test what only one side can get wrong.
 
 mod failover;
-mod member;
+pub mod member;
 mod starvation;
 
 #[path = "."]
@@ -11,8 +11,12 @@ mod node {
     mod kv;
     mod leases;
     mod locks;
+    mod ready;
     mod refusals;
     mod streams;
+    mod ttl;
+    mod typed;
+    mod update;
     mod watches;
 
     use super::member::Member;
@@ -30,8 +34,12 @@ mod client {
     mod kv;
     mod leases;
     mod locks;
+    mod ready;
     mod refusals;
     mod streams;
+    mod ttl;
+    mod typed;
+    mod update;
     mod watches;
 
     use super::member::Member;

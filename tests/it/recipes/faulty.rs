@@ -1,5 +1,6 @@
 //! A node that can behave like a faulty remote member: it delays grants, refuses reads as if it
-//! were shutting down, and refuses watches. It also counts the keys that its clients read.
+//! were shutting down, refuses watches, and loses the answers to writes. It also counts the keys that its
+//! clients read.
 
 use std::{
     sync::{
@@ -30,6 +31,8 @@ struct Faults {
     shutting_down: AtomicBool,
     watches_full: AtomicBool,
     refused: AtomicUsize,
+    /// The number of writes until one loses its answer, that one included. 0 if none does.
+    writes_until_loss: AtomicUsize,
     keys_read: AtomicUsize,
 }
 
@@ -58,6 +61,19 @@ impl Faulty {
     /// Makes the node refuse new watches.
     pub fn set_watches_full(&self, full: bool) {
         self.faults.watches_full.store(full, Ordering::SeqCst);
+    }
+
+    /// Makes the `nth` grant, put or transaction from now report an unknown outcome, although it is applied.
+    pub fn lose_answer(&self, nth: usize) {
+        self.faults.writes_until_loss.store(nth, Ordering::SeqCst);
+    }
+
+    fn deliver<T>(&self, answer: Result<T, Error>) -> Result<T, Error> {
+        let count_down = |left: usize| left.checked_sub(1);
+        match self.faults.writes_until_loss.fetch_update(Ordering::SeqCst, Ordering::SeqCst, count_down) {
+            Ok(1) => Err(Error::UnknownOutcome("the answer was lost".into())),
+            _ => answer,
+        }
     }
 
     /// The number of refused reads and watches.
@@ -93,7 +109,7 @@ impl KvApi for Faulty {
     }
 
     async fn put_with(&self, put: Put, how: CallOptions) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
-        self.node.put_with(put, how).await
+        self.deliver(self.node.put_with(put, how).await)
     }
 
     async fn delete_with(
@@ -105,7 +121,7 @@ impl KvApi for Faulty {
     }
 
     async fn txn_with(&self, txn: Txn, how: CallOptions) -> Result<WriteAnswer<TxnResult>, Error> {
-        self.node.txn_with(txn, how).await
+        self.deliver(self.node.txn_with(txn, how).await)
     }
 
     async fn compact(&self, revision: Revision, how: CallOptions) -> Result<WriteAnswer<()>, Error> {
@@ -118,7 +134,7 @@ impl LeaseApi for Faulty {
         let granted = self.node.grant(grant, how).await;
         let delay = *self.faults.grant_delay.lock().expect("no panic");
         tokio::time::sleep(delay).await;
-        granted
+        self.deliver(granted)
     }
 
     async fn revoke(&self, lease: LeaseId, how: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {

@@ -3,7 +3,7 @@
 
 mod elections;
 mod faults;
-mod faulty;
+pub mod faulty;
 mod fixture;
 mod guards;
 mod locks;

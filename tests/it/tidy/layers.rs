@@ -13,6 +13,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("node", &["raft", "watch", "transport", "backup", "config", "discovery", "stages"]),
     ("api", &["node", "watch", "transport", "config", "stages"]),
     ("server", &["api", "node", "transport", "config", "telemetry"]),
+    ("testing", &["server", "node", "config"]),
     ("cli", &["server", "node", "backup", "config", "discovery", "telemetry"]),
 ];
 

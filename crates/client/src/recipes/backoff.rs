@@ -30,7 +30,7 @@ where
 
 /// Exponential backoff. Reset it to the default after a success.
 #[derive(Default)]
-pub(super) struct Backoff {
+pub(crate) struct Backoff {
     failures: u32,
 }
 

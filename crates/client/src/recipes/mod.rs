@@ -14,7 +14,7 @@
 //! An operation that can fail before its first request begins with `consume_budget`, so that a loop of such
 //! failures still yields to the tasks of an embedded member.
 
-mod backoff;
+pub(crate) mod backoff;
 pub mod election;
 mod entry;
 mod guard;

@@ -1,0 +1,108 @@
+//! `lock` and `elect`.
+
+use std::{marker::PhantomData, time::Duration};
+
+use bytes::Bytes;
+use quorate_types::{Error, LockMode};
+
+use super::Answer;
+use crate::{
+    api::Api,
+    recipes::{Leadership, LockGuard, LockOptions, Recipes},
+};
+
+/// A request that waits for a lock or for leadership and resolves to the guard `G`.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// # use quorate_client as quorate;
+/// use quorate::LockMode;
+///
+/// let request = store.lock("schema").mode(LockMode::Shared).value("worker-1");
+/// let lock = request.ttl(Duration::from_secs(5)).wait(Duration::from_secs(30)).await?;
+/// # Ok(()) }
+/// ```
+#[must_use = "a request is sent when it is awaited"]
+pub struct AcquireRequest<'a, A, G> {
+    api: &'a A,
+    lock: LockOptions,
+    guard: PhantomData<G>,
+}
+
+/// Acquires a lock. Returned by [`Client::lock`](crate::Client::lock).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use quorate_client as quorate;
+/// use quorate::LockMode;
+///
+/// // At most three processes upload at once.
+/// let permit = store.lock("uploads").mode(LockMode::Permits(3)).await?;
+/// # Ok(()) }
+/// ```
+pub type LockRequest<'a, A> = AcquireRequest<'a, A, LockGuard<A>>;
+
+/// Campaigns in an election. Returned by [`Client::elect`](crate::Client::elect).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// // If this process dies, the next candidate takes over after about 3 s.
+/// let leadership = store.elect("scheduler").value("10.0.0.1:9000").ttl(Duration::from_secs(3)).await?;
+/// # Ok(()) }
+/// ```
+pub type ElectRequest<'a, A> = AcquireRequest<'a, A, Leadership<A>>;
+
+impl<'a, A, G> AcquireRequest<'a, A, G> {
+    #[doc(hidden)]
+    pub fn new(api: &'a A, name: Bytes) -> Self {
+        AcquireRequest { api, lock: LockOptions::new(name), guard: PhantomData }
+    }
+
+    /// Sets the time to live of the lease. If this process dies, the lock is released after about this long.
+    /// Unless configured otherwise, members accept values from 500 ms to 285 years. Default: 10 s.
+    pub fn ttl(mut self, ttl: Duration) -> Self {
+        self.lock.ttl = ttl;
+        self
+    }
+
+    /// Fails with [`Error::Deadline`] if the lock is not acquired within this time. Default: no
+    /// limit.
+    pub fn wait(mut self, wait: Duration) -> Self {
+        self.lock.wait = Some(wait);
+        self
+    }
+
+    /// Publishes a value that describes this process, such as its address.
+    pub fn value(mut self, value: impl Into<Bytes>) -> Self {
+        self.lock.value = value.into();
+        self
+    }
+}
+
+impl<A: Api> LockRequest<'_, A> {
+    /// Sets how many holders the lock can have at once. Default: [`LockMode::Exclusive`].
+    pub fn mode(mut self, mode: LockMode) -> Self {
+        self.lock.mode = mode;
+        self
+    }
+}
+
+impl<'a, A: Api> IntoFuture for LockRequest<'a, A> {
+    type Output = Result<LockGuard<A>, Error>;
+    type IntoFuture = Answer<'a, LockGuard<A>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.api.lock_with(self.lock))
+    }
+}
+
+impl<'a, A: Api> IntoFuture for ElectRequest<'a, A> {
+    type Output = Result<Leadership<A>, Error>;
+    type IntoFuture = Answer<'a, Leadership<A>>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(self.api.campaign(self.lock))
+    }
+}

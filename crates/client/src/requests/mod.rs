@@ -1,0 +1,63 @@
+//! Requests as builders: `client.get("greeting").at(Level::Lease).await?`.
+//!
+//! [`request_methods!`](crate::request_methods) gives [`Client`](crate::Client) and the embedded
+//! `quorate::Node` the same methods, so that a program can switch from one to the other.
+
+/// Defines the builder methods shared by reads and writes.
+macro_rules! call_methods {
+    () => {
+        /// Fails with [`Error::Deadline`](crate::Error::Deadline) after this time, which includes all steps
+        /// and retries. The default is 5 s, unless the client or the member is configured otherwise.
+        pub fn timeout(mut self, timeout: std::time::Duration) -> Self {
+            self.options.timeout = Some(timeout);
+            self
+        }
+
+        /// Sets the id that identifies the request in the members' logs: 1 to 64 printable ASCII characters
+        /// without spaces. Default: a random id.
+        pub fn request_id(mut self, id: impl Into<String>) -> Self {
+            self.options.request_id = Some(id.into());
+            self
+        }
+    };
+}
+
+/// Defines the builder method shared by all writes.
+macro_rules! guard_method {
+    () => {
+        /// Protects the write with a lock or leadership. If the lock is no longer held when the write is
+        /// applied, the write fails with [`Error::LockLost`](crate::Error::LockLost) and changes nothing. Call
+        /// this several times to require several locks.
+        pub fn guarded(mut self, guard: impl Into<crate::Guard>) -> Self {
+            self.options.guards.push(guard.into());
+            self
+        }
+    };
+}
+
+mod lock;
+mod methods;
+mod read;
+mod ready;
+mod steps;
+mod ttl;
+#[cfg(feature = "serde")]
+pub mod typed;
+mod update;
+mod watch;
+mod write;
+
+use std::pin::Pin;
+
+pub use self::{
+    lock::{AcquireRequest, ElectRequest, LockRequest},
+    read::{GetAnswer, GetRequest, RangeRequest, ReadRequest},
+    ready::ReadyRequest,
+    ttl::TtlPutRequest,
+    update::{TryUpdateRequest, UpdateRequest},
+    watch::WatchRequest,
+    write::{DeleteRequest, PutRequest, TxnRequest, WriteRequest},
+};
+
+/// The future that a request turns into when awaited.
+type Answer<'a, T, E = crate::Error> = Pin<Box<dyn Future<Output = Result<T, E>> + Send + 'a>>;

@@ -1,0 +1,160 @@
+//! Reads: `get` and `range`.
+
+use std::marker::PhantomData;
+
+use bytes::Bytes;
+use quorate_types::{
+    CallOptions, Consistency, Error, Evidence, Header, KeyRange, KeyValue, Level, Range, RangeAnswer,
+    Revision, Route,
+};
+
+use super::Answer;
+use crate::api::{AsyncResult, KvApi};
+
+/// The answer to [`GetRequest`].
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// let answer = store.get("greeting").await?;
+/// match answer.value() {
+///     Some(value) => println!("{}", String::from_utf8_lossy(value)),
+///     None => println!("no greeting at revision {}", answer.header.revision),
+/// }
+/// # Ok(()) }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct GetAnswer {
+    /// The member that answered, and its revision.
+    pub header: Header,
+    /// The key with its value and revisions. `None` if the key does not exist.
+    pub kv: Option<KeyValue>,
+    /// The consistency level of the answer, with its proof.
+    pub evidence: Evidence,
+}
+
+impl GetAnswer {
+    /// The value. `None` if the key does not exist.
+    pub fn value(&self) -> Option<&Bytes> {
+        self.kv.as_ref().map(|kv| &kv.value)
+    }
+}
+
+impl From<RangeAnswer> for GetAnswer {
+    fn from(RangeAnswer { header, result, evidence }: RangeAnswer) -> GetAnswer {
+        GetAnswer { header, kv: result.kvs.into_iter().next(), evidence }
+    }
+}
+
+/// A read request that resolves to a `T`.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// # use quorate_client as quorate;
+/// use quorate::{KeyRange, Level, Route};
+///
+/// let request = store.get("prices/tea").at(Level::Eventual).route(Route::Nearest);
+/// let answer = request.timeout(Duration::from_millis(200)).request_id("checkout-42").await?;
+/// // The second read sees the same state as the first.
+/// let revision = answer.header.revision;
+/// let names = store.range(KeyRange::prefix("prices/")).revision(revision).keys_only().limit(50).await?;
+/// # Ok(()) }
+/// ```
+#[must_use = "a request is sent when it is awaited"]
+#[derive(Clone, Debug)]
+pub struct ReadRequest<'a, A, T> {
+    api: &'a A,
+    pub(super) range: Range,
+    consistency: Consistency,
+    options: CallOptions,
+    answer: PhantomData<T>,
+}
+
+/// Reads one key. Returned by [`Client::get`](crate::Client::get).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use quorate_client as quorate;
+/// use quorate::Level;
+///
+/// // Any member may answer, once it has applied the write.
+/// let min_revision = store.put("greeting", "hello").await?.header.revision;
+/// let answer = store.get("greeting").at(Level::Session { min_revision }).await?;
+/// # Ok(()) }
+/// ```
+pub type GetRequest<'a, A> = ReadRequest<'a, A, GetAnswer>;
+
+/// Reads a range of keys. Returned by [`Client::range`](crate::Client::range).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use quorate_client as quorate;
+/// use quorate::KeyRange;
+///
+/// let page = store.range(KeyRange::prefix("users/")).keys_only().limit(100).await?.result;
+/// if page.more {
+///     println!("showing {} of {} users", page.kvs.len(), page.count);
+/// }
+/// # Ok(()) }
+/// ```
+pub type RangeRequest<'a, A> = ReadRequest<'a, A, RangeAnswer>;
+
+impl<'a, A, T> ReadRequest<'a, A, T> {
+    call_methods!();
+
+    #[doc(hidden)]
+    pub fn new(api: &'a A, keys: KeyRange) -> Self {
+        let (range, consistency) = (Range::new(keys), Consistency::default());
+        ReadRequest { api, range, consistency, options: CallOptions::default(), answer: PhantomData }
+    }
+
+    /// Reads with this consistency level. Default: [`Level::Linearizable`].
+    pub fn at(mut self, level: Level) -> Self {
+        self.consistency.level = level;
+        self
+    }
+
+    /// Restricts the members that may answer. Default: [`Route::Any`].
+    pub fn route(mut self, route: Route) -> Self {
+        self.consistency.route = route;
+        self
+    }
+
+    /// Reads the state as it was at this revision. Fails with [`Error::Compacted`] if its history
+    /// was discarded, and with [`Error::FutureRevision`] if the member has not reached it yet.
+    /// Default: the newest revision.
+    pub fn revision(mut self, revision: Revision) -> Self {
+        self.range.revision = revision;
+        self
+    }
+}
+
+impl<'a, A: KvApi, T> ReadRequest<'a, A, T> {
+    pub(super) fn send(self) -> impl AsyncResult<RangeAnswer> + use<'a, A, T> {
+        self.api.range_with(self.range, self.consistency, self.options)
+    }
+}
+
+impl<A> RangeRequest<'_, A> {
+    /// Returns at most this many pairs. An answer never exceeds the member's limits (by default 10,000 pairs
+    /// and 3 MiB). If the result is truncated, `more` is set.
+    pub fn limit(mut self, pairs: u64) -> Self {
+        self.range.limit = pairs;
+        self
+    }
+
+    /// Returns keys without their values.
+    pub fn keys_only(mut self) -> Self {
+        self.range.keys_only = true;
+        self
+    }
+}
+
+impl<'a, A: KvApi, T: From<RangeAnswer> + Send + 'a> IntoFuture for ReadRequest<'a, A, T> {
+    type Output = Result<T, Error>;
+    type IntoFuture = Answer<'a, T>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move { self.send().await.map(T::from) })
+    }
+}

@@ -1,0 +1,74 @@
+//! `ready`: waits until a linearizable read succeeds.
+
+use std::time::Duration;
+
+use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range};
+use tokio::time::timeout;
+
+use super::Answer;
+use crate::{api::Api, recipes::backoff::Backoff};
+
+/// Waits until the cluster serves requests. Returned by [`Client::ready`](crate::Client::ready).
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// # use std::time::Duration;
+/// store.ready().timeout(Duration::from_secs(30)).await?;
+/// # Ok(()) }
+/// ```
+#[must_use = "a request is sent when it is awaited"]
+#[derive(Clone, Debug)]
+pub struct ReadyRequest<'a, A> {
+    api: &'a A,
+    timeout: Duration,
+}
+
+impl<'a, A> ReadyRequest<'a, A> {
+    #[doc(hidden)]
+    pub fn new(api: &'a A) -> Self {
+        ReadyRequest { api, timeout: Duration::MAX }
+    }
+
+    /// Fails with [`Error::Deadline`] after this time. The error names what kept the cluster from being ready.
+    /// Default: no limit.
+    pub fn timeout(mut self, timeout: Duration) -> Self {
+        self.timeout = timeout;
+        self
+    }
+}
+
+impl<'a, A: Api> IntoFuture for ReadyRequest<'a, A> {
+    type Output = Result<(), Error>;
+    type IntoFuture = Answer<'a, ()>;
+
+    fn into_future(self) -> Self::IntoFuture {
+        Box::pin(async move {
+            // An attempt must end before the request does, or its error could not be reported.
+            let attempt_time = self.api.effective_timeout(None).min(self.timeout / 2);
+            let mut cause = None;
+            let waited = timeout(self.timeout, wait(self.api, attempt_time, &mut cause)).await;
+            let cause = cause.map(|cause| format!(" ({cause})")).unwrap_or_default();
+            waited.unwrap_or_else(|_| Err(Error::deadline(format!("the cluster to be ready{cause}"))))
+        })
+    }
+}
+
+/// Probes until that succeeds or fails for good. `cause` holds the error of the last attempt.
+async fn wait(api: &impl Api, attempt_time: Duration, cause: &mut Option<Error>) -> Result<(), Error> {
+    let mut backoff = Backoff::default();
+    while let Err(error) = probe(api, attempt_time).await {
+        *cause = Some(error.clone());
+        backoff.pause_after(api, error).await?;
+    }
+    Ok(())
+}
+
+async fn probe(api: &impl Api, time: Duration) -> Result<(), Error> {
+    let range = Range { count_only: true, ..Range::new(KeyRange::key("/")) };
+    let options = CallOptions { timeout: Some(time), ..CallOptions::default() };
+    api.range_with(range, Consistency::default(), options).await?;
+    match api.reports_readiness() {
+        true => Ok(()),
+        false => Err(Error::NotReady("it is starting or stopping".into())),
+    }
+}

@@ -1,0 +1,181 @@
+//! Values of any type that serde can convert. Needs the feature `serde`.
+//!
+//! Values are stored as JSON, so `quorate get` and programs in other languages can read them. A value that cannot
+//! be converted results in [`Error::Invalid`], which names the key, the type and the cause.
+//!
+//! ```no_run
+//! # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+//! #[derive(serde::Serialize, serde::Deserialize)]
+//! struct User {
+//!     name: String,
+//! }
+//!
+//! let users = store.typed::<User>();
+//! users.put("users/1", &User { name: "Ann".into() }).await?;
+//! if let Some(user) = users.get("users/1").await?.value() {
+//!     println!("hello, {}", user.name);
+//! }
+//! # Ok(()) }
+//! ```
+
+mod json;
+mod read;
+mod watch;
+
+use std::{fmt, marker::PhantomData};
+
+use bytes::Bytes;
+use quorate_types::{Error, KeyRange, KeyValue, Put};
+use serde::{Serialize, de::DeserializeOwned};
+
+use self::json::{decode, encode};
+pub use self::{
+    read::{GetAnswer, Pair, RangeAnswer},
+    watch::{Event, EventStream, WatchRequest},
+};
+use super::{PutRequest, ReadRequest, TryUpdateRequest, UpdateRequest, update::NewValue};
+
+/// A client or a node `A` whose values have the type `T`. Returned by [`Client::typed`](crate::Client::typed).
+/// Cheap to clone. Its requests have the same options as those for bytes.
+///
+/// ```
+/// use quorate_client::{Client, typed::Typed};
+///
+/// struct Shop {
+///     prices: Typed<Client, u32>,
+/// }
+/// ```
+pub struct Typed<A, T> {
+    api: A,
+    values: PhantomData<fn(T) -> T>,
+}
+
+impl<A, T> Typed<A, T> {
+    #[doc(hidden)]
+    pub fn new(api: A) -> Self {
+        Typed { api, values: PhantomData }
+    }
+}
+
+impl<A, T: DeserializeOwned> Typed<A, T> {
+    /// Reads one key.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// let price: Option<u32> = store.typed().get("prices/tea").await?.into_value();
+    /// # Ok(()) }
+    /// ```
+    pub fn get(&self, key: impl Into<Bytes>) -> ReadRequest<'_, A, GetAnswer<T>> {
+        ReadRequest::new(&self.api, KeyRange::key(key))
+    }
+
+    /// Reads a range of keys at one revision. Fails if any of their values is not a `T`.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use quorate_client::KeyRange;
+    /// let prices = store.typed::<u32>().range(KeyRange::prefix("prices/")).limit(100).await?;
+    /// let total: u32 = prices.kvs.iter().map(|pair| pair.value).sum();
+    /// # Ok(()) }
+    /// ```
+    pub fn range(&self, keys: impl Into<KeyRange>) -> ReadRequest<'_, A, RangeAnswer<T>> {
+        ReadRequest::new(&self.api, keys.into())
+    }
+
+    /// Streams the changes to one key or a range of keys, one event at a time.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use futures::TryStreamExt;
+    ///
+    /// let mut events = store.typed::<u32>().watch("prices/tea").await?;
+    /// while let Some(event) = events.try_next().await? {
+    ///     println!("tea costs {:?} since revision {}", event.value, event.revision);
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub fn watch(&self, keys: impl Into<KeyRange>) -> WatchRequest<'_, A, T> {
+        WatchRequest::new(&self.api, keys.into())
+    }
+}
+
+impl<A, T: Serialize> Typed<A, T> {
+    /// Sets a key. With `prev_kv`, the result has the replaced value as bytes, whatever its type was.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use std::time::Duration;
+    /// store.typed().put("offers/tea", &[250, 199]).ttl(Duration::from_secs(3600)).await?;
+    /// # Ok(()) }
+    /// ```
+    pub fn put(&self, key: impl Into<Bytes>, value: &T) -> PutRequest<'_, A> {
+        let mut request = PutRequest::new(&self.api, Put { key: key.into(), ..Put::default() });
+        match encode(&request.write.key, value) {
+            Ok(encoded) => request.write.value = encoded,
+            Err(error) => request.refusal = Some(error),
+        }
+        request
+    }
+}
+
+impl<A, T: Serialize + DeserializeOwned> Typed<A, T> {
+    /// Replaces a value with one that is computed from it, like [`Client::update`](crate::Client::update). A
+    /// value that is not a `T` is left as it is, and the request fails.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// let id = store.typed::<u64>().update("last-id", |old| old.unwrap_or(0) + 1).await?.result;
+    /// # Ok(()) }
+    /// ```
+    pub fn update<'a>(
+        &'a self,
+        key: impl Into<Bytes>,
+        mut change: impl FnMut(Option<T>) -> T + Send + 'a,
+    ) -> UpdateRequest<'a, A, T> {
+        let key = key.into();
+        let name = key.clone();
+        let change = move |old| new_value(&name, change(old_value(old)?));
+        UpdateRequest::of_pair(&self.api, key, Box::new(change))
+    }
+
+    /// Like [`update`](Self::update), but `change` can decline with `Ok(None)` or fail with an error of its own.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use quorate_client::Error;
+    /// let stock = store.typed::<u32>();
+    /// let take_one = |old: Option<u32>| Ok::<_, Error>(old.and_then(|left| left.checked_sub(1)));
+    /// let is_sold_out = stock.try_update("stock/tea", take_one).await?.is_none();
+    /// # Ok(()) }
+    /// ```
+    pub fn try_update<'a, E: From<Error>>(
+        &'a self,
+        key: impl Into<Bytes>,
+        mut change: impl FnMut(Option<T>) -> Result<Option<T>, E> + Send + 'a,
+    ) -> TryUpdateRequest<'a, A, T, E> {
+        let key = key.into();
+        let name = key.clone();
+        let change = move |old| Ok(change(old_value(old)?)?.map(|new| new_value(&name, new)).transpose()?);
+        TryUpdateRequest::of_pair(&self.api, key, Box::new(change))
+    }
+}
+
+fn old_value<T: DeserializeOwned>(old: Option<KeyValue>) -> Result<Option<T>, Error> {
+    old.as_ref().map(decode).transpose()
+}
+
+fn new_value<T: Serialize>(key: &[u8], value: T) -> Result<NewValue<T>, Error> {
+    Ok(NewValue { encoded: encode(key, &value)?, value })
+}
+
+impl<A: Clone, T> Clone for Typed<A, T> {
+    fn clone(&self) -> Self {
+        Typed::new(self.api.clone())
+    }
+}
+
+impl<A, T> fmt::Debug for Typed<A, T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(std::any::type_name::<Self>())
+    }
+}

@@ -1,0 +1,87 @@
+//! Serves the connections of clients, and drains them at the end.
+
+use std::{future::Future, io, pin::pin, sync::Arc, time::Duration};
+
+use futures::Stream;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_util::sync::CancellationToken;
+use tonic::transport::server::Connected;
+
+use super::resources;
+use crate::{
+    api::{self, ClientPort},
+    config::Config,
+    node::Node,
+    transport::{self, Acceptor, Connections},
+};
+
+/// Maximum number of concurrent calls on a connection; HTTP/2 delays further ones. The node's
+/// admission control limits the total over all connections.
+const CALLS_PER_CONNECTION_MAX: u32 = 1024;
+
+/// How long a client can be silent before it is pinged.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Time to wait for the response to a ping before the connection is closed.
+const PING_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Serves client connections of any transport until `shutdown` resolves. The simulator uses this.
+pub async fn serve_clients<IO>(
+    node: Node,
+    tls: Option<Arc<Acceptor>>,
+    incoming: impl Stream<Item = io::Result<IO>> + Send,
+    shutdown: impl Future<Output = ()>,
+) where
+    IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
+{
+    let port = new_port(node.config(), tls);
+    serve_port(node, port, incoming, shutdown).await;
+}
+
+/// Creates a client port that has no connections yet.
+pub(super) fn new_port(config: &Config, tls: Option<Arc<Acceptor>>) -> ClientPort {
+    let connections = Connections::new(&transport::Limits {
+        connections_max: resources::client_connections_max(),
+        bytes_name: "limits.client_bytes_max",
+        bytes_max: resources::client_bytes_max(&config.limits),
+    });
+    ClientPort { connections, tls }
+}
+
+/// Serves client connections from `incoming` until `shutdown` resolves.
+///
+/// Returns at most `shutdown_timeout` after `shutdown` resolves; the node keeps running. Dropping
+/// the future closes all connections.
+pub(super) async fn serve_port<IO>(
+    node: Node,
+    port: ClientPort,
+    incoming: impl Stream<Item = io::Result<IO>> + Send,
+    shutdown: impl Future<Output = ()>,
+) where
+    IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
+{
+    let (config, connections) = (node.config(), port.connections.clone());
+    let settings = transport::Settings {
+        calls_max: CALLS_PER_CONNECTION_MAX,
+        message_bytes_max: api::message_bytes_max(&config.limits),
+        ping_interval: PING_INTERVAL,
+        ping_timeout: PING_TIMEOUT,
+        http1: true,
+        tls: port.tls.clone(),
+    };
+    let (services, health) = api::services(&node, port).await;
+    let follow = health.clone().follow(node.readiness());
+    let stop = CancellationToken::new();
+    let mut serving = pin!(transport::serve(connections.clone(), settings, services, incoming, stop.clone()));
+    tokio::select! {
+        () = &mut serving => return,
+        () = follow => {} // The node has stopped.
+        () = shutdown => {}
+    }
+    health.set(false).await;
+    stop.cancel();
+    let (served, ()) = tokio::join!(tokio::time::timeout(config.shutdown_timeout, serving), health.close());
+    if served.is_err() {
+        tracing::warn!(open = connections.count(), "shutdown timed out; closing the remaining connections");
+    }
+}

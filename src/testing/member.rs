@@ -1,0 +1,131 @@
+//! One member of a test cluster.
+
+use std::{
+    collections::BTreeMap,
+    fs, io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use quorate_client::env::{Env, blocking};
+use quorate_types::Error;
+
+use super::{
+    failed,
+    network::{Cable, MemberNet},
+    port::Port,
+};
+use crate::{
+    config::{Config, MemberAddr},
+    node::{Disks, Node},
+    server::Server,
+};
+
+/// What a member keeps across restarts.
+pub(super) struct Seat {
+    /// Its `data_dir` holds one directory for each run of the member.
+    config: Config,
+    net: Arc<MemberNet>,
+    client_port: Port,
+    pub cable: Arc<Cable>,
+}
+
+impl Seat {
+    /// Reserves the ports of `size` members, and configures them to keep their data under `dir`.
+    pub fn arrange(
+        size: usize,
+        dir: &Path,
+        mut configure: impl FnMut(&mut Config),
+    ) -> Result<Vec<Seat>, Error> {
+        let ports = (0..size).map(|_| Ok((Port::reserve()?, Port::reserve()?)));
+        let ports: Vec<_> = ports.collect::<io::Result<_>>().map_err(failed("reserve a port"))?;
+        let addrs = |(peer, client): &(Port, Port)| MemberAddr {
+            peer: peer.address.to_string(),
+            client: client.address.to_string(),
+        };
+        let members: BTreeMap<_, _> = (1..).zip(ports.iter().map(addrs)).collect();
+        let cables: BTreeMap<_, Arc<Cable>> =
+            members.values().map(|addr| (addr.peer.clone(), Arc::default())).collect();
+        let seat = |(id, (peer_port, client_port)): (u64, (Port, Port))| {
+            let data_dir = dir.join(format!("member-{id}"));
+            let given = Config { id, data_dir, members: members.clone(), ..Config::default() };
+            let mut config = given.clone();
+            configure(&mut config);
+            check_placement(&given, &config)?;
+            let cable = cables[&members[&id].peer].clone();
+            let net = Arc::new(MemberNet { peer_port, own: cable.clone(), all: cables.clone() });
+            Ok(Seat { config, net, client_port, cable })
+        };
+        (1..).zip(ports).map(seat).collect()
+    }
+
+    fn data_dir(&self, run: u32) -> PathBuf {
+        self.config.data_dir.join(format!("run-{run}"))
+    }
+}
+
+/// Refuses changes to the settings that the cluster chooses.
+fn check_placement(given: &Config, changed: &Config) -> Result<(), Error> {
+    let placement = |config: &Config| {
+        let listeners = [config.listen_peer.clone(), config.listen_client.clone()];
+        (config.id, config.data_dir.clone(), config.members.clone(), config.advertised(), listeners)
+    };
+    match placement(given) == placement(changed) {
+        true => Ok(()),
+        false => Err(Error::Invalid(
+            "a test cluster chooses the ids, addresses and data directories: leave them unchanged".into(),
+        )),
+    }
+}
+
+/// One run of a member, from a start to the next one.
+pub(super) struct Member {
+    pub seat: Arc<Seat>,
+    /// Counts the starts.
+    run: u32,
+    pub node: Node,
+    /// `None` once the member is stopped.
+    pub server: Option<Server>,
+}
+
+impl Member {
+    pub async fn start(seat: Arc<Seat>, run: u32) -> Result<Member, Error> {
+        let config = Config { data_dir: seat.data_dir(run), ..seat.config.clone() };
+        let node = Node::start_on(Arc::new(Disks), Env::real().with_net(seat.net.clone()), config).await?;
+        let listener = seat.client_port.listen().map_err(failed("listen for clients"))?;
+        let server = node.serve_on(listener).map_err(|error| Error::Invalid(error.to_string()))?;
+        Ok(Member { seat, run, node, server: Some(server) })
+    }
+
+    /// Starts the next run of a stopped member. It runs on a copy of the data, because the test may have kept a
+    /// handle to the stopped node, and every handle keeps the files locked.
+    pub fn start_again(&self) -> impl Future<Output = Result<Member, Error>> + use<> {
+        let (seat, run) = (self.seat.clone(), self.run + 1);
+        let (from, to) = (seat.data_dir(self.run), seat.data_dir(run));
+        async move {
+            let copied = blocking(move || copy_dir(&from, &to)).await.map_err(io::Error::other);
+            copied.flatten().map_err(failed("copy a member's data"))?;
+            let member = Member::start(seat, run).await?;
+            // What is left is removed with the cluster.
+            let _ = fs::remove_dir_all(member.seat.data_dir(run - 1));
+            Ok(member)
+        }
+    }
+
+    pub fn is_running(&self) -> bool {
+        !self.node.stopping().is_cancelled()
+    }
+}
+
+fn copy_dir(from: &Path, to: &Path) -> io::Result<()> {
+    fs::create_dir_all(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        match entry.file_type()?.is_dir() {
+            true => copy_dir(&from, &to)?,
+            false => fs::copy(from, to).map(drop)?,
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,236 @@
+//! A real cluster inside the process of a test: [`Cluster`].
+//!
+//! ```
+//! # #[tokio::main] async fn main() -> Result<(), quorate::Error> {
+//! let mut cluster = quorate::testing::Cluster::start(3).await?;
+//! let client = cluster.client();
+//! client.put("greeting", "hello").await?;
+//!
+//! let leader = cluster.leader().await?.id();
+//! cluster.stop(leader).await?;
+//! assert_eq!(client.get("greeting").await?.value(), Some(&"hello".into()));
+//! # Ok(()) }
+//! ```
+
+mod background;
+mod member;
+mod network;
+mod port;
+
+use std::{collections::BTreeMap, fmt, io, sync::Arc, time::Duration};
+
+use futures::future::try_join_all;
+use quorate_client::Client;
+use quorate_types::{Error, MemberRole, NodeId, Route};
+use tempfile::TempDir;
+use tokio::time::{sleep, timeout};
+
+use self::{
+    background::Background,
+    member::{Member, Seat},
+};
+use crate::{config::Config, node::Node};
+
+/// The largest cluster. Each member takes several threads and tens of megabytes.
+const MEMBERS_MAX: usize = 15;
+
+/// How long to wait for a start or an election. It is generous, because test machines are often overloaded.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long a member may take to prove that it leads, before the others are asked again.
+const PROOF_TIME: Duration = Duration::from_secs(2);
+
+/// The pause between two searches for the leader.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// A cluster for tests, with the member ids 1, 2, and so on. Its members are the same as in production: they use
+/// TCP, on free ports of 127.0.0.1, and store their data in a temporary directory.
+///
+/// The members run on threads of their own, so a test that blocks its runtime does not disturb them. Dropping the
+/// cluster stops them, frees the ports, and removes the directory.
+///
+/// Methods that take an id panic if the cluster has no such member.
+///
+/// ```
+/// # #[tokio::main] async fn main() -> Result<(), quorate::Error> {
+/// use quorate::{Level, testing::Cluster};
+///
+/// let cluster = Cluster::start(3).await?;
+/// let former = cluster.leader().await?;
+/// cluster.isolate(former.id());
+///
+/// cluster.leader().await?.put("greeting", "hello").await?;
+/// assert_eq!(former.get("greeting").at(Level::Eventual).await?.value(), None);
+///
+/// cluster.heal(former.id());
+/// former.ready().await?;
+/// assert!(former.get("greeting").await?.value().is_some());
+/// # Ok(()) }
+/// ```
+#[must_use = "a cluster stops when it is dropped"]
+pub struct Cluster {
+    // The fields are dropped in this order: the tasks end before their files are closed and removed.
+    background: Background,
+    members: BTreeMap<NodeId, Member>,
+    _dir: TempDir,
+}
+
+impl Cluster {
+    /// Starts a cluster of `size` members, and waits until all of them are ready.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] unless `size` is 1 to 15, or if a member cannot start. [`Error::Deadline`] after a
+    /// minute.
+    pub async fn start(size: usize) -> Result<Cluster, Error> {
+        Cluster::start_with(size, |_| ()).await
+    }
+
+    /// Like [`start`](Self::start), but `configure` can change the configuration of each member. It must leave the
+    /// id, the addresses and the data directory as they are.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), quorate::Error> {
+    /// let cluster = quorate::testing::Cluster::start_with(1, |config| config.limits.value_bytes_max = 4).await?;
+    /// assert!(cluster.client().put("greeting", "hello").await.is_err());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as for [`start`](Self::start).
+    pub async fn start_with(size: usize, configure: impl FnMut(&mut Config)) -> Result<Cluster, Error> {
+        if !(1..=MEMBERS_MAX).contains(&size) {
+            return Err(Error::Invalid(format!("a test cluster has 1 to {MEMBERS_MAX} members, not {size}")));
+        }
+        let dir =
+            tempfile::Builder::new().prefix("quorate-").tempdir().map_err(failed("create a directory"))?;
+        let background = Background::start().map_err(failed("start a runtime"))?;
+        let seats = Seat::arrange(size, dir.path(), configure)?;
+        let mut cluster = Cluster { background, members: BTreeMap::new(), _dir: dir };
+        // The members of a new cluster wait for each other, so they must start concurrently.
+        let starting = try_join_all(seats.into_iter().map(|seat| Member::start(Arc::new(seat), 1)));
+        for member in cluster.background.run(patiently("the members to start", starting)).await? {
+            member.node.ready().timeout(PATIENCE).await?;
+            cluster.members.insert(member.node.id(), member);
+        }
+        Ok(cluster)
+    }
+
+    /// Returns a new client for the whole cluster.
+    pub fn client(&self) -> Client {
+        Client::connect(self.endpoints()).expect("the members have valid client addresses")
+    }
+
+    /// The client addresses of all members, in the order of their ids. They stay the same after a restart. Other
+    /// processes and etcd clients can use them too.
+    pub fn endpoints(&self) -> Vec<String> {
+        self.members.values().map(|member| member.node.config().advertised().client).collect()
+    }
+
+    /// Returns a member. If it is stopped, its requests fail with [`Error::ShuttingDown`].
+    pub fn node(&self, id: NodeId) -> Node {
+        self.member(id).node.clone()
+    }
+
+    /// Returns the members that are not stopped, in the order of their ids.
+    pub fn nodes(&self) -> Vec<Node> {
+        self.members.values().filter(|member| member.is_running()).map(|member| member.node.clone()).collect()
+    }
+
+    /// Waits until a quorum confirms a leader, and returns it. An isolated member that still believes that it
+    /// leads does not count.
+    ///
+    /// # Errors
+    /// [`Error::Deadline`] after a minute, for example because too many members are stopped.
+    pub async fn leader(&self) -> Result<Node, Error> {
+        let search = async {
+            loop {
+                for node in self.nodes() {
+                    if leads(&node).await {
+                        return Ok(node);
+                    }
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        patiently("a leader", search).await
+    }
+
+    /// Shuts a member down, unless it is stopped already. A leader hands its leadership over first. To make it
+    /// look like a crash to the others, [`isolate`](Self::isolate) the member before.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`] if the shutdown was not clean.
+    pub async fn stop(&mut self, id: NodeId) -> Result<(), Error> {
+        let Some(server) = self.member_mut(id).server.take() else { return Ok(()) };
+        self.background.run(server.shutdown()).await.map_err(|error| Error::Stopped(error.to_string()))
+    }
+
+    /// Starts a member again, with its data and its addresses. A member that is running is stopped first.
+    ///
+    /// Returns the new node; earlier handles stay stopped. This does not wait for [`Node::ready`], because the
+    /// cluster may have no quorum yet.
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), quorate::Error> {
+    /// let mut cluster = quorate::testing::Cluster::start(1).await?;
+    /// cluster.node(1).put("greeting", "hello").await?;
+    /// let node = cluster.restart(1).await?;
+    /// node.ready().await?;
+    /// assert!(node.get("greeting").await?.value().is_some());
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if the member does not stop or start.
+    pub async fn restart(&mut self, id: NodeId) -> Result<Node, Error> {
+        self.stop(id).await?;
+        let starting = patiently("the member to start", self.member_mut(id).start_again());
+        *self.member_mut(id) = self.background.run(starting).await?;
+        Ok(self.node(id))
+    }
+
+    /// Cuts a member off from the other members until [`heal`](Self::heal), even across a restart. Clients still
+    /// reach it.
+    pub fn isolate(&self, id: NodeId) {
+        self.member(id).seat.cable.unplug();
+    }
+
+    /// Lets an isolated member reach the others again.
+    pub fn heal(&self, id: NodeId) {
+        self.member(id).seat.cable.plug_in();
+    }
+
+    fn member(&self, id: NodeId) -> &Member {
+        self.members.get(&id).unwrap_or_else(|| no_member(id))
+    }
+
+    fn member_mut(&mut self, id: NodeId) -> &mut Member {
+        self.members.get_mut(&id).unwrap_or_else(|| no_member(id))
+    }
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Cluster").field("endpoints", &self.endpoints()).finish_non_exhaustive()
+    }
+}
+
+/// Whether a member is the leader, and a quorum confirms that.
+async fn leads(node: &Node) -> bool {
+    let status = node.status().await;
+    let proof = node.get("/").route(Route::Leader).timeout(PROOF_TIME);
+    status.role == MemberRole::Leader && status.ready && proof.await.is_ok()
+}
+
+async fn patiently<T>(what: &str, future: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+    timeout(PATIENCE, future).await.map_err(|_| Error::deadline(what))?
+}
+
+/// Describes a failure of the operating system.
+fn failed(to: &str) -> impl Fn(io::Error) -> Error {
+    move |error| Error::Invalid(format!("the test cluster cannot {to}: {error}"))
+}
+
+fn no_member(id: NodeId) -> ! {
+    panic!("the test cluster has no member {id}: the ids are 1 to the size of the cluster")
+}

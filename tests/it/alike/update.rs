@@ -1,0 +1,100 @@
+//! `update` and `try_update`.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use quorate::{Bytes, Error, Guard};
+use tokio::{runtime::Handle, task::block_in_place};
+
+use super::start;
+use crate::alike::member::{LONG, assert_refused, pairs};
+
+fn append(old: Option<Bytes>) -> Vec<u8> {
+    [&old.unwrap_or_default()[..], b"+"].concat()
+}
+
+/// Makes a request from within a closure, between the read and the write of an update.
+fn meanwhile<T>(request: impl IntoFuture<Output = Result<T, Error>>) {
+    block_in_place(|| Handle::current().block_on(request.into_future())).expect("the other write");
+}
+
+#[tokio::test]
+async fn an_update_creates_a_key_or_changes_it_and_keeps_its_lease() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    assert_eq!(store.update("new", append).await?.result, "+");
+    store.put("a", "1").ttl(LONG).await?;
+    let before = store.get("a").await?.kv.expect("the key");
+    let written = store.update("a", append).request_id("update-1").await?;
+    let after = store.get("a").await?.kv.expect("the key");
+    assert_eq!((written.result, &*written.header.request_id), ("1+".into(), "update-1"));
+    assert_eq!((after.value, after.mod_revision), ("1+".into(), written.header.revision));
+    assert!(before.lease != 0 && after.lease == before.lease);
+    Ok(())
+}
+
+#[tokio::test]
+async fn concurrent_updates_are_each_applied_once() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let updates = (0..12).map(|_| store.update("a", append).into_future());
+    let mut lengths: Vec<_> = try_join_all(updates).await?.iter().map(|answer| answer.result.len()).collect();
+    lengths.sort();
+    assert_eq!(lengths, Vec::from_iter(1..=12));
+    assert_eq!(store.get("a").await?.kv.map(|kv| kv.version), Some(12));
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_that_is_created_deleted_or_created_again_is_read_again() -> Result<(), Error> {
+    let (store, member) = start().await;
+    let (node, mut seen) = (&member.node, Vec::new());
+    let change = |old: Option<Bytes>| {
+        seen.push(old.clone());
+        match seen.len() {
+            1 => meanwhile(node.put("a", "1")),
+            // The value and the version are the same as before.
+            2 => meanwhile(async { node.delete("a").await.and(node.put("a", "1").await) }),
+            3 => meanwhile(node.delete("a")),
+            _ => {}
+        }
+        append(old)
+    };
+    assert_eq!(store.update("a", change).await?.result, "+");
+    assert_eq!(seen, [None, Some("1".into()), Some("1".into()), None]);
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_update_that_always_loses_ends_at_its_deadline() -> Result<(), Error> {
+    let (store, member) = start().await;
+    let change = |_| {
+        meanwhile(member.node.put("a", "theirs"));
+        "ours"
+    };
+    let lost = store.update("a", change).timeout(Duration::from_secs(1)).await;
+    // On a slow machine, the deadline can also pass during a call.
+    assert!(matches!(lost, Err(Error::Deadline { .. })), "{lost:?}");
+    assert_ne!(pairs(&store.get("a").await?.kv), "a=ours");
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_update_that_declines_fails_or_is_refused_writes_nothing() -> Result<(), Error> {
+    type AnyError = Box<dyn std::error::Error + Send + Sync>;
+    let (store, member) = start().await;
+    let revision = store.put("a", "1").await?.header.revision;
+    assert_eq!(store.try_update("a", |_| Ok::<Option<Bytes>, Error>(None)).await?, None);
+    let failed = store.try_update("a", |_| Err::<Option<Bytes>, AnyError>("sold out".into())).await;
+    assert_eq!(failed.expect_err("the closure's error").to_string(), "sold out");
+    let lost = Guard { owner_key: "lock/1".into(), fencing_token: 1 };
+    assert_refused(store.update("a", append).guarded(lost.clone()).await, "lock_lost", "lock/1");
+    assert_refused(store.try_update("a", Ok).guarded(lost).await, "lock_lost", "lock/1");
+    assert_refused(store.update("", append).await, "invalid", "key is empty");
+    let large = |_| vec![0; member.node.limits().value_bytes_max + 1];
+    assert_refused(store.update("a", large).await, "too_large", "value_bytes_max");
+    assert_eq!(store.get("a").await?.header.revision, revision);
+
+    let lock = store.lock("lock").ttl(LONG).await?;
+    let written = store.try_update("a", |old| Ok::<_, Error>(Some(append(old)))).guarded(&lock).await?;
+    assert_eq!(written.map(|answer| answer.result), Some("1+".into()));
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! `testing::Cluster`.
+
+use std::{io::ErrorKind, net::TcpStream, time::Duration};
+
+use quorate::{Error, Level, testing::Cluster};
+
+use super::start;
+use crate::{
+    alike::member::{assert_refused, error, pairs, soon},
+    support::SOON,
+};
+
+#[tokio::test]
+async fn members_restart_with_their_data_and_addresses_although_old_handles_exist() -> Result<(), Error> {
+    let mut cluster = start(3).await?;
+    let (client, endpoints, old) = (cluster.client(), cluster.endpoints(), cluster.nodes());
+    client.put("a", "1").timeout(SOON).await?;
+    for id in [1, 2, 3, 3] {
+        cluster.stop(id).await?;
+    }
+    assert!(cluster.nodes().is_empty());
+    assert_eq!(error(cluster.node(1).get("a").await), Error::ShuttingDown);
+    assert_eq!(TcpStream::connect(&endpoints[0]).expect_err("stopped").kind(), ErrorKind::ConnectionRefused);
+
+    let alone = cluster.restart(1).await?;
+    assert_refused(alone.ready().timeout(Duration::from_millis(300)).await, "deadline", "to be ready");
+    let (waited, restarted) = tokio::join!(soon(alone.ready()), cluster.restart(2));
+    waited.and(restarted)?;
+    assert!(*alone.readiness().borrow());
+    soon(client.ready()).await?;
+    assert_eq!(pairs(&cluster.leader().await?.get("a").await?.kv), "a=1");
+    assert_eq!(cluster.endpoints(), endpoints);
+    assert_eq!(error(old[0].get("a").await), Error::ShuttingDown);
+    Ok(())
+}
+
+#[tokio::test]
+async fn an_isolated_leader_is_replaced_and_catches_up_once_healed() -> Result<(), Error> {
+    let mut cluster = start(3).await?;
+    let former = cluster.leader().await?.id();
+    cluster.isolate(former);
+    assert_ne!(cluster.leader().await?.id(), former);
+    cluster.client().put("a", "1").timeout(SOON).await?;
+    assert_eq!(cluster.node(former).get("a").at(Level::Eventual).await?.kv, None);
+
+    let node = cluster.restart(former).await?;
+    assert_refused(node.ready().timeout(Duration::from_secs(1)).await, "deadline", "to be ready");
+    cluster.heal(former);
+    soon(node.ready()).await?;
+    assert_eq!(pairs(&node.get("a").at(Level::Eventual).await?.kv), "a=1");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_dropped_cluster_leaves_no_files_and_its_nodes_fail() -> Result<(), Error> {
+    let cluster = start(3).await?;
+    let node = cluster.node(1);
+    let dir = node.config().data_dir.ancestors().nth(2).expect("the cluster's directory").to_owned();
+    assert!(dir.join("member-3").exists());
+    drop(cluster);
+    assert!(soon(node.put("a", "1").timeout(Duration::from_secs(1))).await.is_err());
+    drop(node);
+    assert!(!dir.exists());
+    Ok(())
+}
+
+#[tokio::test]
+async fn bad_sizes_and_settings_are_refused() {
+    assert_refused(Cluster::start(0).await, "invalid", "1 to 15 members, not 0");
+    assert_refused(Cluster::start_with(1, |config| config.id = 7).await, "invalid", "leave them unchanged");
+    let hasty = Cluster::start_with(3, |config| config.heartbeat = Duration::ZERO).await;
+    assert_refused(hasty, "invalid", "heartbeat");
+}
