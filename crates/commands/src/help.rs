@@ -33,6 +33,7 @@ Examples:
   quorate put greeting hello
   quorate put photo - < photo.jpg
   quorate put greeting hi --prev-kv
+  quorate put reservations/42 ann --ttl 10m
   quorate put session/me alive --lease $(quorate lease grant --ttl 30s)
   quorate put report done --guard jobs/nightly/00c0ffee00c0ffeex:1201
   quorate put -- -5 minus-five";

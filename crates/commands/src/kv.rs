@@ -8,9 +8,9 @@ use std::{
 };
 
 use futures::StreamExt;
-use quorate_client::api::KvApi;
+use quorate_client::{api::KvApi, requests::PutRequest};
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, KeyRange, KeyValue, Limit, OpResult, Put, Range,
+    CallOptions, Consistency, Delete, DeleteResult, Error, KeyRange, KeyValue, Limit, OpResult, Range,
     RangeAnswer, RangeResult, Revision, Scan, Txn, TxnResult, WriteAnswer,
 };
 
@@ -106,13 +106,18 @@ fn note_if_truncated(result: &RangeResult, limit: u64) {
 
 pub(super) async fn put(context: &mut Context<'_>, args: PutArgs) -> Result<ExitCode, Failure> {
     let value = if args.value == "-" { read_stdin()? } else { args.value.into_vec() };
-    let put = Put {
-        key: args.key.into_vec().into(),
-        value: value.into(),
-        lease: args.lease,
-        prev_kv: args.prev_kv,
+    let mut put = context.client.put(args.key.into_vec(), value).lease(args.lease);
+    if args.prev_kv {
+        put = put.prev_kv();
+    }
+    if let Some(id) = &context.global.request_id {
+        put = put.request_id(id);
+    }
+    let put = args.guards.guards.into_iter().fold(put, PutRequest::guarded);
+    let answer = match args.ttl {
+        Some(ttl) => put.ttl(ttl).await?,
+        None => put.await?,
     };
-    let answer = context.client.put_with(put, context.guarded(args.guards)).await?;
     context.print_write(answer, PutObject::from, |context, answer| {
         writeln!(context.out, "ok, revision {}", answer.header.revision)?;
         context.print_pairs(answer.result.as_slice(), false)

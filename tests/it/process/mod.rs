@@ -24,4 +24,5 @@ mod snapshot;
 mod tls;
 mod torture;
 mod trace;
+mod ttl;
 mod watch;
