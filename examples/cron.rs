@@ -9,11 +9,8 @@
 
 use std::{error::Error, time::Duration};
 
-use quorate::{Client, Compare, Leadership, Op};
+use quorate::{Client, Compare, Leadership, Op, testing::Cluster};
 use tokio::{sync::mpsc, task::AbortHandle};
-
-#[path = "common/mod.rs"]
-mod common;
 
 /// The key that holds the last claimed period.
 const LAST_PERIOD: &str = "cron/report/last";
@@ -27,11 +24,11 @@ type JobRun = (u64, &'static str);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
-    let cluster = common::LocalCluster::start().await?;
+    let cluster = Cluster::start(3).await?;
     let (report, mut runs) = mpsc::channel::<JobRun>(16);
     let mut machines: Vec<(&'static str, AbortHandle)> = Vec::new();
     for name in ["machine a", "machine b", "machine c"] {
-        let (client, report) = (Client::connect(cluster.endpoints.clone())?, report.clone());
+        let (client, report) = (cluster.client(), report.clone());
         let scheduler = async move {
             loop {
                 if let Err(error) = schedule(&client, name, &report).await {

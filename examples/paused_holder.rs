@@ -17,11 +17,8 @@ use std::{
     time::Duration,
 };
 
-use quorate::Client;
+use quorate::{Client, testing::Cluster};
 use rustix::process::{Pid, Signal, kill_process};
-
-#[path = "common/mod.rs"]
-mod common;
 
 const TTL: Duration = Duration::from_secs(2);
 
@@ -114,9 +111,9 @@ impl Drop for Worker {
 }
 
 async fn demonstrate() -> Result<(), Box<dyn Error>> {
-    let cluster = common::LocalCluster::start().await?;
-    let client = Client::connect(cluster.endpoints.clone())?;
-    let endpoints = cluster.endpoints.join(",");
+    let cluster = Cluster::start(3).await?;
+    let client = cluster.client();
+    let endpoints = cluster.endpoints().join(",");
     let unguarded = pause_first_worker(&client, UNGUARDED, &endpoints).await?;
     println!("  the balance is {unguarded}: worker 2's deposit of 50 is lost, and no worker noticed\n");
     let guarded = pause_first_worker(&client, GUARDED, &endpoints).await?;
