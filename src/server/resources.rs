@@ -1,10 +1,9 @@
 //! The resources that the operating system grants this process: memory and file descriptors. They
 //! determine the number of client connections, and the memory for their calls.
 
-use std::{fs, path::Path};
-
+use quorate_platform::usable_memory;
 use quorate_types::Limits;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 
 /// The maximum number of client connections, if there are enough file descriptors.
 const CONNECTIONS_MAX: usize = 4096;
@@ -15,12 +14,12 @@ const DESCRIPTORS_RESERVED: usize = 300;
 /// The default for `limits.client_bytes_max` on machines with enough memory.
 const CLIENT_BYTES_MAX: usize = 128 << 20;
 
-/// Raises the soft limit on open files to the hard limit. Linux and systemd default to a soft limit of 1,024,
-/// for the sake of old programs that use `select`.
+/// Raises the soft limit on open files as far as the system allows. Linux and systemd default to a soft limit
+/// of 1,024, for the sake of old programs that use `select`.
 pub fn raise_descriptor_limit() {
-    let limit = getrlimit(Resource::Nofile);
-    if let Err(error) = setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }) {
-        tracing::warn!(%error, soft_limit = limit.current, "cannot raise the limit on open files");
+    if let Err(error) = quorate_platform::raise_descriptor_limit() {
+        let soft_limit = getrlimit(Resource::Nofile).current;
+        tracing::warn!(%error, soft_limit, "cannot raise the limit on open files");
     }
 }
 
@@ -46,45 +45,6 @@ pub fn client_bytes_max(limits: &Limits) -> usize {
     })
 }
 
-/// Returns the machine's memory or this process's cgroup limit, whichever is lower.
-fn usable_memory() -> Option<u64> {
-    let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-    let limits = group_limit_files(&groups).into_iter().filter_map(|file| number(Path::new(&file)));
-    limits.chain(machine_memory()).min()
-}
-
-fn machine_memory() -> Option<u64> {
-    let info = fs::read_to_string("/proc/meminfo").ok()?;
-    let total = info.lines().find_map(|line| line.strip_prefix("MemTotal:"))?;
-    let kib: u64 = total.trim().strip_suffix(" kB")?.parse().ok()?;
-    Some(kib << 10)
-}
-
-/// Reads a limit from a file. If there is no limit, the file contains `max` or is missing.
-fn number(file: &Path) -> Option<u64> {
-    fs::read_to_string(file).ok()?.trim().parse().ok()
-}
-
-/// Returns the files that may limit the memory of a process, given its `/proc/self/cgroup`: those
-/// of its control group and of all groups above it. Inside a container, only the root is visible.
-fn group_limit_files(groups: &str) -> Vec<String> {
-    let mut files = Vec::new();
-    for line in groups.lines() {
-        let mut fields = line.splitn(3, ':').skip(1);
-        let (Some(controllers), Some(group)) = (fields.next(), fields.next()) else { continue };
-        let (root, file) = match controllers {
-            "" => ("/sys/fs/cgroup", "memory.max"),
-            controllers if controllers.split(',').any(|name| name == "memory") => {
-                ("/sys/fs/cgroup/memory", "memory.limit_in_bytes")
-            }
-            _ => continue,
-        };
-        let ancestors = Path::new(group).ancestors().map(|group| group.to_string_lossy());
-        files.extend(ancestors.map(|group| format!("{root}{}/{file}", group.trim_end_matches('/'))));
-    }
-    files
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -95,27 +55,6 @@ mod tests {
         assert_eq!(connections_within(256), 112);
         assert_eq!(connections_within(1 << 20), CONNECTIONS_MAX);
         assert_eq!(connections_within(0), 1);
-    }
-
-    #[test]
-    fn cgroup_v1_and_v2_limit_files_are_found() {
-        let unified = group_limit_files("0::/system.slice/quorate.service\n");
-        assert_eq!(
-            unified,
-            [
-                "/sys/fs/cgroup/system.slice/quorate.service/memory.max",
-                "/sys/fs/cgroup/system.slice/memory.max",
-                "/sys/fs/cgroup/memory.max",
-            ]
-        );
-        let old = group_limit_files("5:cpu,memory:/one\n4:pids:/\n");
-        assert_eq!(
-            old,
-            [
-                "/sys/fs/cgroup/memory/one/memory.limit_in_bytes",
-                "/sys/fs/cgroup/memory/memory.limit_in_bytes"
-            ]
-        );
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    fmt, fs,
+    fmt,
     sync::Arc,
     time::{SystemTime, UNIX_EPOCH},
 };
@@ -14,6 +14,7 @@ use prometheus_client::{
     metrics::{MetricType, counter::ConstCounter, gauge::ConstGauge},
     registry::{Registry, Unit},
 };
+use quorate_platform::{Process, open_descriptors};
 use quorate_types::{Error, MemberRole};
 use rustix::process::{Resource, getrlimit};
 
@@ -211,11 +212,11 @@ async fn usage() -> Usage {
 }
 
 fn read_usage() -> Usage {
-    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    let kib = resident.and_then(|rest| rest.trim().trim_end_matches(" kB").parse::<f64>().ok());
-    let descriptors = fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
-    Usage { resident_bytes: kib.unwrap_or(0.0) * 1024.0, descriptors: descriptors as f64 }
+    let resident = Process::find(std::process::id()).and_then(|process| process.resident_bytes());
+    Usage {
+        resident_bytes: resident.unwrap_or(0) as f64,
+        descriptors: open_descriptors().unwrap_or(0) as f64,
+    }
 }
 
 impl Collector for Samples {
