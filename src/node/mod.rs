@@ -284,7 +284,7 @@ impl Api for Node {
         timeout.unwrap_or(self.inner.config.default_timeout).min(self.inner.config.timeout_max)
     }
 
-    fn reports_readiness(&self) -> bool {
+    fn confirm_ready(&self) -> bool {
         self.inner.lifecycle.is_ready()
     }
 }

@@ -295,9 +295,9 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
         timeout.unwrap_or(crate::DEFAULT_TIMEOUT)
     }
 
-    /// Whether an embedded member reports that it is ready. Always true for a client.
+    /// Completes a `ready` request whose read has succeeded. Returns false if the request must wait longer.
     #[doc(hidden)]
-    fn reports_readiness(&self) -> bool {
+    fn confirm_ready(&self) -> bool {
         true
     }
 }

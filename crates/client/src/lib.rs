@@ -319,6 +319,12 @@ impl api::Api for Client {
     fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
         timeout.unwrap_or(self.inner.settings.timeout)
     }
+
+    /// Refills the retry budget. The wait may have spent it, and the first calls could then not fail over.
+    fn confirm_ready(&self) -> bool {
+        self.inner.budget.refill();
+        true
+    }
 }
 
 impl fmt::Debug for Client {

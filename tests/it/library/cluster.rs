@@ -1,8 +1,12 @@
 //! `testing::Cluster`.
 
-use std::{io::ErrorKind, net::TcpStream, time::Duration};
+use std::{
+    io::ErrorKind,
+    net::TcpStream,
+    time::{Duration, Instant},
+};
 
-use quorate::{Error, Level, testing::Cluster};
+use quorate::{ClientBuilder, Error, Level, testing::Cluster};
 
 use super::start;
 use crate::{
@@ -48,6 +52,23 @@ async fn an_isolated_leader_is_replaced_and_catches_up_once_healed() -> Result<(
     cluster.heal(former);
     soon(node.ready()).await?;
     assert_eq!(pairs(&node.get("a").at(Level::Eventual).await?.kv), "a=1");
+    Ok(())
+}
+
+#[tokio::test]
+async fn waiting_until_ready_does_not_use_up_the_retries_of_a_client() -> Result<(), Error> {
+    let mut cluster = start(1).await?;
+    let client = ClientBuilder::new(cluster.endpoints()).retry_budget(2).timeout(SOON).build()?;
+    cluster.stop(1).await?;
+    assert_refused(client.get("a").await, "connection", "");
+    let (ready, restarted) = tokio::join!(soon(client.ready()), cluster.restart(1));
+    ready.and(restarted)?;
+
+    // Two retries pause for at least 10 and 20 ms.
+    cluster.stop(1).await?;
+    let began = Instant::now();
+    assert_refused(client.get("a").await, "connection", "");
+    assert!(began.elapsed() >= Duration::from_millis(30), "no retries in {:?}", began.elapsed());
     Ok(())
 }
 

@@ -67,7 +67,7 @@ async fn probe(api: &impl Api, time: Duration) -> Result<(), Error> {
     let range = Range { count_only: true, ..Range::new(KeyRange::key("/")) };
     let options = CallOptions { timeout: Some(time), ..CallOptions::default() };
     api.range_with(range, Consistency::default(), options).await?;
-    match api.reports_readiness() {
+    match api.confirm_ready() {
         true => Ok(()),
         false => Err(Error::NotReady("it is starting or stopping".into())),
     }

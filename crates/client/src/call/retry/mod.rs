@@ -180,6 +180,11 @@ impl Budget {
         allowed
     }
 
+    /// Fills the bucket.
+    pub fn refill(&self) {
+        *self.tokens.lock() = self.max;
+    }
+
     /// Refunds a fraction of a token for an answered call.
     pub fn refund(&self) {
         let mut tokens = self.tokens.lock();
