@@ -13,13 +13,13 @@ use std::{
 };
 
 use futures::StreamExt;
-use quorate::Client;
-use quorate::recipes::{LockOptions, Recipes, election::LeaderStream};
+use quorate::{
+    Client,
+    recipes::{Recipes, Tenure, election::LeaderStream},
+    testing::Cluster,
+};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::signal::unix::{SignalKind, signal};
-
-#[path = "common/mod.rs"]
-mod common;
 
 const ELECTION: &str = "service/leader";
 const TTL: Duration = Duration::from_secs(2);
@@ -33,28 +33,24 @@ async fn main() -> Result<(), Box<dyn Error>> {
     }
 }
 
-/// Runs one process of the service until it is terminated or loses leadership.
+/// Runs one process of the service until it is terminated. If it loses the leadership, it campaigns again.
 async fn serve(name: &str, endpoints: &str) -> Result<(), Box<dyn Error>> {
     let client = Client::connect(endpoints.split(','))?;
-    let mut terminated = signal(SignalKind::terminate())?;
-    let stop = async {
-        terminated.recv().await;
+    let mut terminate = signal(SignalKind::terminate())?;
+    let terminated = async {
+        terminate.recv().await;
     };
-    // Unlike `client.elect(…)`, this call reacts to SIGTERM by withdrawing the candidacy before it returns.
-    let options = LockOptions { ttl: TTL, value: name.to_owned().into(), ..LockOptions::new(ELECTION) };
-    let leadership = match client.campaign_until(options, stop).await {
-        Ok(leadership) => leadership,
-        Err(quorate::Error::Deadline { .. }) => return Ok(()),
-        Err(error) => return Err(error.into()),
-    };
-    // A real service would do its work here, with `.guarded(&leadership)` on every write that only
-    // the leader may make.
-    let lost = leadership.lost();
-    tokio::select! {
-        _ = terminated.recv() => leadership.resign().await?,
-        () = lost.cancelled() => eprintln!("{name} is no longer the leader"),
-    }
+    let election = client.elect(ELECTION).value(name.to_owned()).ttl(TTL);
+    election.lead_until(terminated, |tenure| work(&client, name, tenure)).await?;
     Ok(())
+}
+
+/// The work of the leader. It is dropped when the leadership ends, and the guard fences a write that is late.
+async fn work(client: &Client, name: &str, tenure: Tenure<Client>) -> Result<(), quorate::Error> {
+    loop {
+        client.put("service/heartbeat", name.to_owned()).guarded(&tenure).await?;
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// The processes of the service, by address. Dropping this value kills them.
@@ -86,10 +82,9 @@ impl Drop for Service {
 }
 
 async fn measure_failovers() -> Result<(), Box<dyn Error>> {
-    let cluster = common::LocalCluster::start().await?;
-    let client = Client::connect(cluster.endpoints.clone())?;
-    let mut leaders = client.observe(ELECTION, 0).await?;
-    let service = Service::start(&cluster.endpoints.join(","))?;
+    let cluster = Cluster::start(3).await?;
+    let mut leaders = cluster.client().observe(ELECTION, 0).await?;
+    let service = Service::start(&cluster.endpoints().join(","))?;
     let first = next_leader(&mut leaders).await?;
     println!("{first} is the leader");
 

@@ -91,7 +91,7 @@ pub use quorate_client::{
         ChangeMembersResponse as ChangedMembers, Member,
         status_response::{Lag, Stage},
     },
-    recipes::{self, Leadership, LockGuard},
+    recipes::{self, Leadership, LockGuard, Tenure},
     requests,
 };
 #[doc(inline)]

@@ -6,6 +6,7 @@ mod faults;
 pub mod faulty;
 mod fixture;
 mod guards;
+mod leading;
 mod locks;
 mod long_queues;
 mod wrong_use;

@@ -44,12 +44,17 @@ impl Backoff {
             return Err(error);
         }
         tracing::debug!(%error, "waiting for the cluster");
+        self.pause(api, &error).await;
+        Ok(())
+    }
+
+    /// Pauses after an error, for at least as long as an overloaded member asks.
+    pub async fn pause<A: Api>(&mut self, api: &A, error: &Error) {
         let required = match error {
-            Error::Overloaded { retry_after, .. } => api.required_backoff(retry_after),
+            Error::Overloaded { retry_after, .. } => api.required_backoff(*retry_after),
             _ => Duration::ZERO,
         };
         sleep(self.next_pause().max(required)).await;
-        Ok(())
     }
 
     fn next_pause(&mut self) -> Duration {
@@ -72,6 +77,28 @@ fn is_temporary(error: &Error, fails_over: bool) -> bool {
         | Error::Connection { .. } => true,
         Error::ShuttingDown | Error::Stopped(_) => fails_over,
         _ => false,
+    }
+}
+
+/// Whether a new campaign, with a new lease, may succeed after this error. A write with an unknown outcome
+/// does no harm here: the lease that it granted or used is given up.
+pub(super) fn can_heal(error: &Error, fails_over: bool) -> bool {
+    match error {
+        Error::LockLost { .. }
+        | Error::LeaseNotFound(_)
+        | Error::SessionExpired(_)
+        | Error::SessionSeq { .. }
+        | Error::UnknownOutcome(_)
+        | Error::NoSpace { .. }
+        | Error::Alarm(_)
+        | Error::Compacted { .. }
+        | Error::FutureRevision { .. }
+        | Error::LeaseExpired
+        | Error::TooStale { .. }
+        | Error::WaitTimeout { .. }
+        | Error::WrongRoute { .. } => true,
+        Error::Removed(_) => fails_over,
+        _ => is_temporary(error, fails_over),
     }
 }
 

@@ -13,6 +13,7 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    Tenure, candidate,
     election::{self, LeaderStream},
     keeper::KeptLease,
     lock::{self, CleanUp, Waiter},
@@ -211,6 +212,77 @@ pub trait Recipes: Api {
         }
     }
 
+    /// Stays in an election, and runs `work` whenever this process is the leader.
+    ///
+    /// Each time it is elected, the loop calls `work` with the new [`Tenure`], and runs the returned future:
+    ///
+    /// - If the leadership is lost, the future is dropped, and the loop campaigns again.
+    /// - If the future returns `Ok`, the loop resigns and returns the value.
+    /// - If the future or a campaign fails with an error that can heal, such as `NoQuorum` or `LockLost`, the
+    ///   loop resigns, pauses, and campaigns again. Any other error ends the loop.
+    ///
+    /// The future is dropped before the lease can expire. If the process is paused beyond that time, the
+    /// future is dropped without being polled again. Code that is already running cannot be stopped, and
+    /// neither can spawned tasks, so guard the leader's writes with the tenure.
+    ///
+    /// Dropping the loop drops the future, and then resigns in the background. A process that is about to
+    /// exit should use [`Recipes::lead_until`].
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # async fn next_job() -> Option<String> { None }
+    /// use quorate_client::recipes::{LockOptions, Recipes};
+    ///
+    /// let schedule = async |tenure| {
+    ///     while let Some(job) = next_job().await {
+    ///         store.put(job, "worker-1").guarded(&tenure).await?;
+    ///     }
+    ///     Ok(())
+    /// };
+    /// store.lead(LockOptions::new("scheduler"), schedule).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Errors that cannot heal, such as `Invalid`, `TooLarge`, `WrongCluster`, or `ShuttingDown` from an
+    /// embedded node; `Deadline` if one campaign takes longer than `options.wait`.
+    fn lead<T: Send, W: AsyncResult<T>>(
+        &self,
+        options: LockOptions,
+        work: impl FnMut(Tenure<Self>) -> W + Send,
+    ) -> impl AsyncResult<T> {
+        async move {
+            match self.lead_until(options, pending(), work).await? {
+                Some(output) => Ok(output),
+                None => pending().await,
+            }
+        }
+    }
+
+    /// Stays in an election like [`Recipes::lead`], until `stop` resolves. It then drops the work, resigns or
+    /// leaves the queue, and returns `None`. The next candidate does not have to wait for the lease to expire.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # async fn schedule_jobs(token: u64) -> Result<(), quorate_client::Error> { Ok(()) }
+    /// use quorate_client::recipes::{LockOptions, Recipes};
+    ///
+    /// let stop = async { tokio::signal::ctrl_c().await.expect("cannot listen for Ctrl-C") };
+    /// store.lead_until(LockOptions::new("scheduler"), stop, |tenure| schedule_jobs(tenure.token())).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as for [`Recipes::lead`].
+    fn lead_until<T: Send, W: AsyncResult<T>>(
+        &self,
+        options: LockOptions,
+        stop: impl Future<Output = ()> + Send,
+        work: impl FnMut(Tenure<Self>) -> W + Send,
+    ) -> impl AsyncResult<Option<T>> {
+        candidate::lead(self, options, stop, work)
+    }
+
     /// Streams the leader of an election and its changes. If `after` is not 0, the stream starts
     /// with the first change after that revision.
     ///
@@ -370,6 +442,18 @@ impl<A: Api> LockGuard<A> {
             self.lease.disarm();
         }
         released.map(drop)
+    }
+
+    /// Returns a view of this grant for other tasks.
+    #[doc(hidden)]
+    pub fn tenure(&self) -> Tenure<A> {
+        Tenure::new(self.lease.share(), self.guard())
+    }
+
+    /// Marks the lock as lost, and then revokes its lease. Unlike [`LockGuard::release`], this also revokes a
+    /// lease that has outlived its entry.
+    pub(super) async fn end(self) {
+        self.lease.end().await;
     }
 }
 

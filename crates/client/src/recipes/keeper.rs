@@ -52,25 +52,26 @@ const REVOKE_ATTEMPTS: u32 = 3;
 /// # Ok(()) }
 /// ```
 pub struct KeptLease<A: Api> {
-    shared: Arc<Shared<A>>,
+    shared: Arc<SharedLease<A>>,
     runtime: Handle,
     revoke_on_drop: bool,
     _tasks: AbortOnDropHandle<()>,
 }
 
-struct Shared<A: Api> {
-    api: A,
-    lease: LeaseId,
-    ttl: Duration,
-    state: Mutex<State>,
+/// The state of a lease that its owner, its background task and its [`Tenure`](super::Tenure)s share.
+pub(super) struct SharedLease<A: Api> {
+    pub api: A,
+    pub id: LeaseId,
+    pub ttl: Duration,
+    trust: Mutex<Trust>,
     /// Cancelled when the deadline passes while the lease is held, or when the lease expires or is revoked.
-    lost: CancellationToken,
+    pub lost: CancellationToken,
     /// Cancelled when the cluster reports that the lease no longer exists.
     ended: CancellationToken,
 }
 
 #[derive(Clone, Copy)]
-struct State {
+struct Trust {
     deadline: Moment,
     /// Whether the caller relies on the lease: see [`KeptLease::hold`].
     held: bool,
@@ -113,12 +114,12 @@ impl<A: Api> KeptLease<A> {
     /// # Ok(()) }
     /// ```
     pub fn keep(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
-        let Granted { id: lease, ttl } = granted;
-        let shared = Arc::new(Shared {
+        let Granted { id, ttl } = granted;
+        let shared = Arc::new(SharedLease {
             api: api.clone(),
-            lease,
+            id,
             ttl,
-            state: Mutex::new(State { deadline: sent + trusted_time(ttl), held: false }),
+            trust: Mutex::new(Trust { deadline: sent + trusted_time(ttl), held: false }),
             lost: CancellationToken::new(),
             ended: CancellationToken::new(),
         });
@@ -129,7 +130,7 @@ impl<A: Api> KeptLease<A> {
 
     /// The id of the lease.
     pub fn id(&self) -> LeaseId {
-        self.shared.lease
+        self.shared.id
     }
 
     /// How long the lease lives without a keep-alive.
@@ -158,7 +159,7 @@ impl<A: Api> KeptLease<A> {
         if self.remaining().is_zero() {
             self.shared.keep_alive(self.ttl()).await?;
         }
-        self.shared.state.lock().held = true;
+        self.shared.trust.lock().held = true;
         Ok(())
     }
 
@@ -211,12 +212,18 @@ impl<A: Api> KeptLease<A> {
     /// # Ok(()) }
     /// ```
     pub async fn end(mut self) {
-        self.disarm();
+        self.shared.lost.cancel();
         revoke(self.shared.clone()).await;
+        // Only now, so that the lease is still revoked if this future is dropped early.
+        self.disarm();
     }
 
     pub(super) fn api(&self) -> &A {
         &self.shared.api
+    }
+
+    pub(super) fn share(&self) -> Arc<SharedLease<A>> {
+        self.shared.clone()
     }
 
     /// Stops using the lease without revoking it.
@@ -228,19 +235,19 @@ impl<A: Api> KeptLease<A> {
 
 impl<A: Api> Drop for KeptLease<A> {
     fn drop(&mut self) {
+        self.shared.lost.cancel();
         if self.revoke_on_drop && !self.shared.ended.is_cancelled() {
             self.runtime.spawn(revoke(self.shared.clone()));
         }
-        self.shared.lost.cancel();
     }
 }
 
-impl<A: Api> Shared<A> {
-    fn remaining(&self) -> Duration {
+impl<A: Api> SharedLease<A> {
+    pub fn remaining(&self) -> Duration {
         if self.lost.is_cancelled() {
             return Duration::ZERO;
         }
-        let (now, State { deadline, held }) = (self.api.env().now(), *self.state.lock());
+        let (now, Trust { deadline, held }) = (self.api.env().now(), *self.trust.lock());
         let remaining = deadline.since(now);
         if remaining.is_zero() && held {
             self.lost.cancel();
@@ -252,10 +259,10 @@ impl<A: Api> Shared<A> {
     async fn keep_alive(&self, timeout: Duration) -> Result<(), Error> {
         let sent = self.api.env().now();
         let options = CallOptions { timeout: Some(timeout), ..CallOptions::default() };
-        match self.api.keep_alive(self.lease, options).await {
+        match self.api.keep_alive(self.id, options).await {
             Ok(kept) => {
-                let mut state = self.state.lock();
-                state.deadline = state.deadline.max(sent + trusted_time(kept.ttl));
+                let mut trust = self.trust.lock();
+                trust.deadline = trust.deadline.max(sent + trusted_time(kept.ttl));
                 Ok(())
             }
             Err(error) => {
@@ -280,13 +287,13 @@ fn check_interval(ttl: Duration) -> Duration {
 
 /// Keeps the lease alive and checks the clock, until the lease is lost. `sent` is the moment before
 /// the lease was requested.
-async fn keep_until_lost<A: Api>(shared: Arc<Shared<A>>, sent: Moment) {
+async fn keep_until_lost<A: Api>(shared: Arc<SharedLease<A>>, sent: Moment) {
     let tasks = async { tokio::join!(send_keep_alives(&shared, sent), check_clock(&shared)) };
     shared.lost.run_until_cancelled(tasks).await;
 }
 
 /// Sends a keep-alive every third of the time to live, and sooner after a failure.
-async fn send_keep_alives<A: Api>(shared: &Shared<A>, mut sent: Moment) {
+async fn send_keep_alives<A: Api>(shared: &SharedLease<A>, mut sent: Moment) {
     let period = shared.ttl / 3;
     let now = || shared.api.env().now();
     let mut pause = period.saturating_sub(now().since(sent));
@@ -296,15 +303,15 @@ async fn send_keep_alives<A: Api>(shared: &Shared<A>, mut sent: Moment) {
         pause = match shared.keep_alive(period).await {
             Ok(()) => period.saturating_sub(now().since(sent)),
             Err(error) => {
-                tracing::debug!(lease = shared.lease, %error, "cannot keep a lease alive");
+                tracing::debug!(lease = shared.id, %error, "cannot keep a lease alive");
                 check_interval(shared.ttl)
             }
         };
     }
 }
 
-/// Polls [`Shared::remaining`], which marks a held lease as lost once its deadline has passed.
-async fn check_clock<A: Api>(shared: &Shared<A>) {
+/// Polls [`SharedLease::remaining`], which marks a held lease as lost once its deadline has passed.
+async fn check_clock<A: Api>(shared: &SharedLease<A>) {
     let interval = check_interval(shared.ttl);
     loop {
         let remaining = shared.remaining();
@@ -312,11 +319,11 @@ async fn check_clock<A: Api>(shared: &Shared<A>) {
     }
 }
 
-async fn revoke<A: Api>(shared: Arc<Shared<A>>) {
+async fn revoke<A: Api>(shared: Arc<SharedLease<A>>) {
     for _ in 0..REVOKE_ATTEMPTS {
-        match shared.api.revoke(shared.lease, CallOptions::default()).await {
+        match shared.api.revoke(shared.id, CallOptions::default()).await {
             Ok(_) | Err(Error::LeaseNotFound(_)) => return,
-            Err(error) => tracing::debug!(lease = shared.lease, %error, "cannot revoke a lease"),
+            Err(error) => tracing::debug!(lease = shared.id, %error, "cannot revoke a lease"),
         }
         sleep(shared.ttl / CHECKS_PER_TTL).await;
     }

@@ -6,6 +6,7 @@
 //! - `entry` and `waiter`: how a call joins the queue, waits in it, and leaves it.
 //! - `keeper`: leases that are kept alive in the background.
 //! - `guard`: the high-level API ([`Recipes`]).
+//! - `candidate` and `tenure`: the loop that stays in an election, and what it passes to the leader's work.
 //! - `backoff`: retries while the cluster is unavailable.
 //!
 //! Locks use only the store's keys, leases and guards, so any client can implement them. Safety rests on the
@@ -15,13 +16,18 @@
 //! failures still yields to the tasks of an embedded member.
 
 pub(crate) mod backoff;
+mod candidate;
 pub mod election;
 mod entry;
 mod guard;
 mod keeper;
 pub mod lock;
 mod queue;
+mod tenure;
 mod waiter;
 
+#[doc(hidden)]
+pub use self::candidate::lock_through_outages;
 pub use self::guard::{Leadership, LockGuard, LockOptions, Recipes};
 pub use self::keeper::KeptLease;
+pub use self::tenure::Tenure;

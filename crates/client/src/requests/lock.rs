@@ -7,8 +7,8 @@ use quorate_types::{Error, LockMode};
 
 use super::Answer;
 use crate::{
-    api::Api,
-    recipes::{Leadership, LockGuard, LockOptions, Recipes},
+    api::{Api, AsyncResult},
+    recipes::{Leadership, LockGuard, LockOptions, Recipes, Tenure},
 };
 
 /// A request that waits for a lock or for leadership and resolves to the guard `G`.
@@ -86,6 +86,53 @@ impl<A: Api> LockRequest<'_, A> {
     pub fn mode(mut self, mode: LockMode) -> Self {
         self.lock.mode = mode;
         self
+    }
+}
+
+impl<A: Api> ElectRequest<'_, A> {
+    /// Stays in the election: runs `work` whenever this process is the leader, drops it when the leadership
+    /// is lost, and campaigns again. Returns when `work` returns `Ok`. [`Recipes::lead`] has the details.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # async fn next_job() -> Option<String> { None }
+    /// store.elect("scheduler").value("10.0.0.1:9000").lead(async |tenure| {
+    ///     while let Some(job) = next_job().await {
+    ///         store.put(job, "worker-1").guarded(&tenure).await?;
+    ///     }
+    ///     Ok(())
+    /// }).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as for [`Recipes::lead`].
+    pub async fn lead<T: Send, W: AsyncResult<T>>(
+        self,
+        work: impl FnMut(Tenure<A>) -> W + Send,
+    ) -> Result<T, Error> {
+        self.api.lead(self.lock, work).await
+    }
+
+    /// Stays in the election like [`lead`](Self::lead), until `stop` resolves. It then drops the work, resigns
+    /// or leaves the queue, and returns `None`.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # async fn schedule_jobs(token: u64) -> Result<(), quorate_client::Error> { Ok(()) }
+    /// let stop = async { tokio::signal::ctrl_c().await.expect("cannot listen for Ctrl-C") };
+    /// store.elect("scheduler").lead_until(stop, |tenure| schedule_jobs(tenure.token())).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as for [`Recipes::lead`].
+    pub async fn lead_until<T: Send, W: AsyncResult<T>>(
+        self,
+        stop: impl Future<Output = ()> + Send,
+        work: impl FnMut(Tenure<A>) -> W + Send,
+    ) -> Result<Option<T>, Error> {
+        self.api.lead_until(self.lock, stop, work).await
     }
 }
 
