@@ -65,7 +65,7 @@ pub fn runtime(cli: &Cli) -> io::Result<Runtime> {
         Command::Serve(args) => args.threads.map_or_else(server_threads, usize::from),
         #[cfg(feature = "lab")]
         Command::Lab(command) if command.is_server() => server_threads(),
-        Command::RunLocked(_) | Command::GuardLocked(_) => 1,
+        Command::RunLocked(_) | Command::GuardLocked(_) | Command::RunHealthCheck(_) => 1,
         _ => processors(),
     };
     // A single-threaded runtime polls tasks in the order they became ready. Responses therefore accumulate in
@@ -125,6 +125,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::Manual { dir } => manual::run(&dir),
         Command::RunLocked(args) => supervisor::run(args),
         Command::GuardLocked(args) => supervisor::guard(args).await,
+        Command::RunHealthCheck(args) => quorate_commands::run_health_check(args, out).await,
         #[cfg(feature = "lab")]
         Command::Lab(command) => {
             if let Some(filter) = command.log_filter() {

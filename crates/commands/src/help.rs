@@ -128,24 +128,33 @@ until it has been idle for --grace, for at most 30 times that long. A signal or 
 That no process outlives the lock cannot be guaranteed if the whole machine is suspended. Protect critical writes with the fencing token: \
 pass it to `quorate put --guard`, or to a resource that rejects older tokens.
 
-Exit codes: that of COMMAND (128 + N if signal N ended it), 1 if the lock was not acquired within \
---wait, 3 if the lock was lost or the cluster cannot be reached.
+With --health, an unhealthy service gives up the lock. The service is taken to be COMMAND, so the checks begin \
+when COMMAND starts. Without a COMMAND, or with --health-external, the lock is not taken until a check passes.
+
+Exit codes: that of COMMAND (128 + N if signal N ended it), 1 or --busy-exit-code if the lock was not acquired \
+within --wait, 3 if the lock was lost, the service is unhealthy or the cluster cannot be reached.
 
 Examples:
   quorate lock backup -- ./backup.sh
-  quorate lock backup --wait 0s -- ./backup.sh || echo busy
+  quorate lock backup --wait 0s --busy-exit-code 75 -- ./backup.sh
+  quorate lock backup --health pg_isready --health-external -- ./backup.sh
   quorate lock reports --permits 3 --ttl 30s -- ./report.sh
   quorate lock ledger -- sh -c 'quorate put total 7 --guard $QUORATE_LOCK_KEY:$QUORATE_FENCING_TOKEN'
   quorate lock inspect backup -o table";
 
 pub(super) const ELECT: &str = "\
 An election is an exclusive lock whose holder is the leader and whose value can be observed. \
-COMMAND runs while this candidate is the leader. Signals, environment and exit codes are described in \
-`quorate lock --help`.
+COMMAND runs while this candidate is the leader. Signals, environment, health checks and exit codes are \
+described in `quorate lock --help`.
+
+With --http, GET, HEAD and OPTIONS on any path are answered with 200 while this candidate leads, and with 503 \
+otherwise. After a loss, an outage of the cluster or a failed health check, it campaigns again, and restarts \
+COMMAND when it is elected. It runs until COMMAND exits by itself, or until a signal arrives.
 
 Examples:
   quorate elect scheduler $(hostname):8080 -- ./scheduler
-  quorate elect scheduler $(hostname):8080 --ttl 3s";
+  quorate elect scheduler $(hostname):8080 --ttl 3s
+  quorate elect web $(hostname):8080 --http 0.0.0.0:8008 --health 'curl -fsS localhost:8080'";
 
 pub(super) const OBSERVE: &str = "\
 Prints one line for the current leader and one for each change of leader or value, in order: \

@@ -31,10 +31,13 @@ use std::{
 use quorate_types::MemberChange;
 
 pub use self::{
-    args::{ClientCommand, GlobalArgs, GuardLockedArgs, MemberCommand, OutputForm, RunLockedArgs},
+    args::{
+        ClientCommand, GlobalArgs, GuardLockedArgs, MemberCommand, OutputForm, RunHealthCheckArgs,
+        RunLockedArgs,
+    },
     context::Context,
     failure::Failure,
-    lock::supervisor,
+    lock::{health::run_health_check, supervisor},
 };
 
 impl ClientCommand {

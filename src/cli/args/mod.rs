@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Parser, Subcommand};
-use quorate_commands::{ClientCommand, GlobalArgs, GuardLockedArgs, RunLockedArgs};
+use quorate_commands::{ClientCommand, GlobalArgs, GuardLockedArgs, RunHealthCheckArgs, RunLockedArgs};
 #[cfg(feature = "lab")]
 use quorate_lab::cli::LabCommand;
 use quorate_types::Revision;
@@ -40,6 +40,9 @@ pub enum Command {
     /// Terminate the command of `lock` or `elect` before its lock expires. For internal use.
     #[command(hide = true)]
     GuardLocked(GuardLockedArgs),
+    /// Run one health check for `lock` or `elect`. For internal use.
+    #[command(hide = true)]
+    RunHealthCheck(RunHealthCheckArgs),
     /// Save the state of a cluster to a file, or inspect such a file.
     #[command(subcommand, after_help = help::BACKUP)]
     Backup(BackupCommand),

@@ -19,7 +19,7 @@ fn accepts(command: &str, option: &str) -> bool {
         // `serve` and `restore` define their own `--tls-cert` and `--tls-key`.
         "serve" => matches!(option, "tls_cert" | "tls_key"),
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
-        "cert" | "completion" | "manual" | "guard-locked" => false,
+        "cert" | "completion" | "manual" | "guard-locked" | "run-health-check" => false,
         "check" | "recover" | "run-locked" => option == "output",
         "torture" => matches!(option, "endpoints" | "output") || for_tls,
         "bench" => !for_single_calls,

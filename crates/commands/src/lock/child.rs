@@ -66,12 +66,15 @@ pub(crate) enum Exit {
     Code(u8),
     /// The command or its leftovers were terminated because the lock was about to expire.
     LockLost,
+    /// The command was terminated because the service failed its health checks.
+    Unhealthy,
 }
 
 /// A reason to end a command and its leftovers early.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Interruption {
+pub(crate) enum Interruption {
     LockExpiring,
+    Unhealthy,
     Signal,
 }
 
@@ -87,6 +90,7 @@ impl Interruption {
     fn reason(self) -> &'static str {
         match self {
             Interruption::LockExpiring => "the lock is being lost",
+            Interruption::Unhealthy => "the service is unhealthy",
             Interruption::Signal => "interrupted by a signal",
         }
     }
@@ -95,19 +99,23 @@ impl Interruption {
 /// Runs a command in its own process group while holding a lock, with the lock's key and fencing token in
 /// its environment. Terminates the command if the lock is about to expire, or on a signal. When this function
 /// returns, all processes started by the command have exited, except those that created their own session.
+///
+/// `monitor` can interrupt the command too. It is dropped as soon as the command exits or is to be terminated.
 pub(crate) async fn run_locked(
     args: &HoldArgs,
     form: OutputForm,
     guard: &LockGuard<Client>,
     signals: &mut Signals,
+    monitor: impl Future<Output = Interruption>,
 ) -> Result<Exit, Failure> {
     let failed = |why: io::Error| Failure::new(3, format!("cannot run a command under a lock: {why}"));
     let descendants = Descendants::adopt().map_err(failed)?;
     let supervised = Supervised::start(&args.command, form, guard).map_err(failed)?;
     let descendants = descendants.without_supervisor(supervised.supervisor());
+    let descendants = descendants.of_command(supervised.group, &supervised.marker);
     let job = Job { group: supervised.group, descendants, guard, signals };
     let exit = tokio::select! {
-        exit = job.run(args.grace) => exit,
+        exit = job.run(args.grace, monitor) => exit,
         never = report(&supervised, guard) => match never {},
     };
     supervised.dismiss();
@@ -132,10 +140,10 @@ struct Job<'a> {
 
 impl Job<'_> {
     /// Waits for the command, and then for its leftovers.
-    async fn run(mut self, grace: Duration) -> io::Result<Exit> {
+    async fn run(mut self, grace: Duration, monitor: impl Future<Output = Interruption>) -> io::Result<Exit> {
         let (terminal, group) = (Terminal::open(), self.group);
         let (status, interruption) = tokio::select! {
-            ended = self.wait_or_terminate() => ended,
+            ended = self.wait_or_terminate(monitor) => ended,
             never = lend(&terminal, group) => match never {},
         };
         // From here on, Ctrl-C reaches this process, and ends the wait for the leftovers.
@@ -144,23 +152,29 @@ impl Job<'_> {
         self.descendants.kill_all(group).await;
         match interruption {
             Some(Interruption::LockExpiring) => Ok(Exit::LockLost),
+            Some(Interruption::Unhealthy) => Ok(Exit::Unhealthy),
             Some(Interruption::Signal) | None => Ok(Exit::Code(shell_exit_code(status?))),
         }
     }
 
-    /// Waits for the command to exit. Terminates its group if the lock is about to expire, or on a signal.
-    async fn wait_or_terminate(&mut self) -> (io::Result<ExitStatus>, Option<Interruption>) {
+    /// Waits for the command to exit. Terminates its group on an interruption.
+    async fn wait_or_terminate(
+        &mut self,
+        monitor: impl Future<Output = Interruption>,
+    ) -> (io::Result<ExitStatus>, Option<Interruption>) {
         let (group, guard) = (self.group, self.guard);
         let status = |exit: Result<_, JoinError>| exit.map_err(io::Error::other).flatten();
         let mut exit = spawn_blocking(move || descendants::wait_for(group));
         let interruption = tokio::select! {
+            biased;
+            interruption = monitor => interruption,
             exit = &mut exit => return (status(exit), None),
             interruption = Interruption::next(guard, TERM_FRACTION, self.signals) => interruption,
         };
         tracing::debug!("terminating the command: {}", interruption.reason());
         let grace = match interruption {
             Interruption::LockExpiring => guard.remaining().saturating_sub(guard.ttl() / KILL_FRACTION),
-            Interruption::Signal => GRACE,
+            Interruption::Unhealthy | Interruption::Signal => GRACE,
         };
         let give_up = timeout(grace, Interruption::next(guard, KILL_FRACTION, self.signals)).map(drop);
         let exit = terminate(&mut exit, |signal| send(group, signal), give_up).await;
@@ -212,9 +226,14 @@ fn send(group: Pid, signal: Signal) {
 }
 
 /// Returns the exit code that a shell reports: 128 + N for a command killed by signal N.
-fn shell_exit_code(status: ExitStatus) -> u8 {
+pub(crate) fn shell_exit_code(status: ExitStatus) -> u8 {
     let code = status.code().or(status.signal().map(|signal| 128 + signal));
     code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
+}
+
+/// Resolves when the lock is so close to its expiry that the command must be terminated.
+pub(crate) async fn expiring(guard: &LockGuard<Client>) {
+    remaining_below(guard, TERM_FRACTION).await;
 }
 
 /// Resolves when less than 1/`fraction` of the lock's time to live remains.

@@ -6,10 +6,11 @@
 
 use std::{fmt::Write, time::Duration};
 
+use quorate_platform::Process;
 use rustix::process::{Pid, Signal};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{descendants::Descendants, process::Process};
+use super::descendants::Descendants;
 use crate::note;
 
 /// The time between SIGTERM and SIGKILL.
@@ -23,7 +24,7 @@ const WRITER_PERIODS_MAX: u32 = 30;
 const QUIET_WAIT: Duration = Duration::from_secs(1);
 
 /// The pause between two looks at the processes doubles from the first value to the second. Most writers exit
-/// within milliseconds, and each look reads all of `/proc`.
+/// within milliseconds, and each look lists all processes.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 

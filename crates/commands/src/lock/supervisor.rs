@@ -29,6 +29,7 @@ use quorate_client::{
     env::{Clock, Moment, SystemClock},
     recipes::LockGuard,
 };
+use quorate_platform::{descriptor_path, this_program};
 use rustix::{
     io::{FdFlags, fcntl_setfd},
     process::{Pid, Signal, kill_process_group, test_kill_process_group},
@@ -60,6 +61,8 @@ const MARKER_PREFIX: &str = "QUORATE_HOLDER_";
 pub(crate) struct Supervised {
     /// The command's process id, which is also its process group id.
     pub group: Pid,
+    /// The name of the environment variable that identifies the command's descendants.
+    pub marker: String,
     supervisor: Child,
     lifeline: pipe::Sender,
 }
@@ -75,7 +78,7 @@ impl Supervised {
         let form = form.to_possible_value().map_or_else(String::new, |form| form.get_name().to_owned());
         // The name is unique, so that a nested lock does not overwrite the variable.
         let marker = format!("{MARKER_PREFIX}{}_{}", std::process::id(), guard.token());
-        let command = this_program("run-locked")
+        let command = group_leader("run-locked")?
             .args(["--output", &form, "--start", &start_rx.as_raw_fd().to_string(), "--"])
             .args(command)
             .env("QUORATE_LOCK_KEY", OsStr::from_bytes(guard.owner_key()))
@@ -85,7 +88,7 @@ impl Supervised {
         drop(start_rx);
         let group = Pid::from_child(&command);
         let (reports, lifeline) = inherited_pipe()?;
-        let supervisor = this_program("guard-locked")
+        let supervisor = group_leader("guard-locked")?
             .args(["--lifeline", &reports.as_raw_fd().to_string()])
             .args(["--ttl", &format!("{}ms", guard.ttl().as_millis())])
             .args(["--group", &group.as_raw_nonzero().to_string()])
@@ -101,7 +104,7 @@ impl Supervised {
             .stderr(Stdio::null())
             .spawn()?;
         let lifeline = pipe::Sender::from_owned_fd(lifeline.into())?;
-        let supervised = Supervised { group, supervisor, lifeline };
+        let supervised = Supervised { group, marker, supervisor, lifeline };
         supervised.report(guard.remaining());
         gate.write_all(&[1])?;
         Ok(supervised)
@@ -127,10 +130,17 @@ impl Supervised {
 }
 
 /// Returns a command that spawns this binary as the leader of a new process group.
-fn this_program(subcommand: &str) -> Command {
-    let mut command = Command::new("/proc/self/exe");
-    command.arg0("quorate").arg(subcommand).process_group(0);
-    command
+fn group_leader(subcommand: &str) -> io::Result<Command> {
+    let mut command = helper(subcommand)?;
+    command.process_group(0);
+    Ok(command)
+}
+
+/// Returns a command that runs a hidden subcommand of this binary.
+pub(super) fn helper(subcommand: &str) -> io::Result<Command> {
+    let mut command = Command::new(this_program()?);
+    command.arg0("quorate").arg(subcommand);
+    Ok(command)
 }
 
 /// Creates a pipe whose read end is inherited by any process spawned while it is open.
@@ -142,7 +152,7 @@ fn inherited_pipe() -> io::Result<(PipeReader, PipeWriter)> {
 
 /// Replaces this process with the command once the supervisor is running.
 pub fn run(args: RunLockedArgs) -> Result<ExitCode, Failure> {
-    let mut gate = File::open(format!("/proc/self/fd/{}", args.start))?;
+    let mut gate = File::open(descriptor_path(args.start))?;
     if gate.read(&mut [0])? == 0 {
         return Err(Failure::new(3, "the lock holder died"));
     }
@@ -157,7 +167,7 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     // Ignore termination signals. The holder ends this process with SIGKILL.
     let _ignored = Signals::all()?;
     let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is not a valid process group"))?;
-    let reports = pipe::OpenOptions::new().open_receiver(format!("/proc/self/fd/{}", args.lifeline))?;
+    let reports = pipe::Receiver::from_file(File::open(descriptor_path(args.lifeline))?)?;
     let mut holder = Holder { reports, deadline: SystemClock.now() + args.ttl };
     holder.wait_for_failure(args.ttl / TERM_FRACTION).await;
     let ended = async {

@@ -1,10 +1,14 @@
 //! Locks and elections on real processes: hand-overs while members are killed, a counter under a
 //! lock, the command line, and the gRPC services.
 
+mod busy;
 mod calls;
+mod candidate;
 mod command;
 mod counter;
 mod ends;
 mod handover;
+mod health;
+mod http;
 mod leftovers;
 mod wire;

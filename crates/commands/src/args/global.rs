@@ -1,0 +1,115 @@
+//! The options that the client commands share.
+
+use std::{path::PathBuf, time::Duration};
+
+use clap::{Args, ValueEnum};
+use quorate_client::TlsFiles;
+use quorate_types::{Consistency, Level, Revision, Route};
+
+use super::parsers::{one_of, positive_duration};
+
+/// Options of the client commands. Each has one line of help. `src/cli/client_options` in the
+/// root package defines which command accepts which option.
+#[derive(Clone, Debug, Args)]
+#[command(next_help_heading = "Client options")]
+pub struct GlobalArgs {
+    /// Members [env: QUORATE_ENDPOINTS] [default: 127.0.0.1:7401,…2,…3]
+    #[arg(long, global = true, env = "QUORATE_ENDPOINTS", value_delimiter = ',', value_name = "HOST:PORT")]
+    #[arg(default_value = "127.0.0.1:7401,127.0.0.1:7402,127.0.0.1:7403")]
+    #[arg(hide_default_value = true, hide_env = true)]
+    pub endpoints: Vec<String>,
+    /// True if the command connects to the endpoints.
+    #[arg(skip)]
+    pub uses_endpoints: bool,
+    /// The newest log format of this program, which `upgrade` expects the cluster to reach.
+    #[arg(skip)]
+    pub log_format: u32,
+    /// True if `--endpoints` was given on the command line.
+    #[arg(skip)]
+    pub endpoints_explicit: bool,
+    /// True if `endpoints` is the default, in which case some of the members may not exist.
+    #[arg(skip)]
+    pub endpoints_defaulted: bool,
+    /// Consistency level; see `get --help` [default: linearizable]
+    #[arg(long, global = true, default_value = "linearizable", value_name = "LEVEL")]
+    #[arg(value_parser = one_of(Level::ALL.map(|level| (level.name(), level))))]
+    #[arg(hide_possible_values = true, hide_default_value = true)]
+    pub consistency: Level,
+    /// With bounded: maximum age of the answer [default: 500ms]
+    #[arg(long, global = true, value_parser = positive_duration, value_name = "AGE")]
+    pub max_age: Option<Duration>,
+    /// With session: minimum revision the answer must reflect
+    #[arg(long, global = true, value_name = "REVISION")]
+    pub min_revision: Option<Revision>,
+    /// Read from: any, nearest, leader, follower, or an id
+    #[arg(long, global = true, default_value = "any", value_name = "ROUTE")]
+    pub route: Route,
+    /// Time limit for the whole command, retries included
+    #[arg(long, global = true, value_parser = positive_duration, value_name = "TIME", default_value = "5s")]
+    pub timeout: Duration,
+    /// Output format: simple, json or table
+    #[arg(short, long, global = true, value_enum, default_value = "simple", value_name = "FORM")]
+    #[arg(hide_possible_values = true)]
+    pub output: OutputForm,
+    /// Print how the answer was obtained; JSON always includes it
+    #[arg(long, global = true)]
+    pub evidence: bool,
+    /// Request id in the members' logs [default: random]
+    #[arg(long, global = true, value_name = "ID")]
+    pub request_id: Option<String>,
+    /// Use TLS, and trust this CA [env: QUORATE_CLIENT_TLS_CA]
+    #[arg(long, global = true, env = "QUORATE_CLIENT_TLS_CA", hide_env = true, value_name = "FILE")]
+    pub tls_ca: Option<PathBuf>,
+    /// Certificate of this client [env: QUORATE_CLIENT_TLS_CERT]
+    #[arg(long, global = true, env = "QUORATE_CLIENT_TLS_CERT", hide_env = true, value_name = "FILE")]
+    pub tls_cert: Option<PathBuf>,
+    /// Private key of --tls-cert [env: QUORATE_CLIENT_TLS_KEY]
+    #[arg(long, global = true, env = "QUORATE_CLIENT_TLS_KEY", hide_env = true, value_name = "FILE")]
+    pub tls_key: Option<PathBuf>,
+}
+
+/// Default for `--max-age`.
+const MAX_AGE_DEFAULT: Duration = Duration::from_millis(500);
+
+impl GlobalArgs {
+    /// Returns the level and route of a read.
+    ///
+    /// # Errors
+    /// Fails if an option contradicts the level, such as `--max-age` without `bounded`.
+    pub fn consistency(&self) -> Result<Consistency, String> {
+        if self.max_age.is_some() && !matches!(self.consistency, Level::Bounded { .. }) {
+            return Err("--max-age needs --consistency bounded".into());
+        }
+        if self.min_revision.is_some() && !matches!(self.consistency, Level::Session { .. }) {
+            return Err("--min-revision needs --consistency session".into());
+        }
+        if self.consistency == Level::LeaderLocal && self.route == Route::Follower {
+            return Err("--consistency leader-local contradicts --route follower".into());
+        }
+        let level = match self.consistency {
+            Level::Bounded { .. } => Level::Bounded { max_age: self.max_age.unwrap_or(MAX_AGE_DEFAULT) },
+            Level::Session { .. } => Level::Session { min_revision: self.min_revision.unwrap_or(0) },
+            level => level,
+        };
+        Ok(Consistency { level, route: self.route })
+    }
+
+    /// Returns the TLS files, or `None` for a plaintext connection.
+    pub fn tls(&self) -> Option<TlsFiles> {
+        let [ca, cert, key] =
+            [&self.tls_ca, &self.tls_cert, &self.tls_key].map(|path| path.clone().unwrap_or_default());
+        TlsFiles { ca, cert, key }.if_any()
+    }
+}
+
+/// Output format.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
+pub enum OutputForm {
+    /// Raw values, for people and pipes.
+    #[default]
+    Simple,
+    /// JSON, one object or array per command; `scan` prints one object per line.
+    Json,
+    /// A table, for people.
+    Table,
+}

@@ -1,0 +1,143 @@
+//! The arguments of `lock` and `elect`, and of the helper processes that they start.
+
+use std::{ffi::OsString, num::NonZeroU32, time::Duration};
+
+use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
+
+use super::parsers::positive_duration;
+
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub struct LockArgs {
+    /// `inspect`; without a subcommand, the lock is acquired.
+    #[command(subcommand)]
+    pub command: Option<LockCommand>,
+    /// Lock name. If it clashes with a subcommand, put an option before it: `lock --ttl 10s
+    /// inspect`.
+    #[arg(value_name = "NAME", required = true)]
+    pub name: Option<OsString>,
+    /// Take a shared lock: any number of shared holders may hold it at once.
+    #[arg(long, conflicts_with = "permits")]
+    pub shared: bool,
+    /// Allow up to N holders at once.
+    #[arg(long, value_name = "N")]
+    pub permits: Option<u32>,
+    /// Value stored with the lock and shown by `lock inspect`.
+    #[arg(long, value_name = "VALUE")]
+    pub value: Option<OsString>,
+    #[command(flatten)]
+    pub hold: HoldArgs,
+}
+
+/// Subcommands of `lock`.
+#[derive(Debug, Subcommand)]
+pub enum LockCommand {
+    /// Show the holders and waiters of a lock; exit code 1 if there are none.
+    Inspect {
+        /// Name of the lock.
+        #[arg(value_name = "NAME")]
+        name: OsString,
+    },
+}
+
+/// Options for holding a lock or leading an election.
+#[derive(Debug, Args)]
+pub struct HoldArgs {
+    /// Time after which the lock is released if its holder dies.
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "10s", value_name = "TIME")]
+    pub ttl: Duration,
+    /// How long to wait for the lock; 0s fails immediately if it is taken [default: no limit]
+    #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
+    pub wait: Option<Duration>,
+    /// Exit code if another client still holds the lock after --wait [default: 1]
+    #[arg(long, requires = "wait", value_name = "N")]
+    pub busy_exit_code: Option<u8>,
+    /// How long the processes that COMMAND leaves running may take to exit. Those that write its output
+    /// get more time while they work.
+    #[arg(long, value_parser = humantime::parse_duration, default_value = "10s", value_name = "TIME")]
+    pub grace: Duration,
+    /// Command to run while holding the lock. Without one, print the key and token, and hold the
+    /// lock until interrupted.
+    #[arg(last = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+    #[command(flatten)]
+    pub health: HealthArgs,
+}
+
+/// Options that tie a lock to the health of a service.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Health check")]
+pub struct HealthArgs {
+    /// Shell command that exits with 0 while the service is healthy. An unhealthy service gives up the lock.
+    #[arg(long, value_parser = NonEmptyStringValueParser::new(), value_name = "CHECK")]
+    pub health: Option<String>,
+    /// Pause between two checks.
+    #[arg(long, requires = "health", value_parser = positive_duration, default_value = "2s", value_name = "TIME")]
+    pub health_interval: Duration,
+    /// Time after which a check is killed and counts as failed.
+    #[arg(long, requires = "health", value_parser = positive_duration, default_value = "5s", value_name = "TIME")]
+    pub health_timeout: Duration,
+    /// Number of failed checks in a row that make the service unhealthy.
+    #[arg(long, requires = "health", default_value = "3", value_name = "N")]
+    pub health_failures: NonZeroU32,
+    /// How long COMMAND may take to pass its first check. Failures do not count until then.
+    #[arg(long, requires_all = ["health", "command"], conflicts_with = "health_external")]
+    #[arg(value_parser = humantime::parse_duration, default_value = "30s", value_name = "TIME")]
+    pub health_start: Duration,
+    /// The check tests a service other than COMMAND, so it must pass before the lock is taken. Implied
+    /// without a COMMAND.
+    #[arg(long, requires = "health")]
+    pub health_external: bool,
+}
+
+#[derive(Debug, Args)]
+pub struct ElectArgs {
+    /// Name of the election.
+    #[arg(value_name = "NAME")]
+    pub name: OsString,
+    /// Value that observers see while this candidate is the leader, such as its address.
+    #[arg(value_name = "VALUE")]
+    pub value: OsString,
+    /// Answer HTTP requests here with 200 while this candidate leads, and with 503 otherwise. Campaign again
+    /// after a loss.
+    #[arg(long, value_name = "HOST:PORT")]
+    pub http: Option<String>,
+    #[command(flatten)]
+    pub hold: HoldArgs,
+}
+
+/// Arguments of `run-locked`, which starts the command given to `lock` or `elect`.
+#[derive(Debug, Args)]
+pub struct RunLockedArgs {
+    /// File descriptor from which a byte is read before the command starts.
+    #[arg(long, value_name = "FD")]
+    pub start: i32,
+    /// Command to run.
+    #[arg(last = true, required = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
+}
+
+/// Arguments that `lock` and `elect` pass to their command's supervisor.
+#[derive(Debug, Args)]
+pub struct GuardLockedArgs {
+    /// File descriptor from which the lock's deadlines are read.
+    #[arg(long, value_name = "FD")]
+    pub lifeline: i32,
+    /// Time to live of the lock.
+    #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
+    pub ttl: Duration,
+    /// Process group of the command.
+    #[arg(long, value_name = "PID")]
+    pub group: i32,
+    /// Environment variable that identifies the command's descendants.
+    #[arg(long, value_name = "NAME")]
+    pub marker: String,
+}
+
+/// Arguments of `run-health-check`, which runs one check for `lock` or `elect`.
+#[derive(Debug, Args)]
+pub struct RunHealthCheckArgs {
+    /// Shell command to run.
+    #[arg(last = true, required = true, value_name = "CHECK")]
+    pub check: String,
+}

@@ -1,0 +1,105 @@
+//! The arguments of the client commands, as clap parses them. Their examples are in `help`.
+
+mod global;
+mod kv;
+mod lease;
+mod lock;
+mod member;
+mod parsers;
+
+use std::ffi::OsString;
+
+use clap::{Args, Subcommand};
+use quorate_types::Revision;
+
+pub use self::{global::*, kv::*, lease::*, lock::*, member::*};
+use crate::help;
+
+/// The commands that only call a cluster.
+#[derive(Debug, Subcommand)]
+pub enum ClientCommand {
+    /// Read a key, or a range of keys.
+    #[command(after_help = help::GET)]
+    Get(GetArgs),
+    /// Set a key.
+    #[command(after_help = help::PUT)]
+    Put(PutArgs),
+    /// Delete a key, or a range of keys.
+    #[command(after_help = help::DEL)]
+    Del(DelArgs),
+    /// Run a transaction: compare keys, then apply one of two lists of operations.
+    #[command(after_help = help::TXN)]
+    Txn(TxnArgs),
+    /// Stream a range of any size, read at a single revision.
+    #[command(after_help = help::SCAN)]
+    Scan(ScanArgs),
+    /// Watch keys: print each change, or run a command for it.
+    #[command(after_help = help::WATCH)]
+    Watch(WatchArgs),
+    /// Manage leases, which delete their keys when they expire.
+    #[command(subcommand, after_help = help::LEASE)]
+    Lease(LeaseCommand),
+    /// Hold a lock while a command runs, or inspect its queue.
+    #[command(after_help = help::LOCK)]
+    Lock(LockArgs),
+    /// Campaign in an election, and run a command as the leader.
+    #[command(after_help = help::ELECT)]
+    Elect(ElectArgs),
+    /// Print the leader of an election and every change.
+    #[command(after_help = help::OBSERVE)]
+    Observe {
+        /// Name of the election.
+        #[arg(value_name = "NAME")]
+        name: OsString,
+        /// Print only changes after this revision; 0 starts with the current leader.
+        #[arg(long, default_value_t = 0, value_name = "REVISION")]
+        after: Revision,
+    },
+    /// Discard the history of keys before a revision.
+    #[command(after_help = help::COMPACT)]
+    Compact {
+        /// The oldest revision that stays readable.
+        revision: Revision,
+    },
+    /// Copy data from a running etcd cluster, and follow its changes until stopped.
+    #[command(after_help = help::IMPORT)]
+    Import(ImportArgs),
+    /// Show each member's role, log position, lag and sizes.
+    #[command(after_help = help::STATUS)]
+    Status {
+        /// Show the latency of each stage of processing instead.
+        #[arg(long)]
+        stages: bool,
+    },
+    /// List the cluster's members, as reported by one of them.
+    #[command(after_help = help::MEMBERS)]
+    Members,
+    /// List, add, replace and remove members.
+    #[command(subcommand, after_help = help::MEMBER)]
+    Member(MemberCommand),
+    /// Make another voter the leader.
+    #[command(after_help = help::TRANSFER_LEADER)]
+    TransferLeader {
+        /// Id of the new leader. Defaults to a voter that has caught up.
+        #[arg(value_name = "ID", default_value_t = 0, hide_default_value = true)]
+        id: u64,
+    },
+    /// Complete an upgrade, once all members run the new version.
+    #[command(after_help = help::UPGRADE)]
+    Upgrade,
+    /// Print a hash of each member's state, to compare replicas.
+    #[command(after_help = help::HASH)]
+    Hash {
+        /// Hash the state at this revision; 0 means each member's latest revision.
+        #[arg(long, default_value_t = 0, value_name = "REVISION")]
+        revision: Revision,
+    },
+}
+
+/// Arguments of `import`.
+#[derive(Debug, Args)]
+pub struct ImportArgs {
+    /// Members of the etcd cluster.
+    #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT")]
+    pub from_etcd: Vec<String>,
+}

@@ -1,0 +1,29 @@
+//! Parsers for values that several commands accept.
+
+use std::{num::ParseIntError, time::Duration};
+
+use clap::builder::{PossibleValuesParser, TypedValueParser};
+
+/// Returns a parser that maps each name in `values` to its value.
+pub fn one_of<T, const N: usize>(values: [(&'static str, T); N]) -> impl TypedValueParser<Value = T>
+where
+    T: Copy + Send + Sync + 'static,
+{
+    let value = move |name: String| values.iter().find(|(known, _)| *known == name).map(|(_, value)| *value);
+    PossibleValuesParser::new(values.map(|(name, _)| name))
+        .try_map(move |name| value(name).ok_or("unknown name"))
+}
+
+/// Parses the id of a lease. Scripts that read JSON numbers as doubles may print it with a `.0`.
+pub fn lease_id(text: &str) -> Result<u64, ParseIntError> {
+    text.strip_suffix(".0").unwrap_or(text).parse()
+}
+
+/// Parses a duration and rejects zero.
+pub fn positive_duration(text: &str) -> Result<Duration, String> {
+    match humantime::parse_duration(text) {
+        Ok(time) if time.is_zero() => Err("must be longer than 0".into()),
+        Ok(time) => Ok(time),
+        Err(error) => Err(error.to_string()),
+    }
+}

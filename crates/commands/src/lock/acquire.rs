@@ -1,0 +1,120 @@
+//! Waits for a lock, and stays out of its queue while the service is unhealthy.
+
+use std::time::Duration;
+
+use quorate_client::{
+    Client,
+    recipes::{LockGuard, LockOptions, Recipes, lock::THE_LOCK, lock_through_outages},
+};
+use quorate_types::{Error, LockProgress};
+use tokio::time::{Instant, timeout};
+
+use super::health::{Health, unhealthy};
+use crate::{Failure, note, signals::Signals};
+
+/// Why a lock was not acquired.
+pub(super) enum Missed {
+    /// Another client held the lock when `--wait` ended.
+    Busy,
+    /// `--wait` ended before the cluster said whether the lock is free.
+    Unanswered,
+    /// The signal of this name arrived.
+    Interrupted(&'static str),
+    Failed(Failure),
+}
+
+/// A wait for a lock.
+pub(super) struct Request<'a, 'h> {
+    pub client: &'a Client,
+    pub options: &'a LockOptions,
+    pub signals: &'a mut Signals,
+    /// The check that must pass first.
+    pub health: Option<&'a mut Health<'h>>,
+    /// Whether to keep trying after errors that can heal.
+    pub outlasts_outages: bool,
+}
+
+impl Request<'_, '_> {
+    /// Waits for the lock. `options.wait` limits the waits for the service and for the lock together.
+    pub async fn acquire(mut self) -> Result<LockGuard<Client>, Missed> {
+        let (began, wait) = (Instant::now(), self.options.wait);
+        let time_left = || wait.map(|wait| wait.saturating_sub(began.elapsed()));
+        loop {
+            self.wait_for_service(time_left).await?;
+            let Some(guard) = self.queue(time_left()).await? else { continue };
+            if !self.health.as_ref().is_some_and(|health| health.is_failing()) {
+                return Ok(guard);
+            }
+            // If the release fails, the lease is revoked in the background.
+            let _ = guard.release().await;
+        }
+    }
+
+    /// Waits until a check passes. The first check is completed even if no time is left.
+    async fn wait_for_service(&mut self, time_left: impl Fn() -> Option<Duration>) -> Result<(), Missed> {
+        let Some(health) = &mut self.health else { return Ok(()) };
+        let healthy = async {
+            if health.is_failing() || !health.passes().await {
+                let recovered = timeout(time_left().unwrap_or(Duration::MAX), health.recovered()).await;
+                recovered.map_err(|_| Missed::Failed(health.failure()))?;
+            }
+            Ok(())
+        };
+        tokio::select! {
+            healthy = healthy => healthy,
+            signal = self.signals.next() => Err(Missed::Interrupted(signal)),
+        }
+    }
+
+    /// Waits in the queue, or makes a single attempt if `wait` is zero. Leaves the queue and returns `None` if
+    /// the service becomes unhealthy.
+    async fn queue(&mut self, wait: Option<Duration>) -> Result<Option<LockGuard<Client>>, Missed> {
+        let (client, options) = (self.client, LockOptions { wait, ..self.options.clone() });
+        if wait == Some(Duration::ZERO) {
+            let guard = client.try_lock(options).await.map_err(|error| Missed::Failed(error.into()))?;
+            return guard.map(Some).ok_or(Missed::Busy);
+        }
+        let (mut reporter, mut stopped_with) = (Reporter::default(), None);
+        let stop = async {
+            stopped_with = Some(tokio::select! {
+                signal = self.signals.next() => Err(Missed::Interrupted(signal)),
+                () = unhealthy(self.health.as_deref_mut()) => Ok(None),
+            });
+        };
+        let acquired = match self.outlasts_outages {
+            true => lock_through_outages(client, options, stop, |progress| reporter.report(progress)).await,
+            false => client.lock_until(options, stop, |progress| reporter.report(Ok(progress))).await,
+        };
+        match acquired {
+            Ok(guard) => Ok(Some(guard)),
+            Err(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => stopped_with
+                .unwrap_or(Err(if reporter.is_queued { Missed::Busy } else { Missed::Unanswered })),
+            Err(error) => Err(Missed::Failed(error.into())),
+        }
+    }
+}
+
+/// Prints the progress of a wait.
+#[derive(Default)]
+struct Reporter {
+    /// Whether the last news was that other clients are ahead.
+    is_queued: bool,
+    /// The kind of the last error. An error that repeats is printed once.
+    last_error: Option<&'static str>,
+}
+
+impl Reporter {
+    fn report(&mut self, progress: Result<&LockProgress, &Error>) {
+        match progress {
+            Ok(LockProgress::Queued { position, .. }) => {
+                note(format_args!("waiting for the lock, {position} ahead"))
+            }
+            Err(error) if self.last_error != Some(error.reason()) => {
+                note(format_args!("{error}; trying again"))
+            }
+            Ok(LockProgress::Granted(_)) | Err(_) => {}
+        }
+        self.is_queued = matches!(progress, Ok(LockProgress::Queued { .. }));
+        self.last_error = progress.err().map(Error::reason);
+    }
+}

@@ -1,0 +1,231 @@
+//! Holds a lock until the command exits or, without a command, until a signal arrives. With `--http`, acquires
+//! the lock again each time it is lost.
+
+use std::{io, process::ExitCode, time::Duration};
+
+use quorate_client::{
+    Client,
+    recipes::{LockGuard, LockOptions},
+};
+use quorate_types::{Error, Guard, Held};
+use tokio::time::sleep;
+
+use super::{
+    acquire::{Missed, Request},
+    child::{self, Exit, Interruption},
+    health::{Health, unhealthy},
+    http::LeaderEndpoint,
+};
+use crate::{
+    Context, Failure,
+    args::{HoldArgs, OutputForm},
+    note,
+    output::{self, AnswerObject, BytesField, HeldObject},
+    signals::Signals,
+    success_if,
+};
+
+/// The pause between a loss and the next campaign. It bounds how often the command is restarted.
+const CAMPAIGN_PAUSE: Duration = Duration::from_millis(250);
+
+/// Runs `lock` or `elect`.
+pub(super) async fn hold(
+    context: &mut Context<'_>,
+    options: LockOptions,
+    args: HoldArgs,
+    endpoint: Option<LeaderEndpoint>,
+) -> Result<ExitCode, Failure> {
+    let service = Service { health: Health::new(&args), endpoint };
+    let mut holder = Holder { context, options, args: &args, signals: Signals::all()?, service };
+    let outcome = holder.run().await;
+    holder.close().await;
+    outcome
+}
+
+/// How a period of holding the lock ended.
+enum End {
+    /// The command exited, or a signal arrived.
+    Finished(ExitCode),
+    /// The lock was lost, or was given up because the service is unhealthy.
+    Lost(Failure),
+}
+
+struct Holder<'a, 'c> {
+    context: &'a mut Context<'c>,
+    options: LockOptions,
+    args: &'a HoldArgs,
+    signals: Signals,
+    service: Service<'a>,
+}
+
+impl<'a> Holder<'a, '_> {
+    async fn run(&mut self) -> Result<ExitCode, Failure> {
+        // A listener of its own remembers a signal that `self.signals` has spent on hurrying a command's end.
+        let mut told_to_stop = Signals::all()?;
+        loop {
+            let guard = match self.request().acquire().await {
+                Ok(guard) => guard,
+                Err(missed) => return self.report(missed),
+            };
+            let failure = match self.hold(guard).await? {
+                End::Finished(code) => return Ok(code),
+                End::Lost(failure) if self.campaigns_again() => failure,
+                End::Lost(failure) => return Err(failure),
+            };
+            note(format_args!("no longer the leader: {}", failure.message));
+            tokio::select! {
+                biased;
+                _ = told_to_stop.next() => return Ok(ExitCode::SUCCESS),
+                () = sleep(CAMPAIGN_PAUSE) => {}
+            }
+        }
+    }
+
+    fn campaigns_again(&self) -> bool {
+        self.service.endpoint.is_some()
+    }
+
+    fn request(&mut self) -> Request<'_, 'a> {
+        Request {
+            outlasts_outages: self.campaigns_again(),
+            client: &self.context.client,
+            options: &self.options,
+            signals: &mut self.signals,
+            health: self.service.health.as_mut().filter(|health| health.is_external),
+        }
+    }
+
+    /// Says why the lock was not acquired, and returns the exit code.
+    fn report(&self, missed: Missed) -> Result<ExitCode, Failure> {
+        match (missed, self.args.busy_exit_code) {
+            (Missed::Failed(failure), _) => Err(failure),
+            (Missed::Interrupted(signal), _) => {
+                note(format_args!("interrupted by {signal} while waiting for the lock"));
+                // A signal is the regular way to stop a standby.
+                Ok(success_if(self.campaigns_again()))
+            }
+            // An outage must not pass for a busy lock, which the caller may take as a success.
+            (Missed::Unanswered, Some(_)) => {
+                Err(Error::deadline("the cluster to say whether the lock is free").into())
+            }
+            (Missed::Busy | Missed::Unanswered, code) => {
+                note("timed out waiting for the lock");
+                Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
+            }
+        }
+    }
+
+    /// Runs the command under the lock, and then releases the lock, even if the command has failed.
+    async fn hold(&mut self, guard: LockGuard<Client>) -> Result<End, Failure> {
+        let exit = match self.args.command.is_empty() {
+            true => self.hold_until_signal(&guard).await,
+            false => self.run_command(&guard).await,
+        };
+        let Guard { owner_key, fencing_token: token } = guard.guard();
+        let released = self.release(guard).await;
+        Ok(match (exit?, released, &self.service.health) {
+            // The lock expired while the command ran, so another client may have held it too.
+            (_, Err(lost @ Error::LockLost { .. }), _) => End::Lost(Failure::lock_lost(&lost)),
+            (Exit::Unhealthy, _, Some(health)) => End::Lost(health.failure()),
+            (Exit::LockLost | Exit::Unhealthy, ..) => {
+                End::Lost(Failure::lock_lost(&Error::LockLost { owner_key, token, current_token: 0 }))
+            }
+            (Exit::Code(code), released, _) => {
+                if let Err(error) = released {
+                    note(format_args!("cannot release the lock, so it will expire: {error}"));
+                }
+                End::Finished(ExitCode::from(code))
+            }
+        })
+    }
+
+    async fn hold_until_signal(&mut self, guard: &LockGuard<Client>) -> Result<Exit, Failure> {
+        print_held(self.context, guard)?;
+        let lost = guard.lost();
+        Ok(tokio::select! {
+            () = lost.cancelled() => Exit::LockLost,
+            interruption = self.service.monitor(guard) => match interruption {
+                Interruption::Unhealthy => Exit::Unhealthy,
+                _ => Exit::LockLost,
+            },
+            _ = self.signals.next() => Exit::Code(0),
+        })
+    }
+
+    async fn run_command(&mut self, guard: &LockGuard<Client>) -> Result<Exit, Failure> {
+        let campaigns_again = self.campaigns_again();
+        let monitor = async {
+            tokio::select! {
+                biased;
+                // If this process was paused, the supervisor has ended the command. That is a loss, and must not
+                // pass for the command's own exit.
+                () = child::expiring(guard), if campaigns_again => Interruption::LockExpiring,
+                interruption = self.service.monitor(guard) => interruption,
+            }
+        };
+        child::run_locked(self.args, self.context.global.output, guard, &mut self.signals, monitor).await
+    }
+
+    async fn release(&mut self, guard: LockGuard<Client>) -> Result<(), Error> {
+        tokio::select! {
+            released = guard.release() => released,
+            signal = self.signals.next() => Err(Error::Deadline {
+                waiting_for: format!("an answer to the release, interrupted by {signal}"),
+                maybe_committed: true,
+            }),
+        }
+    }
+
+    async fn close(mut self) {
+        if let Some(health) = self.service.health {
+            health.close().await;
+        }
+        tokio::select! {
+            closed = self.context.client.close_session() => if let Err(error) = closed {
+                tracing::debug!(%error, "cannot close the session: it will expire");
+            },
+            _ = self.signals.next() => {}
+        }
+    }
+}
+
+/// The service that the lock is held for: how it is checked, and where its leadership is announced.
+struct Service<'a> {
+    health: Option<Health<'a>>,
+    endpoint: Option<LeaderEndpoint>,
+}
+
+impl Service<'_> {
+    /// Announces the leadership until the service is unhealthy or the leadership ends. Dropping the future
+    /// ends the announcement too, so the endpoint stops answering with 200 before the lock is released.
+    async fn monitor(&mut self, guard: &LockGuard<Client>) -> Interruption {
+        let tenure = guard.tenure();
+        let healthy = async {
+            if let Some(health) = &mut self.health
+                && !health.is_external
+                && !health.started().await
+            {
+                return Interruption::Unhealthy;
+            }
+            let _announcement = self.endpoint.as_ref().map(|endpoint| endpoint.announce(tenure.clone()));
+            unhealthy(self.health.as_mut()).await;
+            Interruption::Unhealthy
+        };
+        match self.endpoint {
+            Some(_) => tenure.run(healthy).await.unwrap_or(Interruption::LockExpiring),
+            None => healthy.await,
+        }
+    }
+}
+
+fn print_held(context: &mut Context<'_>, guard: &LockGuard<Client>) -> io::Result<()> {
+    if context.global.output == OutputForm::Json {
+        let Held { owner_key, fencing_token, header } = guard.held().clone();
+        let owner_key = BytesField("owner_key", owner_key);
+        let object = HeldObject { owner_key, fencing_token, lease: guard.lease() };
+        output::json(context.out, &AnswerObject::new(header, object))?;
+    } else {
+        writeln!(context.out, "{}\t{}", output::bytes(guard.owner_key()), guard.token())?;
+    }
+    context.out.flush()
+}

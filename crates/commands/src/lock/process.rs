@@ -1,1 +1,0 @@
-pub(crate) use quorate_platform::Process;
