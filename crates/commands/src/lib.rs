@@ -3,6 +3,7 @@
 //! They reach a cluster only through [`quorate_client`], so this crate needs neither openraft nor sled.
 //! `args` defines their arguments, and [`ClientCommand::run`] dispatches them. [`output`] prints the
 //! answers as text, JSON or a table. The root package adds `serve` and the other commands in `src/cli`.
+//! [`launcher`] starts members on this machine, for the commands there and in the lab.
 
 mod args;
 pub mod byte_size;
@@ -13,6 +14,7 @@ mod failure;
 mod help;
 mod import;
 mod kv;
+pub mod launcher;
 mod lease;
 mod lock;
 mod member;

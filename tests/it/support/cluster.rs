@@ -4,14 +4,15 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
-    process::{Child, Command},
+    process::Command,
     thread,
     time::Duration,
 };
 
-use quorate_lab::torture::cluster::{peak_mib, proxy::Network};
+use quorate_commands::launcher::{self, Addrs, Bootstrap, MemberDir, Process};
+use quorate_lab::torture::cluster::proxy::Network;
 use quorate_types::{Level, NodeId};
 use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
@@ -61,12 +62,26 @@ impl Spec {
 
 /// A member's process, addresses and directory.
 struct Member {
-    peer_addr: String,
-    client_addr: String,
-    dir: PathBuf,
-    /// For a member that joined a running cluster, the flags to use instead of the bootstrap flags.
-    join: Option<Vec<String>>,
-    child: Option<Child>,
+    addrs: Addrs,
+    dir: MemberDir,
+    /// `None` for a founder.
+    join: Option<Join>,
+    process: Option<Process>,
+}
+
+/// How a member joins a running cluster.
+struct Join {
+    /// The peer address of another member.
+    via: String,
+    flags: Vec<String>,
+}
+
+impl Member {
+    /// Chooses ports and a directory for a founder.
+    fn prepare(cluster_dir: &Path, id: NodeId) -> Member {
+        let addrs = Addrs::new(ports::free_addr(), ports::free_addr());
+        Member { addrs, dir: MemberDir::new(cluster_dir, id), join: None, process: None }
+    }
 }
 
 /// A running cluster. Dropping it kills its processes.
@@ -100,17 +115,11 @@ impl Cluster {
     /// Chooses ports and directories without starting any process.
     pub async fn prepare(spec: Spec) -> Cluster {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let member = |id: NodeId| Member {
-            peer_addr: ports::free_addr(),
-            client_addr: ports::free_addr(),
-            dir: dir.path().join(format!("node-{id}")),
-            join: None,
-            child: None,
-        };
-        let members: BTreeMap<_, _> = (1..=spec.members).map(|id| (id, member(id))).collect();
+        let members: BTreeMap<_, _> =
+            (1..=spec.members).map(|id| (id, Member::prepare(dir.path(), id))).collect();
         let network = match spec.proxied {
             true => {
-                let peers = members.iter().map(|(id, member)| (*id, member.peer_addr.clone())).collect();
+                let peers = members.iter().map(|(id, member)| (*id, member.addrs.peer.clone())).collect();
                 Some(Network::start(&peers, &BTreeMap::new()).await.expect("ports for proxies"))
             }
             false => None,
@@ -125,7 +134,7 @@ impl Cluster {
 
     /// The ids of the members that the test has started and not stopped.
     pub fn alive(&self) -> Vec<NodeId> {
-        self.members.iter().filter(|(_, member)| member.child.is_some()).map(|(id, _)| *id).collect()
+        self.members.iter().filter(|(_, member)| member.process.is_some()).map(|(id, _)| *id).collect()
     }
 
     /// The proxies. Panics if the cluster was started without them.
@@ -135,40 +144,40 @@ impl Cluster {
 
     /// The address on which a member serves clients.
     pub fn client_addr(&self, id: NodeId) -> &str {
-        &self.members[&id].client_addr
+        &self.members[&id].addrs.client
     }
 
     /// The address on which a member serves its peers.
     pub fn peer_addr(&self, id: NodeId) -> &str {
-        &self.members[&id].peer_addr
+        &self.members[&id].addrs.peer
     }
 
     /// All client addresses, ordered by id.
     pub fn endpoints(&self) -> Vec<String> {
-        self.members.values().map(|member| member.client_addr.clone()).collect()
+        self.members.values().map(|member| member.addrs.client.clone()).collect()
     }
 
     /// A member's data directory.
     pub fn data_dir(&self, id: NodeId) -> PathBuf {
         match &self.spec.data_root {
             Some(root) => root.join(format!("data-{id}")),
-            None => self.members[&id].dir.join("data"),
+            None => self.members[&id].dir.data(),
         }
     }
 
     /// The log output of a member since its first start.
     pub fn log(&self, id: NodeId) -> String {
-        fs::read_to_string(self.members[&id].dir.join("log")).unwrap_or_default()
+        self.members[&id].dir.log_since(0)
     }
 
     /// The process id of a running member.
     pub fn pid(&self, id: NodeId) -> u32 {
-        self.members[&id].child.as_ref().expect("the member is running").id()
+        self.process(id).pid()
     }
 
     /// Peak resident memory of a member's process, in MiB.
     pub fn peak_mib(&self, id: NodeId) -> u64 {
-        peak_mib(self.pid(id))
+        self.process(id).peak_mib()
     }
 
     /// A direct connection to a member.
@@ -194,13 +203,16 @@ impl Cluster {
 
     /// The command that starts a member on another data directory.
     pub fn serve_command_on(&self, data_dir: &Path, id: NodeId, flags: &[&str]) -> Command {
-        let mut command = match self.spec.open_files {
+        let program = match self.spec.open_files {
             Some(files) => cli::command_with_open_files(files),
             None => cli::command(),
         };
-        command.arg("serve");
-        self.add_bootstrap_flags(&mut command, data_dir, id);
-        command.args(["--log-format", "json"]).args(&self.spec.flags).args(flags);
+        let mut command = self.bootstrap(id, data_dir).serve(program);
+        command.args(["--log-store", self.spec.log_store]);
+        if let Some(join) = self.join_of(id) {
+            command.args(&join.flags);
+        }
+        command.args(&self.spec.flags).args(flags);
         if let Some(network) = &self.network {
             let file = self.dir.path().join(format!("dial_overrides-{id}.toml"));
             fs::write(&file, network.peer_dial_config(id)).expect("a configuration file");
@@ -218,7 +230,9 @@ impl Cluster {
     pub fn restore_with(&self, id: NodeId, backup: &Path, options: &[&str]) -> cli::Done {
         let mut command = cli::command();
         command.args(["restore", "-o", "json"]).arg(backup).args(options);
-        self.add_bootstrap_flags(&mut command, &self.data_dir(id), id);
+        command
+            .args(self.bootstrap(id, &self.data_dir(id)).flags())
+            .args(["--log-store", self.spec.log_store]);
         cli::finish(command)
     }
 
@@ -239,9 +253,7 @@ impl Cluster {
 
     /// Chooses ports and a directory for a member that joins through the member `via`.
     pub fn prepare_joining(&mut self, id: NodeId, via: NodeId, flags: &[&str]) {
-        let dir = self.dir.path().join(format!("node-{id}"));
-        let (peer_addr, client_addr) = (ports::free_addr(), ports::free_addr());
-        self.insert_joining(id, via, Member { peer_addr, client_addr, dir, join: None, child: None }, flags);
+        self.insert_joining(id, via, Member::prepare(self.dir.path(), id), flags);
     }
 
     /// Starts the member `new` as a replacement for the stopped member `old`, with its addresses and directory.
@@ -252,9 +264,8 @@ impl Cluster {
     }
 
     fn insert_joining(&mut self, id: NodeId, via: NodeId, member: Member, flags: &[&str]) {
-        let own = ["--advertise-peer", &member.peer_addr, "--advertise-client", &member.client_addr];
-        let join = [&["--join", self.peer_addr(via)], &own[..], flags].concat();
-        let join = Some(join.into_iter().map(str::to_owned).collect());
+        let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        let join = Some(Join { via: self.peer_addr(via).to_owned(), flags });
         self.members.insert(id, Member { join, ..member });
     }
 
@@ -266,10 +277,8 @@ impl Cluster {
 
     /// Waits until a member has exited on its own, and returns its exit code.
     pub fn wait_exit(&mut self, id: NodeId) -> Option<i32> {
-        let child = self.member(id).child.as_mut().expect("the member is running");
-        let code = wait(child, SOON).unwrap_or_else(|| panic!("member {id} is still running after {SOON:?}"));
-        self.member(id).child = None;
-        code
+        let status = self.take_process(id).wait(SOON);
+        status.unwrap_or_else(|| panic!("member {id} is still running after {SOON:?}")).code()
     }
 
     /// Deletes the data of a member that was removed from the cluster, and stops tracking the member.
@@ -278,16 +287,17 @@ impl Cluster {
         self.members.remove(&id).expect("a member of this cluster");
     }
 
-    fn add_bootstrap_flags(&self, command: &mut Command, data_dir: &Path, id: NodeId) {
-        command.args(["--log-store", self.spec.log_store]).arg("--data-dir").arg(data_dir);
-        if let Some(join) = self.members.get(&id).and_then(|member| member.join.as_ref()) {
-            command.args(join);
-            return;
+    /// `id` need not be a member, so that tests can pass a wrong one.
+    fn bootstrap(&self, id: NodeId, data_dir: &Path) -> Bootstrap {
+        if let Some(join) = self.join_of(id) {
+            return Bootstrap::joiner(&join.via, &self.members[&id].addrs, data_dir);
         }
-        command.args(["--id", &id.to_string()]);
-        for (id, member) in self.members.iter().filter(|(_, member)| member.join.is_none()) {
-            command.args(["--member", &format!("{id}={},{}", member.peer_addr, member.client_addr)]);
-        }
+        let founders = self.members.iter().filter(|(_, member)| member.join.is_none());
+        Bootstrap::founder(id, founders.map(|(id, member)| (*id, member.addrs.clone())), data_dir)
+    }
+
+    fn join_of(&self, id: NodeId) -> Option<&Join> {
+        self.members.get(&id)?.join.as_ref()
     }
 
     /// Starts a stopped member with additional flags. Does not wait until it is ready.
@@ -302,33 +312,32 @@ impl Cluster {
         self.spawn(id, command);
     }
 
-    fn spawn(&mut self, id: NodeId, mut command: Command) {
+    fn spawn(&mut self, id: NodeId, command: Command) {
         let member = self.member(id);
-        assert!(member.child.is_none(), "member {id} is already running");
-        fs::create_dir_all(&member.dir).expect("the member's directory");
-        let log = member.dir.join("log");
-        let log = File::options().create(true).append(true).open(log).expect("the member's log");
-        let errors = log.try_clone().expect("a second handle to the log");
-        let child = command.stdout(log).stderr(errors).spawn();
-        member.child = Some(child.expect("the program starts"));
+        assert!(member.process.is_none(), "member {id} is already running");
+        member.process = Some(Process::start(command, &member.dir).expect("the program starts"));
     }
 
     /// Starts all stopped members.
     pub fn launch_all(&mut self, flags: &[&str]) {
         for id in self.ids() {
-            if self.members[&id].child.is_none() {
+            if self.members[&id].process.is_none() {
                 self.launch(id, flags);
             }
         }
     }
 
-    /// Waits until a member answers a linearizable read.
+    /// Waits until a member answers a linearizable read. Panics at once if its process exits.
     pub async fn wait_ready(&self, id: NodeId) {
         let node = self.node(id).within(Duration::from_secs(2));
-        eventually(&format!("member {id} is ready"), SOON, async || {
-            node.get("ready-probe", Level::Linearizable).await.map_err(|error| error.to_string())
-        })
-        .await;
+        let probe = || async {
+            node.get("ready-probe", Level::Linearizable).await.map(drop).map_err(|error| error.to_string())
+        };
+        // A test may run the process itself, from `serve_command`.
+        let watched = self.members[&id].process.as_ref().map(|process| (id, process));
+        if let Err(error) = launcher::wait_ready(watched.as_slice(), SOON, probe).await {
+            panic!("member {id} did not become ready within {SOON:?}: {error}");
+        }
     }
 
     /// Waits until every running member answers a linearizable read.
@@ -362,33 +371,31 @@ impl Cluster {
 
     /// Kills a member with SIGKILL.
     pub fn kill(&mut self, id: NodeId) {
-        let mut child = self.member(id).child.take().expect("the member is running");
-        child.kill().expect("SIGKILL");
-        child.wait().expect("the member's exit status");
+        self.take_process(id).kill().expect("SIGKILL");
     }
 
     /// Stops a member with SIGTERM, and returns its exit code.
     pub fn stop(&mut self, id: NodeId) -> Option<i32> {
-        let mut child = self.member(id).child.take().expect("the member is running");
-        signal(child.id(), Signal::TERM);
-        wait(&mut child, SOON).unwrap_or_else(|| {
-            let _ = child.kill();
-            panic!("member {id} did not exit within {SOON:?} of SIGTERM")
-        })
+        self.process(id).signal(Signal::TERM);
+        self.wait_exit(id)
     }
 
     /// Freezes a member (SIGSTOP).
     pub fn pause(&self, id: NodeId) {
-        self.signal(id, Signal::STOP);
+        self.process(id).signal(Signal::STOP);
     }
 
     /// Resumes a paused member (SIGCONT).
     pub fn resume(&self, id: NodeId) {
-        self.signal(id, Signal::CONT);
+        self.process(id).resume();
     }
 
-    fn signal(&self, id: NodeId, which: Signal) {
-        signal(self.members[&id].child.as_ref().expect("the member is running").id(), which);
+    fn process(&self, id: NodeId) -> &Process {
+        self.members[&id].process.as_ref().expect("the member is running")
+    }
+
+    fn take_process(&mut self, id: NodeId) -> Process {
+        self.member(id).process.take().expect("the member is running")
     }
 
     fn member(&mut self, id: NodeId) -> &mut Member {
@@ -399,17 +406,11 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         for member in self.members.values_mut() {
-            if let Some(mut child) = member.child.take() {
-                let _ = child.kill();
-                let _ = child.wait();
-            }
+            member.process = None;
         }
         if thread::panicking() {
-            for id in self.ids() {
-                let log = self.log(id);
-                let lines: Vec<_> = log.lines().collect();
-                let tail = &lines[lines.len().saturating_sub(LOG_TAIL)..];
-                eprintln!("--- the end of member {id}'s log\n{}", tail.join("\n"));
+            for (id, member) in &self.members {
+                eprintln!("--- the end of member {id}'s log\n{}", member.dir.log_tail(LOG_TAIL, 0));
             }
         }
     }
@@ -419,16 +420,4 @@ impl Drop for Cluster {
 pub fn signal(pid: u32, signal: Signal) {
     let pid = i32::try_from(pid).ok().and_then(Pid::from_raw).expect("a process id");
     let _ = kill_process(pid, signal);
-}
-
-/// Waits for a process and returns its exit code, or `None` if it is still running after `limit`.
-fn wait(child: &mut Child, limit: Duration) -> Option<Option<i32>> {
-    let start = std::time::Instant::now();
-    while start.elapsed() < limit {
-        if let Some(status) = child.try_wait().expect("the child's status") {
-            return Some(status.code());
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    None
 }

@@ -3,6 +3,7 @@
 use std::{fs, process::Command};
 
 use quorate_client::env::CLOCK_VARIABLE;
+use quorate_commands::launcher::{Addrs, Bootstrap};
 use quorate_types::NodeId;
 
 use super::{CLOCK_FILE, Cluster, REPLACEABLE, REPLACEMENTS_MAX, unknown};
@@ -21,43 +22,46 @@ pub(crate) enum Admission {
     Replacement(NodeId),
 }
 
+impl Admission {
+    /// Returns the flags that choose the role of a joining member.
+    fn flags(self) -> Vec<String> {
+        match self {
+            Admission::Founder { .. } | Admission::Voter => Vec::new(),
+            Admission::Replica => vec!["--learner".into()],
+            Admission::Replacement(old) => vec!["--replace".into(), old.to_string()],
+        }
+    }
+}
+
 impl Cluster {
     /// Writes a member's configuration file, and returns the command that starts the member.
     pub(super) fn command(&self, id: NodeId) -> Result<Command, TortureError> {
         let member = self.members.get(&id).ok_or_else(|| unknown(id))?;
-        let config = member.dir.join("peer-dial.toml");
+        let config = member.dir.path().join("peer-dial.toml");
         fs::write(&config, self.peer_dial_config(id))
             .map_err(TortureError::io("cannot write a member's configuration"))?;
-        let mut command = Command::new(&self.spec.program);
-        command.args(["serve", "--listen-client", &member.client_addr]);
-        command.arg("--data-dir").arg(self.data_dir(id)).arg("--config").arg(config);
-        match member.admission {
-            Admission::Founder { of } => self.add_founders(&mut command, id, of),
-            Admission::Voter => self.add_join(&mut command, id),
-            Admission::Replica => self.add_join(command.arg("--learner"), id),
-            Admission::Replacement(old) => self.add_join(command.args(["--replace", &old.to_string()]), id),
-        }
-        command.args(["--log-format", "json"]).args(&self.spec.flags);
+        let mut command = self.bootstrap(id).serve(Command::new(&self.spec.program));
+        command.args(["--listen-client", &member.client_addr]).arg("--config").arg(config);
+        command.args(member.admission.flags()).args(&self.spec.flags);
         if let Some(certificates) = &self.spec.certificates {
             certificates.add_to(&mut command);
         }
-        command.env(CLOCK_VARIABLE, member.dir.join(CLOCK_FILE));
+        command.env(CLOCK_VARIABLE, member.dir.path().join(CLOCK_FILE));
         Ok(command)
     }
 
-    fn add_founders(&self, command: &mut Command, id: NodeId, founders: u64) {
-        command.args(["--id", &id.to_string()]);
-        for (id, member) in self.members.range(..=founders) {
-            let client_addr = self.network.client_addr(*id).unwrap_or_default();
-            command.args(["--member", &format!("{id}={},{client_addr}", member.peer_addr)]);
+    fn bootstrap(&self, id: NodeId) -> Bootstrap {
+        let data_dir = self.data_dir(id);
+        if let Admission::Founder { of } = self.members[&id].admission {
+            return Bootstrap::founder(id, (1..=of).map(|id| (id, self.advertised(id))), &data_dir);
         }
+        let other = self.members.iter().find(|(other, _)| **other != id);
+        Bootstrap::joiner(other.map_or("", |(_, other)| &other.peer_addr), &self.advertised(id), &data_dir)
     }
 
-    fn add_join(&self, command: &mut Command, id: NodeId) {
-        command.args(["--advertise-peer", &self.members[&id].peer_addr]);
-        command.args(["--advertise-client", self.network.client_addr(id).unwrap_or_default()]);
-        let others = self.members.iter().filter(|(other, _)| **other != id);
-        command.arg("--join").args(others.map(|(_, other)| &other.peer_addr).take(1));
+    /// Returns the addresses that a member advertises. Clients learn only its proxy.
+    fn advertised(&self, id: NodeId) -> Addrs {
+        Addrs::new(&self.members[&id].peer_addr, self.network.client_addr(id).unwrap_or_default())
     }
 
     /// Returns the proxies through which a member dials its peers. A member reads them only at its start, so

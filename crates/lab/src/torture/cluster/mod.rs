@@ -1,30 +1,24 @@
 //! A cluster of real processes on loopback ports. Tests can kill, pause and restart the members,
 //! and disrupt the network between them.
 
-mod certificates;
 mod command;
 mod disk;
 pub mod ports;
-mod process;
 pub mod proxy;
 
 use std::{
     collections::BTreeMap,
-    fs,
-    io::{self, Read, Seek, SeekFrom},
+    fs, io,
     path::{Path, PathBuf},
     time::Duration,
 };
 
-use tokio::time::{Instant, sleep};
+use quorate_commands::launcher::{self, MemberDir};
+pub use quorate_commands::launcher::{Certificates, Process};
 
 pub(crate) use self::command::Admission;
+pub use self::disk::SmallDisk;
 use self::proxy::Network;
-pub use self::{
-    certificates::Certificates,
-    disk::SmallDisk,
-    process::{Process, peak_mib},
-};
 use super::{TortureError, monitor::Monitor};
 use quorate_client::pb::v1::MemberRole;
 use quorate_types::NodeId;
@@ -66,7 +60,7 @@ pub struct Spec {
 struct Member {
     peer_addr: String,
     client_addr: String,
-    dir: PathBuf,
+    dir: MemberDir,
     admission: Admission,
     /// `None` after the member was killed or stopped.
     process: Option<Process>,
@@ -149,7 +143,7 @@ impl Cluster {
 
     /// The data directory of a member.
     pub fn data_dir(&self, id: NodeId) -> PathBuf {
-        self.dir(id).join("data")
+        self.dir(id).data()
     }
 
     /// The small disk of a member, if it has one.
@@ -157,8 +151,8 @@ impl Cluster {
         self.members.get(&id)?.disk.as_ref()
     }
 
-    fn dir(&self, id: NodeId) -> PathBuf {
-        self.spec.dir.join(format!("node-{id}"))
+    fn dir(&self, id: NodeId) -> MemberDir {
+        MemberDir::new(&self.spec.dir, id)
     }
 
     /// Skews the clock of a member. `rate` is relative to real time, and `jumped` is the sum of all
@@ -167,7 +161,8 @@ impl Cluster {
     /// # Errors
     /// Fails if the member's clock file cannot be written.
     pub fn set_clock(&self, id: NodeId, rate: f64, jumped: Duration) -> Result<(), TortureError> {
-        let (new, file) = (self.dir(id).join("clock.new"), self.dir(id).join(CLOCK_FILE));
+        let dir = self.dir(id);
+        let (new, file) = (dir.path().join("clock.new"), dir.path().join(CLOCK_FILE));
         let written = fs::write(&new, format!("{rate} {}\n", jumped.as_millis()));
         written.and_then(|()| fs::rename(new, file)).map_err(TortureError::io("cannot set a clock"))
     }
@@ -183,29 +178,22 @@ impl Cluster {
 
     /// Peak resident memory of a member's process in MiB since it started. 0 if it is not running.
     pub fn peak_mib(&self, id: NodeId) -> u64 {
-        let process = self.members.get(&id).and_then(|member| member.process.as_ref());
-        process.map_or(0, Process::peak_mib)
+        self.process(id).map_or(0, Process::peak_mib)
     }
 
     /// The size of a member's log output in bytes.
     pub fn log_bytes(&self, id: NodeId) -> u64 {
-        fs::metadata(self.dir(id).join("log")).map_or(0, |log| log.len())
+        self.dir(id).log_bytes()
     }
 
     /// Returns a member's log output from a byte offset onwards, or an empty string if it cannot be read.
     pub fn log_since(&self, id: NodeId, offset: u64) -> String {
-        let mut text = Vec::new();
-        let read = fs::File::open(self.dir(id).join("log")).and_then(|mut log| {
-            log.seek(SeekFrom::Start(offset))?;
-            log.read_to_end(&mut text)
-        });
-        read.map_or(String::new(), |_| String::from_utf8_lossy(&text).into_owned())
+        self.dir(id).log_since(offset)
     }
 
     /// Whether a member's process is running or paused.
-    pub fn is_alive(&mut self, id: NodeId) -> bool {
-        let process = self.members.get_mut(&id).and_then(|member| member.process.as_mut());
-        process.is_some_and(Process::is_alive)
+    pub fn is_alive(&self, id: NodeId) -> bool {
+        self.process(id).is_some_and(Process::is_alive)
     }
 
     /// Starts a member, without waiting until it is ready. Does nothing if it is alive.
@@ -248,26 +236,21 @@ impl Cluster {
     ///
     /// # Errors
     /// Fails if the member is not ready within a minute, or its process exits.
-    async fn wait_ready(&mut self, id: NodeId) -> Result<(), TortureError> {
-        let deadline = Instant::now() + READY_TIMEOUT;
-        let is_voter = id <= self.spec.nodes;
-        loop {
-            let why = match self.monitor.status(id).await {
-                Ok(status) if status.role() == MemberRole::RoleLearner && is_voter => {
-                    "it is not a voter yet".to_owned()
-                }
-                Ok(status) if status.ready => return Ok(()),
-                Ok(_) => "it responds but is not ready".to_owned(),
-                Err(error) => error.to_string(),
-            };
-            if !self.is_alive(id) {
-                return Err(TortureError::Exited { id });
-            }
-            if Instant::now() >= deadline {
-                return Err(TortureError::NotReady { id, within: READY_TIMEOUT, why });
-            }
-            sleep(Duration::from_millis(50)).await;
+    async fn wait_ready(&self, id: NodeId) -> Result<(), TortureError> {
+        let process = self.process(id).ok_or(TortureError::Exited { id })?;
+        let ready = launcher::wait_ready(&[(id, process)], READY_TIMEOUT, || self.probe(id)).await;
+        ready.map_err(|error| match error.exited() {
+            Some(id) => TortureError::Exited { id },
+            None => TortureError::NotReady { id, within: READY_TIMEOUT, why: error.to_string() },
+        })
+    }
+
+    async fn probe(&self, id: NodeId) -> Result<(), String> {
+        let status = self.monitor.status(id).await.map_err(|error| error.to_string())?;
+        if status.role() == MemberRole::RoleLearner && id <= self.spec.nodes {
+            return Err("it is not a voter yet".into());
         }
+        if status.ready { Ok(()) } else { Err("it responds but is not ready".into()) }
     }
 
     /// Kills a member (SIGKILL). Returns whether it was alive.
@@ -290,9 +273,9 @@ impl Cluster {
     pub fn take_crashed(&mut self) -> Vec<(NodeId, String)> {
         let mut crashed = Vec::new();
         for (id, member) in &mut self.members {
-            if let Some(status) = member.process.as_mut().and_then(Process::exit_status) {
+            if let Some(status) = member.process.as_ref().and_then(Process::exit_status) {
                 member.process = None;
-                crashed.push((*id, status));
+                crashed.push((*id, status.to_string()));
             }
         }
         crashed
@@ -300,7 +283,7 @@ impl Cluster {
 
     /// Pauses a member (SIGSTOP). Returns whether the pause took effect.
     pub async fn pause(&self, id: NodeId) -> bool {
-        match self.members.get(&id).and_then(|member| member.process.as_ref()) {
+        match self.process(id) {
             Some(process) => process.pause().await,
             None => false,
         }
@@ -308,9 +291,13 @@ impl Cluster {
 
     /// Resumes a paused member.
     pub fn resume(&self, id: NodeId) {
-        if let Some(process) = self.members.get(&id).and_then(|member| member.process.as_ref()) {
+        if let Some(process) = self.process(id) {
             process.resume();
         }
+    }
+
+    fn process(&self, id: NodeId) -> Option<&Process> {
+        self.members.get(&id)?.process.as_ref()
     }
 
     fn member(&mut self, id: NodeId) -> Result<&mut Member, TortureError> {
@@ -332,8 +319,8 @@ fn empty_dir(dir: &Path) -> io::Result<()> {
 
 impl Member {
     fn prepare(spec: &Spec, id: NodeId, admission: Admission) -> Result<Member, TortureError> {
-        let dir = spec.dir.join(format!("node-{id}"));
-        let data = dir.join("data");
+        let dir = MemberDir::new(&spec.dir, id);
+        let data = dir.data();
         fs::create_dir_all(&data).map_err(TortureError::io("cannot create a member's directory"))?;
         let disk = spec.small_disks.then(|| SmallDisk::mount(&data)).flatten();
         let addr = || {

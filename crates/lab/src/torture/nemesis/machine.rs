@@ -78,7 +78,7 @@ impl FaultInjector {
         let monitor = self.cluster.lock().await.monitor().clone();
         let is_noticed =
             monitor.status(id).await.is_ok_and(|status| status.free_disk_bytes <= FULL_BELOW_BYTES);
-        let mut cluster = self.cluster.lock().await;
+        let cluster = self.cluster.lock().await;
         let landed = is_noticed || !cluster.is_alive(id);
         if let Some(Err(error)) = cluster.disk(id).map(|disk| disk.empty()) {
             self.recorder.warn(format!("cannot free space on n{id}'s disk: {error}"));

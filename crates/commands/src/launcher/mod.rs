@@ -1,0 +1,24 @@
+//! Starts members as processes on this machine, for `quorate cluster`, `quorate torture` and the tests.
+//!
+//! The caller chooses the addresses, which may be those of proxies, and takes three steps for each member:
+//!
+//! 1. [`Bootstrap`] builds the `serve` command. The caller may add flags, such as those of [`Certificates`].
+//! 2. [`Process`] runs the command, with its output in the member's [`MemberDir`].
+//! 3. [`wait_ready`] polls the member until it is ready or has exited.
+
+mod bootstrap;
+mod certificates;
+mod member_dir;
+mod process;
+mod ready;
+
+pub use self::{
+    bootstrap::{Addrs, Bootstrap, ignored_variables},
+    certificates::Certificates,
+    member_dir::MemberDir,
+    process::Process,
+    ready::{StartError, wait_ready},
+};
+
+/// The address on which all members listen.
+pub const HOST: &str = "127.0.0.1";
