@@ -15,6 +15,7 @@ Errors are printed as one line on standard error; with -o json also as {\"error\
 standard output.
 
 Examples:
+  quorate cluster start
   quorate put greeting hello
   quorate get greeting --evidence
   quorate get greeting --consistency bounded --max-age 500ms --route follower -o json
@@ -47,6 +48,22 @@ Examples:
   quorate serve --config member1.toml --log-level debug --snapshot-log-bytes 16MiB
   quorate serve --config member1.toml --heartbeat 50ms --print-config
   quorate serve --config member1.toml --backup-to /mnt/backups --backup-every 1h --backup-keep 24";
+
+pub(super) const CLUSTER: &str = "\
+Each node is a `quorate serve` process on 127.0.0.1, which runs until you stop it, even after the terminal \
+is closed. With the default ports and without TLS, clients find the cluster without any option. `start` \
+also starts a stopped cluster again, with its data and its settings. The nodes inherit variables such as \
+QUORATE_HEARTBEAT, except those that set the identity, addresses or certificates of a member.
+
+Exit codes: 0 success, 1 no such cluster, running node or leader, 2 usage error, 3 any other failure.
+
+Examples:
+  quorate cluster start
+  quorate cluster kill leader
+  quorate cluster status
+  quorate cluster restart 1
+  quorate cluster stop && quorate cluster clean
+  quorate cluster start --nodes 5 --tls --dir five --base-port 8400 -o json";
 
 pub(super) const BACKUP: &str = "\
 A backup contains the state at one revision, with its leases and sessions and the history that is not \

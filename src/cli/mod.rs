@@ -12,6 +12,7 @@ mod args;
 mod backup;
 mod cert;
 mod client_options;
+mod cluster;
 mod help;
 mod manual;
 mod recover;
@@ -111,6 +112,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     }
     match cli.command {
         Command::Serve(args) => serve::serve(*args, out).await,
+        Command::Cluster(args) => cluster::run(args, global, out).await,
         Command::Client(command) => command.run(global, out).await,
         Command::Backup(command) => backup::run(&mut Context::new(global, out, false)?, command).await,
         Command::Restore(args) => restore::run(*args, global.output, out).await,

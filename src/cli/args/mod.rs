@@ -10,6 +10,7 @@ use quorate_types::Revision;
 
 use super::{
     cert::CertCommand,
+    cluster::ClusterArgs,
     help,
     serve::args::{ConfigArgs, ServeArgs, hide_while_offline},
 };
@@ -32,6 +33,9 @@ pub enum Command {
     /// Run a member of a cluster.
     #[command(after_help = help::SERVE)]
     Serve(Box<ServeArgs>),
+    /// Run a cluster on this machine, and kill, pause or restart its nodes.
+    #[command(after_help = help::CLUSTER)]
+    Cluster(ClusterArgs),
     #[command(flatten)]
     Client(ClientCommand),
     /// Run the command of `lock` or `elect`. For internal use.

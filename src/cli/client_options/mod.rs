@@ -20,7 +20,7 @@ fn accepts(command: &str, option: &str) -> bool {
         "serve" => matches!(option, "tls_cert" | "tls_key"),
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
         "cert" | "completion" | "manual" | "guard-locked" | "run-health-check" => false,
-        "check" | "recover" | "run-locked" => option == "output",
+        "check" | "cluster" | "recover" | "run-locked" => option == "output",
         "torture" => matches!(option, "endpoints" | "output") || for_tls,
         "bench" => !for_single_calls,
         "get" | "scan" | "backup" => true,

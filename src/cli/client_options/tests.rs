@@ -29,6 +29,7 @@ fn a_command_shows_and_accepts_only_the_options_that_apply_to_it() {
         ("put", "--endpoints", "--consistency"),
         ("status", "--timeout", "--route"),
         ("serve", "--data-dir", "--endpoints"),
+        ("cluster start", "--output", "--endpoints"),
         ("completion", "<SHELL>", "--output"),
     ] {
         let help = help_of(command);
@@ -44,6 +45,7 @@ fn a_command_shows_and_accepts_only_the_options_that_apply_to_it() {
         "quorate completion bash --timeout 1s",
         "quorate serve --tls-ca ca.pem",
         "quorate cert ca --endpoints a:1",
+        "quorate cluster status --endpoints a:1",
     ] {
         let error = parse_line(line).expect_err(line);
         assert!(error.exit_code() == 2 && error.to_string().contains("does not apply to"), "{line}: {error}");

@@ -39,6 +39,11 @@ impl ErrorObject {
             retryable: error.retryable(),
         }
     }
+
+    /// Describes a failure on this machine, which concerns no request.
+    pub fn local(reason: &'static str, message: impl ToString) -> ErrorObject {
+        ErrorObject { reason, message: message.to_string(), maybe_committed: false, retryable: false }
+    }
 }
 
 /// An endpoint that did not answer.

@@ -1,0 +1,111 @@
+//! The directory of a cluster: `settings`, `certs`, and for each node `node-ID/{data,log,pid}`.
+
+use std::{
+    fs::{self, File, TryLockError},
+    io::{self, ErrorKind},
+    path::{self, Path, PathBuf},
+    time::Duration,
+};
+
+use quorate_commands::launcher::MemberDir;
+use quorate_store::atomic_file::{self, ignore_not_found};
+
+use super::{error::ClusterError, settings::Settings, until};
+
+/// How long a command waits for another one. It exceeds the time that a failing `start` takes.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A directory that may hold a cluster.
+#[derive(Clone, Debug)]
+pub(super) struct ClusterDir(PathBuf);
+
+/// Keeps other commands from starting, stopping or deleting nodes until it is dropped.
+pub(super) struct Lock {
+    _directory: File,
+}
+
+impl ClusterDir {
+    /// Makes the path absolute, because nodes are recognized by the path on their command line.
+    pub fn new(path: &Path) -> Result<ClusterDir, ClusterError> {
+        path::absolute(path).map(ClusterDir).map_err(cannot("find", path))
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.0
+    }
+
+    pub fn certs(&self) -> PathBuf {
+        self.0.join("certs")
+    }
+
+    fn settings_file(&self) -> PathBuf {
+        self.0.join("settings")
+    }
+
+    pub fn create(&self) -> Result<(), ClusterError> {
+        fs::create_dir_all(&self.0).map_err(cannot("create", &self.0))
+    }
+
+    /// Waits for other commands, and locks the directory. Returns `None` if it does not exist.
+    pub async fn lock(&self) -> Result<Option<Lock>, ClusterError> {
+        // Each attempt opens the directory anew, because the other command may delete it.
+        let attempt = || match self.try_lock() {
+            Ok(lock) => Some(Ok(Some(lock))),
+            Err(TryLockError::WouldBlock) => None,
+            Err(TryLockError::Error(error)) if error.kind() == ErrorKind::NotFound => Some(Ok(None)),
+            Err(TryLockError::Error(error)) => Some(Err(cannot("lock", &self.0)(error))),
+        };
+        until(LOCK_TIMEOUT, attempt).await.unwrap_or_else(|| Err(ClusterError::Busy(self.0.clone())))
+    }
+
+    fn try_lock(&self) -> Result<Lock, TryLockError> {
+        let directory = File::open(&self.0).map_err(TryLockError::Error)?;
+        directory.try_lock().map(|()| Lock { _directory: directory })
+    }
+
+    /// Reads the settings. Returns `None` if there is no cluster.
+    pub fn settings(&self) -> Result<Option<Settings>, ClusterError> {
+        let file = self.settings_file();
+        let settings = match fs::read(&file) {
+            Ok(bytes) => String::from_utf8_lossy(&bytes).parse(),
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(cannot("read", &file)(error)),
+        };
+        settings.map(Some).map_err(|why| ClusterError::ForeignSettings { file, why })
+    }
+
+    pub fn save(&self, settings: Settings) -> Result<(), ClusterError> {
+        let file = self.settings_file();
+        atomic_file::write(&file, settings.encode().as_bytes()).map_err(cannot("write", &file))
+    }
+
+    /// Deletes the files of the cluster, and the directory if it holds nothing else. Returns whether the
+    /// directory is gone.
+    pub fn delete(&self, settings: Settings) -> Result<bool, ClusterError> {
+        for id in settings.ids() {
+            delete_tree(MemberDir::new(&self.0, id).path())?;
+        }
+        // In a directory that is also used otherwise, the CA may be the user's own.
+        if settings.tls && self.holds_only(&[self.certs(), self.settings_file()])? {
+            delete_tree(&self.certs())?;
+        }
+        // The settings go last, so that an interrupted `clean` can be repeated.
+        let file = self.settings_file();
+        fs::remove_file(&file).map_err(cannot("delete", &file))?;
+        Ok(fs::remove_dir(&self.0).is_ok())
+    }
+
+    fn holds_only(&self, paths: &[PathBuf]) -> Result<bool, ClusterError> {
+        let mut entries = fs::read_dir(&self.0).map_err(cannot("read", &self.0))?;
+        Ok(entries.all(|entry| entry.is_ok_and(|entry| paths.contains(&entry.path()))))
+    }
+}
+
+fn delete_tree(path: &Path) -> Result<(), ClusterError> {
+    ignore_not_found(fs::remove_dir_all(path)).map_err(cannot("delete", path))
+}
+
+/// Returns a function for `map_err` that says what could not be done with a file.
+pub(super) fn cannot(verb: &str, path: &Path) -> impl FnOnce(io::Error) -> ClusterError + use<> {
+    ClusterError::io(format!("cannot {verb} {}", path.display()))
+}

@@ -1,0 +1,66 @@
+//! Why a `cluster` command fails, and its exit code.
+
+use std::{io, path::PathBuf};
+
+use quorate_commands::{Failure, output::ErrorObject};
+use quorate_types::NodeId;
+
+use super::{report::quoted, settings::Settings};
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClusterError {
+    #[error("there is no cluster in {}: create one with `quorate cluster start --dir {}`", .0.display(), quoted(.0))]
+    NoCluster(PathBuf),
+    #[error("node {0} is not running")]
+    NotRunning(NodeId),
+    #[error("no running node is the leader: `status` shows which nodes run")]
+    NoLeader,
+    #[error("there is no node {id}: the id must be between 1 and {nodes}")]
+    NoSuchNode { id: NodeId, nodes: u16 },
+    #[error("{} does not describe a cluster ({why}): choose another --dir", file.display())]
+    ForeignSettings { file: PathBuf, why: String },
+    #[error("{} contains a cluster of {found}, not of {wanted}: `clean` it first, or choose another --dir", dir.display())]
+    OtherCluster { dir: PathBuf, found: Settings, wanted: Settings },
+    #[error("a cluster is running in {}: `stop` it first, or choose another --dir", .0.display())]
+    AlreadyRunning(PathBuf),
+    #[error("the cluster in {} is running: `stop` it first", .0.display())]
+    StillRunning(PathBuf),
+    #[error("another command is still working in {}: wait for it, or end it", .0.display())]
+    Busy(PathBuf),
+    #[error("port {0} is in use: stop the other program, or create a cluster with another --base-port")]
+    PortInUse(String),
+    #[error("node {id} stopped during startup: {cause}")]
+    Exited { id: NodeId, cause: String },
+    #[error("node {id} is not ready after {seconds} s: {why}")]
+    NotReady { id: NodeId, seconds: u64, why: String },
+    #[error("node {id} (pid {pid}) does not react to signals: it may belong to another user")]
+    Unresponsive { id: NodeId, pid: u32 },
+    #[error("interrupted by {0}")]
+    Interrupted(&'static str),
+    #[error("{what}: {source}")]
+    Io { what: String, source: io::Error },
+}
+
+impl ClusterError {
+    /// Returns a function for `map_err` that adds the attempted operation as context.
+    pub fn io(what: impl Into<String>) -> impl FnOnce(io::Error) -> ClusterError {
+        move |source| ClusterError::Io { what: what.into(), source }
+    }
+}
+
+impl From<ClusterError> for Failure {
+    fn from(error: ClusterError) -> Failure {
+        use ClusterError::*;
+        let (code, reason) = match error {
+            NoCluster(_) => (1, "no_cluster"),
+            NotRunning(_) => (1, "not_running"),
+            NoLeader => (1, "no_leader"),
+            NoSuchNode { .. } | ForeignSettings { .. } | OtherCluster { .. } => (2, "invalid"),
+            AlreadyRunning(_) | StillRunning(_) => (3, "running"),
+            PortInUse(_) => (3, "port_in_use"),
+            Exited { .. } | NotReady { .. } => (3, "not_ready"),
+            Busy(_) | Unresponsive { .. } | Interrupted(_) | Io { .. } => (3, "failed"),
+        };
+        Failure { object: Some(ErrorObject::local(reason, &error)), ..Failure::new(code, error) }
+    }
+}

@@ -1,0 +1,118 @@
+//! A cluster that exists in a directory, whether or not its nodes are running.
+
+use std::{path::Path, process::Command, time::Duration};
+
+use futures::future::join_all;
+use quorate_client::{Client, ClientBuilder, TlsFiles, pb::v1::StatusResponse};
+use quorate_commands::launcher::{Bootstrap, Certificates, MemberDir};
+use quorate_types::{CallOptions, Error, NodeId};
+use tokio::time::{Instant, sleep};
+
+use super::{
+    POLL_INTERVAL, args::Target, dir::ClusterDir, error::ClusterError, node::Node, settings::Settings,
+};
+
+/// How long a node has to answer a single request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a command that names the leader waits for an election.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(5);
+
+pub(super) struct LocalCluster {
+    pub dir: ClusterDir,
+    pub settings: Settings,
+}
+
+impl LocalCluster {
+    /// Returns the cluster in `dir`, if there is one.
+    pub fn find(dir: &ClusterDir) -> Result<Option<LocalCluster>, ClusterError> {
+        Ok(dir.settings()?.map(|settings| LocalCluster { dir: dir.clone(), settings }))
+    }
+
+    pub fn open(dir: &ClusterDir) -> Result<LocalCluster, ClusterError> {
+        LocalCluster::find(dir)?.ok_or_else(|| ClusterError::NoCluster(dir.path().to_owned()))
+    }
+
+    pub fn nodes(&self) -> Vec<Node> {
+        let dir = self.dir.path();
+        let node = |id| Node { id, addrs: self.settings.addrs(id), dir: MemberDir::new(dir, id) };
+        self.settings.ids().map(node).collect()
+    }
+
+    /// Returns the node that the user means.
+    pub async fn node(&self, target: Target) -> Result<Node, ClusterError> {
+        let id = match target {
+            Target::Node(id) => id,
+            Target::Leader => self.wait_for_leader().await?,
+        };
+        let node = self.nodes().into_iter().find(|node| node.id == id);
+        node.ok_or(ClusterError::NoSuchNode { id, nodes: self.settings.nodes })
+    }
+
+    /// Whether any node is running or paused.
+    pub fn is_running(&self) -> bool {
+        self.nodes().iter().any(|node| node.process().is_some())
+    }
+
+    /// Stops all nodes at the same time.
+    pub async fn stop(&self) -> Result<(), ClusterError> {
+        join_all(self.nodes().iter().map(Node::stop)).await.into_iter().collect()
+    }
+
+    /// Returns the command that runs a node.
+    pub fn serve_command(&self, node: &Node, program: &Path) -> Command {
+        let founders = self.settings.ids().map(|id| (id, self.settings.addrs(id)));
+        let mut serve = Bootstrap::founder(node.id, founders, &node.dir.data()).serve(Command::new(program));
+        serve.args(["--log-store", self.settings.log_store]);
+        if let Some(certificates) = self.certificates() {
+            certificates.add_to(&mut serve);
+        }
+        serve
+    }
+
+    fn certificates(&self) -> Option<Certificates> {
+        self.settings.tls.then(|| Certificates::at(self.dir.certs()))
+    }
+
+    /// Returns the TLS files for clients, or `None` if connections are not encrypted.
+    pub fn client_tls(&self) -> Option<TlsFiles> {
+        self.certificates().as_ref().map(Certificates::for_clients)
+    }
+
+    /// Checks that a node reports that it is ready, and answers a linearizable read.
+    pub async fn probe(&self, node: &Node) -> Result<(), Error> {
+        if !self.status(node).await?.ready {
+            return Err(Error::NotReady("it is running, but has not caught up with a leader".into()));
+        }
+        self.client(node)?.get("ready-probe").await.map(drop)
+    }
+
+    /// Returns the running node that claims to lead. If several do, the one with the highest term wins.
+    pub async fn leader(&self) -> Option<NodeId> {
+        let mut nodes = self.nodes();
+        nodes.retain(|node| node.process().is_some_and(|process| !process.is_stopped));
+        let answers = join_all(nodes.iter().map(|node| self.status(node))).await;
+        let leaders = answers.into_iter().flatten().filter(|status| status.leader_id == status.id);
+        let term = |status: &StatusResponse| status.header.as_ref().map_or(0, |header| header.term);
+        leaders.max_by_key(term).map(|status| status.id)
+    }
+
+    async fn wait_for_leader(&self) -> Result<NodeId, ClusterError> {
+        let deadline = Instant::now() + ELECTION_TIMEOUT;
+        while self.is_running() && Instant::now() < deadline {
+            if let Some(leader) = self.leader().await {
+                return Ok(leader);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Err(ClusterError::NoLeader)
+    }
+
+    async fn status(&self, node: &Node) -> Result<StatusResponse, Error> {
+        self.client(node)?.status(&node.addrs.client, CallOptions::default()).await
+    }
+
+    fn client(&self, node: &Node) -> Result<Client, Error> {
+        let client = ClientBuilder::new([&node.addrs.client]).timeout(REQUEST_TIMEOUT);
+        client.tls(self.client_tls()).sessions(false).build()
+    }
+}

@@ -1,0 +1,180 @@
+//! What `cluster` prints.
+
+use std::{
+    collections::BTreeMap,
+    env,
+    fmt::Display,
+    io::{self, Write},
+    path::Path,
+};
+
+use quorate_client::TlsFiles;
+use quorate_commands::{OutputForm, output};
+use quorate_types::NodeId;
+use serde::Serialize;
+
+use super::{
+    local::LocalCluster,
+    node::{Node, pid_of},
+};
+
+/// The variables that give clients their CA, certificate and key.
+const TLS_VARIABLES: [&str; 3] =
+    ["QUORATE_CLIENT_TLS_CA", "QUORATE_CLIENT_TLS_CERT", "QUORATE_CLIENT_TLS_KEY"];
+
+/// Standard output, in the form that the user chose.
+pub(super) struct Report<'a> {
+    pub out: &'a mut dyn Write,
+    pub form: OutputForm,
+}
+
+impl Report<'_> {
+    pub fn is_json(&self) -> bool {
+        self.form == OutputForm::Json
+    }
+
+    /// Says that a cluster is ready, and how to use it. `program` is the name of this program.
+    pub async fn started(&mut self, cluster: &LocalCluster, program: &Path) -> io::Result<()> {
+        if self.is_json() {
+            return self.status(cluster).await;
+        }
+        let (settings, dir, program) = (cluster.settings, cluster.dir.path().display(), quoted(program));
+        writeln!(self.out, "A cluster of {} nodes is ready. Data and logs are in {dir}.\n", settings.nodes)?;
+        writeln!(self.out, "  endpoints  {}\n\nTry these commands:\n", settings.endpoints().join(","))?;
+        if !settings.tls && TLS_VARIABLES.iter().any(|name| env::var_os(name).is_some()) {
+            writeln!(self.out, "  unset {}", TLS_VARIABLES.join(" "))?;
+        }
+        for (name, value) in variables(cluster) {
+            writeln!(self.out, "  export {name}={}", quoted(value))?;
+        }
+        for command in ["put greeting hello", "get greeting --consistency linearizable --evidence", "status"]
+        {
+            writeln!(self.out, "  {program} {command}")?;
+        }
+        Ok(())
+    }
+
+    /// Shows the process and the addresses of every node.
+    pub async fn status(&mut self, cluster: &LocalCluster) -> io::Result<()> {
+        if self.is_json() {
+            return output::json(self.out, &ClusterObject::new(cluster).await);
+        }
+        for node in cluster.nodes() {
+            let NodeObject { id, state, pid, client_addr, peer_addr, .. } = NodeObject::new(&node);
+            let state = pid.map_or(state.to_owned(), |pid| format!("{state} (pid {pid})"));
+            writeln!(self.out, "node {id}  {state:<22} clients {client_addr}  peers {peer_addr}")?;
+        }
+        Ok(())
+    }
+
+    /// Says what has happened to a node, such as "was killed".
+    pub fn node(&mut self, node: &Node, event: &str) -> io::Result<()> {
+        self.either(&NodeObject::new(node), format!("node {} {event}", node.id))
+    }
+
+    /// Says what has happened to a directory.
+    pub fn dir(&mut self, dir: &Path, outcome: Outcome) -> io::Result<()> {
+        let dir = dir.display().to_string();
+        let text = match outcome {
+            Outcome::NoCluster => format!("there is no cluster in {dir}"),
+            Outcome::Stopped => format!("stopped; the data is still in {dir} (`clean` deletes it)"),
+            Outcome::Deleted => format!("deleted {dir}"),
+            Outcome::Emptied => format!("deleted the cluster in {dir}, and kept everything else there"),
+        };
+        self.either(&DirObject { dir, outcome }, text)
+    }
+
+    fn either(&mut self, object: &impl Serialize, text: String) -> io::Result<()> {
+        if self.is_json() { output::json(self.out, object) } else { writeln!(self.out, "{text}") }
+    }
+}
+
+/// What `stop` or `clean` did.
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Outcome {
+    NoCluster,
+    Stopped,
+    Deleted,
+    /// The cluster is deleted, but its directory remains.
+    Emptied,
+}
+
+#[derive(Serialize)]
+struct DirObject {
+    dir: String,
+    outcome: Outcome,
+}
+
+#[derive(Serialize)]
+struct ClusterObject {
+    dir: String,
+    endpoints: Vec<String>,
+    variables: BTreeMap<&'static str, String>,
+    leader: Option<NodeId>,
+    nodes: Vec<NodeObject>,
+}
+
+impl ClusterObject {
+    async fn new(cluster: &LocalCluster) -> ClusterObject {
+        ClusterObject {
+            dir: cluster.dir.path().display().to_string(),
+            endpoints: cluster.settings.endpoints(),
+            variables: variables(cluster).into_iter().collect(),
+            leader: cluster.leader().await,
+            nodes: cluster.nodes().iter().map(NodeObject::new).collect(),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct NodeObject {
+    id: NodeId,
+    state: &'static str,
+    pid: Option<u32>,
+    client_addr: String,
+    peer_addr: String,
+    log: String,
+}
+
+impl NodeObject {
+    fn new(node: &Node) -> NodeObject {
+        let process = node.process();
+        NodeObject {
+            id: node.id,
+            state: match &process {
+                None => "stopped",
+                Some(process) if process.is_stopped => "paused",
+                Some(_) => "running",
+            },
+            pid: process.as_ref().map(pid_of),
+            client_addr: node.addrs.client.clone(),
+            peer_addr: node.addrs.peer.clone(),
+            log: node.dir.log().display().to_string(),
+        }
+    }
+}
+
+/// Returns the variables that client commands need to reach the cluster.
+fn variables(cluster: &LocalCluster) -> Vec<(&'static str, String)> {
+    let mut variables = vec![("QUORATE_ENDPOINTS", cluster.settings.endpoints().join(","))];
+    if let Some(TlsFiles { ca, cert, key }) = cluster.client_tls() {
+        variables
+            .extend(TLS_VARIABLES.into_iter().zip([ca, cert, key].map(|file| file.display().to_string())));
+    }
+    variables
+}
+
+/// Quotes a word for a shell, if it needs quotes.
+pub(super) fn quoted(word: impl AsRef<Path>) -> String {
+    let word = word.as_ref().to_string_lossy();
+    match word.chars().all(|c| c.is_alphanumeric() || "/._-+:,@".contains(c)) {
+        true => word.into_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}
+
+/// Prints to standard error. It has no prefix, which marks the line with which a command fails.
+pub(super) fn warn(text: impl Display) {
+    let _ = writeln!(io::stderr(), "{text}");
+}

@@ -1,0 +1,106 @@
+//! What is fixed when a cluster is created. The file `settings` has one line of `NAME=value` for each.
+
+use std::{fmt, ops::RangeInclusive, str::FromStr};
+
+use quorate_commands::launcher::{Addrs, HOST};
+use quorate_types::NodeId;
+
+use super::args::SettingsArgs;
+
+/// The base ports that need no privileges, and leave room for the ports of all nodes.
+const BASE_PORTS: RangeInclusive<u16> = 1024..=65400;
+/// The distance between a node's client port and its peer port.
+const PEER_OFFSET: u64 = 100;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Settings {
+    pub nodes: u16,
+    pub base_port: u16,
+    pub log_store: &'static str,
+    pub tls: bool,
+}
+
+impl Default for Settings {
+    fn default() -> Settings {
+        Settings { nodes: 3, base_port: 7400, log_store: "wal", tls: false }
+    }
+}
+
+impl Settings {
+    /// Returns these settings, overridden by the options that were given.
+    pub fn with(self, given: &SettingsArgs) -> Settings {
+        Settings {
+            nodes: given.nodes.unwrap_or(self.nodes),
+            base_port: given.base_port.unwrap_or(self.base_port),
+            log_store: given.log_store.unwrap_or(self.log_store),
+            tls: given.tls.unwrap_or(self.tls),
+        }
+    }
+
+    pub fn ids(self) -> RangeInclusive<NodeId> {
+        1..=self.nodes.into()
+    }
+
+    pub fn addrs(self, id: NodeId) -> Addrs {
+        let addr = |offset| format!("{HOST}:{}", u64::from(self.base_port) + offset + id);
+        Addrs::new(addr(PEER_OFFSET), addr(0))
+    }
+
+    pub fn endpoints(self) -> Vec<String> {
+        self.ids().map(|id| self.addrs(id).client).collect()
+    }
+
+    /// Returns the contents of the file.
+    pub fn encode(self) -> String {
+        let Settings { nodes, base_port, log_store, tls } = self;
+        format!("NODES={nodes}\nBASE_PORT={base_port}\nLOG_STORE={log_store}\nTLS={}\n", yes_or_no(tls))
+    }
+}
+
+impl FromStr for Settings {
+    type Err = String;
+
+    fn from_str(file: &str) -> Result<Settings, String> {
+        Ok(Settings {
+            nodes: field(file, "NODES", parse_nodes)?,
+            base_port: field(file, "BASE_PORT", parse_base_port)?,
+            log_store: field(file, "LOG_STORE", parse_log_store)?,
+            // The first release did not write this line.
+            tls: file.lines().any(|line| line == "TLS=yes"),
+        })
+    }
+}
+
+impl fmt::Display for Settings {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Settings { nodes, base_port, log_store, tls } = *self;
+        write!(
+            f,
+            "{nodes} nodes at base port {base_port} with log store {log_store}, TLS: {}",
+            yes_or_no(tls)
+        )
+    }
+}
+
+fn field<T>(file: &str, name: &str, parse: fn(&str) -> Result<T, String>) -> Result<T, String> {
+    let value = file.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+    let value = value.ok_or_else(|| format!("{name} is missing"))?;
+    parse(value).map_err(|why| format!("{name} is {value}: {why}"))
+}
+
+fn yes_or_no(answer: bool) -> &'static str {
+    if answer { "yes" } else { "no" }
+}
+
+pub(super) fn parse_nodes(text: &str) -> Result<u16, String> {
+    text.parse().ok().filter(|nodes| matches!(nodes, 3 | 5)).ok_or_else(|| "it must be 3 or 5".into())
+}
+
+pub(super) fn parse_base_port(text: &str) -> Result<u16, String> {
+    let why = || format!("it must be a number between {} and {}", BASE_PORTS.start(), BASE_PORTS.end());
+    text.parse().ok().filter(|port| BASE_PORTS.contains(port)).ok_or_else(why)
+}
+
+pub(super) fn parse_log_store(text: &str) -> Result<&'static str, String> {
+    ["wal", "sled"].into_iter().find(|known| *known == text).ok_or_else(|| "it must be wal or sled".into())
+}

@@ -1,0 +1,145 @@
+//! `start` and `restart`.
+
+use std::{path::Path, time::Duration};
+
+use futures::TryFutureExt;
+use quorate_commands::{
+    launcher::{self, Certificates, Process, StartError},
+    signals::Signals,
+};
+
+use super::{
+    args::{SettingsArgs, Target},
+    dir::ClusterDir,
+    error::ClusterError,
+    local::LocalCluster,
+    node::Node,
+    report,
+};
+
+/// How long a node has to become ready.
+const READY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How many lines of its log are shown if a node does not become ready.
+const LOG_LINES: usize = 15;
+
+/// Starts all nodes of a new or stopped cluster. After a failure or a signal, none is left running.
+pub(super) async fn start(
+    dir: &ClusterDir,
+    given: &SettingsArgs,
+    program: &Path,
+) -> Result<LocalCluster, ClusterError> {
+    if !dir.path().exists() {
+        // A start that is refused should not leave a directory behind.
+        plan(dir, given).await?;
+        dir.create()?;
+    }
+    let _lock = dir.lock().await?.ok_or_else(|| ClusterError::NoCluster(dir.path().to_owned()))?;
+    let cluster = plan(dir, given).await?;
+    dir.save(cluster.settings)?;
+    if cluster.settings.tls {
+        Certificates::create(program, dir.certs())
+            .map_err(ClusterError::io("cannot generate certificates"))?;
+    }
+    let mut signals = Signals::all().map_err(ClusterError::io("cannot receive signals"))?;
+    let nodes = cluster.nodes();
+    let started = async { wait_ready(&cluster, &launch(&cluster, &nodes, program).await?).await };
+    let started = tokio::select! {
+        started = started => started,
+        signal = signals.next() => Err(ClusterError::Interrupted(signal)),
+    };
+    if started.is_err() {
+        cluster.stop().await.unwrap_or_else(report::warn);
+    }
+    started.map(|()| cluster)
+}
+
+/// Returns the cluster that `start` would run, unless something is in its way.
+async fn plan(dir: &ClusterDir, given: &SettingsArgs) -> Result<LocalCluster, ClusterError> {
+    let existing = LocalCluster::find(dir)?;
+    if existing.as_ref().is_some_and(LocalCluster::is_running) {
+        return Err(ClusterError::AlreadyRunning(dir.path().to_owned()));
+    }
+    let found = existing.map(|cluster| cluster.settings);
+    let wanted = found.unwrap_or_default().with(given);
+    if let Some(found) = found.filter(|found| *found != wanted) {
+        return Err(ClusterError::OtherCluster { dir: dir.path().to_owned(), found, wanted });
+    }
+    let cluster = LocalCluster { dir: dir.clone(), settings: wanted };
+    for node in cluster.nodes() {
+        node.check_ports().await?;
+    }
+    Ok(cluster)
+}
+
+/// Restarts a node. If it is not ready in time, it keeps running: it may only lack a quorum.
+pub(super) async fn restart(dir: &ClusterDir, target: Target, program: &Path) -> Result<Node, ClusterError> {
+    let lock = dir.lock().await?;
+    let cluster = LocalCluster::open(dir)?;
+    let node = cluster.node(target).await?;
+    node.stop().await?;
+    node.check_ports().await?;
+    let starting = launch(&cluster, [&node], program).await?;
+    // The node may need a quorum that only another `restart` can bring back.
+    drop(lock);
+    wait_ready(&cluster, &starting).await?;
+    Ok(node)
+}
+
+/// A node that this command has launched.
+struct Starting<'a> {
+    node: &'a Node,
+    process: Process,
+    /// Where the output of this process begins in the node's log.
+    log_offset: u64,
+}
+
+async fn launch<'a>(
+    cluster: &LocalCluster,
+    nodes: impl IntoIterator<Item = &'a Node>,
+    program: &Path,
+) -> Result<Vec<Starting<'a>>, ClusterError> {
+    for name in launcher::ignored_variables() {
+        report::warn(format!("{name} is ignored: it does not apply to the nodes of a local cluster"));
+    }
+    let mut starting = Vec::new();
+    for node in nodes {
+        let log_offset = node.dir.log_bytes();
+        let process = node.launch(cluster.serve_command(node, program)).await?;
+        starting.push(Starting { node, process, log_offset });
+    }
+    Ok(starting)
+}
+
+async fn wait_ready(cluster: &LocalCluster, all: &[Starting<'_>]) -> Result<(), ClusterError> {
+    let watched: Vec<_> = all.iter().map(|starting| (starting.node.id, &starting.process)).collect();
+    for awaited in all {
+        let probe = || cluster.probe(awaited.node).map_err(|error| error.to_string());
+        if let Err(error) = launcher::wait_ready(&watched, READY_TIMEOUT, probe).await {
+            let exited = |starting: &&Starting| error.exited() == Some(starting.node.id);
+            return Err(all.iter().find(exited).unwrap_or(awaited).explain(error));
+        }
+    }
+    Ok(())
+}
+
+impl Starting<'_> {
+    /// Shows the end of the node's log, and returns an error that names the cause.
+    fn explain(&self, error: StartError) -> ClusterError {
+        let (id, tail) = (self.node.id, self.node.dir.log_tail(LOG_LINES, self.log_offset));
+        if !tail.is_empty() {
+            report::warn(format!("last lines of {}:\n{tail}", self.node.dir.log().display()));
+        }
+        match error {
+            StartError::Exited { status, .. } => ClusterError::Exited {
+                id,
+                cause: error_line(&tail).map_or(status.to_string(), str::to_owned),
+            },
+            _ => ClusterError::NotReady { id, seconds: READY_TIMEOUT.as_secs(), why: error.to_string() },
+        }
+    }
+}
+
+/// Finds the line with which `serve` gave up, or with which it rejected an argument.
+fn error_line(log: &str) -> Option<&str> {
+    log.lines().rev().find_map(|line| line.strip_prefix("quorate: ").or_else(|| line.strip_prefix("error: ")))
+}
