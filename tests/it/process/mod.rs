@@ -10,6 +10,7 @@ mod deploy;
 mod end;
 mod exactly_once;
 mod leases;
+mod local_cluster;
 mod locks;
 mod log;
 mod members;
