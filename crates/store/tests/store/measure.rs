@@ -5,6 +5,7 @@
 //! order, in batches of `MEASURE_BATCH` (256) commands, and flushes every `MEASURE_FLUSH` (1000)
 //! batches. It prints the time and memory used for loading, reopening, reading, hashing and
 //! compacting.
+#![allow(clippy::disallowed_methods, reason = "a measurement needs a clock")]
 
 use std::{env, fs, sync::Arc, time::Instant};
 
