@@ -72,7 +72,7 @@ impl Node {
         // In a process group of its own, the node gets no signal from the terminal or from the shell.
         serve.process_group(0);
         let what = format!("cannot run {} in {}", serve.get_program().display(), self.dir.path().display());
-        let mut child = launcher::Process::start(serve, &self.dir).map_err(ClusterError::io(what))?;
+        let mut child = launcher::Process::start(serve, self.dir.path()).map_err(ClusterError::io(what))?;
         let file = self.pid_file();
         fs::write(&file, format!("{}\n", child.pid())).map_err(cannot("write", &file))?;
         child.detach();

@@ -315,7 +315,7 @@ impl Cluster {
     fn spawn(&mut self, id: NodeId, command: Command) {
         let member = self.member(id);
         assert!(member.process.is_none(), "member {id} is already running");
-        member.process = Some(Process::start(command, &member.dir).expect("the program starts"));
+        member.process = Some(Process::start(command, member.dir.path()).expect("the program starts"));
     }
 
     /// Starts all stopped members.

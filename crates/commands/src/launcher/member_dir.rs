@@ -13,7 +13,7 @@ const TAIL_BYTES_MAX: u64 = 256 * 1024;
 
 /// The directory `node-ID`, which holds a member's `data` and its `log`.
 #[derive(Clone, Debug)]
-pub struct MemberDir(PathBuf);
+pub struct MemberDir(pub(super) PathBuf);
 
 impl MemberDir {
     /// Names the directory of the member `id` in the directory of its cluster.

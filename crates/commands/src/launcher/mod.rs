@@ -16,7 +16,7 @@ pub use self::{
     bootstrap::{Addrs, Bootstrap, ignored_variables},
     certificates::Certificates,
     member_dir::MemberDir,
-    process::Process,
+    process::{Process, peak_mib},
     ready::{StartError, wait_ready},
 };
 

@@ -2,6 +2,7 @@
 
 use std::{
     io,
+    path::Path,
     process::{Child, Command, ExitStatus, Stdio},
     thread,
     time::{Duration, Instant},
@@ -16,6 +17,11 @@ use super::MemberDir;
 /// How often a wait checks whether the process has exited.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// Peak resident memory of a process in MiB. 0 if there is no such process.
+pub fn peak_mib(pid: u32) -> u64 {
+    quorate_platform::Process::find(pid).and_then(|process| process.peak_resident_bytes()).unwrap_or(0) >> 20
+}
+
 /// A child process. Dropping it kills the process, unless it was detached.
 #[derive(Debug)]
 pub struct Process {
@@ -28,8 +34,8 @@ impl Process {
     ///
     /// # Errors
     /// Fails if the log cannot be opened, or the program cannot be run.
-    pub fn start(mut command: Command, dir: &MemberDir) -> io::Result<Process> {
-        let log = dir.open_log()?;
+    pub fn start(mut command: Command, dir: &Path) -> io::Result<Process> {
+        let log = MemberDir(dir.to_owned()).open_log()?;
         let child = command.stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log).spawn()?;
         Ok(Process { child: Mutex::new(child), is_detached: false })
     }
@@ -45,13 +51,18 @@ impl Process {
     }
 
     /// Returns how the process ended, or `None` while it is running or paused.
-    pub fn exit_status(&self) -> Option<ExitStatus> {
+    pub fn ended(&self) -> Option<ExitStatus> {
         self.child.lock().try_wait().ok().flatten()
+    }
+
+    /// Like [`Process::ended`], but as text, such as `exit status: 1`.
+    pub fn exit_status(&mut self) -> Option<String> {
+        self.ended().map(|status| status.to_string())
     }
 
     /// Whether the process is running or paused.
     pub fn is_alive(&self) -> bool {
-        self.exit_status().is_none()
+        self.ended().is_none()
     }
 
     /// Sends a signal, unless the process has exited: its id may belong to another process by then.
@@ -83,7 +94,7 @@ impl Process {
         self.signal(Signal::TERM);
         let deadline = Instant::now() + timeout;
         while Instant::now() < deadline {
-            if let Some(status) = self.exit_status() {
+            if let Some(status) = self.ended() {
                 return Ok(status.success());
             }
             sleep(POLL_INTERVAL).await;
@@ -97,7 +108,7 @@ impl Process {
         while self.is_alive() && Instant::now() < deadline {
             thread::sleep(POLL_INTERVAL);
         }
-        self.exit_status()
+        self.ended()
     }
 
     /// Pauses the process (SIGSTOP). Returns whether the pause took effect.
@@ -120,7 +131,7 @@ impl Process {
 
     /// Peak resident memory of the process in MiB. 0 if it has exited.
     pub fn peak_mib(&self) -> u64 {
-        self.inspect().and_then(|process| process.peak_resident_bytes()).unwrap_or(0) >> 20
+        peak_mib(self.pid())
     }
 
     fn inspect(&self) -> Option<quorate_platform::Process> {

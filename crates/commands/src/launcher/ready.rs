@@ -63,5 +63,5 @@ pub async fn wait_ready<F: Future<Output = Result<(), String>>>(
 }
 
 fn exited(id: NodeId, process: &Process) -> Option<StartError> {
-    process.exit_status().map(|status| StartError::Exited { id, status })
+    process.ended().map(|status| StartError::Exited { id, status })
 }

@@ -155,10 +155,7 @@ impl Testbed {
             return Ok(Testbed { cluster: None, monitor, endpoints, tls, tag });
         }
         let certificates = match options.with_tls {
-            true => {
-                let created = Certificates::create(&options.program, options.out.join("certs"));
-                Some(created.map_err(TortureError::io("cannot generate certificates"))?)
-            }
+            true => Some(Certificates::create(&options.program, options.out.join("certs"))?),
             false => None,
         };
         let tls = certificates.as_ref().map(Certificates::for_clients);

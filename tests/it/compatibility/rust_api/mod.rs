@@ -3,6 +3,7 @@
 //!
 //! `types` and `signatures` are checked by the compiler alone.
 
+mod lab;
 mod signatures;
 mod types;
 

@@ -14,7 +14,7 @@ async fn pretend(place: &Place, data_dir: &str) -> Process {
     shell.args(["serve", "--id", "1", "--data-dir", data_dir]);
     let dir = MemberDir::new(&place.dir, 1);
     let logged = dir.log_bytes();
-    let process = Process::start(shell, &dir).unwrap();
+    let process = Process::start(shell, dir.path()).unwrap();
     let started = async || (dir.log_bytes() > logged).then_some(()).ok_or("it has printed nothing".into());
     eventually("the shell starts", SOON, started).await;
     place.write("node-1/pid", &format!("{}\n", process.pid()));

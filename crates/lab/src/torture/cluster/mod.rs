@@ -1,6 +1,7 @@
 //! A cluster of real processes on loopback ports. Tests can kill, pause and restart the members,
 //! and disrupt the network between them.
 
+mod certificates;
 mod command;
 mod disk;
 pub mod ports;
@@ -14,11 +15,11 @@ use std::{
 };
 
 use quorate_commands::launcher::{self, MemberDir};
-pub use quorate_commands::launcher::{Certificates, Process};
+pub use quorate_commands::launcher::{Process, peak_mib};
 
 pub(crate) use self::command::Admission;
-pub use self::disk::SmallDisk;
 use self::proxy::Network;
+pub use self::{certificates::Certificates, disk::SmallDisk};
 use super::{TortureError, monitor::Monitor};
 use quorate_client::pb::v1::MemberRole;
 use quorate_types::NodeId;
@@ -206,7 +207,7 @@ impl Cluster {
         }
         let command = self.command(id)?;
         let member = self.member(id)?;
-        let started = Process::start(command, &member.dir);
+        let started = Process::start(command, member.dir.path());
         member.process = Some(started.map_err(TortureError::io(&format!("cannot start member {id}")))?);
         Ok(())
     }
@@ -273,9 +274,9 @@ impl Cluster {
     pub fn take_crashed(&mut self) -> Vec<(NodeId, String)> {
         let mut crashed = Vec::new();
         for (id, member) in &mut self.members {
-            if let Some(status) = member.process.as_ref().and_then(Process::exit_status) {
+            if let Some(status) = member.process.as_mut().and_then(Process::exit_status) {
                 member.process = None;
-                crashed.push((*id, status.to_string()));
+                crashed.push((*id, status));
             }
         }
         crashed
