@@ -9,6 +9,8 @@ use quorate_platform::{Process, adopt_orphans};
 use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, wait};
 use tokio::time::sleep;
 
+use super::terminal::own_group;
+
 /// The interval between attempts to kill a command's leftover processes. The attempts are bounded,
 /// because a process blocked on a broken disk cannot be killed.
 const KILL_INTERVAL: Duration = Duration::from_millis(20);
@@ -88,7 +90,9 @@ impl Descendants {
 
     fn is_unrelated(&self, process: &Process) -> bool {
         let is_same = |other: &Process| (other.pid, other.started) == (process.pid, process.started);
-        self.supervisor == Some(process.pid) || self.earlier.iter().any(is_same)
+        // The helper of a health check is in this process's group until it has created its own session.
+        let is_helper = process.parent == Some(getpid()) && process.group == own_group();
+        is_helper || self.supervisor == Some(process.pid) || self.earlier.iter().any(is_same)
     }
 
     /// Kills the command's process group and all descendants, and waits for them to exit.

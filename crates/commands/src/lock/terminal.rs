@@ -53,6 +53,6 @@ impl Terminal {
 /// Returns this process's group, or `None` if it was created outside the PID namespace, as happens with some
 /// container runtimes. The kernel then reports group 0, which rustix's `getpgrp` does not expect, so this
 /// function uses nix.
-fn own_group() -> Option<Pid> {
+pub(super) fn own_group() -> Option<Pid> {
     Pid::from_raw(getpgrp().as_raw())
 }
