@@ -92,8 +92,16 @@ try() {
     BIN=''
 }
 
+# Cargo assumes that the sources below its home never change, and would reuse what it built from an earlier commit.
+# That includes its unpacked copies of the crates that `cargo package` verifies.
+forget_earlier_builds() {
+    cargo clean --quiet --manifest-path "$ROOT/Cargo.toml" --workspace --profile "$1"
+    rm -rf "${CARGO_HOME:-$HOME/.cargo}"/registry/src/-*/quorate-*
+}
+
 test_git() {
     step "cargo install --locked --git $URL quorate"
+    forget_earlier_builds "$PROFILE"
     cargo install --locked --git "$URL" quorate --profile "$PROFILE" --root "$CARGO_TARGET_DIR/root" --force
     try "$INSTALLED"
 }
@@ -173,6 +181,7 @@ test_crates() {
     step "cargo package --workspace, and the README's example on these crates"
     local crate
     git clone --quiet "$URL" "$WORK/clone" && cd "$WORK/clone"
+    forget_earlier_builds dev
     rm -rf "$CARGO_TARGET_DIR/package"
     # A registry's users do not get the flags in .cargo/config.toml.
     RUSTFLAGS='' cargo package --workspace
