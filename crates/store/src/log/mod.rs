@@ -6,12 +6,12 @@
 //! reports when all earlier changes are durable.
 //!
 //! ```text
-//! append, save_vote, …  ──> queue.rs: checks the call and queues the change
-//!                               │     (view.rs: the log as readers see it, queued changes included)
+//! append, save_vote, …  ──> queue: checks the call and queues the change
+//!                               │     (view: the log as readers see it, queued changes included)
 //!                               │ a writer thread commits everything that is queued as one group
 //!                               ▼
 //!                           trait Backend: one write and one sync per group
-//!                           (wal.rs, sled_store.rs or memory.rs)
+//!                           (wal, sled_store or memory)
 //! ```
 //!
 //! The first backend error is fatal: every later call returns it. In particular, a failed sync is never

@@ -16,7 +16,7 @@
 //! The leader needs a round of heartbeats ([`Inner::confirm_by_quorum`]) if the cluster is larger, if the
 //! read arrived at the leader itself, or if openraft cannot answer at once.
 //!
-//! `Node::get` is a wrapper that builds a request and enters this path at step 1 (see `requests.rs` in the
+//! `Node::get` is a wrapper that builds a request and enters this path at step 1 (see `requests` in the
 //! client crate).
 
 pub mod mutants;

@@ -11,7 +11,8 @@
 //! These rules have a blind spot: damage to the newest group is mistaken for a torn write if the damaged
 //! frame contains a sector of zeros, either as part of a value or because that sector was lost. The
 //! watermark, a separate file that records how far the log was synced, catches this case. If a power failure
-//! also lost the watermark update, the state machine is ahead of the log, which `node::recover` detects.
+//! also lost the watermark update, the state machine is ahead of the log, which the member detects at startup
+//! (`node/data_dir/crash_recovery`).
 
 use std::{collections::VecDeque, io, os::unix::fs::FileExt, path::Path};
 
