@@ -5,7 +5,7 @@
 //! |---|---|
 //! | empty, and the cluster is new | `bootstrap` |
 //! | empty, and the member joins a cluster | `join` |
-//! | empty, because the disk was lost | `wiped` |
+//! | empty, because the disk was lost | `wiped` for a founder, `bootstrap` for the others |
 //! | this member's, after a stop or a crash | `crash_recovery` |
 //! | another cluster's | `contradictions` |
 //! | made from a backup (`quorate restore`) | `restore_backup` |

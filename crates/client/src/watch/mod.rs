@@ -1,7 +1,7 @@
 //! [`WatchApi`] over gRPC. Watches survive member failures.
 //!
 //! All watches of a client share one stream to one member, so a thousand watches need only one call on one
-//! connection. If the stream is lost, each watch resumes on a new stream to another member:
+//! connection. If the stream is lost, each watch resumes on a new stream to another member (`resume`):
 //!
 //! - Its `cursor` tracks the next revision to deliver, so there are no gaps and no duplicates. A partially
 //!   received revision is requested again.
@@ -15,32 +15,15 @@
 
 mod cursor;
 mod mailbox;
+mod resume;
 mod stream;
 
-use std::time::Duration;
+use quorate_types::Watch;
 
-use futures::stream::try_unfold;
-use quorate_types::{Error, Watch, WatchUpdate};
-use tokio::time::{Instant, sleep, timeout};
-
+use self::resume::ResumingWatch;
 pub(super) use self::stream::SharedStream;
-use self::{cursor::Cursor, mailbox::Interruption, stream::Subscription};
-use super::{
-    Client,
-    call::{
-        boxed,
-        failure::Failure,
-        retry::{self, Kind, Retry},
-    },
-};
-use crate::{
-    api::{AsyncResult, WatchApi, WatchStream, started_watch},
-    pb::v1,
-};
-
-/// The progress interval used when the caller does not set one. It keeps the cursor ahead of compaction even
-/// if the watched keys rarely change.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
+use super::{Client, call::boxed};
+use crate::api::{AsyncResult, WatchApi, WatchStream, started_watch};
 
 impl WatchApi for Client {
     fn watch_with(&self, watch: Watch) -> impl AsyncResult<WatchStream> {
@@ -49,120 +32,5 @@ impl WatchApi for Client {
             let first = watch.start().await;
             started_watch(first, watch.into_stream())
         })
-    }
-}
-
-/// A watch that resumes on another member if the current one fails.
-struct ResumingWatch {
-    client: Client,
-    watch: Watch,
-    cursor: Cursor,
-    subscription: Option<Subscription>,
-    /// The most informative reason why the watch has not started yet.
-    start_failure: Option<Failure>,
-    /// Failures since the last response.
-    failures: u32,
-}
-
-impl ResumingWatch {
-    fn new(client: Client, mut watch: Watch) -> ResumingWatch {
-        // On the wire, zero means no interval.
-        watch.progress_interval.take_if(|interval| interval.is_zero());
-        let cursor = Cursor::new(&watch);
-        ResumingWatch { client, watch, cursor, subscription: None, start_failure: None, failures: 0 }
-    }
-
-    /// Waits for `Created`, at most for the client's timeout.
-    async fn start(&mut self) -> Result<WatchUpdate, Error> {
-        let first = timeout(self.client.inner.settings.timeout, self.next()).await;
-        let failure = self.start_failure.take();
-        first.unwrap_or_else(|_| {
-            Err(failure.map_or_else(|| Error::deadline("the watch to start"), Error::from))
-        })
-    }
-
-    fn into_stream(self) -> WatchStream {
-        Box::pin(try_unfold(self, |mut watch| async { Ok(Some((watch.next().await?, watch))) }))
-    }
-
-    async fn next(&mut self) -> Result<WatchUpdate, Error> {
-        loop {
-            match self.receive().await {
-                Ok(Some(update)) => return Ok(update),
-                Ok(None) => {}
-                Err(interruption) => self.handle(interruption).await?,
-            }
-        }
-    }
-
-    /// Receives a response. Returns `None` if there is nothing new for the caller.
-    async fn receive(&mut self) -> Result<Option<WatchUpdate>, Interruption> {
-        let subscription = match &self.subscription {
-            Some(subscription) => subscription,
-            None => {
-                let subscription = self.subscribe().await.map_err(Interruption::StreamEnded)?;
-                self.subscription.insert(subscription)
-            }
-        };
-        let response = match self.cursor.created {
-            true => subscription.mailbox.pop().await?,
-            false => subscription.first_response().await?,
-        };
-        self.failures = 0;
-        self.cursor.advance(response).map_err(Interruption::Cancelled)
-    }
-
-    async fn subscribe(&mut self) -> Result<Subscription, Error> {
-        let watch = Watch {
-            start_revision: self.cursor.start_revision(),
-            progress_interval: self.watch.progress_interval.or(Some(PROGRESS_INTERVAL)),
-            ..self.watch.clone()
-        };
-        let create = v1::WatchCreate { fragment: true, ..watch.into() };
-        self.client.watch_stream().await?.subscribe(create).await
-    }
-
-    /// Drops the subscription and backs off, unless the watch can resume immediately.
-    async fn handle(&mut self, interruption: Interruption) -> Result<(), Error> {
-        self.cursor.discard_partial();
-        let subscription = self.subscription.take();
-        match interruption {
-            Interruption::MailboxFull => Ok(()),
-            Interruption::StreamEnded(error) => self.pause_after(error).await,
-            Interruption::Cancelled(error) => {
-                let concerns_member = retry::decide(Kind::Read, &error) == Retry::OtherMember;
-                if let Some(subscription) = subscription.filter(|_| concerns_member) {
-                    subscription.leave_member(&self.client, &error);
-                }
-                self.pause_after(error).await
-            }
-        }
-    }
-
-    /// Backs off before the next attempt, or returns the error if the watch must not be retried.
-    async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
-        let minimum = match retry::decide(Kind::Read, &error) {
-            Retry::Never => return Err(error),
-            Retry::After(minimum) => minimum,
-            Retry::OtherMember | Retry::EachMemberOnce => Duration::ZERO,
-        };
-        if !self.cursor.created {
-            if let Error::Overloaded { retry_after, .. } = error {
-                self.client.view().learn_backoff(retry_after, Instant::now());
-                return Err(error);
-            }
-            self.start_failure =
-                Some(Failure::from(error.clone()).or_more_informative(self.start_failure.take()));
-        }
-        // Each endpoint is tried once before the first pause.
-        let rounds = self.failures / self.client.endpoints().len().max(1) as u32;
-        self.failures = self.failures.saturating_add(1);
-        let pause = match rounds.checked_sub(1) {
-            Some(round) => retry::pause(round, self.client.jitter()),
-            None => Duration::ZERO,
-        };
-        tracing::debug!(%error, ?pause, next = self.cursor.next, "resuming a watch");
-        sleep(pause.max(minimum)).await;
-        Ok(())
     }
 }
