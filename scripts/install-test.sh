@@ -93,10 +93,8 @@ try() {
 }
 
 # Cargo assumes that the sources below its home never change, and would reuse what it built from an earlier commit.
-# That includes its unpacked copies of the crates that `cargo package` verifies.
 forget_earlier_builds() {
     cargo clean --quiet --manifest-path "$ROOT/Cargo.toml" --workspace --profile "$1"
-    rm -rf "${CARGO_HOME:-$HOME/.cargo}"/registry/src/-*/quorate-*
 }
 
 test_git() {
@@ -182,7 +180,8 @@ test_crates() {
     local crate
     git clone --quiet "$URL" "$WORK/clone" && cd "$WORK/clone"
     forget_earlier_builds dev
-    rm -rf "$CARGO_TARGET_DIR/package"
+    # Cargo would also reuse its unpacked copies of the crates, as long as their version is the same.
+    rm -rf "$CARGO_TARGET_DIR/package" "${CARGO_HOME:-$HOME/.cargo}"/registry/src/-*/quorate-*
     # A registry's users do not get the flags in .cargo/config.toml.
     RUSTFLAGS='' cargo package --workspace
     mkdir "$WORK/crates"
