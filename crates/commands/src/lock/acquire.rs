@@ -4,9 +4,13 @@ use std::time::Duration;
 
 use quorate_client::{
     Client,
-    recipes::{LockGuard, LockOptions, Recipes, lock::THE_LOCK, lock_through_outages},
+    recipes::{
+        LockGuard, LockOptions, Recipes,
+        lock::{THE_LOCK, inspect},
+        lock_through_outages,
+    },
 };
-use quorate_types::{Error, LockProgress};
+use quorate_types::{CallOptions, Error, LockProgress};
 use tokio::time::{Instant, timeout};
 
 use super::health::{Health, unhealthy};
@@ -32,6 +36,8 @@ pub(super) struct Request<'a, 'h> {
     pub health: Option<&'a mut Health<'h>>,
     /// Whether to keep trying after errors that can heal.
     pub outlasts_outages: bool,
+    /// Whether the cluster must still answer when the wait ends, for the lock to count as busy.
+    pub confirms_busy: bool,
 }
 
 impl Request<'_, '_> {
@@ -87,9 +93,25 @@ impl Request<'_, '_> {
         };
         match acquired {
             Ok(guard) => Ok(Some(guard)),
-            Err(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => stopped_with
-                .unwrap_or(Err(if reporter.is_queued { Missed::Busy } else { Missed::Unanswered })),
+            Err(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => match stopped_with {
+                Some(outcome) => outcome,
+                None if reporter.is_queued => Err(self.busy_unless_silent().await),
+                None => Err(Missed::Unanswered),
+            },
             Err(error) => Err(Missed::Failed(error.into())),
+        }
+    }
+
+    /// Explains a wait that ended in the queue. A waiter hears nothing during an outage, just as behind a holder.
+    async fn busy_unless_silent(&mut self) -> Missed {
+        if !self.confirms_busy {
+            return Missed::Busy;
+        }
+        tokio::select! {
+            answer = inspect(self.client, &self.options.name, CallOptions::default()) => {
+                answer.map_or(Missed::Unanswered, |_| Missed::Busy)
+            }
+            signal = self.signals.next() => Missed::Interrupted(signal),
         }
     }
 }

@@ -88,6 +88,7 @@ impl<'a> Holder<'a, '_> {
     fn request(&mut self) -> Request<'_, 'a> {
         Request {
             outlasts_outages: self.campaigns_again(),
+            confirms_busy: self.args.busy_exit_code.is_some(),
             client: &self.context.client,
             options: &self.options,
             signals: &mut self.signals,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::candidate::{NAME, one_member};
+use super::candidate::{Candidate, NAME, one_member};
 use crate::support::{SOON, cli, eventually, load::connect, ports};
 
 #[tokio::test]
@@ -29,6 +29,19 @@ async fn a_busy_lock_has_an_exit_code_of_its_own() {
     cluster.cli(&[&["--timeout", "200ms"], &lock("0s")[..]].concat()).expect(3);
     let standby = ["elect", NAME, "value", "--http", "127.0.0.1:0", "--timeout", "200ms", "--wait", "500ms"];
     cluster.cli(&[&standby[..], &job[..]].concat()).expect(3);
+}
+
+#[tokio::test]
+async fn an_outage_that_begins_during_the_wait_is_not_a_busy_lock() {
+    let mut cluster = one_member().await;
+    let client = connect(&cluster);
+    let _held = client.lock(NAME).ttl(Duration::from_secs(600)).await.expect("a free lock");
+    let lock = ["lock", NAME, "--timeout", "2s", "--wait", "6s", "--busy-exit-code", "75"];
+    let mut waiter = Candidate::start(&cluster, &lock);
+    // It says that it is queued or, on a very slow machine, that the member did not answer.
+    waiter.says("quorate: ").await;
+    cluster.kill(1);
+    waiter.exits_with(3).await;
 }
 
 #[test]
