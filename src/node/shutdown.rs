@@ -64,6 +64,15 @@ impl Node {
         info!("member has stopped");
         Ok(())
     }
+
+    /// Refuses all further requests at once, without a handover or a sync. For a member whose runtime is about to
+    /// end.
+    pub(crate) fn abandon(&self) {
+        self.inner.lifecycle.set_unready();
+        self.inner.watches.close(Error::ShuttingDown);
+        self.inner.admission.close();
+        self.inner.lifecycle.stop();
+    }
 }
 
 impl Inner {

@@ -209,6 +209,13 @@ impl Cluster {
     }
 }
 
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        // A handle that the test has kept would otherwise go on serving local reads, and retrying campaigns.
+        self.members.values().for_each(|member| member.node.abandon());
+    }
+}
+
 impl fmt::Debug for Cluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Cluster").field("endpoints", &self.endpoints()).finish_non_exhaustive()

@@ -79,7 +79,9 @@ async fn a_dropped_cluster_leaves_no_files_and_its_nodes_fail() -> Result<(), Er
     let dir = node.config().data_dir.ancestors().nth(2).expect("the cluster's directory").to_owned();
     assert!(dir.join("member-3").exists());
     drop(cluster);
-    assert!(soon(node.put("a", "1").timeout(Duration::from_secs(1))).await.is_err());
+    assert_eq!(error(node.put("a", "1").await), Error::ShuttingDown);
+    assert_eq!(error(node.get("a").at(Level::Eventual).await), Error::ShuttingDown);
+    assert_eq!(soon(node.elect("a").lead(async |_| Ok(()))).await, Err(Error::ShuttingDown));
     drop(node);
     assert!(!dir.exists());
     Ok(())
