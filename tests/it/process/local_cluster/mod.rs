@@ -91,7 +91,9 @@ fn free_base_port() -> u32 {
     const SLOTS: u32 = 13 * 20;
     let slots = (0..SLOTS).map(|_| (process::id() * 17 + NEXT.fetch_add(1, Ordering::Relaxed)) % SLOTS);
     let mut bases = slots.map(|slot| 30_000 + slot / 20 * 200 + slot % 20 * 5);
-    bases.find(|base| ports_are_free(*base)).expect("free ports")
+    bases
+        .find(|base| crate::support::ports::claim(*base as u16) && ports_are_free(*base))
+        .expect("free ports")
 }
 
 fn ports_are_free(base_port: u32) -> bool {
