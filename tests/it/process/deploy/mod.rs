@@ -132,17 +132,15 @@ async fn the_container_starts_a_member() {
 
 #[test]
 fn the_debian_package_installs_what_the_service_starts() {
-    let manifest: toml::Table = files::read("Cargo.toml").parse().expect("TOML");
-    let assets = manifest["package"]["metadata"]["deb"]["assets"].clone();
-    let mut installed = Vec::new();
-    for [source, to, _mode] in assets.try_into::<Vec<[String; 3]>>().expect("a list of files") {
-        assert!(source.starts_with("target/") || !files::read(&source).is_empty(), "{source}");
-        let name = source.rsplit('/').next().filter(|_| to.ends_with('/'));
-        installed.push(format!("/{to}{}", name.unwrap_or_default()));
-    }
+    // `make install-test` installs the real package. Here, its script must at least mention each file.
+    let script = files::read("scripts/package.sh");
+    let is_installed = |path: &str| match path.strip_prefix("/usr") {
+        Some(below_usr) => script.contains(&format!("put 755 \"$prefix{below_usr}\"")),
+        None => script.contains(&format!("put 644 \"$tree{path}\"")),
+    };
     let unit = files::systemd(&files::read("deploy/systemd/quorate.service"));
     let used =
         unit["ExecStart"].split(' ').filter(|word| word.starts_with("/usr/") || word.starts_with("/etc/"));
-    let found: Vec<_> = used.map(|path| installed.contains(&path.to_owned())).collect();
-    assert_eq!(found, [true, true], "the binary or its configuration is missing from {installed:?}");
+    let found: Vec<_> = used.map(is_installed).collect();
+    assert_eq!(found, [true, true], "the binary or its configuration is missing from the package");
 }
