@@ -71,3 +71,12 @@ async fn a_watch_decodes_its_events_and_continues_after_a_bad_value() -> Result<
     assert_eq!((deletion.revision, deletion.value, deletion.prev_value), (first + 2, None, Some(1)));
     Ok(())
 }
+
+#[tokio::test]
+async fn floats_are_read_as_they_were_written() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let (floats, written) = (store.typed::<Vec<f64>>(), (1..100).map(|n| 1.0 / f64::from(n)).collect());
+    floats.put("fractions", &written).await?;
+    assert_eq!(floats.get("fractions").await?.into_value(), Some(written));
+    Ok(())
+}
