@@ -83,7 +83,7 @@ impl ClusterDir {
     /// directory is gone.
     pub fn delete(&self, settings: Settings) -> Result<bool, ClusterError> {
         for id in settings.ids() {
-            delete_tree(MemberDir::new(&self.0, id).path())?;
+            delete_node(MemberDir::new(&self.0, id).path())?;
         }
         // In a directory that is also used otherwise, the CA may be the user's own.
         if settings.tls && self.holds_only(&[self.certs(), self.settings_file()])? {
@@ -101,8 +101,19 @@ impl ClusterDir {
     }
 }
 
+/// Deletes the files of a node, and its directory unless the user keeps other files there.
+fn delete_node(dir: &Path) -> Result<(), ClusterError> {
+    // `launcher` is a link that scripts/cluster.sh makes.
+    for name in ["data", "log", "pid", "launcher"] {
+        delete_tree(&dir.join(name))?;
+    }
+    let _ = fs::remove_dir(dir);
+    Ok(())
+}
+
 fn delete_tree(path: &Path) -> Result<(), ClusterError> {
-    ignore_not_found(fs::remove_dir_all(path)).map_err(cannot("delete", path))
+    let deleted = if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) };
+    ignore_not_found(deleted).map_err(cannot("delete", path))
 }
 
 /// Returns a function for `map_err` that says what could not be done with a file.

@@ -55,6 +55,7 @@ fn clean_deletes_only_the_files_of_a_cluster() {
     assert_eq!(names_in(&place.dir), ["certs", "node-1", "notes", "settings"]);
 
     place.write("settings", "NODES=3\nBASE_PORT=7400\nLOG_STORE=wal\nTLS=yes\n");
+    place.write("node-2/notes", "");
     assert!(place.run(&["clean"]).expect(0).stdout.contains("kept everything else"));
-    assert_eq!(names_in(&place.dir), ["certs", "notes"]);
+    assert_eq!(names_in(&place.dir), ["certs", "node-2", "notes"]);
 }
