@@ -1,0 +1,1 @@
+//! Quorate in a browser: `quorate console` and `quorate playground`.
