@@ -28,6 +28,9 @@ use super::{
     history::{Operation, Outcome},
 };
 
+/// The style sheet that the report shares with the console and the playground.
+pub const THEME: &str = include_str!("theme.css");
+
 const BODY: &str = include_str!("page.html");
 const STYLE: &str = include_str!("style.css");
 const SCRIPTS: [&str; 5] = [
@@ -63,7 +66,7 @@ pub fn save(history: &History, findings: &Findings, path: &Path) -> io::Result<(
 
 /// Writes the report for a history and its findings.
 pub fn write(history: &History, findings: &Findings, out: &mut impl Write) -> io::Result<()> {
-    write!(out, "{HEAD}{STYLE}</style>\n</head>\n{BODY}")?;
+    write!(out, "{HEAD}{THEME}{STYLE}</style>\n</head>\n{BODY}")?;
     out.write_all(b"<script type=\"application/json\" id=\"data\">")?;
     json::write(Escaped(&mut *out), &data::Page::new(history, findings))?;
     out.write_all(b"</script>\n")?;
