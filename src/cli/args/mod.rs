@@ -4,6 +4,7 @@ use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Parser, Subcommand};
 use quorate_commands::{ClientCommand, GlobalArgs, GuardLockedArgs, RunHealthCheckArgs, RunLockedArgs};
+use quorate_console::console::{self, ConsoleArgs};
 #[cfg(feature = "lab")]
 use quorate_lab::cli::LabCommand;
 use quorate_types::Revision;
@@ -38,6 +39,9 @@ pub enum Command {
     Cluster(ClusterArgs),
     #[command(flatten)]
     Client(ClientCommand),
+    /// Show the members, keys, locks and leases of a cluster in a browser.
+    #[command(after_help = console::HELP)]
+    Console(ConsoleArgs),
     /// Run the command of `lock` or `elect`. For internal use.
     #[command(hide = true)]
     RunLocked(RunLockedArgs),

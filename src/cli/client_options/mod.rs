@@ -21,6 +21,8 @@ fn accepts(command: &str, option: &str) -> bool {
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
         "cert" | "completion" | "manual" | "guard-locked" | "run-health-check" => false,
         "check" | "cluster" | "recover" | "run-locked" => option == "output",
+        "playground" => option == "output",
+        "console" => matches!(option, "endpoints" | "output" | "timeout") || for_tls,
         "torture" => matches!(option, "endpoints" | "output") || for_tls,
         "bench" => !for_single_calls,
         "get" | "scan" | "backup" => true,
