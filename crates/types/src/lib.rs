@@ -1,10 +1,11 @@
 //! Types shared by all Quorate crates: keys, revisions, consistency levels, limits and errors.
 //!
-//! These types validate individual values and perform no I/O.
+//! These types validate individual values. Only [`input`] performs I/O.
 
 mod alarm;
 mod call;
 pub mod error;
+pub mod input;
 #[cfg(feature = "json")]
 pub mod json;
 mod kv;

@@ -1,0 +1,46 @@
+//! Durations such as `500ms`, `1.5s` and `1h30m`.
+
+use std::time::Duration;
+
+use humantime_serde::re::humantime::{DurationError, parse_duration};
+
+use super::unquote;
+
+const FORM: &str = "write a number and a unit (ms, s, m, h or d), such as 500ms, 1.5s or 1h30m";
+
+/// Parses a duration. Units may be in either case, except that `M` alone means months: see [`doubt`].
+///
+/// # Errors
+/// Fails with the cause and the remedy. A number without a unit is refused, except 0: etcd's options mean
+/// milliseconds, seconds or hours by it.
+pub fn parse(text: &str) -> Result<Duration, String> {
+    let text = unquote(text);
+    let parsed = parse_duration(text).or_else(|_| parse_duration(&respelled(text)));
+    parsed.map_err(|error| match error {
+        _ if text.starts_with('-') => "a duration cannot be negative".to_owned(),
+        _ if text.bytes().all(|b| b.is_ascii_digit() || b == b'.') && text.parse::<f64>().is_ok() => {
+            format!("{text} has no unit: write {text}ms, {text}s, {text}m or {text}h")
+        }
+        DurationError::UnknownUnit { unit, .. } if !unit.is_empty() => {
+            format!("{unit:?} is not a unit of time: {FORM}")
+        }
+        DurationError::NumberOverflow => format!("{text} is too long, or has too many decimals"),
+        _ => format!("{text:?} is not a duration: {FORM}"),
+    })
+}
+
+/// Returns a warning if `text` is valid, but probably does not mean what its author thinks.
+pub fn doubt(text: &str) -> Option<String> {
+    let text = unquote(text);
+    let has_months = parse_duration(text).is_ok() && text.contains('M');
+    has_months.then(|| {
+        let (minutes, months) = (text.replace('M', "m"), text.replace('M', "months"));
+        format!("in {text}, M means months: write {minutes} for minutes, or {months} to keep it")
+    })
+}
+
+/// Rewrites the forms that `humantime` does not know: capitals, Greek mu, a sign, and `.5`.
+fn respelled(text: &str) -> String {
+    let text = text.strip_prefix('+').unwrap_or(text).to_ascii_lowercase().replace('\u{3bc}', "\u{b5}");
+    if text.starts_with('.') { format!("0{text}") } else { text }
+}
