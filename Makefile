@@ -20,7 +20,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-deps: ## Install the tools for building and checking, in seconds
+deps: ## Install the tools for building and checking
 	@scripts/deps.sh
 
 compiler:
@@ -29,13 +29,14 @@ compiler:
 build: compiler ## Build target/release/quorate
 	$(CARGO) build --release --locked --bin quorate
 
-check: deps ## Check without changing anything: format, clippy, documentation, scripts, dependencies, deploy/, macOS
+check: deps ## Check without changing anything: format, clippy, documentation, scripts, JavaScript, dependencies, deploy/, macOS
 	$(CARGO) fmt --all -- --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
 	$(CARGO) clippy --locked --features cloud --lib -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --workspace --exclude quorate-codegen --lib
 	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh deploy/debian/p* .ci/run; fi
+	@scripts/browser.sh check
 	@scripts/check-deploy.sh
 	@scripts/check-macos.sh
 	@if ! $(CARGO) deny --version >/dev/null 2>&1; then \
@@ -69,10 +70,12 @@ LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) 
 HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
 NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
-test: deps ## Run the quick tests, with a few seeds and scenarios of the simulator
+test: deps ## Run the quick tests and those in the browser, with a few seeds and scenarios of the simulator
 	@if $(HAS_NEXTEST); then \
-		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && $(NEXTEST) -E 'not ($(LONG))'; \
-	else echo "note: cargo-nextest is not installed: all tests run, which takes longer"; $(CARGO) test --locked; fi
+		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/browser.sh test && \
+		$(NEXTEST) -E 'not ($(LONG))'; \
+	else echo "note: cargo-nextest is not installed: all tests run, which takes longer"; \
+		$(CARGO) test --locked --no-run && scripts/browser.sh test && $(CARGO) test --locked; fi
 
 test-all: test ## Run `make test`, and then the rest of the tests
 	@if $(HAS_NEXTEST); then $(NEXTEST) -E '$(LONG)'; fi

@@ -18,7 +18,8 @@ pub fn files(dir: &Path, ext: &str) -> Vec<PathBuf> {
         for entry in fs::read_dir(&dir).expect("a directory in the repository").flatten() {
             let path = entry.path();
             let hidden = entry.file_name().to_string_lossy().starts_with('.');
-            if path.is_dir() && !hidden && entry.file_name() != "target" {
+            let is_generated = entry.file_name() == "target" || entry.file_name() == "node_modules";
+            if path.is_dir() && !hidden && !is_generated {
                 dirs.push(path);
             } else if path.extension().is_some_and(|e| e == ext) {
                 found.push(path);

@@ -1,0 +1,10 @@
+// The frame that all tabs share.
+
+import { expect, test } from "./support/test.js";
+
+test("a URL without the token shows only how to get one", async ({ page, start, cluster }) => {
+  const url = await start("console", ...cluster.options).url();
+  await page.goto(new URL(url).origin);
+  await expect(page.getByRole("alert")).toContainText("no valid token");
+  await expect(page.getByRole("link")).toHaveCount(0);
+});
