@@ -42,7 +42,7 @@ pub fn check(index: &Index<'_>, replay: &Replay, findings: &mut Findings) {
 
 /// Marks the tier as undecided if reads at weak levels lack the revisions needed to check them.
 pub fn check_unmeasured(history: &History, findings: &mut Findings) {
-    let is_weak = |read: &&Operation| !promise::linearizable(read) && effect::is_read(read);
+    let is_weak = |read: &&Operation| !promise::gives(read, "linearizable") && effect::is_read(read);
     let count = history.operations.iter().filter(is_weak).filter(|read| read.revision() == 0).count();
     if count > 0 {
         let why = format!("{count} reads at weak levels were not checked, because they contain no revision");
@@ -73,8 +73,9 @@ struct Breach<'a> {
     /// The level under which it is counted.
     level: &'static str,
     guarantee: &'static str,
-    /// The anomaly to report if the level promises the guarantee.
-    anomaly: &'static str,
+    /// The anomaly to report if the level promises the guarantee. `None` if the breach of a stronger
+    /// guarantee reports the same read.
+    anomaly: Option<&'static str>,
     operation: &'a Operation,
     why: String,
     /// Indices of other operations that prove it.
@@ -116,7 +117,7 @@ impl<'a> Judge<'a, '_> {
             let (operations, why) = (operations.clone(), why.clone());
             counts.worst = Some(Worst { operations, why, stale_ms, stale_revisions });
         }
-        if promised && assumption.is_none() {
+        if let Some(anomaly) = anomaly.filter(|_| promised && assumption.is_none()) {
             self.findings.violated(Violation { tier: TIER, anomaly, level: Some(level), why, operations });
         }
     }
@@ -125,7 +126,7 @@ impl<'a> Judge<'a, '_> {
 /// A limit on the staleness of a read.
 struct Recency {
     guarantee: &'static str,
-    anomaly: &'static str,
+    anomaly: Option<&'static str>,
     /// Maximum staleness, in nanoseconds.
     delta: Nanos,
     promised: bool,
@@ -137,16 +138,19 @@ fn check_recency(judge: &mut Judge<'_, '_>) {
     let history = judge.index.history;
     let default_delta = promise::delta_max(history);
     for read in history.operations.iter().filter(|operation| is_measured(operation)) {
-        let promised = promise::linearizable(read);
-        let recency = Recency { guarantee: "linearizable", anomaly: "stale-read", delta: 0, promised };
-        check_read(judge, read, recency);
-        let (own, anomaly) = (promise::delta(read, history), "stale-beyond-bound");
+        let recency = |guarantee, anomaly, delta| Recency {
+            guarantee,
+            anomaly,
+            delta,
+            promised: promise::gives(read, guarantee),
+        };
+        check_read(judge, read, recency("linearizable", Some("stale-read"), 0));
+        let (own, beyond) = (promise::delta(read, history), Some("stale-beyond-bound"));
         if let Some(delta) = own.or(default_delta) {
-            let promised = own.is_some();
-            check_read(judge, read, Recency { guarantee: "bounded", anomaly, delta, promised });
+            check_read(judge, read, recency("bounded", own.and(beyond), delta));
         }
         if let Some(delta) = promise::stated(read, history) {
-            check_read(judge, read, Recency { guarantee: "stated-bound", anomaly, delta, promised: true });
+            check_read(judge, read, Recency { promised: true, ..recency("stated-bound", beyond, delta) });
         }
         if let Some(Missed { stale, revisions, .. }) = staleness::missed(judge, read, read.call) {
             let operation = read.index;

@@ -1,23 +1,27 @@
 //! The guarantees of each level, as defined in `docs/consistency.md`.
 
-use quorate_types::{Level, Mechanism, Revision};
+use quorate_types::{Level, Mechanism};
 
 use crate::history::{History, Nanos, Operation};
 
-/// Returns whether the read must see every write acknowledged before its call.
-pub fn linearizable(read: &Operation) -> bool {
-    use Level::{Lease, LeaseOrIndex, Linearizable, Log};
-    matches!(read.level, None | Some(Linearizable | Log | Lease | LeaseOrIndex))
+/// Pairs of a guarantee and a weaker one that follows from it. A read that misses no acknowledged write misses
+/// neither an old one, nor its client's own, nor one that its client has seen.
+const IMPLIES: [(&str, &str); 3] =
+    [("linearizable", "bounded"), ("linearizable", "read-your-writes"), ("linearizable", "monotonic-reads")];
+
+/// Returns the guarantees that define the read's level. A read without a level must be linearizable.
+fn defining(read: &Operation) -> &'static [&'static str] {
+    match read.level.unwrap_or(Level::Linearizable) {
+        Level::Linearizable | Level::Log | Level::Lease | Level::LeaseOrIndex => &["linearizable"],
+        Level::Bounded { .. } => &["bounded"],
+        Level::Session { .. } => &["read-your-writes", "monotonic-reads"],
+        Level::LeaderLocal | Level::Eventual => &[],
+    }
 }
 
-/// Returns whether the read must see everything up to `known`, the highest revision that its
-/// session has read or written.
-pub fn session(read: &Operation, known: Revision) -> bool {
-    match read.level {
-        // A session read is only guaranteed to see the `min_revision` that the caller passed.
-        Some(Level::Session { min_revision }) => min_revision >= known,
-        _ => linearizable(read),
-    }
+/// Returns whether the read's level gives the guarantee, by its definition or as a consequence.
+pub fn gives(read: &Operation, guarantee: &str) -> bool {
+    defining(read).iter().any(|own| *own == guarantee || IMPLIES.contains(&(own, guarantee)))
 }
 
 /// Returns the maximum staleness that the read requested, in nanoseconds.
@@ -55,7 +59,7 @@ pub fn stated(read: &Operation, history: &History) -> Option<Nanos> {
 pub fn relies_on_clocks(read: &Operation, guarantee: &str) -> bool {
     let mechanism = read.seen.and_then(|seen| seen.mechanism);
     match (guarantee, read.level) {
-        ("bounded" | "stated-bound", _) => true,
+        ("stated-bound", _) | ("bounded", Some(Level::Bounded { .. })) => true,
         (_, Some(Level::Lease | Level::LeaseOrIndex)) => {
             !matches!(mechanism, Some(Mechanism::ReadIndex | Mechanism::LogEntry))
         }

@@ -63,13 +63,12 @@ fn check_read<'a>(
     guarantee: &'static str,
 ) {
     let Some((revision, by)) = known else { return };
-    let promised = promise::session(read, revision);
-    if !promised && matches!(read.level, Some(Level::Session { .. })) {
+    if matches!(read.level, Some(Level::Session { min_revision }) if min_revision < revision) {
         // The read requested a lower revision than its session had seen, so an old answer would not be
         // the store's fault. Do not count it.
         return;
     }
-    let level = level(read);
+    let (level, promised) = (level(read), promise::gives(read, guarantee));
     judge.count(level, guarantee, promised);
     if read.revision() < revision {
         let (anomaly, verb) = match guarantee {
@@ -81,7 +80,7 @@ fn check_read<'a>(
             read.revision()
         );
         let missed = super::staleness::missed(judge, read, read.call);
-        let others = vec![by.index];
+        let (anomaly, others) = (Some(anomaly), vec![by.index]);
         judge.breach(Breach { level, guarantee, anomaly, operation: read, why, others, missed }, promised);
     }
 }
@@ -104,7 +103,7 @@ fn check_write<'a>(
             "the write created revision {}, although its session had already seen revision {revision}",
             write.revision()
         );
-        let others = vec![by.index];
+        let (anomaly, others) = (Some(anomaly), vec![by.index]);
         judge.breach(Breach { level, guarantee, anomaly, operation: write, why, others, missed: None }, true);
     }
 }
@@ -139,7 +138,7 @@ fn check_member<'a>(judge: &mut Judge<'a, '_>, read: &'a Operation, known: Optio
         );
         let others = vec![by.index];
         let missed = None;
-        let anomaly = "member-went-back";
+        let anomaly = Some("member-went-back");
         judge.breach(Breach { level, guarantee, anomaly, operation: read, why, others, missed }, true);
     }
 }

@@ -325,6 +325,34 @@ fn bounded_reads_may_be_as_old_as_requested() {
     session(bounded(6), [2, 3]).has("levels", "stale-beyond-bound", &[1, 2]);
 }
 
+/// Two reads at `level`, of which the first is 7 ms stale, and one `bounded` read that allows 1 ms.
+fn beside_a_bounded_read(level: Level) -> Script {
+    let mut script = session(level, [2, 3]);
+    let mut bounded = script.history.operations.last().expect("a read").clone();
+    bounded.index += 1;
+    (bounded.process, bounded.session) = (99, 99);
+    bounded.level = Some(Level::Bounded { max_age: std::time::Duration::from_millis(1) });
+    script.history.operations.push(bounded);
+    script
+}
+
+#[test]
+fn a_level_guarantees_what_its_definition_implies() {
+    for level in [Level::Linearizable, Level::Log, Level::Lease, Level::LeaseOrIndex] {
+        let findings = beside_a_bounded_read(level).check();
+        let counts = &findings.guarantees[level.name()]["bounded"];
+        assert_eq!((counts.promised, counts.violations), (true, 1), "{level}");
+        // The read is reported once, as stale.
+        assert!(findings.violations.iter().all(|violation| violation.anomaly != "stale-beyond-bound"));
+    }
+    for level in [Level::Session { min_revision: 0 }, Level::LeaderLocal, Level::Eventual] {
+        assert!(
+            !beside_a_bounded_read(level).check().guarantees[level.name()]["bounded"].promised,
+            "{level}"
+        );
+    }
+}
+
 #[test]
 fn a_stale_lease_read_is_excused_while_a_clock_exceeds_its_bound() {
     let script = session(Level::Lease, [2, 3]);
