@@ -56,7 +56,7 @@ pub struct Cost {
 }
 
 /// Staleness of the stale reads of one class.
-#[derive(Debug, PartialEq, Serialize)]
+#[derive(Debug, Default, PartialEq, Serialize)]
 pub struct Stale {
     pub reads: u64,
     pub p50_ms: f64,

@@ -30,7 +30,7 @@ pub struct Page<'a> {
     guarantees: Vec<Named<'a>>,
     levels: Vec<LevelRow<'a>>,
     promises: Vec<PromiseRow<'a>>,
-    comparison: Comparison,
+    pub comparison: Comparison,
     timeline: Timeline,
     violations: Vec<ViolationRow<'a>>,
     tiers: Vec<TierRow<'a>>,

@@ -11,6 +11,7 @@ mod glossary;
 mod rows;
 mod text;
 mod timeline;
+mod tradeoff;
 
 #[cfg(test)]
 mod tests;
@@ -32,6 +33,8 @@ use super::{
 pub const THEME: &str = include_str!("theme.css");
 
 const BODY: &str = include_str!("page.html");
+/// The place in [`BODY`] of the picture of latency against staleness.
+const PICTURE: &str = "<!-- picture -->";
 const STYLE: &str = include_str!("style.css");
 const SCRIPTS: [&str; 5] = [
     include_str!("base.js"),
@@ -66,9 +69,11 @@ pub fn save(history: &History, findings: &Findings, path: &Path) -> io::Result<(
 
 /// Writes the report for a history and its findings.
 pub fn write(history: &History, findings: &Findings, out: &mut impl Write) -> io::Result<()> {
-    write!(out, "{HEAD}{THEME}{STYLE}</style>\n</head>\n{BODY}")?;
+    let page = data::Page::new(history, findings);
+    let body = BODY.replace(PICTURE, &tradeoff::figure(&page.comparison));
+    write!(out, "{HEAD}{THEME}{STYLE}</style>\n</head>\n{body}")?;
     out.write_all(b"<script type=\"application/json\" id=\"data\">")?;
-    json::write(Escaped(&mut *out), &data::Page::new(history, findings))?;
+    json::write(Escaped(&mut *out), &page)?;
     out.write_all(b"</script>\n")?;
     for script in SCRIPTS {
         write!(out, "<script>\n{script}</script>\n")?;

@@ -14,10 +14,10 @@ function showVerdict() {
   $('verdict').append(
     el('h1', {}, about.title || 'A recorded history'),
     el('div', { class: `verdict ${verdict}` },
-      el('strong', { style: 'font-size:1.2rem' }, DATA.headline),
-      kept ? el('p', {}, kept) : null,
+      el('p', {}, el('strong', {}, DATA.headline), ' ', kept),
       DATA.remarks.length ? el('ul', {}, DATA.remarks.map((remark) => el('li', {}, remark))) : null,
-      DATA.witness === null ? null : witness(DATA.violations[DATA.witness])),
+      DATA.witness === null ? null : witness(DATA.violations[DATA.witness])));
+  $('run').append(
     el('div', { class: 'facts' },
       facts.map(([value, name]) => el('div', {},
         el('b', {}, typeof value === 'number' ? grouped(value) : value), el('span', {}, name)))),
@@ -34,7 +34,7 @@ function keptGuarantees() {
     }
   }
   return guarantees === 0 ? '' : `${plural(guarantees, 'guarantee was', 'guarantees were')} upheld across ` +
-    `${plural(checked, 'test', 'tests')}. The table below shows each of them.`;
+    `${plural(checked, 'test', 'tests')}.`;
 }
 
 function witness(violation) {
@@ -63,8 +63,9 @@ function conditions(about) {
 }
 
 const CELLS = {
-  good: 'guaranteed, and kept', bad: 'guaranteed, but violated', excused: 'violated while an assumption was broken',
-  loose: 'not guaranteed, and not always delivered', free: 'not guaranteed, but always delivered',
+  good: ['✓ kept', 'guaranteed'], bad: ['✗ violated', 'although guaranteed'],
+  excused: ['◇ excused', 'an assumption was broken'],
+  loose: ['△ missed', 'not guaranteed'], free: ['○ delivered', 'but not guaranteed'],
 };
 function kind(counts) {
   if (!counts || counts.checked === 0) return 'none';
@@ -80,20 +81,13 @@ function cell(level, guarantee, counts, element = 'td') {
     return el(element, attributes, counts && counts.promised ? 'guaranteed, but not tested' : '–');
   }
   const counted = counts.violations > 0
-    ? `${grouped(counts.violations)} of ${grouped(counts.checked)}, ${share(counts.violations, counts.checked)}`
+    ? `${grouped(counts.violations)} of ${grouped(counts.checked)}`
     : `${grouped(counts.checked)} tests`;
-  const broken = counts.violations - counts.excused;
-  const words = {
-    good: '✓ kept', free: '○ always delivered', loose: `△ missed ${plural(counts.violations, 'time', 'times')}`,
-    bad: `✗ violated ${plural(broken, 'time', 'times')}`,
-    excused: `◇ excused ${plural(counts.excused, 'time', 'times')}`,
-  };
   const notes = [];
-  if (what === 'loose' || what === 'free') notes.push('Not guaranteed.');
   if (counts.excused > 0) {
     notes.push(`${what === 'bad' ? `${grouped(counts.excused)} more excused: ` : ''}${counts.assumption || ''}`);
   }
-  return el(element, attributes, el('b', {}, words[what]), el('span', { class: 'of' }, counted),
+  return el(element, attributes, el('b', {}, CELLS[what][0]), el('span', { class: 'of' }, counted),
     notes.map((note) => el('div', {}, note)),
     counts.worst ? el('div', {}, link(worstText(counts.worst), () => showCase({
       title: `${level.name}: worst case of ${guarantee.name}`,
@@ -102,8 +96,8 @@ function cell(level, guarantee, counts, element = 'td') {
 }
 
 function worstText(worst) {
-  if (worst.stale_ms > 0) return `worst: ${millis(worst.stale_ms)} stale`;
-  return 'show the worst case';
+  if (worst.stale_ms > 0) return `worst: ${millis(worst.stale_ms)}`;
+  return 'worst case';
 }
 
 const levelHead = (level) => el('th', { scope: 'row' },
@@ -115,13 +109,14 @@ function showMatrix() {
     $('matrix').append(el('p', { class: 'note' }, 'This history tests no read or write guarantees.'));
     return;
   }
-  $('matrix-key').append(...Object.entries(CELLS).map(([what, text]) =>
-    el('span', {}, el('i', { class: `swatch cell ${what}` }), text)));
+  $('matrix-key').append(...Object.entries(CELLS).map(([what, [word, text]]) =>
+    el('span', {}, el('b', { class: `cell ${what}` }, word), text)));
   $('matrix').append(el('div', { class: 'scroll' }, el('table', { class: 'matrix cards' },
     el('thead', {}, el('tr', {}, el('th', { class: 'corner' }, 'Level'),
       DATA.guarantees.map((guarantee) => el('th', { scope: 'col' }, guarantee.name,
         el('span', { class: 'meaning' }, guarantee.meaning))))),
-    el('tbody', {}, levels.map((level) => el('tr', {}, levelHead(level),
+    el('tbody', {}, levels.map((level) => el('tr', {},
+      el('th', { scope: 'row', title: level.meaning }, level.class === null ? null : swatch(level.class), level.name),
       level.cells.map((counts, at) => cell(level, DATA.guarantees[at], counts))))))));
 }
 
