@@ -303,11 +303,18 @@ async fn forward_until_reset(near: TcpStream, link: Link, mut faults: watch::Rec
     }
 }
 
+/// How long a cut holds up a new connection before it is closed. Members dial again and again, so a long cut would
+/// otherwise use up the descriptors of this process.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(15);
+
 /// Connects to the target and copies bytes both ways until one side closes the connection.
 async fn forward(near: TcpStream, link: &Link, faults: &mut watch::Receiver<Faults>) -> io::Result<()> {
     // A TCP handshake needs both directions.
-    link.requests.wait_uncut(faults).await?;
-    link.answers.wait_uncut(faults).await?;
+    let handshake = async {
+        link.requests.wait_uncut(faults).await?;
+        link.answers.wait_uncut(faults).await
+    };
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
     let far = TcpStream::connect(&link.target).await?;
     let connection = link.requests.counters.connections.fetch_add(1, Ordering::Relaxed);
     // Nagle's algorithm would delay small messages by up to 40 ms.
@@ -365,11 +372,12 @@ async fn read_chunks(
     let (from, to) = flow.direction;
     let mut rng = SmallRng::seed_from_u64(from ^ to.rotate_left(32) ^ connection.rotate_left(16));
     let mut last_arrival = Instant::now();
+    let mut buffer = vec![0; CHUNK_BYTES];
     loop {
-        let mut bytes = Vec::with_capacity(CHUNK_BYTES);
-        if source.read_buf(&mut bytes).await? == 0 {
-            return Ok(());
-        }
+        let bytes = match source.read(&mut buffer).await? {
+            0 => return Ok(()),
+            len => buffer[..len].to_vec(),
+        };
         let Effect { delay, seconds_per_byte, loss, .. } = faults.borrow().effect(flow.direction);
         let transmission = Duration::from_secs_f64(bytes.len() as f64 * seconds_per_byte);
         if loss > 0.0 && rng.random_bool(loss.min(1.0)) {
@@ -399,7 +407,10 @@ async fn write_chunks(
     mut faults: watch::Receiver<Faults>,
 ) -> io::Result<()> {
     while let Some(chunk) = chunks.recv().await {
-        tokio::time::sleep_until(chunk.arrives_at).await;
+        // Timers round up to the next millisecond, even for a time that has passed.
+        if chunk.arrives_at > Instant::now() {
+            tokio::time::sleep_until(chunk.arrives_at).await;
+        }
         flow.wait_uncut(&mut faults).await?;
         sink.write_all(&chunk.bytes).await?;
     }
