@@ -1,6 +1,6 @@
 //! The command line and the configuration file of a member.
 
-use std::{fs, process::Command};
+use std::{fs, os::unix::process::CommandExt, process::Command};
 
 use quorate_client::env::CLOCK_VARIABLE;
 use quorate_commands::launcher::{Addrs, Bootstrap};
@@ -47,6 +47,9 @@ impl Cluster {
             certificates.add_to(&mut command);
         }
         command.env(CLOCK_VARIABLE, member.dir.path().join(CLOCK_FILE));
+        if let Some(group) = self.group {
+            command.process_group(group.cast_signed());
+        }
         Ok(command)
     }
 

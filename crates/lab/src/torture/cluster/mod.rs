@@ -76,6 +76,8 @@ pub struct Cluster {
     monitor: Monitor,
     /// How often [`REPLACEABLE`] has been replaced.
     replacements: usize,
+    /// The process group of the members, unless they stay in that of this process.
+    group: Option<u32>,
 }
 
 impl Cluster {
@@ -89,9 +91,22 @@ impl Cluster {
         Cluster::found(spec, founders).await
     }
 
+    /// Like [`Cluster::start`], but every member joins an existing process group, so that one signal ends them all.
+    ///
+    /// # Errors
+    /// The same as for [`Cluster::start`].
+    pub async fn start_in_group(spec: Spec, group: u32) -> Result<Cluster, TortureError> {
+        let founders = spec.nodes;
+        Cluster::found_in_group(spec, founders, Some(group)).await
+    }
+
     /// Like [`Cluster::start`], but only the first `founders` members found the cluster. The other voters join
     /// it.
     pub(crate) async fn found(spec: Spec, founders: u64) -> Result<Cluster, TortureError> {
+        Cluster::found_in_group(spec, founders, None).await
+    }
+
+    async fn found_in_group(spec: Spec, founders: u64, group: Option<u32>) -> Result<Cluster, TortureError> {
         let mut members = BTreeMap::new();
         for id in 1..=spec.nodes + spec.replicas {
             let admission = match id {
@@ -106,7 +121,7 @@ impl Cluster {
         let network = Network::start(&peer_addrs, &client_addrs).await;
         let network = network.map_err(TortureError::io("cannot start the proxies"))?;
         let monitor = Monitor::new(client_addrs, spec.certificates.as_ref().map(Certificates::for_clients))?;
-        let mut cluster = Cluster { spec, members, network, monitor, replacements: 0 };
+        let mut cluster = Cluster { spec, members, network, monitor, replacements: 0, group };
         for id in 1..=founders {
             cluster.launch(id)?;
         }
