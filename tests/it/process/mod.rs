@@ -6,6 +6,7 @@ mod bench;
 mod chaos;
 mod check;
 mod cli;
+mod console;
 mod deploy;
 mod end;
 mod exactly_once;

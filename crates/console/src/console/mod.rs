@@ -1,14 +1,54 @@
 //! The command `console`, and the API behind its tabs.
+//!
+//! Every route does a bounded amount of work, whatever the cluster holds. An answer that is cut short has a field
+//! `next`, from which another request continues.
+
+mod keys;
+mod leases;
+mod locks;
+mod members;
+mod preview;
+mod watch;
 
 use std::{io::Write, process::ExitCode};
 
-use axum::Router;
+use axum::{Router, routing::get};
 use clap::Args;
 use quorate_client::ClientBuilder;
-use quorate_commands::{Failure, GlobalArgs, signals::Signals};
+use quorate_commands::{Failure, GlobalArgs, OutputForm, output, signals::Signals};
 use quorate_types::Error;
+use serde_json::json;
 
-use crate::server::{ListenArgs, Server, Site};
+use crate::server::{Asset, ListenArgs, Server, Site, Tab, assets};
+
+const TABS: [Tab; 5] = [
+    Tab { id: "members", title: "Members", module: "page/views/members.js" },
+    Tab { id: "keys", title: "Keys", module: "page/views/keys/index.js" },
+    Tab { id: "watch", title: "Watch", module: "page/views/watch.js" },
+    Tab { id: "locks", title: "Locks", module: "page/views/locks.js" },
+    Tab { id: "leases", title: "Leases", module: "page/views/leases.js" },
+];
+
+const ASSETS: &[Asset] = assets![
+    "page/views/format.js",
+    "page/views/keys/detail.js",
+    "page/views/keys/diff.js",
+    "page/views/keys/editor.js",
+    "page/views/keys/history.js",
+    "page/views/keys/index.js",
+    "page/views/keys/tree.js",
+    "page/views/leases.js",
+    "page/views/live.js",
+    "page/views/locks.js",
+    "page/views/members.js",
+    "page/views/parts.js",
+    "page/views/style.css",
+    "page/views/watch.js",
+];
+
+/// The page polls throughout an outage. That would spend the default budget, and leave no retries for the time
+/// when some members are back.
+const RETRY_BUDGET: u32 = 100_000;
 
 /// The notes and examples below the options of `console`.
 pub const HELP: &str = "\
@@ -41,7 +81,10 @@ pub async fn run(args: ConsoleArgs, global: GlobalArgs, out: &mut dyn Write) -> 
     let site = site(client, args.allow_writes)?;
     let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
     let server = Server::bind(&args.listen).await?;
-    writeln!(out, "{}", server.url())?;
+    match global.output {
+        OutputForm::Json => output::json(out, &json!({ "url": server.url() }))?,
+        OutputForm::Simple | OutputForm::Table => writeln!(out, "{}", server.url())?,
+    }
     out.flush()?;
     server.serve(site, signals.next()).await;
     Ok(ExitCode::SUCCESS)
@@ -51,7 +94,16 @@ pub async fn run(args: ConsoleArgs, global: GlobalArgs, out: &mut dyn Write) -> 
 ///
 /// # Errors
 /// Fails if the client cannot be built.
-pub fn site(client: ClientBuilder, _allow_writes: bool) -> Result<Site, Error> {
-    client.build()?;
-    Ok(Site::new(&[], &[], Router::new()))
+pub fn site(client: ClientBuilder, allow_writes: bool) -> Result<Site, Error> {
+    // Without a session, the console adds no lease to the cluster that it shows.
+    let client = client.sessions(false).retry_budget(RETRY_BUDGET).build()?;
+    let api = Router::new()
+        .route("/watch", get(watch::watch))
+        .route("/locks", get(locks::list))
+        .route("/leases", get(leases::list))
+        .route("/leases/keys", get(leases::keys))
+        .merge(keys::router(allow_writes))
+        .with_state(client.clone())
+        .merge(members::router(client));
+    Ok(Site::new(&TABS, ASSETS, api))
 }

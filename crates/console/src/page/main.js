@@ -7,7 +7,7 @@ import { configure, el, fill } from "./lib/dom.js";
 
 /**
  * The module of a tab. `show` fills an empty element; the signal aborts when the user leaves.
- * @typedef {{show: (root: HTMLElement, signal: AbortSignal, parameters: URLSearchParams) => unknown}} View
+ * @typedef {{show: (root: HTMLElement, signal: AbortSignal, parameters: URLSearchParams) => void}} View
  */
 
 const navigation = /** @type {HTMLElement} */ (document.getElementById("tabs"));
@@ -25,11 +25,20 @@ async function showCurrent(tabs) {
   document.title = `${tab.title} · Quorate`;
 
   /** @type {View} */
-  const view = await import(`/${tab.module}`);
+  const view = await import(`/${tab.module}`).catch(unavailable);
   if (signal.aborted) return;
   const root = el("div", { id: `tab-${tab.id}` });
   fill(main, root);
   view.show(root, signal, new URLSearchParams(query));
+}
+
+/**
+ * Stands in for a tab whose module did not load. The browser remembers that until the page is reloaded.
+ * @param {unknown} error
+ * @returns {View}
+ */
+function unavailable(error) {
+  return { show: (root) => fill(root, el("p", { class: "note bad", role: "alert" }, `Reload the page to see this tab. ${error}`)) };
 }
 
 /** @type {Tab[]} Empty if the call fails, which shows its own notice. */

@@ -12,6 +12,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use axum::{Extension, Router, middleware, routing::get};
 use clap::Args;
 use quorate_commands::{Failure, note};
+use quorate_types::input::Address;
 use serde::Serialize;
 use tokio::{net::TcpListener, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -27,8 +28,8 @@ const STOP_GRACE: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug, Args)]
 pub struct ListenArgs {
     /// Address of the page; port 0 picks a free one
-    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:0")]
-    listen: String,
+    #[arg(long, value_name = "HOST:PORT", default_value = "127.0.0.1:0", value_parser = Address::parse_listener)]
+    listen: Address,
 }
 
 /// What a server offers.
@@ -74,21 +75,19 @@ impl Server {
     /// Listens at the address, and draws the token.
     ///
     /// # Errors
-    /// Fails if the address is invalid or in use.
+    /// Fails if the address is in use, or not one of this machine.
     pub async fn bind(args: &ListenArgs) -> Result<Server, Failure> {
-        let listen = args.listen.as_str();
-        let Some((host, _)) = listen.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok()) else {
-            return Err(Failure::usage(format!(
-                "--listen {listen}: expected HOST:PORT, as in 127.0.0.1:7400"
-            )));
-        };
+        let listen = &args.listen;
+        if listen.wants_tls() == Some(true) {
+            return Err(Failure::usage("--listen: the page is not served over TLS; leave out https://"));
+        }
         let failed = |error| Failure::new(3, format!("cannot listen at {listen}: {error}; change --listen"));
-        let listener = TcpListener::bind(listen).await.map_err(failed)?;
+        let listener = TcpListener::bind(listen.to_string()).await.map_err(failed)?;
         let address: SocketAddr = listener.local_addr().map_err(failed)?;
         if !address.ip().is_loopback() {
             note("the page is not encrypted: others on the network can read its token and its data");
         }
-        Ok(Server { listener, guard: Arc::new(Guard::new(host, address)) })
+        Ok(Server { listener, guard: Arc::new(Guard::new(listen.host(), address)) })
     }
 
     /// Returns the URL of the page, with the token.

@@ -123,7 +123,7 @@ async function call(address, request) {
   const body = response.headers.get("content-type") === "application/json" ? JSON.parse(text) : null;
   showOffline(response.status === 401 ? "This URL has no valid token. Open the URL that the command printed." : "");
   if (response.ok) return body;
-  throw new Problem(body?.message ?? text, response.status, body?.maybe_committed ?? false);
+  throw new Problem(body?.message ?? text.replace(/^Failed to deserialize.*?: /, ""), response.status, body?.maybe_committed ?? false);
 }
 
 /**

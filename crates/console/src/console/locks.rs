@@ -1,0 +1,134 @@
+//! Locks and elections, with their holders and queues.
+//!
+//! The cluster has no list of locks, and their keys can be anywhere. But each of those keys is attached to a lease,
+//! so the search goes through the leases, and costs the same however many other keys there are.
+
+use std::collections::BTreeSet;
+
+use axum::extract::{Query, State};
+use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
+use quorate_client::{Client, api::LeaseApi, recipes::lock};
+use quorate_types::{CallOptions, Error, KeyValue, LeaseId, LeaseSummary, LockEntry, LockKey, Revision};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    leases::{self, CALLS_MAX},
+    preview::Preview,
+};
+use crate::{
+    escaped::Escaped,
+    server::{Exact, Problem},
+};
+
+/// One request lists this many leases, and looks at the keys of fewer: each of those takes a call.
+const LEASES_LISTED_MAX: u64 = 5000;
+const LEASES_SEARCHED_MAX: usize = 100;
+/// A lease with more keys than this is not searched.
+const LEASE_KEYS_MAX: u64 = 500;
+/// The number of locks in one answer, and of entries in each.
+const LOCKS_MAX: usize = 200;
+const ENTRIES_MAX: usize = 50;
+/// A queue is not read if more keys than this share its prefix, because that would read them all.
+const QUEUE_KEYS_MAX: u64 = 20_000;
+
+#[derive(Deserialize)]
+pub(super) struct Request {
+    /// The `next` of the previous page.
+    #[serde(default)]
+    after: LeaseId,
+    /// Shows only this lock.
+    name: Option<Escaped>,
+}
+
+#[derive(Default, Serialize)]
+pub(super) struct Page {
+    locks: Vec<Lock>,
+    next: Option<LeaseId>,
+    /// Whether locks may be missing that no later page shows either.
+    is_partial: bool,
+}
+
+#[derive(Default, Serialize)]
+struct Lock {
+    name: Escaped,
+    /// The first entries of the queue.
+    entries: Vec<Entry>,
+    holders: usize,
+    waiters: usize,
+    /// Whether the queue is longer than `holders` and `waiters` say.
+    has_more: bool,
+}
+
+#[derive(Serialize)]
+struct Entry {
+    holds: bool,
+    mode: String,
+    token: Revision,
+    lease: LeaseId,
+    value: Preview,
+}
+
+pub(super) async fn list(
+    State(client): State<Client>,
+    Query(request): Query<Request>,
+) -> Result<Exact<Page>, Problem> {
+    let (names, mut page) = match request.name {
+        Some(name) => (vec![name.0], Page::default()),
+        None => find_names(&client, request.after).await?,
+    };
+    let calls = stream::iter(names).map(|name| inspect(&client, name));
+    page.locks = calls.buffered(CALLS_MAX).try_collect().await?;
+    page.locks.retain(|lock| lock.has_more || !lock.entries.is_empty());
+    Ok(Exact(page))
+}
+
+/// Returns the names that the keys of some leases suggest, and a page that says how far the search went.
+async fn find_names(client: &Client, after: LeaseId) -> Result<(Vec<Bytes>, Page), Error> {
+    let list = client.leases(after, LEASES_LISTED_MAX, CallOptions::default()).await?;
+    let is_searched = |lease: &&LeaseSummary| (1..=LEASE_KEYS_MAX).contains(&lease.key_count);
+    let mut ids: Vec<_> = list.leases.iter().filter(is_searched).map(|lease| lease.id).collect();
+    let next = if ids.len() > LEASES_SEARCHED_MAX {
+        ids.truncate(LEASES_SEARCHED_MAX);
+        ids.last().copied()
+    } else {
+        list.leases.last().filter(|_| list.more).map(|lease| lease.id)
+    };
+    let mut names = BTreeSet::new();
+    for lease in leases::inspect(client, ids, Some(Bytes::new())).await? {
+        names.extend(lease.keys.into_iter().filter_map(|key| lock_name(key, lease.id)));
+    }
+    let is_partial =
+        names.len() > LOCKS_MAX || list.leases.iter().any(|lease| lease.key_count > LEASE_KEYS_MAX);
+    Ok((names.into_iter().take(LOCKS_MAX).collect(), Page { next, is_partial, ..Page::default() }))
+}
+
+/// Returns the lock of which a key may be an entry. The version is unknown here, so this assumes one that admits
+/// the most keys. Reading the queue settles the question.
+fn lock_name(key: Bytes, lease: LeaseId) -> Option<Bytes> {
+    let pair =
+        KeyValue { key, lease, version: u64::MAX, value: Bytes::new(), create_revision: 0, mod_revision: 0 };
+    LockKey::of_entry(&pair).map(|entry| entry.name).filter(|name| !name.is_empty())
+}
+
+async fn inspect(client: &Client, name: Bytes) -> Result<Lock, Error> {
+    if client.range(LockKey::queue(&name)).keys_only().limit(1).await?.result.count > QUEUE_KEYS_MAX {
+        return Ok(Lock { name: Escaped(name), has_more: true, ..Lock::default() });
+    }
+    let queue = lock::inspect(client, &name, CallOptions::default()).await?;
+    let holders = queue.entries.iter().filter(|entry| entry.holds).count();
+    Ok(Lock {
+        name: Escaped(name),
+        entries: queue.entries.iter().take(ENTRIES_MAX).map(Entry::new).collect(),
+        holders,
+        waiters: queue.entries.len() - holders,
+        has_more: queue.more,
+    })
+}
+
+impl Entry {
+    fn new(LockEntry { kv, mode, holds }: &LockEntry) -> Entry {
+        let value = Preview::of(&kv.value);
+        Entry { holds: *holds, mode: mode.to_string(), token: kv.create_revision, lease: kv.lease, value }
+    }
+}

@@ -1,0 +1,62 @@
+// The tab "Locks": each lock or election, with its holders and its queue.
+
+import { bytes } from "../lib/bytes.js";
+import { el } from "../lib/dom.js";
+import { number } from "./format.js";
+import { poll } from "./live.js";
+import { badge, empty, heading, href, layOut, leaseLink, lookup, notice, pager, preview, refresh, row, table } from "./parts.js";
+
+/** @typedef {import("../lib/api.js").U64} U64 */
+/** @typedef {{holds: boolean, mode: string, token: U64, lease: U64, value: import("./parts.js").Preview}} Entry */
+/** @typedef {{name: string, entries: Entry[], holders: number, waiters: number, has_more: boolean}} Lock */
+/** @typedef {{locks: Lock[], next: U64 | null, is_partial: boolean}} Page */
+
+const EXPLANATION = "An election is a lock whose holder is the leader. Each new holder gets a larger fencing token.";
+
+/** @type {import("../main.js").View["show"]} */
+export function show(root, signal, parameters) {
+  const [name, after] = [parameters.get("name"), parameters.get("after")];
+  const find = lookup({ label: "Name of a lock", action: "Find", value: name }, (text) => (location.hash = href("locks", { name: text || null })));
+  const notices = el("div", { class: "notices" });
+  const list = el("div", { class: "stack" }, el("p", { class: "quiet" }, "Loading…"));
+  layOut(root, heading("Locks and elections", EXPLANATION, find), notices, list);
+  poll("/locks", { name, after }, { notices, signal }, (/** @type {Page} */ page) => {
+    const isCut = page.next !== null || page.is_partial;
+    refresh(
+      list,
+      isCut && notice("", "This list may be incomplete.", "The cluster has more leases or leased keys than one page searches. Any lock can be found by its name."),
+      page.locks.length > 0 ? page.locks.map(card) : none(name, isCut || after !== null),
+      pager("locks", name === null && after === null, page.next),
+    );
+  });
+}
+
+/**
+ * @param {string | null} name
+ * @param {boolean} isPart Whether the page covers only some of the leases.
+ */
+function none(name, isPart) {
+  if (name !== null) return empty("This lock is free", "No client holds ", bytes(name), " or waits for it.");
+  if (isPart) return empty("No locks on this page", "None of the leases that were searched has one.");
+  return empty("No locks are held", "Run ", el("code", {}, "quorate lock backup"), " in two terminals to see a holder and a queue.");
+}
+
+/** @param {Lock} lock */
+function card({ name, entries, holders, waiters, has_more }) {
+  if (entries.length === 0) {
+    return notice("", "Not read:", "too many keys start with ", bytes(`${name}/`), ". If it is a lock, ", el("code", {}, "quorate lock inspect"), " lists its queue.");
+  }
+  const atLeast = has_more ? "at least " : "";
+  const hidden = holders + waiters - entries.length;
+  let place = 0;
+  const rows = entries.map((entry) =>
+    row(entry.holds ? badge("good", "✓ holds") : badge("", `waits, #${++place}`), preview(entry.value), entry.token, entry.mode, leaseLink(entry.lease)),
+  );
+  return el(
+    "section",
+    { class: "card lock" },
+    el("header", {}, el("h2", {}, bytes(name)), el("span", { class: "quiet" }, `${number(holders)} holding, ${atLeast}${number(waiters)} waiting`)),
+    table("queue", ["State", "Value", "Token", "Mode", "Lease"], el("tbody", {}, rows)),
+    hidden > 0 && el("p", { class: "quiet" }, `And ${atLeast}${number(hidden)} more: `, el("code", {}, "quorate lock inspect"), " lists them."),
+  );
+}
