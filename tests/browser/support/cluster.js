@@ -1,23 +1,41 @@
-// A cluster of three members on this machine, run by `quorate cluster`.
+// A cluster on this machine.
 
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
-import { run } from "./program.js";
+import { Process, run } from "./program.js";
 
 const START_ATTEMPTS = 3;
 
 export class Cluster {
+  /** @type {Process | undefined} The member of a cluster that has only one. */
+  member;
+
+  /** Starts a single member, which no election can interrupt, however busy the machine is. */
+  static ofOne() {
+    return Cluster.onFreePorts(1, async (cluster) => {
+      const addresses = ["--id", "1", "--member", `1=${cluster.address(101)},${cluster.address(1)}`];
+      cluster.member = new Process(["serve", "--data-dir", `${cluster.dir}/data`, ...addresses]);
+      await cluster.member.printed(/ready member=/);
+    });
+  }
+
+  /** @param {string[]} options Options of `quorate cluster start`. */
+  static ofThree(...options) {
+    return Cluster.onFreePorts(3, (cluster) => cluster.control("start", "--base-port", String(cluster.basePort), ...options));
+  }
+
   /**
-   * Starts a cluster. The ports are random, so they may be taken, and it tries again.
-   * @param {string[]} options Options of `quorate cluster start`.
+   * The ports are random, so they may be taken, and this tries again.
+   * @param {number} size
+   * @param {(cluster: Cluster) => Promise<unknown>} start
    */
-  static async start(...options) {
+  static async onFreePorts(size, start) {
     for (let attempt = 1; ; attempt++) {
-      const cluster = new Cluster(await mkdtemp(join(tmpdir(), "quorate-")), 20_000 + Math.floor(Math.random() * 9000));
+      const cluster = new Cluster(size, await mkdtemp(join(tmpdir(), "quorate-")));
       try {
-        await cluster.control("start", "--base-port", String(cluster.basePort), ...options);
+        await start(cluster);
         return cluster;
       } catch (error) {
         await cluster.remove();
@@ -27,14 +45,15 @@ export class Cluster {
   }
 
   /**
+   * @param {number} size
    * @param {string} dir
-   * @param {number} basePort
    */
-  constructor(dir, basePort) {
+  constructor(size, dir) {
     this.dir = dir;
-    this.basePort = basePort;
+    this.basePort = 20_000 + Math.floor(Math.random() * 9000);
+    const endpoints = Array.from({ length: size }, (_, i) => this.address(i + 1));
     /** The client options that reach the cluster. */
-    this.options = ["--endpoints", [1, 2, 3].map((id) => this.address(id)).join(), "--timeout", "30s"];
+    this.options = ["--endpoints", endpoints.join(), "--timeout", "30s"];
   }
 
   /** @param {number} id */
@@ -82,7 +101,7 @@ export class Cluster {
 
   async remove() {
     // This fails if the cluster never started.
-    await this.control("stop").catch(() => {});
+    await (this.member?.stop("SIGKILL") ?? this.control("stop").catch(() => {}));
     await rm(this.dir, { recursive: true, force: true });
   }
 }

@@ -16,7 +16,7 @@ export const test = base.extend(
     // The tests of a run share this cluster, so each uses keys of its own and injects no faults.
     cluster: [
       async ({}, use) => {
-        const cluster = await Cluster.start();
+        const cluster = await Cluster.ofOne();
         await use(cluster);
         await cluster.remove();
       },
