@@ -70,6 +70,19 @@ start_cluster() {
     fail "the cluster did not start"
 }
 
+# The page must come from the program, because no source tree is installed.
+try_console() {
+    local output url console page
+    exec {output}< <(exec "$BIN" console --timeout 30s)
+    console=$!
+    read -r url <&"$output" || fail "the console printed no URL"
+    page=$(curl -sS --noproxy '*' "${url%\?*}page/main.js" "${url/\/\?//api/keys?}") || true
+    kill "$console"
+    exec {output}<&-
+    [[ $page == *hashchange*greeting* ]] || fail "the console served: $page"
+    good "the console serves its page and the keys"
+}
+
 # try PROGRAM: takes a user's first steps in an empty directory.
 try() {
     local level
@@ -85,6 +98,7 @@ try() {
     # shellcheck disable=SC2016 # the command expands the variable
     expect held "$BIN" lock job --timeout 30s -- sh -c '[ "$QUORATE_FENCING_TOKEN" -gt 0 ] && echo held'
     good "a command runs under a lock"
+    try_console
     "$BIN" cluster stop
     unset "${!QUORATE_@}"
     "$BIN" torture --duration 10s --out torture

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Loads a million keys into a local cluster of three members, kills one member with SIGKILL and restarts
-# it. Prints the time until it is ready, and its memory and disk usage.
+# it. Prints the time until it is ready, and its memory and disk usage. Also times the console.
 # Usage: `make million`, or scripts/million.sh [KEYS] [VALUE_BYTES]
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -33,6 +33,7 @@ echo "loading $keys keys of $value_bytes bytes"
 echo "memory per member after loading: $(rss)"
 "$bin" --endpoints "$endpoints" status
 "$bin" --endpoints "$endpoints" --timeout 60s hash
+QUORATE_BIN=$bin scripts/time-console.sh "$endpoints"
 du -sh "$dir"/*/ 2>/dev/null | sed "s|$dir/||"
 
 scripts/cluster.sh kill 3 --dir "$dir" >/dev/null
