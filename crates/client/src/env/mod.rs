@@ -5,6 +5,7 @@
 
 mod blocking;
 mod clock;
+mod lookups;
 mod net;
 mod simulation;
 mod skew;

@@ -16,12 +16,12 @@ use futures::{
 use hyper_util::rt::TokioIo;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
-    net::{TcpListener, TcpStream, lookup_host},
+    net::{TcpListener, TcpStream},
     time::timeout,
 };
 use tonic::transport::{Channel, Endpoint, Uri, server::Connected};
 
-use super::simulation::is_simulated;
+use super::{lookups, simulation::is_simulated};
 use crate::tls::explain;
 
 trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -184,9 +184,6 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long an address may take to accept a connection before the next one is tried as well.
 const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(250);
 
-/// The maximum number of addresses to try for one name.
-const ADDRESSES_MAX: usize = 16;
-
 const KEEPALIVE: Duration = Duration::from_secs(2);
 
 /// The HTTP/2 flow-control windows: how many unread bytes the peer can send per stream and per connection.
@@ -207,10 +204,7 @@ pub struct Tcp;
 
 impl Net for Tcp {
     fn resolve(&self, addr: String) -> BoxFuture<'static, io::Result<Vec<String>>> {
-        Box::pin(async move {
-            let found = lookup_host(addr).await?;
-            Ok(found.take(ADDRESSES_MAX).map(|found| found.to_string()).collect())
-        })
+        Box::pin(lookups::SYSTEM.resolve(addr))
     }
 
     fn dial(&self, addr: String) -> BoxFuture<'static, io::Result<BoxIo>> {
