@@ -7,10 +7,10 @@ use std::{collections::BTreeMap, fmt::Debug, path::PathBuf, time::Duration};
 
 use quorate_client::TlsFiles;
 use quorate_store::log;
-use quorate_types::{Error, Limits, NodeId};
+use quorate_types::{Error, Limits, NodeId, input::Address};
 use serde::{Deserialize, Serialize};
 
-use crate::backup::Location;
+use crate::{backup::Location, trace};
 
 /// The addresses of a member.
 ///
@@ -170,6 +170,15 @@ pub struct Config {
     /// Number of periodic backups to keep. Older ones are deleted. Default: 24.
     pub backup_keep: usize,
 
+    /// Address of a further port that serves only the probes and the metrics, without TLS. If empty, there is
+    /// none.
+    pub listen_probes: String,
+    /// Address of an OpenTelemetry collector that takes OTLP over gRPC, such as `http://127.0.0.1:4317`. Needs
+    /// the feature `otlp`. If empty, nothing is traced.
+    pub otlp_endpoint: String,
+    /// The share of calls without a `traceparent` that are traced, from 0 to 1. Default: 0.
+    pub otlp_sample_rate: f64,
+
     /// Limits on requests.
     pub limits: Limits,
 }
@@ -214,6 +223,9 @@ impl Default for Config {
             backup_to: String::new(),
             backup_every: Duration::from_secs(3600),
             backup_keep: 24,
+            listen_probes: String::new(),
+            otlp_endpoint: String::new(),
+            otlp_sample_rate: 0.0,
             limits: Limits::default(),
         }
     }
@@ -254,6 +266,8 @@ impl Config {
             .and_then(|()| self.check_maximums())
             .and_then(|()| self.check_relations())
             .and_then(|()| self.check_backups())
+            .and_then(|()| self.check_probes())
+            .and_then(|()| self.check_traces())
             .and_then(|()| self.limits.validate())
             .map_err(|text| Error::Invalid(format!("configuration: {text}")))
     }
@@ -353,6 +367,47 @@ impl Config {
         }
         let location = Location::parse(&self.backup_to);
         location.map(drop).map_err(|why| format!("backup_to is {:?}: {why}", self.backup_to))
+    }
+
+    fn check_probes(&self) -> Result<(), String> {
+        if self.listen_probes.is_empty() {
+            return Ok(());
+        }
+        let probes =
+            Address::parse_listener(&self.listen_probes).map_err(|why| format!("listen_probes: {why}"))?;
+        if probes.wants_tls() == Some(true) {
+            return Err(format!("listen_probes: this port has no TLS: write {probes}"));
+        }
+        let advertised = self.advertised();
+        for (callers, own, default) in [
+            ("clients", &self.listen_client, &advertised.client),
+            ("peers", &self.listen_peer, &advertised.peer),
+        ] {
+            let other = Address::parse_listener(if own.is_empty() { default } else { own });
+            let is_same = |other: Address| {
+                let shares_host =
+                    other.host() == probes.host() || other.is_unspecified() || probes.is_unspecified();
+                shares_host && other.port() == probes.port() && probes.port() != 0
+            };
+            if other.is_ok_and(is_same) {
+                return Err(format!("listen_probes: {probes} is the port for {callers}: choose another"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_traces(&self) -> Result<(), String> {
+        let rate = self.otlp_sample_rate;
+        if !(0.0..=1.0).contains(&rate) {
+            return Err(format!("otlp_sample_rate is {rate}: it must be from 0 to 1, such as 0.01 for 1 %"));
+        }
+        match &*self.otlp_endpoint {
+            "" if rate > 0.0 => {
+                Err("otlp_sample_rate has no effect without otlp_endpoint: set that too".into())
+            }
+            "" => Ok(()),
+            endpoint => trace::collector(endpoint).map(drop).map_err(|why| format!("otlp_endpoint: {why}")),
+        }
     }
 
     /// Returns where periodic backups are stored, or `None` if they are disabled.

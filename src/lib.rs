@@ -72,6 +72,8 @@ pub mod stages;
 pub mod telemetry;
 pub mod testing;
 #[doc(hidden)]
+pub mod trace;
+#[doc(hidden)]
 pub mod transport;
 #[doc(hidden)]
 pub mod watch;

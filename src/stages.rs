@@ -47,7 +47,7 @@ impl Default for Stages {
 impl Stages {
     /// Records how long a stage took.
     pub fn record(&self, stage: Stage, took: Duration) {
-        self.0[stage as usize].record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
+        self.0[stage as usize].record_time(took);
     }
 
     /// Returns the name and the histogram of each stage, for metrics.
@@ -69,7 +69,7 @@ const BUCKET_BITS: u32 = 3;
 const BUCKETS: usize = 29 * BUCKETS_PER_POWER;
 
 /// A histogram in the form that Prometheus expects.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Buckets {
     /// The sum of all samples, in seconds.
     pub sum: f64,
@@ -119,7 +119,15 @@ impl Histogram {
     pub fn record(&self, value: u64) {
         self.buckets[bucket(value)].fetch_add(1, Ordering::Relaxed);
         self.sum.fetch_add(value, Ordering::Relaxed);
-        self.max.fetch_max(value, Ordering::Relaxed);
+        // A new maximum is rare, and a load is cheaper than an exchange.
+        if value > self.max.load(Ordering::Relaxed) {
+            self.max.fetch_max(value, Ordering::Relaxed);
+        }
+    }
+
+    /// Records a duration.
+    pub fn record_time(&self, took: Duration) {
+        self.record(u64::try_from(took.as_micros()).unwrap_or(u64::MAX));
     }
 
     /// Returns the distribution with one bucket for each power of two.

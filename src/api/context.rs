@@ -22,7 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::{Messages, Reply, deadline};
-use crate::{config::Config, node::Origin, transport::CallMemory};
+use crate::{config::Config, node::Origin, trace, transport::CallMemory};
 
 /// [`REQUEST_ID`] as a header name, so that it is not parsed again for every call.
 pub(super) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(REQUEST_ID);
@@ -278,7 +278,7 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let (sender, receiver) = mpsc::channel(1);
-    let task = AbortOnDropHandle::new(tokio::spawn(produce(sender)));
+    let task = AbortOnDropHandle::new(tokio::spawn(trace::within(trace::current(), produce(sender))));
     stream::unfold(Some((receiver, task)), |state| async {
         let (mut receiver, task) = state?;
         if let Some(message) = receiver.recv().await {

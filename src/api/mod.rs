@@ -40,7 +40,9 @@ use tonic_reflection::server::Builder as Reflection;
 
 use self::context::RpcContext;
 pub use self::{
-    probes::{health::Health, metrics::ClientPort, pages::Pages, registry::Metrics},
+    probes::{
+        calls::Calls, health::Health, metrics::ClientPort, pages::Pages, port::ProbePages, registry::Metrics,
+    },
     request::RequestService,
     services::Services,
 };
@@ -64,6 +66,8 @@ pub struct Handlers {
     node: Node,
     /// The client connections, for status reports.
     connections: Arc<Connections>,
+    /// Counts the calls that arrive on pipelines.
+    calls: Arc<Calls>,
 }
 
 impl Handlers {
@@ -89,7 +93,8 @@ pub fn message_bytes_max(limits: &Limits) -> usize {
 /// health, reflection, and the operator pages. The health service initially reports `NOT_SERVING`.
 pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Services>>, Health) {
     let bytes_max = node.limits().request_bytes_max;
-    let handlers = Handlers { node: node.clone(), connections: port.connections.clone() };
+    let handlers =
+        Handlers { node: node.clone(), connections: port.connections.clone(), calls: port.calls.clone() };
     let (health, health_service) = Health::new().await;
     let others = Routes::new(health_service.max_decoding_message_size(bytes_max))
         .add_service(LeaseServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
@@ -103,7 +108,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
     let others = etcd.add_to(others);
     let kv = KvServer::new(handlers).max_decoding_message_size(message_bytes_max(node.limits()));
     let services = Services { kv, etcd_kv: etcd.kv(), others: add_reflection(others, bytes_max).prepare() };
-    let grpc = RequestService::new(node.config(), services);
+    let grpc = RequestService::new(node.config(), services).counting(port.calls.clone());
     (Pages { grpc, node: node.clone(), port, etcd }, health)
 }
 

@@ -1,4 +1,4 @@
-//! Assigns every call an id and a deadline, and logs it.
+//! Assigns every call an id and a deadline, and logs, counts and traces it.
 //!
 //! [`RequestService`] reads the metadata when the headers arrive, and attaches an [`RpcContext`]
 //! for the handler. Every response carries the id in its metadata.
@@ -21,9 +21,15 @@ use tower::Service;
 
 use super::{
     context::{REQUEST_ID_HEADER, RpcContext, Timeouts, log_error, random_id},
-    etcd, refusal,
+    etcd,
+    probes::calls::{Calls, RunningCall},
+    refusal,
 };
-use crate::{config::Config, transport::CallMemory};
+use crate::{
+    config::Config,
+    trace::{self, Tracer},
+    transport::CallMemory,
+};
 
 /// The grace period after the deadline before a call is aborted. The node never waits past the
 /// deadline, so this only guards against slowly arriving requests and bugs.
@@ -37,11 +43,21 @@ const WAITING_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 pub struct RequestService<S> {
     inner: S,
     timeouts: Timeouts,
+    calls: Arc<Calls>,
 }
 
 impl<S> RequestService<S> {
     pub fn new(config: &Config, inner: S) -> RequestService<S> {
-        RequestService { inner, timeouts: Timeouts::new(config) }
+        RequestService {
+            inner,
+            timeouts: Timeouts::new(config),
+            calls: Arc::new(Calls::new(Tracer::default())),
+        }
+    }
+
+    /// Makes the service count its calls in `calls`.
+    pub fn counting(self, calls: Arc<Calls>) -> RequestService<S> {
+        RequestService { calls, ..self }
     }
 
     fn begin(&self, request: &mut Request<Body>) -> Result<RpcContext, (Error, String)> {
@@ -67,12 +83,16 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
+        let mut counted = self.calls.begin(request.uri().path(), request.headers());
+        if let Some(counted) = &counted {
+            request = request.map(|body| counted.receiving(body));
+        }
         let call = match self.begin(&mut request) {
             Ok(call) => call,
             Err((error, id)) => {
                 log_error(&id, &error);
                 let refusal = convert::to_status(&error, &id).into_http();
-                return Box::pin(future::ready(Ok(with_request_id(refusal, &id))));
+                return Box::pin(future::ready(Ok(finish(refusal, &id, counted))));
             }
         };
         let end = match etcd::waits(request.uri().path()) {
@@ -87,7 +107,8 @@ where
             tracing::debug!(request_id = %id, method, "received");
         }
         request.extensions_mut().insert(call);
-        let response = timeout_at(end, self.inner.call(request));
+        let span = counted.as_mut().and_then(|counted| counted.trace(&id));
+        let response = timeout_at(end, trace::within(span, self.inner.call(request)));
         Box::pin(async move {
             let response = match response.await {
                 Ok(response) => refusal::explain(response?, &id),
@@ -97,7 +118,7 @@ where
                 let (ok, took_us) = (is_ok(&response), began.elapsed().as_micros() as u64);
                 tracing::debug!(request_id = %id, method, ok, took_us, "answered");
             }
-            Ok(with_request_id(response, &id))
+            Ok(finish(response, &id, counted))
         })
     }
 }
@@ -113,6 +134,15 @@ fn timeout_response(request_id: &str) -> Response<Body> {
 /// Returns whether the headers carry no error status. A stream may still fail later.
 fn is_ok(response: &Response<Body>) -> bool {
     Status::from_header_map(response.headers()).is_none_or(|status| status.code() == tonic::Code::Ok)
+}
+
+/// Adds the request id to a response, and counts it.
+fn finish(response: Response<Body>, id: &str, counted: Option<RunningCall>) -> Response<Body> {
+    let response = with_request_id(response, id);
+    match counted {
+        Some(counted) => counted.responding(response),
+        None => response,
+    }
 }
 
 /// Adds the request id to the metadata. It is marked sensitive so that HPACK does not index it:

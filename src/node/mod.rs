@@ -11,6 +11,7 @@
 //! | a client that waits for a lock | `lock_calls` |
 //! | backups, and their schedule | `backup` |
 //! | compaction, snapshots and disk space | `maintenance` |
+//! | what the metrics report | `status` and `measures` |
 //! | shutdown | `shutdown` |
 
 mod admission;
@@ -25,6 +26,7 @@ mod leases;
 mod lifecycle;
 mod lock_calls;
 mod maintenance;
+mod measures;
 mod members;
 mod peers;
 mod read;
@@ -64,6 +66,7 @@ use self::{
     leases::deadlines::Deadlines,
     lifecycle::Lifecycle,
     lock_calls::LockCalls,
+    measures::Measures,
     read::index::ReadIndex,
 };
 pub use crate::raft::format::LOG_FORMAT;
@@ -79,7 +82,8 @@ use crate::{
         types::Raft,
     },
     stages::Stages,
-    transport::Acceptor,
+    trace::Tracer,
+    transport::{Acceptor, Connections},
     watch::Hub,
 };
 
@@ -115,6 +119,7 @@ struct Inner {
     peer_clients: Arc<PeerClients>,
     /// Accepts the TLS connections of peers, if they use TLS.
     peer_tls: Option<Arc<Acceptor>>,
+    peer_connections: Arc<Connections>,
     members: Arc<Members>,
     /// Held while a membership change is in progress.
     changing: AsyncMutex<()>,
@@ -134,6 +139,8 @@ struct Inner {
     lifecycle: Lifecycle,
     contact: LeaderContact,
     stages: Arc<Stages>,
+    measures: Measures,
+    tracer: Tracer,
     /// The highest commit index that this member has seen. It keeps the reported index from going backwards,
     /// since a new leader may start with a lower one.
     committed: AtomicU64,

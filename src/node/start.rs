@@ -17,8 +17,8 @@ use openraft::{
     async_runtime::WatchReceiver,
     errors::{InitializeError, RaftError},
 };
-use quorate_client::env::{Env, blocking};
-use quorate_types::{Error, LogId, NodeId, mutant::Mutant};
+use quorate_client::env::{Env, blocking, is_simulated};
+use quorate_types::{ClusterId, Error, LogId, NodeId, mutant::Mutant};
 use tokio::{sync::Mutex as AsyncMutex, time::sleep};
 use tracing::{info, warn};
 
@@ -41,6 +41,7 @@ use super::{
     lifecycle::Lifecycle,
     lock_calls::{self, LockCalls},
     maintenance::auto_compaction,
+    measures::{Measures, measure_round_trips},
     members,
     peers::NodeHandler,
     read::{
@@ -59,7 +60,7 @@ use crate::{
         peer_clients::PeerClients,
         promises::Promises,
         runtime::reporting_panics,
-        service::{PeerContext, PeerService, Refusals},
+        service::{self, PeerContext, PeerService, Refusals},
         settings::settings,
         snapshots::SnapshotStore,
         space::{DiskSpace, FollowerSpace},
@@ -68,7 +69,8 @@ use crate::{
         types::{Peer, Raft, StoredMembership},
     },
     stages::Stages,
-    transport::Acceptor,
+    trace::{Source, Tracer},
+    transport::{Acceptor, Connections},
     watch::Hub,
 };
 
@@ -139,10 +141,19 @@ impl Node {
             tls: tls.clone(),
             stop: lifecycle.stopping(),
         };
-        let serving = service.serve(listening.incoming);
+        let peer_connections = Connections::new(&service::LIMITS);
+        let serving = service.serve(peer_connections.clone(), listening.incoming);
         lifecycle.spawn_last("peer listener", serving.map(|()| Some("it stopped".to_owned())));
-        let starting =
-            Starting { stores, env, config, dir, bootstrap, peer_tls: tls, lifecycle: lifecycle.clone() };
+        let starting = Starting {
+            stores,
+            env,
+            config,
+            dir,
+            bootstrap,
+            peer_tls: tls,
+            peer_connections,
+            lifecycle: lifecycle.clone(),
+        };
         let node = starting.start_raft(&context).await;
         if node.is_err() {
             lifecycle.stop();
@@ -159,6 +170,7 @@ struct Starting {
     dir: Arc<DataDir>,
     bootstrap: Arc<Bootstrap>,
     peer_tls: Option<Arc<Acceptor>>,
+    peer_connections: Arc<Connections>,
     lifecycle: Lifecycle,
 }
 
@@ -180,9 +192,12 @@ impl Starting {
         let recovered_to = recovered.log.state().last.map(|at| at.index);
         let is_new = self.bootstrap.identity().is_some_and(|own| own.awaits_data);
         let bootstrap = self.bootstrap.clone();
-        let stages = Arc::new(Stages::default());
+        let (stages, measures) = (Arc::new(Stages::default()), Measures::default());
+        let tracer = self.start_tracing(cluster_id)?;
         let log = LogStore::new(recovered.log, self.config.entry_cache_bytes)
             .with_stages(stages.clone())
+            .with_write_times(measures.log_writes.clone())
+            .with_tracer(tracer.clone())
             .with_snapshots(recovered.snapshots.clone())
             .on_vote(move || bootstrap.record_initialized().map_err(io::Error::other));
         let dial_overrides = self.config.peer_dial.clone();
@@ -239,6 +254,8 @@ impl Starting {
             backups: Backups::default(),
             contact: LeaderContact::new(self.env.now()),
             stages,
+            measures,
+            tracer,
             committed: AtomicU64::new(0),
             applied: ApplyProgress { progress, recovered_to, is_new },
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: StalenessBounds::default() },
@@ -256,6 +273,7 @@ impl Starting {
             snapshots: recovered.snapshots,
             peer_clients,
             peer_tls: self.peer_tls,
+            peer_connections: self.peer_connections,
             members,
             changing: AsyncMutex::default(),
         });
@@ -322,6 +340,19 @@ impl Starting {
                 Err(error)
             }
         }
+    }
+
+    /// Starts to export spans, if a collector is configured.
+    fn start_tracing(&self, cluster_id: ClusterId) -> Result<Tracer, Error> {
+        if self.config.otlp_endpoint.is_empty() {
+            return Ok(Tracer::default());
+        }
+        let (tracer, ended) = Tracer::new(self.config.otlp_sample_rate);
+        let source = Source { cluster_id, member_id: self.config.id };
+        let exporting = ended.export(&self.config.otlp_endpoint, source, self.lifecycle.stopping());
+        let exporting = exporting.map_err(|why| Error::Invalid(format!("cannot send traces: {why}")))?;
+        self.lifecycle.spawn_last("traces", exporting.map(|()| Some("it stopped".to_owned())));
+        Ok(tracer)
     }
 
     fn disk_space(&self) -> Arc<DiskSpace> {
@@ -447,6 +478,10 @@ impl Inner {
         lifecycle.spawn("watches", dispatch_events(self.clone()));
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));
         lifecycle.spawn("lock calls", lock_calls::withdraw_unneeded(self.clone()));
+        // Nothing reads the metrics of a simulation, and each message makes it slower.
+        if !is_simulated() {
+            lifecycle.spawn("round trips", measure_round_trips(self.clone()));
+        }
         if !self.config.history_kept.is_zero() {
             lifecycle.spawn("history", auto_compaction::compact_periodically(self.clone()));
         }
@@ -490,7 +525,7 @@ async fn dispatch_events(node: Arc<Inner>) -> Error {
     }
 }
 
-/// Logs each leader change until Raft stops.
+/// Logs and counts each leader change until Raft stops.
 async fn log_leaders(node: Arc<Inner>) {
     let mut metrics = node.raft.server_metrics();
     let mut known = None;
@@ -498,6 +533,7 @@ async fn log_leaders(node: Arc<Inner>) {
         let leader = node.leader_id();
         if leader != known {
             known = leader;
+            node.measures.leader_changes.fetch_add(leader.is_some().into(), Ordering::Relaxed);
             let (term, leader) = (node.term(), leader.map_or("none".to_owned(), |id| id.to_string()));
             info!(leader, term, "the leader has changed");
         }

@@ -1,10 +1,6 @@
 //! The status that a member reports about itself and its cluster.
 
-use std::{
-    collections::BTreeSet,
-    sync::atomic::Ordering,
-    time::{Duration, SystemTime},
-};
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
 use openraft::{RaftMetrics, async_runtime::WatchReceiver};
 use quorate_client::pb::v1::{
@@ -22,6 +18,7 @@ use super::{
 use crate::{
     raft::types::{Joined, Peer, TypeConfig},
     stages::Stages,
+    transport::Acceptor,
 };
 
 /// The status of one member.
@@ -168,9 +165,9 @@ impl Node {
         self.inner.state.index_bytes()
     }
 
-    /// Returns when the certificate of the peer port expires, if that port uses TLS.
-    pub(crate) fn peer_certificate_expiry(&self) -> Option<SystemTime> {
-        self.inner.peer_tls.as_ref().map(|tls| tls.expiry())
+    /// Returns the acceptor of the peer port, if that port uses TLS.
+    pub(crate) fn peer_tls(&self) -> Option<&Acceptor> {
+        self.inner.peer_tls.as_deref()
     }
 
     /// Returns the read load and the write load, in that order.

@@ -19,6 +19,7 @@ use crate::{
         wire::ProposeRequest,
     },
     stages::Stage,
+    trace::{self, Kind},
 };
 
 /// Why an attempt to propose failed.
@@ -64,8 +65,10 @@ impl Node {
         state::validate_command(&command, self.limits())?;
         call.permit = Some(node.admission.write(&call)?);
         let began = Instant::now();
-        let Applied { outcome, revision, log_index, log_term, deduplicated } =
-            node.propose(command, &call).await?;
+        let Applied { outcome, revision, log_index, log_term, deduplicated } = node
+            .propose(command, &call)
+            .await
+            .inspect_err(|error| node.measures.record_failed_proposal(error))?;
         if matches!(call.origin, Origin::EtcdClient(_)) && !node.applied.has(log_index) {
             // The write is committed, so it is acknowledged even if this wait times out.
             let _ = node.applied.wait_for(log_index, &call).await;
@@ -139,6 +142,8 @@ impl Inner {
         let revoked = if let Operation::Revoke(lease) = proposal.command().op { Some(lease) } else { None };
         debug!(request_id = %call.request_id, "proposing");
         let began = Instant::now();
+        let span = self.tracer.child("propose");
+        let proposal = proposal.traced(span.context());
         let (responder, result) = Responder::new(held, space);
         let sent =
             call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));
@@ -181,9 +186,12 @@ impl Inner {
         let mut client = client.map_err(|why| Attempt::NotAppended(Error::Protocol(why)))?;
         debug!(request_id = %call.request_id, leader = id, "forwarding to the leader");
         let request = ProposeRequest { command: proposal.encoded(), client: call.origin.client() };
-        let sent = client.propose(request, &call.request_id, call.left());
+        let mut span = self.tracer.child("forward");
+        span.set_kind(Kind::Client);
+        span.set("quorate.leader", id);
+        let sent = trace::within(span.context(), client.propose(request, &call.request_id, call.left()));
         let reply = call.outcome("the leader's answer", sent).await.map_err(Attempt::Final)?;
-        reply.map_err(|error| forward_failed(id, error))
+        reply.inspect_err(|error| span.fail(error.reason())).map_err(|error| forward_failed(id, error))
     }
 
     /// Keeps a command out of the log if its ranges visit too many keys. The state machine rejects

@@ -1,14 +1,17 @@
 //! The metadata of messages between members: the cluster, the sender, the recipient, and the client's
-//! request id and remaining time.
+//! request id, remaining time and trace.
 
 use std::time::Duration;
 
+use http::HeaderMap;
 use quorate_client::pb::metadata::REQUEST_ID;
 use quorate_types::{ClusterId, NodeId};
 use tonic::{
     Request,
     metadata::{AsciiMetadataKey, AsciiMetadataValue, MetadataMap},
 };
+
+use crate::trace::{self, TRACEPARENT, TraceContext};
 
 const CLUSTER: &str = "quorate-cluster-id";
 const FROM: &str = "quorate-from";
@@ -43,6 +46,24 @@ impl Envelope {
         };
         Ok(Envelope { cluster_id: number(CLUSTER)?, from: number(FROM)?, to: number(TO)? })
     }
+}
+
+/// Reads the sender from the headers of a request.
+pub fn sender(headers: &HeaderMap) -> Option<NodeId> {
+    headers.get(FROM)?.to_str().ok()?.parse().ok()
+}
+
+/// Attaches the current span, if there is one.
+pub fn with_trace<T>(mut request: Request<T>) -> Request<T> {
+    if let Some(span) = trace::current().and_then(|span| span.to_string().parse().ok()) {
+        request.metadata_mut().insert(TRACEPARENT, span);
+    }
+    request
+}
+
+/// Reads the sender's span from a request.
+pub fn trace_context(metadata: &MetadataMap) -> Option<TraceContext> {
+    TraceContext::parse(metadata.get(TRACEPARENT)?.to_str().ok()?)
 }
 
 /// Attaches the client's request id, if there is one.

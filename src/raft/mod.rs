@@ -16,8 +16,10 @@ pub mod service;
 pub mod settings;
 pub mod snapshots;
 pub mod space;
+mod spans;
 pub mod state_machine;
 pub mod tls;
+pub mod traffic;
 pub mod types;
 
 /// Generated types for log entries and for the protocol between members, from

@@ -17,13 +17,14 @@ use tokio::{
     time::Instant,
 };
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::raft::{
     codec,
-    envelope::{Envelope, with_request_id, with_timeout},
+    envelope::{Envelope, with_request_id, with_timeout, with_trace},
     link::{Link, PacedChannel, Pacing},
-    members::Members,
+    members::{MemberStatus, Members},
+    traffic::{PeerChannel, PeerTraffic, Traffic},
     types::{Peer, RaftLogId},
     wire::{self as pb, peer_client::PeerClient as GrpcClient},
 };
@@ -50,12 +51,13 @@ pub struct PeerClients {
     /// The last entry that each peer acknowledged to this leader, and the term in which it did so.
     acknowledged: Mutex<BTreeMap<NodeId, (u64, RaftLogId)>>,
     removed: watch::Sender<bool>,
+    traffic: Traffic,
 }
 
 #[derive(Clone)]
 pub struct PeerClient {
     /// The client for small messages. See [`PeerClient::paced`] for large ones.
-    pub grpc: GrpcClient<Channel>,
+    pub grpc: GrpcClient<PeerChannel>,
     pub link: Arc<Link>,
     removed: watch::Sender<bool>,
 }
@@ -70,8 +72,19 @@ impl PeerClients {
     ) -> PeerClients {
         let pacing = Pacing { heartbeat: HEARTBEAT, origin: Instant::now() };
         let (links, acknowledged) = (Mutex::default(), Mutex::default());
-        let (members, removed) = (Arc::default(), watch::Sender::default());
-        PeerClients { me, cluster_id, net, dial_overrides, members, links, pacing, acknowledged, removed }
+        let (members, removed, traffic) = (Arc::default(), watch::Sender::default(), Traffic::default());
+        PeerClients {
+            me,
+            cluster_id,
+            net,
+            dial_overrides,
+            members,
+            links,
+            pacing,
+            acknowledged,
+            removed,
+            traffic,
+        }
     }
 
     /// Makes the clients pace large messages so that heartbeats are answered within `heartbeat`.
@@ -103,6 +116,16 @@ impl PeerClients {
         self.links.lock().get(&target).map(|(_, link)| link.clone())
     }
 
+    /// Returns the traffic with each other member.
+    pub fn traffic(&self) -> Vec<(NodeId, Arc<PeerTraffic>)> {
+        self.traffic.all(&self.members)
+    }
+
+    /// Returns the traffic with the sender of a call, if that is a member.
+    pub fn traffic_from(&self, sender: NodeId) -> Option<Arc<PeerTraffic>> {
+        (self.members.status(sender) == MemberStatus::Member).then(|| self.traffic.with(sender))
+    }
+
     /// Becomes true when a peer reports that this member was removed from the cluster.
     pub fn removal(&self) -> watch::Receiver<bool> {
         self.removed.subscribe()
@@ -128,7 +151,8 @@ impl PeerClients {
             return Ok(link.clone());
         }
         let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
-        let link = Link::new(self.net.clone().channel(addr)?, envelope, self.pacing);
+        let channel = PeerChannel::new(self.net.clone().channel(addr)?, self.traffic.with(target));
+        let link = Link::new(channel, envelope, self.pacing);
         links.insert(target, (addr.to_owned(), link.clone()));
         Ok(link)
     }
@@ -166,7 +190,7 @@ impl PeerClient {
         request_id: &str,
         left: Duration,
     ) -> Result<Applied, Error> {
-        let request = with_request_id(self.request(request), request_id);
+        let request = with_trace(with_request_id(self.request(request), request_id));
         // The leader gets a slightly shorter timeout, so that its answer arrives in time.
         let request = with_timeout(request, left.mul_f64(0.9));
         let reply = self.paced().propose(request).await;

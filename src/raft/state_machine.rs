@@ -39,8 +39,10 @@ use super::{
     members::Members,
     runtime::on_disk,
     snapshots::{self, SnapshotFile, SnapshotStore, is_damage, meta},
+    spans::entry_span,
     types::{Entry, EntryPayload, RaftLogId, Response, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
+use crate::trace::Tracer;
 
 /// Maximum number of entries in a chunk. Readers and writers wait for the whole chunk.
 const CHUNK_ENTRIES_MAX: usize = 512;
@@ -70,6 +72,7 @@ struct Writer {
     members: Arc<Members>,
     applied_bytes: Arc<AtomicU64>,
     sink: Box<dyn CommitSink>,
+    tracer: Tracer,
 }
 
 /// Receives the changes of each commit, in order. The methods run on the apply path, so they must
@@ -105,6 +108,7 @@ impl Applier {
             members: Arc::default(),
             applied_bytes: Arc::default(),
             sink,
+            tracer: log.tracer().clone(),
         };
         Applier { writer: Arc::new(Mutex::new(writer)), generations, log, snapshots }
     }
@@ -203,7 +207,10 @@ impl Writer {
         let mut batch = self.machine.begin();
         let mut responses = Vec::with_capacity(entries.len());
         let mut command_bytes = 0;
+        // The spans end when the batch is visible.
+        let mut spans = Vec::new();
         for (entry, responder) in entries.by_ref() {
+            spans.extend(entry_span(&self.tracer, "apply", &entry));
             if let EntryPayload::Normal(proposal) = &entry.payload {
                 let index = entry.log_id().index();
                 debug!(request_id = %proposal.command().request_id, index, "applying");

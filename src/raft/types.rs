@@ -19,6 +19,7 @@ use super::{
     runtime::Runtime,
     space::InFlight,
 };
+use crate::trace::TraceContext;
 
 /// The type parameters of openraft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -117,6 +118,8 @@ impl fmt::Display for Peer {
 pub struct Proposal {
     record: Bytes,
     command: Arc<Command>,
+    /// The span in which the leader proposed the command. It is replicated, but not stored.
+    trace: Option<Box<TraceContext>>,
 }
 
 impl Proposal {
@@ -135,7 +138,16 @@ impl Proposal {
 
     /// Decodes the payload of a log record.
     fn from_record(record: Bytes) -> Result<Self, CodecError> {
-        Ok(Proposal { command: Arc::new(codec::decode_command(record.slice(1..))?), record })
+        Ok(Proposal { command: Arc::new(codec::decode_command(record.slice(1..))?), record, trace: None })
+    }
+
+    /// Makes the steps that this command goes through children of the span `trace`.
+    pub fn traced(self, trace: Option<TraceContext>) -> Self {
+        Proposal { trace: trace.map(Box::new), ..self }
+    }
+
+    pub fn trace(&self) -> Option<TraceContext> {
+        self.trace.as_deref().copied()
     }
 
     /// The encoded form in the log.

@@ -9,8 +9,7 @@ use tonic::transport::server::Connected;
 
 use super::resources;
 use crate::{
-    api::{self, ClientPort},
-    config::Config,
+    api::{self, Calls, ClientPort},
     node::Node,
     transport::{self, Acceptor, Connections},
 };
@@ -34,18 +33,30 @@ pub async fn serve_clients<IO>(
 ) where
     IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
 {
-    let port = new_port(node.config(), tls);
+    let port = new_port(&node, tls);
     serve_port(node, port, incoming, shutdown).await;
 }
 
 /// Creates a client port that has no connections yet.
-pub(super) fn new_port(config: &Config, tls: Option<Arc<Acceptor>>) -> ClientPort {
+pub(super) fn new_port(node: &Node, tls: Option<Arc<Acceptor>>) -> ClientPort {
     let connections = Connections::new(&transport::Limits {
         connections_max: resources::client_connections_max(),
         bytes_name: "limits.client_bytes_max",
-        bytes_max: resources::client_bytes_max(&config.limits),
+        bytes_max: resources::client_bytes_max(node.limits()),
     });
-    ClientPort { connections, tls }
+    ClientPort { connections, tls, calls: Arc::new(Calls::new(node.tracer().clone())) }
+}
+
+/// Returns the settings for the connections of clients.
+pub(super) fn settings(message_bytes_max: usize, tls: Option<Arc<Acceptor>>) -> transport::Settings {
+    transport::Settings {
+        calls_max: CALLS_PER_CONNECTION_MAX,
+        message_bytes_max,
+        ping_interval: PING_INTERVAL,
+        ping_timeout: PING_TIMEOUT,
+        http1: true,
+        tls,
+    }
 }
 
 /// Serves client connections from `incoming` until `shutdown` resolves.
@@ -61,14 +72,7 @@ pub(super) async fn serve_port<IO>(
     IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
 {
     let (config, connections) = (node.config(), port.connections.clone());
-    let settings = transport::Settings {
-        calls_max: CALLS_PER_CONNECTION_MAX,
-        message_bytes_max: api::message_bytes_max(&config.limits),
-        ping_interval: PING_INTERVAL,
-        ping_timeout: PING_TIMEOUT,
-        http1: true,
-        tls: port.tls.clone(),
-    };
+    let settings = settings(api::message_bytes_max(&config.limits), port.tls.clone());
     let (services, health) = api::services(&node, port).await;
     let follow = health.clone().follow(node.readiness());
     let stop = CancellationToken::new();

@@ -1,20 +1,15 @@
 //! The handle of a running client port.
 
-use std::{fmt, net::SocketAddr, sync::Arc, time::Duration};
+use std::{fmt, net::SocketAddr, time::Duration};
 
 use quorate_types::Error;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::{
-    ServerError,
-    clients::{new_port, serve_port},
-    listen::Listener,
-};
+use super::{ServerError, clients::serve_port, listen::Listener, probes::ProbePort};
 use crate::{
     api::{ClientPort, Metrics},
     node::Node,
-    transport::Acceptor,
 };
 
 /// The grace period after which an overdue shutdown is abandoned. The node enforces its own
@@ -37,6 +32,7 @@ const BACKSTOP: Duration = Duration::from_secs(1);
 pub struct Server {
     node: Node,
     address: SocketAddr,
+    probes_address: Option<SocketAddr>,
     port: ClientPort,
     serving: JoinHandle<Result<(), ServerError>>,
     /// Tells the task to stop. The task cancels the token too, if it ends first.
@@ -44,11 +40,17 @@ pub struct Server {
 }
 
 impl Server {
-    pub(super) fn start(node: Node, listener: Listener, tls: Option<Arc<Acceptor>>) -> Server {
-        let (address, port) = (listener.address, new_port(node.config(), tls));
+    /// Starts to serve `port`. The server closes `probes` when it stops.
+    pub(super) fn start(
+        node: Node,
+        listener: Listener,
+        port: ClientPort,
+        probes: Option<ProbePort>,
+    ) -> Server {
+        let (address, probes_address) = (listener.address, probes.as_ref().map(|probes| probes.address));
         let stop = node.stopping().child_token();
-        let serving = tokio::spawn(serve(node.clone(), port.clone(), listener, stop.clone()));
-        Server { node, address, port, serving, stop: stop.drop_guard() }
+        let serving = tokio::spawn(serve(node.clone(), port.clone(), listener, probes, stop.clone()));
+        Server { node, address, probes_address, port, serving, stop: stop.drop_guard() }
     }
 
     /// The address on which the server listens. If port 0 was configured, it has the port that the system chose.
@@ -56,7 +58,13 @@ impl Server {
         self.address
     }
 
-    /// Like [`Node::metrics`], with the metrics of the client port added: its connections, their memory, its
+    /// The address of the port for probes and metrics, if
+    /// [`Config::listen_probes`](crate::Config::listen_probes) is set.
+    pub fn probes_addr(&self) -> Option<SocketAddr> {
+        self.probes_address
+    }
+
+    /// Like [`Node::metrics`], with the metrics of the client port added: its calls, connections, memory and
     /// certificate, and the errors that this process has returned to clients.
     pub fn metrics(&self) -> Metrics {
         Metrics::new(&self.node, Some(self.port.clone()))
@@ -107,10 +115,14 @@ async fn serve(
     node: Node,
     port: ClientPort,
     listener: Listener,
+    probes: Option<ProbePort>,
     stop: CancellationToken,
 ) -> Result<(), ServerError> {
     let _stop_on_exit = stop.clone().drop_guard();
     serve_port(node, port, listener.incoming, stop.cancelled()).await;
+    if let Some(probes) = probes {
+        probes.close().await;
+    }
     match stop.is_cancelled() {
         true => Ok(()),
         false => Err(ServerError::Serve("the listener stopped".to_owned())),

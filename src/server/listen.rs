@@ -1,7 +1,11 @@
-//! The client port, which is bound before the member starts and opened once the member has recovered.
+//! Binds ports. The client port is bound before the member starts, and opened once the member has recovered.
 
-use std::{io, net::SocketAddr};
+use std::{
+    io,
+    net::{SocketAddr, ToSocketAddrs},
+};
 
+use quorate_types::input::Address;
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tonic::transport::server::TcpIncoming;
 
@@ -10,6 +14,8 @@ use crate::config::Config;
 
 /// Length of the kernel's accept queue.
 const BACKLOG: u32 = 1024;
+
+const PROBES_FIELD: &str = "listen_probes";
 
 /// A bound port that still refuses connections.
 #[derive(Debug)]
@@ -37,8 +43,25 @@ impl ListenAddress {
 /// Returns `Listen`, which names the address and the field.
 pub(super) async fn bind(config: &Config) -> Result<Option<BoundPort>, ServerError> {
     let Some(address) = listen_address(config) else { return Ok(None) };
-    let socket = bind_any(&address.address).await.map_err(|why| address.error(why))?;
+    let socket = lookup_host(&address.address).await.and_then(bind_any).map_err(|why| address.error(why))?;
     Ok(Some(BoundPort { socket, address }))
+}
+
+/// Opens the port for probes. Returns `None` if there is none. Blocks if its host is a name.
+///
+/// # Errors
+/// Returns `Listen`, which names the address and the field.
+pub(super) fn open_for_probes(config: &Config) -> Result<Option<Listener>, ServerError> {
+    // A valid configuration has either an address here, or nothing.
+    let Ok(parsed) = Address::parse_listener(&config.listen_probes) else { return Ok(None) };
+    let address = ListenAddress { field: PROBES_FIELD.to_owned(), address: parsed.to_string() };
+    let socket = address.address.to_socket_addrs().and_then(bind_any).map_err(|why| address.error(why))?;
+    BoundPort { socket, address }.listen().map(Some)
+}
+
+/// Returns who connects to the address in a configuration field.
+pub(super) fn callers(field: &str) -> &'static str {
+    if field == PROBES_FIELD { "probes" } else { "clients" }
 }
 
 fn listen_address(config: &Config) -> Option<ListenAddress> {
@@ -52,10 +75,10 @@ fn listen_address(config: &Config) -> Option<ListenAddress> {
     (!address.is_empty()).then_some(ListenAddress { field, address })
 }
 
-/// Resolves the host name and binds the first available address.
-async fn bind_any(address: &str) -> io::Result<TcpSocket> {
+/// Binds the first available address.
+fn bind_any(addresses: impl Iterator<Item = SocketAddr>) -> io::Result<TcpSocket> {
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name has no addresses");
-    for address in lookup_host(address).await? {
+    for address in addresses {
         match bind_one(address) {
             Ok(socket) => return Ok(socket),
             Err(error) => failure = error,
@@ -80,7 +103,7 @@ impl BoundPort {
     }
 }
 
-/// An open client port.
+/// An open port.
 pub(super) struct Listener {
     /// The bound address. It includes the actual port if port 0 was configured.
     pub address: SocketAddr,

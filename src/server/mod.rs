@@ -9,6 +9,7 @@
 mod clients;
 mod handle;
 mod listen;
+mod probes;
 mod resources;
 
 use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc};
@@ -17,12 +18,14 @@ use quorate_types::Error;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 
-pub use self::{clients::serve_clients, handle::Server, resources::raise_descriptor_limit};
 use self::{
+    clients::new_port,
     handle::{shut_down, wait_for_end},
     listen::{BoundPort, Listener},
+    probes::ProbePort,
 };
-use crate::{config::Config, node::Node, transport::Acceptor};
+pub use self::{clients::serve_clients, handle::Server, resources::raise_descriptor_limit};
+use crate::{api::ProbePages, config::Config, node::Node, transport::Acceptor};
 
 /// Why a member did not start, or why it stopped.
 ///
@@ -41,9 +44,9 @@ pub enum ServerError {
     /// The configuration is invalid. The error names the field.
     #[error("{0}")]
     Config(Error),
-    /// Cannot listen on the client address: it is invalid, in use, or belongs to another
+    /// Cannot listen on the address for clients or for probes: it is invalid, in use, or belongs to another
     /// machine.
-    #[error("cannot listen for clients on {address} ({field}): {why}")]
+    #[error("cannot listen for {} on {address} ({field}): {why}", listen::callers(field))]
     Listen {
         /// The configuration field that sets the address.
         field: String,
@@ -74,7 +77,7 @@ pub enum ServerError {
 ///
 /// The client port is bound before the member starts, but refuses connections until the member has recovered.
 /// A client whose connection is refused tries another member immediately, and knows that its request was not
-/// sent.
+/// sent. The port for probes ([`Config::listen_probes`]) answers from the beginning.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), quorate::ServerError> {
@@ -98,17 +101,34 @@ pub async fn run_observed(
     on_start: impl FnOnce(&Node),
 ) -> Result<(), ServerError> {
     config.validate().map_err(ServerError::Config)?;
+    let probes = ProbePort::open(&config)?;
+    let pages = probes.as_ref().map(|probes| probes.pages.clone()).unwrap_or_default();
+    let ended = run_member(config, pages, shutdown, on_start).await;
+    if let Some(probes) = probes {
+        probes.close().await;
+    }
+    ended
+}
+
+async fn run_member(
+    config: Config,
+    pages: ProbePages,
+    shutdown: impl Future<Output = ()>,
+    on_start: impl FnOnce(&Node),
+) -> Result<(), ServerError> {
     let tls = acceptor(&config)?;
     let mut shutdown = pin!(shutdown);
-    let port = listen::bind(&config).await?;
+    let bound = listen::bind(&config).await?;
     let node = tokio::select! {
         node = Node::start(config) => node.map_err(ServerError::Start)?,
         () = &mut shutdown => return Ok(()),
     };
     on_start(&node);
-    let served = match port.map(BoundPort::listen).transpose() {
+    let port = new_port(&node, tls);
+    pages.report_on(&node, port.clone());
+    let served = match bound.map(BoundPort::listen).transpose() {
         Ok(Some(listener)) => {
-            let server = Server::start(node.clone(), listener, tls);
+            let server = Server::start(node.clone(), listener, port, None);
             let _announcing = announce(&node, Some(server.local_addr()));
             return server.run_until(shutdown).await;
         }
@@ -123,7 +143,8 @@ pub async fn run_observed(
 
 impl Node {
     /// Starts to serve clients on the configured client address, with the configured TLS files. The port has
-    /// everything that `quorate serve` offers: Quorate's API, etcd's API, the probes and `/metrics`.
+    /// everything that `quorate serve` offers: Quorate's API, etcd's API, the probes and `/metrics`. It also opens
+    /// [`Config::listen_probes`], if that is set.
     ///
     /// ```no_run
     /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -143,7 +164,7 @@ impl Node {
             let why = "the member has no client address: set advertise_client, or call serve_on";
             ServerError::Config(Error::Invalid(why.into()))
         })?;
-        Ok(Server::start(self.clone(), port.listen()?, tls))
+        self.start_server(port.listen()?, tls)
     }
 
     /// Like [`serve`](Self::serve), on a listener of the program. Clients learn each member's address from the
@@ -167,14 +188,23 @@ impl Node {
     /// ```
     ///
     /// # Errors
-    /// [`ServerError::Config`] if a TLS file cannot be used.
+    /// [`ServerError::Config`] if a TLS file cannot be used. [`ServerError::Listen`] if the address for probes
+    /// cannot be bound.
     ///
     /// # Panics
     /// Panics outside of a tokio runtime.
     pub fn serve_on(&self, listener: TcpListener) -> Result<Server, ServerError> {
         let tls = acceptor(self.config())?;
         let listener = Listener::new(listener).map_err(|error| ServerError::Serve(error.to_string()))?;
-        Ok(Server::start(self.clone(), listener, tls))
+        self.start_server(listener, tls)
+    }
+
+    fn start_server(&self, listener: Listener, tls: Option<Arc<Acceptor>>) -> Result<Server, ServerError> {
+        let (port, probes) = (new_port(self, tls), ProbePort::open(self.config())?);
+        if let Some(probes) = &probes {
+            probes.pages.report_on(self, port.clone());
+        }
+        Ok(Server::start(self.clone(), listener, port, probes))
     }
 }
 

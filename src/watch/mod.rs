@@ -72,7 +72,7 @@ const INBOX_BYTES_MAX: usize = 256 << 10;
 /// Maximum bytes buffered by all of a member's watches, in inboxes and catch-up results. Above this limit a
 /// subscription with a non-empty inbox becomes unsynced when it is offered more, and an unsynced watch reads
 /// one revision at a time. This keeps many watches with stalled readers from exhausting memory.
-const WATCHES_BYTES_MAX: usize = 64 << 20;
+pub(crate) const WATCHES_BYTES_MAX: usize = 64 << 20;
 
 /// Only connections with fewer open watches than this may use the last quarter of `limits.watches_max`.
 const RESERVE_WATCHES: usize = 16;

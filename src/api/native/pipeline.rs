@@ -28,12 +28,15 @@ use tokio::{
     task::{unconstrained, yield_now},
     time::{Instant, sleep},
 };
-use tonic::Status;
+use tonic::{Code, Status};
 
-use crate::api::{
-    Handlers, Messages,
-    context::{RpcContext, stream_from_task},
-    refusal,
+use crate::{
+    api::{
+        Handlers, Messages,
+        context::{RpcContext, stream_from_task},
+        refusal,
+    },
+    trace,
 };
 
 /// The maximum number of calls per stream that are in flight or have unsent answers. At this limit
@@ -103,16 +106,32 @@ fn answer(
 ) -> impl Future<Output = v1::PipelineAnswer> + Send + use<> {
     let context = stream.pipelined(&call, arrived).map_err(|error| stream.failure(&error));
     let v1::PipelineCall { id, request, .. } = call;
+    let mut counted =
+        request.as_ref().and_then(|request| handlers.calls.begin_pipelined(path(request), arrived));
     let handlers = handlers.clone();
     async move {
         let answer = match context {
             Ok(call) => {
-                let answer = execute(&handlers, request, &call).await;
+                let span = counted.as_mut().and_then(|counted| counted.trace(call.id()));
+                let answer = trace::within(span, execute(&handlers, request, &call)).await;
                 answer.unwrap_or_else(|error| Answer::Failure(call.failure(&error)))
             }
             Err(failure) => Answer::Failure(failure),
         };
+        if let Some(counted) = counted {
+            counted.end(if let Answer::Failure(failure) = &answer { failure.code.into() } else { Code::Ok });
+        }
         v1::PipelineAnswer { id, answer: Some(answer) }
+    }
+}
+
+/// Returns the path of the unary call that does the same as `request`.
+fn path(request: &Request) -> &'static str {
+    match request {
+        Request::Range(_) => "/quorate.v1.Kv/Range",
+        Request::Put(_) => "/quorate.v1.Kv/Put",
+        Request::Delete(_) => "/quorate.v1.Kv/Delete",
+        Request::Txn(_) => "/quorate.v1.Kv/Txn",
     }
 }
 

@@ -1,6 +1,8 @@
 //! What monitoring asks a member: gRPC health checks, the HTTP probes, and the metrics.
 
+pub mod calls;
 pub mod health;
 pub mod metrics;
 pub mod pages;
+pub mod port;
 pub mod registry;

@@ -157,11 +157,11 @@ fn report(checks: &[Check], verbose: bool) -> Response<Body> {
     text(status, checks.iter().map(line).collect())
 }
 
-fn text(status: StatusCode, text: String) -> Response<Body> {
+pub(super) fn text(status: StatusCode, text: String) -> Response<Body> {
     with_type(status, "text/plain; charset=utf-8", text)
 }
 
-fn with_type(status: StatusCode, content_type: &'static str, text: String) -> Response<Body> {
+pub(super) fn with_type(status: StatusCode, content_type: &'static str, text: String) -> Response<Body> {
     let mut response = Response::new(Body::new(text));
     *response.status_mut() = status;
     response.headers_mut().insert(header::CONTENT_TYPE, header::HeaderValue::from_static(content_type));

@@ -4,7 +4,7 @@ use std::fmt;
 
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder};
 
-use super::metrics::{ClientPort, Samples, render};
+use super::metrics::{ClientPort, render, take};
 use crate::node::{Node, WeakNode};
 
 /// The metrics of a member, as a [`Collector`] that takes new samples at each scrape. `to_string` renders them in
@@ -54,7 +54,7 @@ impl Metrics {
 
 impl Collector for Metrics {
     fn encode(&self, encoder: DescriptorEncoder) -> fmt::Result {
-        self.node.running().map_or(Ok(()), |node| Samples::take(&node, self.port.as_ref()).encode(encoder))
+        self.node.running().map_or(Ok(()), |node| take(&node, self.port.as_ref()).encode(encoder))
     }
 }
 

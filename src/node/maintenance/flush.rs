@@ -50,7 +50,7 @@ pub async fn flush_state(node: Arc<Inner>) -> String {
         (flushed_to, flushed_at) = (applied(), node.env.now());
         let state = node.state.clone();
         match blocking(move || state.flush()).await {
-            Ok(Ok(())) => {}
+            Ok(Ok(())) => node.measures.state_flushes.record_time(node.env.now().since(flushed_at)),
             Ok(Err(error)) => return error.to_string(),
             Err(panic) => return panic.to_string(),
         }

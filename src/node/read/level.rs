@@ -110,6 +110,7 @@ impl Inner {
     /// Completes the evidence for an answer that was read at `view`. A read at an old revision
     /// claims no staleness bound.
     pub fn evidence(&self, proof: Evidence, view: &View, at_revision: bool, call: &Call) -> Evidence {
+        self.record_read(&proof, call);
         let staleness_bound = match proof.read_index {
             _ if at_revision => None,
             Some(_) => Some(self.env.now().since(call.began)),

@@ -11,16 +11,20 @@ use super::{
     parse,
     position::{log_id, raft_log_id},
 };
-use crate::raft::wire::{self as pb, entry::Payload};
+use crate::{
+    raft::wire::{self as pb, entry::Payload},
+    trace::TraceContext,
+};
 
 impl From<&Entry> for pb::Entry {
     fn from(entry: &Entry) -> Self {
-        let payload = match &entry.payload {
-            EntryPayload::Blank => Payload::Blank(true),
-            EntryPayload::Normal(proposal) => Payload::Command(proposal.encoded()),
-            EntryPayload::Membership(membership) => Payload::Membership(membership.into()),
+        let (payload, trace) = match &entry.payload {
+            EntryPayload::Blank => (Payload::Blank(true), None),
+            EntryPayload::Normal(proposal) => (Payload::Command(proposal.encoded()), proposal.trace()),
+            EntryPayload::Membership(membership) => (Payload::Membership(membership.into()), None),
         };
-        pb::Entry { id: Some(entry.log_id.into()), payload: Some(payload) }
+        let traceparent = trace.map(|trace| trace.to_string()).unwrap_or_default();
+        pb::Entry { id: Some(entry.log_id.into()), payload: Some(payload), traceparent }
     }
 }
 
@@ -30,7 +34,9 @@ pub fn entry_from_pb(entry: pb::Entry) -> Result<Entry, CodecError> {
     let log_id = entry.id.ok_or(CodecError::Missing("Entry.id"))?.into();
     let payload = match entry.payload.ok_or(CodecError::Newer("entry"))? {
         Payload::Blank(_) => EntryPayload::Blank,
-        Payload::Command(encoded) => EntryPayload::Normal(Proposal::decode(&encoded)?),
+        Payload::Command(encoded) => {
+            EntryPayload::Normal(Proposal::decode(&encoded)?.traced(TraceContext::parse(&entry.traceparent)))
+        }
         Payload::Membership(membership) => EntryPayload::Membership(membership_from_pb(membership)?),
     };
     Ok(Entry { log_id, payload })

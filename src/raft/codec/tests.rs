@@ -171,7 +171,7 @@ fn an_unknown_command_is_attributed_to_a_newer_version() {
 
 #[test]
 fn an_unknown_payload_is_not_mistaken_for_a_blank_entry() {
-    let entry = pb::Entry { id: Some(pb::LogId { term: 1, index: 2 }), payload: None };
+    let entry = pb::Entry { id: Some(pb::LogId { term: 1, index: 2 }), ..pb::Entry::default() };
     assert_eq!(entry_from_pb(entry).unwrap_err(), CodecError::Newer("entry"));
 }
 

@@ -389,6 +389,9 @@ pub struct Vote {
 pub struct Entry {
     #[prost(message, optional, tag = "1")]
     pub id: ::core::option::Option<LogId>,
+    /// The leader's span, if the command is traced. Set only in appends, and never stored.
+    #[prost(string, tag = "5")]
+    pub traceparent: ::prost::alloc::string::String,
     /// An entry without a known payload was written by a newer version and is refused.
     #[prost(oneof = "entry::Payload", tags = "2, 3, 4")]
     pub payload: ::core::option::Option<entry::Payload>,

@@ -10,10 +10,11 @@ use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
 use http::{Request, Response};
 use http_body::{Body as HttpBody, Frame};
-use tonic::{Status, body::Body, transport::Channel};
+use tonic::{Status, body::Body};
 use tower::Service;
 
 use super::Link;
+use crate::raft::traffic::PeerChannel;
 
 /// Messages up to this size, such as heartbeats, are neither delayed nor counted.
 const UNPACED_BYTES_MAX: usize = 256;
@@ -21,7 +22,7 @@ const UNPACED_BYTES_MAX: usize = 256;
 /// A channel whose requests are paced.
 #[derive(Clone)]
 pub struct PacedChannel {
-    channel: Channel,
+    channel: PeerChannel,
     link: Arc<Link>,
 }
 
@@ -32,9 +33,9 @@ impl PacedChannel {
 }
 
 impl Service<Request<Body>> for PacedChannel {
-    type Response = <Channel as Service<Request<Body>>>::Response;
-    type Error = <Channel as Service<Request<Body>>>::Error;
-    type Future = <Channel as Service<Request<Body>>>::Future;
+    type Response = <PeerChannel as Service<Request<Body>>>::Response;
+    type Error = <PeerChannel as Service<Request<Body>>>::Error;
+    type Future = <PeerChannel as Service<Request<Body>>>::Future;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
         self.channel.poll_ready(cx)

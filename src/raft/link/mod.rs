@@ -18,12 +18,12 @@ use tokio::{
     sync::{Mutex as AsyncMutex, Notify},
     time::{Instant, timeout, timeout_at},
 };
-use tonic::transport::Channel;
 
 pub use self::body::{PacedChannel, pace_response};
 use self::window::{Probe, Window};
 use super::{
     envelope::Envelope,
+    traffic::PeerChannel,
     wire::{IdentifyRequest, peer_client::PeerClient as GrpcClient},
 };
 
@@ -41,7 +41,7 @@ pub struct Pacing {
 
 /// The connection to one peer, and its flow control.
 pub struct Link {
-    pub channel: Channel,
+    pub channel: PeerChannel,
     pub envelope: Envelope,
     window: Mutex<Window>,
     /// Signalled when a probe ends.
@@ -53,7 +53,7 @@ pub struct Link {
 }
 
 impl Link {
-    pub fn new(channel: Channel, envelope: Envelope, pacing: Pacing) -> Arc<Link> {
+    pub fn new(channel: PeerChannel, envelope: Envelope, pacing: Pacing) -> Arc<Link> {
         Arc::new(Link {
             channel,
             envelope,

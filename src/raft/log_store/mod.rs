@@ -28,15 +28,19 @@ use openraft::{
 use parking_lot::Mutex;
 use quorate_store::log::{Completion, RaftLog};
 use quorate_types::{LogId, NodeId, mutant::Mutant};
-use tokio::{sync::oneshot, time::Instant};
+use tokio::{sync::oneshot, task::coop::consume_budget, time::Instant};
 
 use self::{cache::EntryCache, durable::Unsynced};
 use super::{
     codec::{self, log_id, log_vote, raft_log_id, raft_vote},
     snapshots::SnapshotStore,
+    spans::entry_span,
     types::{Entry, EntryPayload, RaftLogId, TypeConfig, Vote},
 };
-use crate::stages::{Stage, Stages};
+use crate::{
+    stages::{Histogram, Stage, Stages},
+    trace::Tracer,
+};
 
 /// The approximate maximum size of one read. It bounds both messages to peers and the batches
 /// loaded from disk to be applied.
@@ -50,6 +54,7 @@ pub struct LogStore {
     snapshots: Option<Arc<SnapshotStore>>,
     on_vote: Option<OnVote>,
     stages: Arc<Stages>,
+    tracer: Tracer,
 }
 
 type OnVote = Arc<dyn Fn() -> io::Result<()> + Send + Sync>;
@@ -72,7 +77,14 @@ impl LogStore {
             uncommitted: VecDeque::new(),
         };
         let recent = Arc::new(Mutex::new(recent));
-        LogStore { log, recent, snapshots: None, on_vote: None, stages: Arc::default() }
+        LogStore {
+            log,
+            recent,
+            snapshots: None,
+            on_vote: None,
+            stages: Arc::default(),
+            tracer: Tracer::default(),
+        }
     }
 
     /// Makes the store stop purging while a damaged snapshot in `snapshots` awaits replacement.
@@ -84,6 +96,25 @@ impl LogStore {
     /// Makes the store record the latencies of syncs and commits in `stages`.
     pub fn with_stages(self, stages: Arc<Stages>) -> Self {
         LogStore { stages, ..self }
+    }
+
+    /// Makes the log record the duration of each of its writes, sync included, in `times`.
+    pub fn with_write_times(self, times: Arc<Histogram>) -> Self {
+        self.log.time_commits(Box::new(move |commit| {
+            let began = Instant::now();
+            commit();
+            times.record_time(began.elapsed());
+        }));
+        self
+    }
+
+    /// Makes the store, and the applier that uses it, record spans for the entries of traced writes.
+    pub fn with_tracer(self, tracer: Tracer) -> Self {
+        LogStore { tracer, ..self }
+    }
+
+    pub fn tracer(&self) -> &Tracer {
+        &self.tracer
     }
 
     /// Calls `on_vote` after each vote is on disk, and before any other member learns of it.
@@ -172,6 +203,11 @@ impl LogStore {
         self.log.size()
     }
 
+    /// The size of the entries that wait for the disk, in bytes.
+    pub fn queued_bytes(&self) -> usize {
+        self.log.queued_bytes()
+    }
+
     /// Records the commit latency of all pending appends up to `index`.
     pub fn record_commit(&self, index: u64) {
         let mut recent = self.recent.lock();
@@ -202,6 +238,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
+        // At startup, openraft replays the log with these calls and never waits. Probes must still be answered.
+        consume_budget().await;
         let purged = self.log.state().purged;
         let mut range = half_open(&range);
         // openraft also asks for purged entries here. They are skipped.
@@ -304,7 +342,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             callback.io_completed(Ok(()));
         }
         let (began, stages) = (Instant::now(), self.stages.clone());
+        let spans: Vec<_> =
+            entries.iter().filter_map(|entry| entry_span(&self.tracer, "sync log", entry)).collect();
         let done = move |result: io::Result<()>| {
+            drop(spans);
             if result.is_ok() {
                 stages.record(Stage::LogSync, began.elapsed());
             }

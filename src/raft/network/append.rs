@@ -88,10 +88,14 @@ impl PeerNetwork {
         // If this call times out, the stream is dropped with it, so a later append cannot mistake the late
         // answer for its own.
         let sending = self.appends.send(request, open);
+        let waiting = client.link.channel.traffic.await_answer();
         let outcome = match Mutant::AppendDeadlineFixed.is_on() {
             true => tokio::time::timeout(self.network.append_timeout, sending).await.ok(),
             false => client.link.unless_idle(idle_max, sending).await,
         };
+        if outcome.is_some() {
+            waiting.answered();
+        }
         self.answered(RPCTypes::AppendEntries, idle_max, outcome)
     }
 }

@@ -4,6 +4,7 @@
 //! is running, it answers Raft calls with `UNAVAILABLE`. Calls from another cluster, or for another member,
 //! never reach Raft. `validate` also rejects messages that a correct member would never send.
 
+mod counted;
 mod non_members;
 mod refusals;
 mod snapshot;
@@ -29,10 +30,10 @@ use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt;
 
 pub use self::refusals::Refusals;
-use self::validate::Validator;
+use self::{counted::Counted, validate::Validator};
 use super::{
     codec,
-    envelope::{Envelope, request_id, timeout},
+    envelope::{Envelope, request_id, timeout, trace_context},
     link::pace_response,
     log_store::LogStore,
     members::{MemberStatus, Members},
@@ -43,11 +44,14 @@ use super::{
     types::{Peer, Raft, RaftLogId, VoteRequest},
     wire::{self as pb, peer_server},
 };
-use crate::transport::{self, Acceptor, Connections, Limits, Settings};
+use crate::{
+    trace,
+    transport::{self, Acceptor, Connections, Limits, Settings},
+};
 
 /// Limits for the peer port. Each member needs one connection to each of the others. Additional connections
 /// come from non-members or from members that have just restarted.
-const LIMITS: Limits =
+pub const LIMITS: Limits =
     Limits { connections_max: 64, bytes_name: "the memory for peers", bytes_max: 4 * MESSAGE_BYTES_MAX };
 
 /// Maximum number of concurrent calls per peer. It is high, because a follower forwards each write in a
@@ -189,7 +193,7 @@ pub struct PeerService<F, L> {
 
 impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     /// Answers calls until `stop` is cancelled.
-    pub async fn serve(self, incoming: Incoming) {
+    pub async fn serve(self, connections: Arc<Connections>, incoming: Incoming) {
         let (keepalive, stop) = (self.env.net().keepalive(), self.stop.clone());
         let settings = Settings {
             calls_max: CALLS_PER_PEER_MAX,
@@ -199,14 +203,15 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
             http1: false,
             tls: self.tls.clone(),
         };
-        let cluster_id = self.cluster_id.clone();
+        let (cluster_id, context) = (self.cluster_id.clone(), self.context.clone());
         let members = peer_server::PeerServer::new(self)
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let limited = members.clone().max_decoding_message_size(non_members::MESSAGE_BYTES_MAX);
+        let members = Counted { service: members, context };
         let service = non_members::Router { cluster_id, members, non_members: limited };
         let service = service.map_response(pace_response);
-        transport::serve(Connections::new(&LIMITS), settings, service, incoming, stop).await;
+        transport::serve(connections, settings, service, incoming, stop).await;
     }
 
     /// Reads the envelope of a call, and reports it if it is meant for a member of another cluster.
@@ -413,7 +418,9 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     async fn propose(&self, request: Request<pb::ProposeRequest>) -> Answer<pb::ProposeReply> {
         let (context, caller) = self.admit(&request)?;
         let (id, options) = request_options(&request);
-        let applied = context.leader.propose(caller.from, request.into_inner(), options).await;
+        let span = trace_context(request.metadata());
+        let applied =
+            trace::within(span, context.leader.propose(caller.from, request.into_inner(), options)).await;
         let applied = applied.map_err(|error| to_status(&error, &id))?;
         let reply = pb::ProposeReply { applied: applied.encode(), deduplicated: applied.deduplicated };
         let mut response = Response::new(reply);

@@ -35,14 +35,14 @@ const REQUEST_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Routes each call by its metadata, before its request is read.
 #[derive(Clone)]
-pub struct Router<S> {
+pub struct Router<M, S> {
     pub cluster_id: Arc<OnceLock<ClusterId>>,
-    pub members: S,
+    pub members: M,
     /// The same service as `members`, but limited to messages of [`MESSAGE_BYTES_MAX`].
     pub non_members: S,
 }
 
-impl<S> Router<S> {
+impl<M, S> Router<M, S> {
     fn is_from_cluster(&self, request: &mut Request<Body>) -> bool {
         let metadata = MetadataMap::from_headers(mem::take(request.headers_mut()));
         let envelope = Envelope::open(&metadata);
@@ -51,13 +51,14 @@ impl<S> Router<S> {
     }
 }
 
-impl<S> Service<Request<Body>> for Router<S>
+impl<M, S> Service<Request<Body>> for Router<M, S>
 where
+    M: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Either<S::Future, Ready<Result<Response<Body>, Infallible>>>;
+    type Future = Either<M::Future, Either<S::Future, Ready<Result<Response<Body>, Infallible>>>>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.members.poll_ready(cx)
@@ -70,9 +71,9 @@ where
         if let Some(memory) = request.extensions().get::<Arc<CallMemory>>()
             && memory.connection().share.held() > CONNECTION_BYTES_MAX
         {
-            return Either::Right(ready(Ok(refuse(memory.exhausted()).into_http())));
+            return Either::Right(Either::Right(ready(Ok(refuse(memory.exhausted()).into_http()))));
         }
-        Either::Left(self.non_members.call(request.map(with_deadline)))
+        Either::Right(Either::Left(self.non_members.call(request.map(with_deadline))))
     }
 }
 

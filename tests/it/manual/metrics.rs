@@ -33,6 +33,10 @@ async fn every_metric_has_its_type_labels_and_unit() {
     let stages = metrics["quorate_stage_seconds"].labels["stage"].iter().map(|stage| (stage.clone(), ()));
     let check_stage = |row: &Row, (): &()| vec![row.require_filled("measures")];
     findings.extend(Table::read(PAGE, "stage").compare(&stages.collect(), check_stage));
+    let resources =
+        metrics["quorate_saturation_ratio"].labels["resource"].iter().map(|name| (name.clone(), ()));
+    let check_resource = |row: &Row, (): &()| vec![row.require_filled("the limit")];
+    findings.extend(Table::read(PAGE, "resource").compare(&resources.collect(), check_resource));
     report(findings);
 }
 

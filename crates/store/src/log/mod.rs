@@ -91,6 +91,9 @@ pub struct LogState {
 /// that error too.
 pub type Completion = Box<dyn FnOnce(io::Result<()>) + Send + 'static>;
 
+/// Runs the work that it is given, exactly once, and measures how long it takes. This crate has no clock.
+pub type Stopwatch = Box<dyn Fn(&mut dyn FnMut()) + Send + Sync>;
+
 /// A durable Raft log.
 ///
 /// No method waits for a sync, except [`close`](RaftLog::close): the others take a [`Completion`]
@@ -137,6 +140,14 @@ pub trait RaftLog: Send + Sync + 'static {
 
     /// The size on disk in bytes, excluding preallocated space.
     fn size(&self) -> u64;
+
+    /// The size of the payloads that wait for the disk, in bytes. See [`QUEUE_BYTES_MAX`].
+    fn queued_bytes(&self) -> usize {
+        0
+    }
+
+    /// Makes the log time the write and sync of each group of changes. Only the first call has an effect.
+    fn time_commits(&self, _stopwatch: Stopwatch) {}
 
     /// Whether only the first release had written to this log when it was opened.
     fn is_of_first_release(&self) -> bool {

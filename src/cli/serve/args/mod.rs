@@ -121,6 +121,9 @@ pub struct ConfigFlags {
     #[serde(flatten)]
     backups: BackupFlags,
     #[command(flatten)]
+    #[serde(flatten)]
+    monitoring: MonitoringFlags,
+    #[command(flatten)]
     limits: LimitFlags,
 }
 
@@ -231,6 +234,23 @@ struct BackupFlags {
     /// Number of backups to keep; older ones are deleted [default: 24]
     #[arg(long, env = "QUORATE_BACKUP_KEEP", value_name = "COUNT")]
     backup_keep: Option<usize>,
+}
+
+/// Options for probes, metrics and traces.
+#[derive(Debug, Default, Args, Serialize)]
+#[command(next_help_heading = "Monitoring")]
+struct MonitoringFlags {
+    /// Address of a further port that serves only /livez, /readyz, /health and /metrics, without TLS
+    /// [default: none]
+    #[arg(long, env = "QUORATE_LISTEN_PROBES", value_name = "HOST:PORT")]
+    listen_probes: Option<String>,
+    /// OpenTelemetry collector that takes traces as OTLP over gRPC, such as 127.0.0.1:4317. Needs a
+    /// build with the feature otlp [default: no traces]
+    #[arg(long, env = "QUORATE_OTLP_ENDPOINT", value_name = "HOST:PORT")]
+    otlp_endpoint: Option<String>,
+    /// Share of the calls without a traceparent that are traced, from 0 to 1 [default: 0]
+    #[arg(long, env = "QUORATE_OTLP_SAMPLE_RATE", value_name = "FRACTION")]
+    otlp_sample_rate: Option<f64>,
 }
 
 /// Options for the limits on requests.

@@ -14,7 +14,7 @@ fn at(term: u64, index: u64) -> LogId {
 }
 
 fn blank(term: u64, index: u64) -> pb::Entry {
-    pb::Entry { id: Some(at(term, index)), payload: Some(Payload::Blank(true)) }
+    pb::Entry { id: Some(at(term, index)), payload: Some(Payload::Blank(true)), ..pb::Entry::default() }
 }
 
 fn vote(committed: bool) -> Option<pb::Vote> {

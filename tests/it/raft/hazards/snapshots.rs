@@ -101,8 +101,11 @@ impl PeerCaller {
 
     /// Appends `count` blank entries of `term` after the entry `prev`.
     async fn append(&self, prev: pb::LogId, term: u64, count: u64) -> Result<pb::AppendReply, Status> {
-        let blank =
-            |index| pb::Entry { id: Some(pb::LogId { term, index }), payload: Some(Payload::Blank(true)) };
+        let blank = |index| pb::Entry {
+            id: Some(pb::LogId { term, index }),
+            payload: Some(Payload::Blank(true)),
+            ..pb::Entry::default()
+        };
         let request = pb::AppendRequest {
             vote: Some(pb::Vote { term, node_id: self.envelope.from, committed: true }),
             prev: Some(prev),

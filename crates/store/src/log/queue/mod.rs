@@ -14,7 +14,7 @@ use std::{
     io,
     ops::Range,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{Arc, OnceLock},
     thread::{self, JoinHandle},
 };
 
@@ -22,7 +22,7 @@ use parking_lot::{Condvar, Mutex};
 use quorate_types::{LogId, error::panic_text};
 
 use super::{
-    Backend, Completion, LogState, Op, QUEUE_BYTES_MAX, RaftLog, Record, Vote, closed, damaged,
+    Backend, Completion, LogState, Op, QUEUE_BYTES_MAX, RaftLog, Record, Stopwatch, Vote, closed, damaged,
     view::{ReadPlan, View},
 };
 
@@ -35,6 +35,7 @@ pub struct Queue {
     work: Condvar,
     /// Signalled when queued bytes have been written, or when the log closes or fails.
     space: Condvar,
+    stopwatch: OnceLock<Stopwatch>,
 }
 
 struct Inner {
@@ -83,7 +84,8 @@ impl Queue {
     pub(super) fn new(backend: Box<dyn Backend>, state: LogState, first: Option<u64>) -> Arc<Self> {
         let view = View::new(state, first);
         let inner = Inner { view, items: VecDeque::new(), bytes: 0, queued: 0, taken: 0, end: None };
-        Arc::new(Queue { backend, inner: Mutex::new(inner), work: Condvar::new(), space: Condvar::new() })
+        let (work, space) = (Condvar::new(), Condvar::new());
+        Arc::new(Queue { backend, inner: Mutex::new(inner), work, space, stopwatch: OnceLock::new() })
     }
 
     /// The size of each queued operation, as [`Self::crash`] counts it: the number of entries for an append,
@@ -118,7 +120,7 @@ impl Queue {
             Some(end) => Err(end.error()),
             // The group contains only completions, so everything before them is already on disk.
             None if group.ops.is_empty() => Ok(()),
-            None => catch_panic(|| self.backend.commit(&group.ops)),
+            None => catch_panic(|| self.commit(&group.ops)),
         };
         let mut outcome = self.finish(&group, result);
         for done in group.completions {
@@ -132,6 +134,13 @@ impl Queue {
                 outcome = Err(self.inner.lock().fail(&error));
             }
         }
+    }
+
+    fn commit(&self, ops: &[Op]) -> io::Result<()> {
+        let Some(stopwatch) = self.stopwatch.get() else { return self.backend.commit(ops) };
+        let mut result = None;
+        stopwatch(&mut || result = Some(self.backend.commit(ops)));
+        result.expect("a stopwatch runs its work")
     }
 
     /// Records the outcome of a group.
@@ -404,6 +413,14 @@ impl RaftLog for QueuedLog {
 
     fn size(&self) -> u64 {
         self.queue.backend.size()
+    }
+
+    fn queued_bytes(&self) -> usize {
+        self.queue.inner.lock().bytes
+    }
+
+    fn time_commits(&self, stopwatch: Stopwatch) {
+        self.queue.stopwatch.get_or_init(|| stopwatch);
     }
 
     fn close(&self) -> io::Result<()> {

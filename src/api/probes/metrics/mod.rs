@@ -1,0 +1,75 @@
+//! A member's Prometheus metrics. The name of a metric that measures a size or a time ends in its unit.
+//!
+//! Requests only add to atomic counters. Everything else happens when the metrics are read.
+
+mod etcd;
+mod member;
+mod port;
+mod process;
+mod requests;
+mod samples;
+
+use std::{fmt, sync::Arc};
+
+use prometheus_client::{collector::Collector, encoding::prometheus_text, registry::Registry};
+
+pub use self::port::count_error;
+use self::samples::Samples;
+use super::calls::Calls;
+use crate::{
+    node::Node,
+    transport::{Acceptor, Connections},
+};
+
+/// The content type of the Prometheus text format.
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// The port on which a member serves clients.
+#[derive(Clone)]
+pub struct ClientPort {
+    /// The open connections.
+    pub connections: Arc<Connections>,
+    /// The acceptor, if the port uses TLS.
+    pub tls: Option<Arc<Acceptor>>,
+    /// The calls so far.
+    pub calls: Arc<Calls>,
+}
+
+/// Renders the current metrics of a member, its client port and its process.
+pub async fn page(node: &Node, port: &ClientPort) -> Result<String, fmt::Error> {
+    let mut samples = take(node, Some(port));
+    process::add(&mut samples).await;
+    render(samples)
+}
+
+/// Renders the metrics of a process whose member has not started yet.
+pub async fn page_while_starting() -> Result<String, fmt::Error> {
+    let mut samples = Samples::default();
+    member::add_readiness(&mut samples, None);
+    etcd::add_copies(&mut samples);
+    process::add(&mut samples).await;
+    render(samples)
+}
+
+/// Takes a sample of each metric of a member, and of its client port if it has one.
+pub(super) fn take(node: &Node, port: Option<&ClientPort>) -> Samples {
+    let (mut samples, status) = (Samples::default(), node.status_now());
+    member::add(&mut samples, node, &status);
+    member::add_certificates(&mut samples, node, port);
+    requests::add(&mut samples, node, port);
+    if let Some(port) = port {
+        port::add(&mut samples, port);
+    }
+    etcd::add(&mut samples, node, &status);
+    etcd::add_copies(&mut samples);
+    samples
+}
+
+/// Renders metrics in the Prometheus text format.
+pub(super) fn render(metrics: impl Collector) -> Result<String, fmt::Error> {
+    let mut registry = Registry::default();
+    registry.register_collector(Box::new(metrics));
+    let mut page = String::new();
+    prometheus_text::encode(&mut page, &registry)?;
+    Ok(page)
+}

@@ -1,0 +1,61 @@
+//! The metrics of a member's requests: how many run, how long they take, and what they fill.
+
+use quorate_types::Level;
+
+use super::{
+    ClientPort,
+    samples::{Samples, label},
+};
+use crate::{node::Node, transport::Connections};
+
+pub fn add(samples: &mut Samples, node: &Node, port: Option<&ClientPort>) {
+    add_load(samples, node);
+    add_times(samples, node);
+    add_saturation(samples, node, port);
+    let help = "The number of spans that did not reach the collector";
+    samples.counter("quorate_spans_dropped_total", help, node.tracer().dropped());
+}
+
+fn add_load(samples: &mut Samples, node: &Node) {
+    let loads = node.load();
+    let kinds = || ["read", "write"].map(|kind| label("kind", kind)).into_iter().zip(&loads);
+    let running = kinds().map(|(kind, load)| (kind, load.in_progress as f64));
+    samples.gauges("quorate_requests", "The number of requests in progress", running);
+    let help = "The limit on requests in progress, which adapts to their latency";
+    samples.gauges("quorate_requests_max", help, kinds().map(|(kind, load)| (kind, load.limit as f64)));
+    let help = "The number of requests refused by admission control";
+    samples.counters(
+        "quorate_requests_refused_total",
+        help,
+        kinds().map(|(kind, load)| (kind, load.refused)),
+    );
+    let times = kinds().map(|(kind, load)| (kind, load.times.clone()));
+    samples.histograms("quorate_request_duration_seconds", "How long requests take on this member", times);
+}
+
+fn add_times(samples: &mut Samples, node: &Node) {
+    let help = "How long answered reads take, by the consistency level that they asked for";
+    let levels = Level::ALL.iter().zip(&node.measures().reads);
+    let levels = levels.map(|(level, times)| (label("level", level), times.buckets()));
+    samples.histograms("quorate_read_duration_seconds", help, levels);
+    let help = "The duration of each processing stage; see `quorate status --help`";
+    let stages = node.latencies().buckets().map(|(stage, times)| (label("stage", stage), times));
+    samples.histograms("quorate_stage_seconds", help, stages);
+}
+
+fn add_saturation(samples: &mut Samples, node: &Node, port: Option<&ClientPort>) {
+    let mut shares = node.saturation();
+    shares.extend(["peer_connections", "peer_memory"].into_iter().zip(port_shares(node.peer_connections())));
+    if let Some(port) = port {
+        shares
+            .extend(["client_connections", "client_memory"].into_iter().zip(port_shares(&port.connections)));
+    }
+    let shares = shares.into_iter().map(|(resource, share)| (label("resource", resource), share));
+    samples.gauges("quorate_saturation_ratio", "The used share of a queue or store that has a limit", shares);
+}
+
+/// Returns the used shares of a port's connections and of its memory.
+fn port_shares(connections: &Connections) -> [f64; 2] {
+    let memory = connections.memory();
+    [connections.count() as f64 / connections.max() as f64, memory.held() as f64 / memory.bytes_max() as f64]
+}
