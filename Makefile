@@ -15,7 +15,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test test-all sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
 	million bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release \
-	package install-test check-macos haproxy
+	package install-test check-macos haproxy prometheus
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -26,14 +26,14 @@ deps: ## Install the tools for building and checking
 compiler:
 	@scripts/deps.sh --build
 
-build: compiler ## Build target/release/quorate
-	$(CARGO) build --release --locked --bin quorate
+build: compiler ## Build target/release/quorate: make build [FEATURES=cloud,otlp]
+	$(CARGO) build --release --locked --bin quorate $(if $(FEATURES),--features $(FEATURES))
 
 check: deps ## Check without changing anything: format, clippy, documentation, scripts, JavaScript, dependencies, deploy/, macOS
 	$(CARGO) fmt --all -- --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
-	$(CARGO) clippy --locked --features cloud --lib -- -D warnings
+	$(CARGO) clippy --locked --features cloud,otlp --lib -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --workspace --exclude quorate-codegen --lib
 	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh deploy/debian/p* .ci/run; fi
 	@scripts/browser.sh check
@@ -51,6 +51,8 @@ check: deps ## Check without changing anything: format, clippy, documentation, s
 check-macos: compiler ## Type-check the library and the program for macOS
 	@scripts/check-macos.sh
 
+# Those who install a package cannot add a feature, and traces cost nothing until they are turned on.
+package: FEATURES ?= otlp
 package: $(if $(QUORATE_BIN),,build) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
 	@scripts/package.sh
 
@@ -133,6 +135,9 @@ patroni: build ## Run PostgreSQL under Patroni on three members, and kill the pr
 
 haproxy: build ## Route a web service's traffic to its leader with HAProxy, then kill and pause the leader
 	@scripts/haproxy.sh $(ARGS)
+
+prometheus: build ## Check the dashboard's queries and the alerts with a real Prometheus, under real faults
+	@scripts/prometheus.sh $(ARGS)
 
 cluster: build ## Start a local cluster: make cluster NODES=3 DIR=.cluster
 	@scripts/cluster.sh start --nodes $(NODES) --dir $(DIR)

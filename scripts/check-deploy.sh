@@ -23,6 +23,13 @@ else
     echo "note: kubernetes-validate is not installed: the Kubernetes manifests are not checked"
 fi
 
+if command -v kubectl >/dev/null 2>&1; then
+    kubectl kustomize deploy/kubernetes | grep -q 'secretName: quorate-tls'
+    echo "deploy/kubernetes/tls.yaml applies to the manifest"
+else
+    echo "note: kubectl is not installed: the patch for TLS is not checked"
+fi
+
 if command -v promtool >/dev/null 2>&1; then
     promtool check rules deploy/prometheus/alerts.yml
 else

@@ -32,7 +32,7 @@ put() {
 # Prints the licences of the crates that the program can contain, with any of its features.
 third_party_licences() {
     local name version licence file
-    cargo tree --locked --package quorate --features cloud --edges normal,no-proc-macro --prefix none --format '{p} {l}' |
+    cargo tree --locked --package quorate --features cloud,otlp --edges normal,no-proc-macro --prefix none --format '{p} {l}' |
         grep -v ' (/' | sed 's/ (\*)$//' | sort -u |
         while read -r name version licence; do
             printf '\n======== %s %s (%s)\n\n' "$name" "$version" "$licence"

@@ -1,7 +1,7 @@
-# A cluster of three members. It needs Kubernetes 1.28 or later, for `ordinals` and the label
-# `pod-index`. docs/deploy.md explains it.
+# A cluster of three members, without TLS; tls.yaml adds it. It needs Kubernetes 1.28 or later, for
+# `ordinals` and the label `pod-index`. docs/deploy.md explains it.
 
-# Gives each member a name: quorate-1.quorate, quorate-2.quorate, quorate-3.quorate.
+# Gives each member a name: quorate-1.quorate.NAMESPACE.svc, and so on.
 apiVersion: v1
 kind: Service
 metadata:
@@ -15,6 +15,7 @@ spec:
   ports:
     - { name: clients, port: 7401 }
     - { name: peers, port: 7501 }
+    - { name: probes, port: 7601 }
 ---
 # A single address for clients. It routes to a ready member.
 apiVersion: v1
@@ -59,6 +60,8 @@ spec:
       # Longer than the member takes to stop.
       terminationGracePeriodSeconds: 15
       automountServiceAccountToken: false
+      # The variables that describe the services would begin with QUORATE_, like settings.
+      enableServiceLinks: false
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -66,10 +69,18 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: { type: RuntimeDefault }
+      # A node with two members would take the quorum with it.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: { app: quorate }
+      # So would a zone, but not every cluster has three.
       topologySpreadConstraints:
         - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: DoNotSchedule
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app: quorate }
       containers:
@@ -82,29 +93,32 @@ spec:
                 fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" }
             - name: QUORATE_INDEX_BYTES_MAX
               value: 512MiB
+            - name: NAMESPACE
+              valueFrom:
+                fieldRef: { fieldPath: metadata.namespace }
+            # Clients learn these names from the members, and may run in another namespace.
             - name: QUORATE_MEMBERS
               value: >-
-                1=quorate-1.quorate:7501,quorate-1.quorate:7401;
-                2=quorate-2.quorate:7501,quorate-2.quorate:7401;
-                3=quorate-3.quorate:7501,quorate-3.quorate:7401
+                1=quorate-1.quorate.$(NAMESPACE).svc:7501,quorate-1.quorate.$(NAMESPACE).svc:7401;
+                2=quorate-2.quorate.$(NAMESPACE).svc:7501,quorate-2.quorate.$(NAMESPACE).svc:7401;
+                3=quorate-3.quorate.$(NAMESPACE).svc:7501,quorate-3.quorate.$(NAMESPACE).svc:7401
             - { name: QUORATE_DATA_DIR, value: /data }
             - { name: QUORATE_LISTEN_CLIENT, value: "0.0.0.0:7401" }
             - { name: QUORATE_LISTEN_PEER, value: "0.0.0.0:7501" }
+            - { name: QUORATE_LISTEN_PROBES, value: "0.0.0.0:7601" }
             - { name: QUORATE_LOG_FORMAT, value: json }
           ports:
             - { name: clients, containerPort: 7401 }
             - { name: peers, containerPort: 7501 }
-          # The member recovers its data before it answers.
-          startupProbe:
-            httpGet: { path: /livez, port: clients }
-            periodSeconds: 5
-            failureThreshold: 120
+            - { name: probes, containerPort: 7601 }
+          # This port has no TLS, and answers even while the member waits for its peers or recovers.
           livenessProbe:
-            httpGet: { path: /livez, port: clients }
+            httpGet: { path: /livez, port: probes }
             periodSeconds: 10
+            timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: clients }
+            httpGet: { path: /readyz, port: probes }
             periodSeconds: 2
           resources:
             requests: { cpu: 500m, memory: 512Mi }

@@ -1,14 +1,14 @@
-# Alerts for a Prometheus that scrapes the members in a job named "quorate".
+# Alerts for a Prometheus that scrapes the members in a job whose name contains "quorate".
 groups:
   - name: quorate
     rules:
       - alert: QuorateMemberDown
-        expr: up{job="quorate"} == 0
+        expr: up{job=~".*quorate.*"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          runbook: docs/runbook.md#replace-a-member
+          runbook: docs/runbook.md#member-down
       - alert: QuorateNoQuorum
         expr: quorate_has_leader == 0 or quorate_leader_contact_age_seconds > 5
         for: 15s
@@ -16,6 +16,44 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has no contact with a quorum"
           runbook: docs/runbook.md#lost-quorum
+      - alert: QuorateLeaderChangesOften
+        expr: increase(quorate_leader_changes_total[15m]) > 4
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has seen more than four new leaders in 15 minutes"
+          runbook: docs/runbook.md#frequent-elections
+      - alert: QuorateFollowerLags
+        expr: quorate_follower_lag > 10000
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Member {{ $labels.member }} is {{ $value }} entries behind the leader"
+          runbook: docs/runbook.md#lagging-follower
+      - alert: QuorateCallsFail
+        expr: >-
+          sum by (job, instance) (rate(grpc_server_handled_total{job=~".*quorate.*",
+            grpc_code=~"Unavailable|DeadlineExceeded|Internal|DataLoss|Unknown"}[5m]))
+          > 0.05 * sum by (job, instance) (rate(grpc_server_handled_total{job=~".*quorate.*"}[5m]))
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} cannot serve more than 5 % of its calls"
+          runbook: docs/runbook.md#failing-calls
+      - alert: QuorateOverloaded
+        expr: rate(quorate_requests_refused_total[2m]) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing {{ $labels.kind }}s because of its load"
+          runbook: docs/runbook.md#clients-are-refused
+      - alert: QuorateLimitNearlyReached
+        expr: quorate_saturation_ratio{resource=~".*_connections|.*_queue|(client|peer|watch)_memory|leases|watches"} > 0.9
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} is above 90 % of its limit on {{ $labels.resource }}"
+          runbook: docs/runbook.md#limit-nearly-reached
       - alert: QuorateDiskFull
         expr: quorate_disk_low == 1
         for: 15s

@@ -15,6 +15,7 @@ mod local_cluster;
 mod locks;
 mod log;
 mod members;
+mod monitoring;
 mod one_cluster;
 mod overload;
 mod pages;

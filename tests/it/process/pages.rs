@@ -75,11 +75,6 @@ async fn prometheus_can_read_the_metrics() {
     assert!(value("process_resident_memory_bytes") > 1e6);
     assert_eq!(value("quorate_errors_total{reason=\"lease_not_found\"}"), 1.0);
     assert_eq!(value("etcd_mvcc_db_total_size_in_bytes"), value("quorate_state_size_bytes"));
-    let alerts = include_str!("../../../deploy/prometheus/alerts.yml");
-    let words = alerts.split(|c: char| !c.is_alphanumeric() && c != '_');
-    for name in words.filter(|word| word.starts_with("quorate_")) {
-        assert!(page.contains(&format!("\n{name}")), "an alert uses {name}, which does not exist");
-    }
     let samples = page.lines().filter(|line| !line.starts_with('#'));
     for sample in samples {
         let name = sample.split(['{', ' ']).next().expect("a name");

@@ -1,5 +1,5 @@
-//! Runs the pods in the Kubernetes manifest as local processes. The test supplies their `/etc/hosts`, so they
-//! resolve each other by name as they would in Kubernetes.
+//! Runs the pods in the Kubernetes manifest, with the patch for TLS, as local processes. The test supplies their
+//! `/etc/hosts`, so they resolve each other by name as they would in Kubernetes.
 
 use std::{
     fs,
@@ -10,11 +10,29 @@ use std::{
 use tempfile::TempDir;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use super::{Process, address, client, files::read, network, wait_for_probe};
+use super::{Process, address, files::read, network, wait_for_probe};
 use crate::support::{SOON, cli, eventually};
 
-/// A shell script that mounts the file `$0` over `/etc/hosts`, then runs the remaining arguments.
-const WITH_HOSTS: &str = "mount --bind \"$0\" /etc/hosts && exec \"$@\"";
+/// A shell script that makes the file `hosts` in the directory `$0` the only source of names, then runs the
+/// remaining arguments.
+const WITH_HOSTS: &str =
+    r#"for file in hosts nsswitch.conf; do mount --bind "$0/$file" "/etc/$file" || exit; done; exec "$@""#;
+
+const NAMESPACE: &str = "db";
+
+fn host_name(id: u8) -> String {
+    format!("quorate-{id}.quorate.{NAMESPACE}.svc")
+}
+
+fn stateful_set(file: &str) -> Yaml {
+    let documents = YamlLoader::load_from_str(&read(&format!("deploy/kubernetes/{file}"))).expect("YAML");
+    let found = documents.into_iter().find(|document| document["kind"].as_str() == Some("StatefulSet"));
+    found.expect("a StatefulSet")
+}
+
+fn container_in(stateful_set: &Yaml) -> &Yaml {
+    &stateful_set["spec"]["template"]["spec"]["containers"][0]
+}
 
 struct Pods {
     dir: TempDir,
@@ -24,11 +42,9 @@ struct Pods {
 
 impl Pods {
     fn from_manifest() -> Pods {
-        let documents = YamlLoader::load_from_str(&read("deploy/kubernetes/quorate.yaml")).expect("YAML");
-        let stateful_set =
-            documents.into_iter().find(|document| document["kind"].as_str() == Some("StatefulSet"));
         let dir = tempfile::tempdir().expect("a directory");
-        Pods { dir, network: network(), stateful_set: stateful_set.expect("a StatefulSet") }
+        fs::write(dir.path().join("nsswitch.conf"), "hosts: files\n").expect("a file");
+        Pods { dir, network: network(), stateful_set: stateful_set("quorate.yaml") }
     }
 
     fn ids(&self) -> Vec<u8> {
@@ -40,11 +56,45 @@ impl Pods {
     }
 
     fn container(&self) -> &Yaml {
-        &self.stateful_set["spec"]["template"]["spec"]["containers"][0]
+        container_in(&self.stateful_set)
     }
 
-    fn hosts(&self) -> PathBuf {
-        self.dir.path().join("hosts")
+    /// Returns the local path that stands for an absolute path in the containers.
+    fn local(&self, path: &str) -> String {
+        format!("{}{path}", self.dir.path().display())
+    }
+
+    /// Creates the certificates as docs/deploy.md says, and gives them the names that they have in the secret.
+    fn create_secret(&self) {
+        let service = format!("quorate-clients.{NAMESPACE}.svc");
+        let names = format!("{service},*.quorate.{NAMESPACE}.svc");
+        for command in [&["ca"][..], &["member", &names], &["client", "app"]] {
+            cli::run(&[&["cert"], command, &["--dir", &self.local("/tls")]].concat()).expect(0);
+        }
+        let (certificate, key) = (format!("{service}.pem"), format!("{service}-key.pem"));
+        for (from, to) in [("ca.pem", "ca.crt"), (&certificate, "tls.crt"), (&key, "tls.key")] {
+            fs::rename(self.local(&format!("/tls/{from}")), self.local(&format!("/tls/{to}"))).expect(from);
+        }
+    }
+
+    /// Returns a command that runs the program with the pods' names.
+    fn program(&self) -> Command {
+        let mut command = cli::isolated(Command::new("unshare"));
+        command.args(["--map-root-user", "--mount", "sh", "-c", WITH_HOSTS]).arg(self.dir.path());
+        command.arg(cli::binary()).stdin(Stdio::null());
+        command
+    }
+
+    /// Runs a client command against pod `id`, and returns its output.
+    fn client(&self, id: u8, arguments: &[&str]) -> String {
+        let mut command = self.program();
+        command.args(["--endpoints", &format!("{}:7401", host_name(id))]);
+        for (flag, file) in [("--tls-ca", "ca.crt"), ("--tls-cert", "app.pem"), ("--tls-key", "app-key.pem")]
+        {
+            command.args([flag, &self.local(&format!("/tls/{file}"))]);
+        }
+        command.args(arguments);
+        cli::finish(command).expect(0).stdout
     }
 
     fn log(&self, id: u8) -> PathBuf {
@@ -53,24 +103,29 @@ impl Pods {
 
     /// Rewrites the hosts file to list only `pods`, each given as its id and the last octet of its address.
     fn resolve(&self, pods: &[(u8, u8)]) {
-        let line = |(id, host): &(u8, u8)| format!("{} quorate-{id}.quorate\n", address(self.network, *host));
+        let line = |(id, host): &(u8, u8)| format!("{} {}\n", address(self.network, *host), host_name(*id));
         // Overwrite the file in place. The bind mounts of running pods would not see a replacement.
-        fs::write(self.hosts(), pods.iter().map(line).collect::<String>()).expect("the hosts file");
+        fs::write(self.local("/hosts"), pods.iter().map(line).collect::<String>()).expect("the hosts file");
     }
 
     /// Starts the container for pod `id` on the address that ends in `host`.
     fn start(&self, id: u8, host: u8) -> Process {
-        let mut command = Command::new("unshare");
-        command.args(["--map-root-user", "--mount", "sh", "-c", WITH_HOSTS]).arg(self.hosts());
-        command.arg(cli::binary()).stdin(Stdio::null());
+        let (mut command, tls) = (self.program(), stateful_set("tls.yaml"));
         for argument in self.container()["args"].as_vec().expect("arguments") {
             command.arg(argument.as_str().expect("text"));
         }
-        for variable in self.container()["env"].as_vec().expect("variables") {
+        let variables =
+            [self.container(), container_in(&tls)].map(|its| its["env"].as_vec().expect("variables"));
+        for variable in variables.into_iter().flatten() {
+            let field = variable["valueFrom"]["fieldRef"]["fieldPath"].as_str();
             let value = match variable["value"].as_str() {
                 Some("/data") => self.dir.path().join(format!("data-{id}")).display().to_string(),
-                Some(value) => value.replace("0.0.0.0", &address(self.network, host)),
-                // One variable has no literal value: Kubernetes sets it from the pod's ordinal label.
+                Some(path) if path.starts_with("/tls/") => self.local(path),
+                Some(value) => {
+                    value.replace("0.0.0.0", &address(self.network, host)).replace("$(NAMESPACE)", NAMESPACE)
+                }
+                None if field == Some("metadata.namespace") => NAMESPACE.to_owned(),
+                // Kubernetes sets the other variable without a literal value from the pod's ordinal label.
                 None => id.to_string(),
             };
             command.env(variable["name"].as_str().expect("a name"), value);
@@ -78,16 +133,22 @@ impl Pods {
         Process::start(command, &self.log(id))
     }
 
-    async fn wait_ready(&self, host: u8) {
-        let path = self.container()["readinessProbe"]["httpGet"]["path"].as_str().expect("a path");
-        wait_for_probe(&address(self.network, host), path).await;
+    /// Repeats a probe as the kubelet does, without TLS, until it succeeds.
+    async fn wait_for(&self, probe: &str, host: u8) {
+        let get = &self.container()[probe]["httpGet"];
+        let mut ports = self.container()["ports"].as_vec().expect("ports").iter();
+        let port =
+            ports.find(|port| port["name"] == get["port"]).and_then(|port| port["containerPort"].as_i64());
+        let (port, path) = (port.expect("a named port") as u16, get["path"].as_str().expect("a path"));
+        wait_for_probe(&address(self.network, host), port, path).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn pods_find_each_other_by_name_and_follow_a_pod_that_moves() {
+async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
     let pods = Pods::from_manifest();
     assert_eq!(pods.ids(), [1, 2, 3]);
+    pods.create_secret();
     pods.resolve(&[(1, 1), (2, 2)]);
     let _others = [pods.start(1, 1), pods.start(2, 2)];
     eventually("member 1 waits for the peer whose name does not resolve", SOON, async || {
@@ -95,18 +156,29 @@ async fn pods_find_each_other_by_name_and_follow_a_pod_that_moves() {
         if log.contains("missing\":\"[3]") { Ok(()) } else { Err(log) }
     })
     .await;
+    pods.wait_for("livenessProbe", 1).await;
 
     pods.resolve(&[(1, 1), (2, 2), (3, 3)]);
     let third = pods.start(3, 3);
     for host in [1, 2, 3] {
-        pods.wait_ready(host).await;
+        pods.wait_for("readinessProbe", host).await;
     }
+    let members = pods.client(1, &["members"]);
+    assert!(members.contains(&format!("{}:7401", host_name(3))), "{members}");
     drop(third);
 
-    client(&address(pods.network, 1), &["put", "greeting", "hello"]).expect(0);
+    pods.client(1, &["put", "greeting", "hello"]);
     pods.resolve(&[(1, 1), (2, 2), (3, 4)]);
     let _moved = pods.start(3, 4);
-    pods.wait_ready(4).await;
-    let read = ["get", "greeting", "--consistency", "eventual"];
-    assert_eq!(client(&address(pods.network, 4), &read).expect(0).stdout, "hello\n");
+    pods.wait_for("readinessProbe", 4).await;
+    assert_eq!(pods.client(3, &["get", "greeting", "--consistency", "eventual", "--route", "3"]), "hello\n");
+}
+
+#[test]
+fn no_node_gets_two_members() {
+    let template = &stateful_set("quorate.yaml")["spec"]["template"];
+    let rule =
+        &template["spec"]["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0];
+    assert_eq!(rule["topologyKey"].as_str(), Some("kubernetes.io/hostname"));
+    assert_eq!(rule["labelSelector"]["matchLabels"], template["metadata"]["labels"]);
 }

@@ -74,9 +74,9 @@ fn client(host: &str, arguments: &[&str]) -> Done {
 }
 
 /// Waits until a probe succeeds.
-async fn wait_for_probe(host: &str, path: &str) {
+async fn wait_for_probe(host: &str, port: u16, path: &str) {
     eventually(&format!("{path} on {host} succeeds"), SOON, async || {
-        match http::request(&format!("{host}:{CLIENTS}"), "GET", path).await {
+        match http::request(&format!("{host}:{port}"), "GET", path).await {
             Ok((200, _)) => Ok(()),
             other => Err(format!("{other:?}")),
         }
@@ -105,7 +105,7 @@ async fn the_systemd_unit_starts_and_stops_a_member() {
         command.arg(word.replace("/etc/quorate/member.toml", config.to_str().expect("UTF-8")));
     }
     let member = Process::start(command, &dir.path().join("log"));
-    wait_for_probe(&host, "/readyz").await;
+    wait_for_probe(&host, CLIENTS, "/readyz").await;
     client(&host, &["put", "greeting", "hello"]).expect(0);
 
     let stop_time = Duration::from_secs(unit["TimeoutStopSec"].parse().expect("seconds"));
@@ -125,7 +125,7 @@ async fn the_container_starts_a_member() {
         command.env(name, if value == "/data" { data } else { value.replace("0.0.0.0", &host) });
     }
     let _member = Process::start(command, &dir.path().join("log"));
-    wait_for_probe(&host, "/readyz").await;
+    wait_for_probe(&host, CLIENTS, "/readyz").await;
     client(&host, &["put", "greeting", "hello"]).expect(0);
     assert!(dir.path().join("data/log").is_dir(), "the data must be in the volume");
 }
