@@ -14,7 +14,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test test-all sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release \
+	million large bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release \
 	package install-test check-macos haproxy prometheus
 
 help: ## Show the tasks
@@ -157,6 +157,10 @@ powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
 million: build ## Load a million keys and restart a member; print times, memory and disk space
 	$(CARGO) build --release --locked --example bulk
 	scripts/million.sh
+
+large: build ## List and delete a million keys on etcd and on Quorate; print times, pauses and memory (needs root)
+	$(CARGO) build --release --locked --example large
+	scripts/large.sh $(ARGS)
 
 bench: build ## Run each workload briefly on a local cluster of three members: make bench [ARGS='--clients 256']
 	@scripts/bench.sh $(ARGS)
