@@ -126,16 +126,19 @@ impl EndedSpans {
     ///
     /// # Errors
     /// Fails if `endpoint` or an `OTEL_EXPORTER_OTLP_*` variable cannot be used.
-    #[cfg_attr(not(feature = "otlp"), expect(unused_variables))]
+    #[cfg(feature = "otlp")]
     pub fn export(
         self,
         endpoint: &str,
         source: Source,
         stop: CancellationToken,
     ) -> Result<BoxFuture<'static, ()>, String> {
-        #[cfg(feature = "otlp")]
-        return Ok(Box::pin(export::Exporter::new(self, &collector(endpoint)?, source)?.run(stop)));
-        #[cfg(not(feature = "otlp"))]
+        Ok(Box::pin(export::Exporter::new(self, &collector(endpoint)?, source)?.run(stop)))
+    }
+
+    /// Fails, because this build has no exporter.
+    #[cfg(not(feature = "otlp"))]
+    pub fn export(self, _: &str, _: Source, _: CancellationToken) -> Result<BoxFuture<'static, ()>, String> {
         Err(NO_EXPORTER.to_owned())
     }
 }
