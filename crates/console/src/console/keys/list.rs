@@ -85,10 +85,9 @@ impl Walk {
         let mut chunks = self.open(client).await?;
         for count in 1.. {
             let Some(chunk) = chunks.try_next().await? else { return Ok(self.into_page(false)) };
-            if !chunk.iter().all(|pair| self.visit(pair))
-                || count == CHUNKS_MAX
-                || started.elapsed() > TIME_MAX
-            {
+            // A slow link alone must not cut a list that fits into one chunk.
+            let is_late = count > 1 && started.elapsed() > TIME_MAX;
+            if !chunk.iter().all(|pair| self.visit(pair)) || count == CHUNKS_MAX || is_late {
                 break;
             }
             // A new scan jumps over the rest of a folder, however large it is.
