@@ -476,7 +476,7 @@ impl Config {
                 self.lease_margin
             ));
         }
-        let largest = self.limits.value_bytes_max.saturating_add(self.limits.key_bytes_max);
+        let largest = self.limits.request_bytes_min();
         if self.limits.request_bytes_max < largest {
             return Err(format!(
                 "limits.request_bytes_max is {}: it must cover the largest key and value ({largest} bytes)",

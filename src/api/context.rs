@@ -218,6 +218,17 @@ impl RpcContext {
         self.deadline
     }
 
+    /// Returns how long the call may wait for its turn if its API has no default timeout for that.
+    pub(super) fn patient_deadline(&self) -> Instant {
+        self.own_deadline.unwrap_or_else(|| Instant::now() + self.timeouts.max)
+    }
+
+    /// Returns the options for a step of a call that may have waited for its turn. Unless the client has set a
+    /// deadline, the default timeout starts again.
+    pub(super) fn patient_options(&self) -> Result<CallOptions, Error> {
+        if self.own_deadline.is_some() { self.options() } else { Ok(self.part_options()) }
+    }
+
     /// Returns the deadline that the client set, if any, not capped at the configured maximum.
     pub(super) fn own_deadline(&self) -> Option<Instant> {
         self.own_deadline

@@ -10,6 +10,7 @@
 pub mod context;
 mod deadline;
 pub mod etcd;
+mod large;
 mod native;
 mod probes;
 mod refusal;

@@ -21,7 +21,7 @@ use tower::Service;
 
 use super::{
     context::{REQUEST_ID_HEADER, RpcContext, Timeouts, log_error, random_id},
-    etcd,
+    etcd, large,
     probes::calls::{Calls, RunningCall},
     refusal,
 };
@@ -111,7 +111,7 @@ where
         let response = timeout_at(end, trace::within(span, self.inner.call(request)));
         Box::pin(async move {
             let response = match response.await {
-                Ok(response) => refusal::explain(response?, &id),
+                Ok(response) => refusal::explain(large::attach(response?), &id),
                 Err(_) => timeout_response(&id),
             };
             if let Some((method, began)) = log {

@@ -1,20 +1,11 @@
 //! Requests that only clients of the etcd API send, and the import of their data.
 
-use quorate_store::state::{EtcdTxn, GENERATED_IDS_V1, Import, Operation, Outcome, SetAlarm};
-use quorate_types::{Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision, TxnResult, WriteAnswer};
+use quorate_store::state::{GENERATED_IDS_V1, Import, Operation, Outcome, SetAlarm};
+use quorate_types::{Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision, WriteAnswer};
 
-use super::{Node, write::result_of};
+use super::Node;
 
 impl Node {
-    /// Runs a transaction with etcd semantics.
-    pub(crate) async fn etcd_txn(
-        &self,
-        txn: EtcdTxn,
-        options: CallOptions,
-    ) -> Result<WriteAnswer<TxnResult>, Error> {
-        self.write(Operation::EtcdTxn(txn), options, result_of!(Txn)).await
-    }
-
     /// Grants a lease. Unlike native clients, etcd clients expect ids with 16 hexadecimal digits.
     pub(crate) async fn etcd_grant(
         &self,

@@ -4,16 +4,17 @@
 use std::sync::Arc;
 
 use quorate_client::api::KvApi;
-use quorate_store::state::{self, Operation, Outcome, View};
+use quorate_store::state::{self, Operation, Outcome, ReadError, StateReader, View};
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, KeyValue, Limits, Put, Range, RangeAnswer,
-    RangeResult, Revision, Txn, TxnResult, WriteAnswer,
+    CallOptions, Consistency, Delete, DeleteResult, Error, KeyValue, Put, Range, RangeAnswer, RangeResult,
+    Revision, Txn, TxnResult, WriteAnswer,
 };
 
 use super::{
     Inner, Node,
     admission::{Permit, ReadQueue},
     call::Call,
+    txn::{only_delete, only_put},
     write::result_of,
 };
 
@@ -30,12 +31,16 @@ impl KvApi for Node {
         let permit = node.admission.read(&call)?;
         let proof = node.prove_level(consistency, &call).await?;
         let at_revision = range.revision != 0;
-        let (result, view) = node.read_range(range, self.limits(), &permit, &call).await?;
+        let (result, view) = node.read_range(range, &permit, &call).await?;
         let evidence = node.evidence(proof, &view, at_revision, &call);
         Ok(RangeAnswer { header: node.header(call.request_id, &view), result, evidence })
     }
 
     async fn put_with(&self, put: Put, options: CallOptions) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
+        if put.prev_kv {
+            // Boxed so that it does not inflate the future of every put.
+            return Box::pin(self.transact_whole(Operation::Put(put), options, only_put)).await;
+        }
         self.write(Operation::Put(put), options, result_of!(Put)).await
     }
 
@@ -44,11 +49,11 @@ impl KvApi for Node {
         delete: Delete,
         options: CallOptions,
     ) -> Result<WriteAnswer<DeleteResult>, Error> {
-        self.write(Operation::Delete(delete), options, result_of!(Delete)).await
+        self.transact_whole(Operation::Delete(delete), options, only_delete).await
     }
 
     async fn txn_with(&self, txn: Txn, options: CallOptions) -> Result<WriteAnswer<TxnResult>, Error> {
-        self.write(Operation::Txn(txn), options, result_of!(Txn)).await
+        self.transact_whole(Operation::Txn(txn), options, Ok).await
     }
 
     async fn compact(&self, revision: Revision, options: CallOptions) -> Result<WriteAnswer<()>, Error> {
@@ -60,44 +65,39 @@ impl KvApi for Node {
     }
 }
 
-impl Node {
-    /// Reads a range again with different response limits. `range` must specify the revision of the first
-    /// read, because the consistency level is not proved again.
-    pub(crate) async fn reread(
-        &self,
-        range: Range,
-        options: CallOptions,
-        limits: &Limits,
-    ) -> Result<RangeResult, Error> {
-        let call = self.begin(options);
-        let permit = self.inner.admission.read(&call)?;
-        let (result, _) = self.inner.read_range(range, limits, &permit, &call).await?;
-        Ok(result)
-    }
-}
-
 impl Inner {
     /// Reads a range from the local state. Returns the pairs and the state's position at the same instant.
     async fn read_range(
         &self,
         range: Range,
-        limits: &Limits,
         permit: &Permit,
         call: &Call,
     ) -> Result<(RangeResult, View), Error> {
         call.check_time("the read to start")?;
-        let read = if self.state.is_cheap(&range) {
-            self.state.range(&range, limits)
-        } else {
-            let (state, limits) = (self.state.clone(), limits.clone());
-            let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
-            // `waiting` is dropped when the call is cancelled or times out, which stops the read.
-            let waiting = Arc::new(());
-            let caller = Arc::downgrade(&waiting);
-            let read = move || state.cancellable_range(&range, &limits, || caller.strong_count() == 0);
-            let reading = self.admission.start_read(queue, permit.clone(), call.deadline, read).await?;
-            call.within("the data to be read", reading).await??
-        };
-        read.map_err(|error| self.unreadable(error))
+        if self.state.is_cheap(&range) {
+            return self.state.range(&range, &self.config.limits).map_err(|error| self.unreadable(error));
+        }
+        let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
+        let limits = self.config.limits.clone();
+        self.read_slowly(queue, permit.clone(), call, move |state, is_cancelled| {
+            state.cancellable_range(&range, &limits, is_cancelled)
+        })
+        .await
+    }
+
+    /// Runs `read` on a blocking thread when it is the client's turn. Its second argument tells it whether the
+    /// call has been cancelled or has timed out.
+    pub(super) async fn read_slowly<T: Send + 'static>(
+        &self,
+        queue: ReadQueue,
+        permit: Permit,
+        call: &Call,
+        read: impl FnOnce(&StateReader, &dyn Fn() -> bool) -> Result<T, ReadError> + Send + 'static,
+    ) -> Result<T, Error> {
+        let (state, waiting) = (self.state.clone(), Arc::new(()));
+        let caller = Arc::downgrade(&waiting);
+        let read = move || read(&state, &|| caller.strong_count() == 0);
+        let reading = self.admission.start_read(queue, permit, call.deadline, read).await?;
+        call.within("the data to be read", reading).await??.map_err(|error| self.unreadable(error))
     }
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | a read | `kv`, then `read` (how each consistency level is proved) |
 //! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
+//! | a transaction that only reads, or a write with a large answer | `txn` |
 //! | startup | `start`, then `data_dir` (a new cluster, a new member, a restart, a wiped disk, a restore) |
 //! | who leads, and a leadership transfer | `leader` |
 //! | membership changes | `members` |
@@ -33,6 +34,7 @@ mod read;
 mod shutdown;
 mod start;
 mod status;
+mod txn;
 mod watches;
 mod write;
 
@@ -49,12 +51,14 @@ use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
-pub use self::admission::{Load, Origin};
+pub use self::admission::{Load, Origin, QueueLoad};
 pub use self::backup::ScheduledBackups;
 pub use self::data_dir::disaster_recovery::Survivor;
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
+pub(crate) use self::read::pairs::{Fetched, PairReader};
 pub use self::status::{StateHash, Status};
+pub(crate) use self::txn::{only_delete, only_put, only_range};
 pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
     admission::Admission,

@@ -11,7 +11,10 @@ use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_client::api::{WatchApi, WatchStream, started_watch};
 use quorate_store::state;
 use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
-use tokio::{task::coop::poll_proceed, time::sleep};
+use tokio::{
+    task::{coop::poll_proceed, yield_now},
+    time::sleep,
+};
 
 use super::{Node, Origin, call::cooperate};
 use crate::watch::{Output, ProgressRequest, wire_bytes};
@@ -24,7 +27,7 @@ const OUT_OF_TOUCH_ELECTIONS: u32 = 4;
 /// The maximum size of one revision's events for an in-process watch with `prev_kv`. The previous key-value
 /// pairs are loaded separately for each such watch. Other watches need no limit, because their events are no
 /// larger than the revision itself.
-const PREV_KV_REVISION_BYTES_MAX: usize = 64 << 20;
+const PREV_KV_REVISION_BYTES_MAX: usize = 1 << 30;
 
 /// The output of a watch. The stream ends after an error.
 pub type WatchOutputs = Pin<Box<dyn Stream<Item = Result<Output, Error>> + Send>>;
@@ -39,17 +42,17 @@ pub struct RevisionLimit {
 }
 
 impl WatchApi for Node {
-    /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 64
-    /// MiB, previous pairs included.
+    /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 1
+    /// GiB, previous pairs included.
     async fn watch_with(&self, mut watch: Watch) -> Result<WatchStream, Error> {
         cooperate().await;
         self.inner.await_first_catch_up(&self.begin(CallOptions::default())).await;
         watch.progress_interval.take_if(|interval| interval.is_zero());
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes };
-        let (outputs, _) = self.open_watch(watch, Some(limit))?;
+        let (outputs, _) = self.open_watch_in_parts(watch, None)?;
         let node = self.clone();
-        let mut updates = outputs.map_ok(move |output| node.watch_update(output));
+        let mut updates = limit.join_parts(outputs).map_ok(move |output| node.watch_update(output));
         let first = updates.next().await.unwrap_or(Err(Error::ShuttingDown));
         started_watch(first, updates.boxed()).map(cooperative)
     }
@@ -67,14 +70,37 @@ fn cooperative(mut updates: WatchStream) -> WatchStream {
 }
 
 impl RevisionLimit {
-    /// Fails with `TooLarge` if the events of `output` exceed the limit.
+    /// Fails with `TooLarge` if the events of `output` exceed the limit, or are only a part of their revision.
     fn check(self, output: &Output) -> Result<(), Error> {
-        let Output::Events { events, .. } = output else { return Ok(()) };
+        let Output::Events { events, more, .. } = output else { return Ok(()) };
         let bytes: usize = events.iter().map(wire_bytes).sum();
-        if bytes > self.bytes {
-            return Err(Error::too_large(self.name, self.bytes, bytes));
+        if bytes > self.bytes || *more {
+            return Err(Error::too_large(self.name, self.bytes, bytes.max(self.bytes.saturating_add(1))));
         }
         Ok(())
+    }
+
+    /// Joins the parts of each revision. Other tasks run between the parts.
+    fn join_parts(self, parts: WatchOutputs) -> WatchOutputs {
+        let joined = stream::try_unfold(parts, move |mut parts| async move {
+            let (mut all, mut bytes) = (Vec::new(), 0);
+            loop {
+                let (revision, mut events, more) = match parts.try_next().await? {
+                    Some(Output::Events { revision, events, more }) => (revision, events, more),
+                    other => return Ok(other.map(|output| (output, parts))),
+                };
+                bytes += events.iter().map(wire_bytes).sum::<usize>();
+                if bytes > self.bytes {
+                    return Err(Error::too_large(self.name, self.bytes, bytes));
+                }
+                all.append(&mut events);
+                if !more {
+                    return Ok(Some((Output::Events { revision, events: all, more }, parts)));
+                }
+                yield_now().await;
+            }
+        });
+        joined.boxed()
     }
 }
 
@@ -108,6 +134,22 @@ impl Node {
         watch: Watch,
         limit: Option<RevisionLimit>,
     ) -> Result<(WatchOutputs, ProgressRequest), Error> {
+        let (outputs, progress) = self.open_watch_in_parts(watch, limit.map(|limit| limit.bytes))?;
+        let Some(limit) = limit else { return Ok((outputs, progress)) };
+        let checked = stream::try_unfold(outputs, move |mut outputs| async move {
+            let Some(output) = outputs.try_next().await? else { return Ok(None) };
+            limit.check(&output)?;
+            Ok(Some((output, outputs)))
+        });
+        Ok((checked.boxed(), progress))
+    }
+
+    /// Starts a watch that sends large revisions in parts: those above `whole_bytes_max`, if that is given.
+    pub(crate) fn open_watch_in_parts(
+        &self,
+        watch: Watch,
+        whole_bytes_max: Option<usize>,
+    ) -> Result<(WatchOutputs, ProgressRequest), Error> {
         let node = &self.inner;
         state::validate_range(&Range::new(watch.keys.clone()), &node.config.limits)?;
         if !node.is_recovered() {
@@ -115,8 +157,8 @@ impl Node {
         }
         let connection = (self.origin != Origin::Program).then_some(self.origin.client());
         let mut watcher = node.watches.watch(watch, connection)?;
-        if let Some(limit) = limit {
-            watcher.split_only_above(limit.bytes);
+        if let Some(bytes) = whole_bytes_max {
+            watcher.split_only_above(bytes);
         }
         let progress = watcher.progress_request();
         let outputs = stream::try_unfold((watcher, node.clone()), move |(mut watcher, node)| async move {
@@ -125,9 +167,6 @@ impl Node {
                     node.lifecycle.fail(reason);
                 }
             })?;
-            if let Some(limit) = limit {
-                limit.check(&output)?;
-            }
             Ok(Some((output, (watcher, node))))
         });
         Ok((outputs.boxed(), progress))

@@ -6,7 +6,7 @@ use std::{mem, sync::Arc};
 use bytes::Bytes;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use quorate_client::env::blocking;
-use quorate_store::state::{self, Applied, Command, Operation, Outcome};
+use quorate_store::state::{self, Applied, Command, Forecast, Operation, Outcome};
 use quorate_types::{CallOptions, Error, Header, Limit, NodeId, WriteAnswer, WriteEvidence};
 use tokio::time::Instant;
 use tracing::debug;
@@ -21,6 +21,10 @@ use crate::{
     stages::Stage,
     trace::{self, Kind},
 };
+
+/// The tombstones of a delete need no free space up to this size, so that a full disk can be cleaned up. They
+/// fit into the reserve.
+const UNCOUNTED_TOMBSTONE_BYTES: usize = 10 << 20;
 
 /// Why an attempt to propose failed.
 pub enum Attempt {
@@ -126,19 +130,19 @@ impl Inner {
     pub async fn propose_here(&self, proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
         let mut held = call.permit.as_ref().map(Permit::held);
         let op = &proposal.command().op;
-        let is_expensive = op.is_expensive();
+        let (is_expensive, mut tombstone_bytes) = (op.is_expensive(), 0);
         if is_expensive || self.state.may_read_slowly(op) {
             let turn = self.admission.slow_write(call).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
             if is_expensive {
-                self.check_work(&proposal, held.clone()).await.map_err(Attempt::Final)?;
+                tombstone_bytes = self.check_work(&proposal, held.clone()).await.map_err(Attempt::Final)?;
                 call.check_time("the write to be checked").map_err(Attempt::Final)?;
             }
         } else if matches!(op, Operation::Compact(_)) {
             let turn = self.admission.compaction(call).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
         }
-        let space = self.accept(&proposal).map_err(Attempt::Final)?;
+        let space = self.accept(&proposal, tombstone_bytes).map_err(Attempt::Final)?;
         let revoked = if let Operation::Revoke(lease) = proposal.command().op { Some(lease) } else { None };
         debug!(request_id = %call.request_id, "proposing");
         let began = Instant::now();
@@ -194,24 +198,26 @@ impl Inner {
         reply.inspect_err(|error| span.fail(error.reason())).map_err(|error| forward_failed(id, error))
     }
 
-    /// Keeps a command out of the log if its ranges visit too many keys. The state machine rejects
-    /// any overly expensive command that gets past this check.
+    /// Keeps a command out of the log if its ranges have too many keys. The state machine rejects any overly
+    /// expensive command that gets past this check. Returns the size of the tombstones that the command may write.
     ///
-    /// The check is skipped in a session, where the command may be a retry that must get its stored response.
-    /// It is also skipped on a new leader, which may not have applied earlier deletes yet.
+    /// A command in a session always passes, because it may be a retry that must get its stored response. So
+    /// does every command on a new leader, which may not have applied earlier deletes yet.
     ///
     /// The check cannot be cancelled, so it keeps `held` until it ends, even if the caller is gone.
-    async fn check_work(&self, proposal: &Proposal, held: Option<Retained>) -> Result<(), Error> {
-        let knows_all_writes = || self.state.view().applied.is_some_and(|at| at.term == self.term());
-        if proposal.command().session.is_some() || !knows_all_writes() {
-            return Ok(());
-        }
-        let (state, proposal) = (self.state.clone(), proposal.clone());
+    async fn check_work(&self, proposal: &Proposal, held: Option<Retained>) -> Result<usize, Error> {
+        let knows_all_writes = self.state.view().applied.is_some_and(|at| at.term == self.term());
+        let may_refuse = proposal.command().session.is_none() && knows_all_writes;
+        let (state, proposal, rules) =
+            (self.state.clone(), proposal.clone(), self.members.rules().unwrap_or_default());
         let checking = blocking(move || {
             let _held = held;
-            state.check_work(&proposal.command().op)
+            state.forecast(rules, &proposal.command().op)
         });
-        Ok(checking.await.map_err(|panic| Error::Stopped(panic.to_string()))??)
+        match checking.await.map_err(|panic| Error::Stopped(panic.to_string()))? {
+            Forecast { refusal: Some(refusal), .. } if may_refuse => Err(refusal.into()),
+            Forecast { tombstone_bytes, .. } => Ok(tombstone_bytes),
+        }
     }
 
     /// Refuses puts while the index exceeds its limit. The state machine cannot make this check, because the
@@ -229,7 +235,7 @@ impl Inner {
 
     /// Reserves disk space for a command. Fails if an older member cannot read the command, if it adds keys
     /// to a full index, or if this leader or a quorum lacks the space.
-    fn accept(&self, proposal: &Proposal) -> Result<InFlight, Error> {
+    fn accept(&self, proposal: &Proposal, tombstone_bytes: usize) -> Result<InFlight, Error> {
         let op = &proposal.command().op;
         self.members.check_format(op)?;
         self.check_index(op)?;
@@ -238,7 +244,9 @@ impl Inner {
         // Entries that are still in flight may change the values that this command copies, so assume that
         // each value has the maximum size.
         let copied_bytes = op.copied_values().saturating_mul(self.config.limits.value_bytes_max);
-        let bytes = proposal.size() + copied_bytes.min(state::BYTES_READ_MAX as usize);
+        let bytes = proposal.size()
+            + copied_bytes.min(state::BYTES_COPIED_MAX as usize)
+            + tombstone_bytes.saturating_sub(UNCOUNTED_TOMBSTONE_BYTES);
         self.space.accept(purpose, bytes).map_err(|shortage| shortage.on(self.config.id))
     }
 }

@@ -49,7 +49,7 @@ const CHUNK_ENTRIES_MAX: usize = 512;
 /// A chunk is cut off once its commands reach this size.
 const CHUNK_BYTES: usize = 1 << 20;
 /// The time budget for one batch. A whole chunk usually takes a few milliseconds, but a single
-/// command can take tens of milliseconds. Results do not depend on how the log is divided into
+/// command can take seconds. Results do not depend on how the log is divided into
 /// batches.
 const BATCH_TIME: Duration = Duration::from_millis(10);
 
@@ -224,7 +224,7 @@ impl Writer {
         }
         let committed = self.machine.commit(batch).map_err(io::Error::other)?;
         // A command that copies values writes more than its own size.
-        let value_bytes: usize = committed.events.iter().map(|event| event.kv.value.len()).sum();
+        let value_bytes: usize = committed.events.iter().flatten().map(|event| event.kv.value.len()).sum();
         self.applied_bytes.fetch_add(value_bytes.max(command_bytes) as u64, Ordering::Relaxed);
         let view = self.machine.reader().view();
         self.sink.committed(committed, &view, began);
@@ -251,7 +251,7 @@ pub fn apply_entry(members: &Members, batch: &mut ApplyBatch, entry: Entry) -> i
     applied.map_err(io::Error::other)
 }
 
-/// Whether applying an entry can take tens of milliseconds. Such entries are applied on a blocking thread so
+/// Whether applying an entry can take tens of milliseconds or more. Such entries are applied on a blocking thread so
 /// that they do not delay heartbeats.
 fn is_slow(state: &StateReader, payload: &EntryPayload) -> bool {
     let EntryPayload::Normal(proposal) = payload else { return false };

@@ -13,7 +13,9 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_client::env::blocking;
-use quorate_store::state::{Corruption, Event, HistoryBounds, HistoryPage, ReadError, StateReader};
+use quorate_store::state::{
+    Corruption, Event, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, ReadError, StateReader,
+};
 use quorate_types::{Error, KeyRange, Revision, Watch};
 use tokio::{
     sync::{Notify, OwnedSemaphorePermit, Semaphore, SetOnce},
@@ -22,13 +24,14 @@ use tokio::{
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{
-    FAN_OUT_STEPS_MAX, HISTORY_BYTES, HISTORY_READS_MAX, LONG_KEYS_BYTES_MAX, PREV_KV_READS_MAX,
-    PROGRESS_INTERVAL_MIN, RETRY_AFTER, RING_COMMITS, SHORT_KEYS_BYTES,
+    FAN_OUT_STEPS_MAX, HISTORY_BYTES, HISTORY_READS_MAX, LONG_KEYS_BYTES_MAX, PART_BYTES, PREV_KV_READS_MAX,
+    PROGRESS_INTERVAL_MIN, RETRY_AFTER, RING_COMMITS, SHORT_KEYS_BYTES, WHOLE_REVISION_BYTES_MAX,
     budget::Budget,
     index::Index,
     ring::{Commit, Recent, Ring},
+    sieve::Sieve,
     slots::Slots,
-    subscription::{Found, Group, Subscription, SyncState, copy_event},
+    subscription::{Found, Group, Span, Subscription, SyncState, copy_event},
     watcher::Watcher,
 };
 
@@ -67,6 +70,9 @@ pub struct Shared {
 struct Synced {
     /// The first revision that has not been dispatched yet.
     next: Revision,
+    /// The last revision that was too large to dispatch at once. A subscription that joined halfway through
+    /// would miss some of its events.
+    sifted: Option<Revision>,
     index: Index,
 }
 
@@ -79,7 +85,7 @@ impl Hub {
             state,
             ring: Mutex::new(Ring::new(revision + 1)),
             published: Notify::new(),
-            synced: Mutex::new(Synced { next: revision + 1, index: Index::default() }),
+            synced: Mutex::new(Synced { next: revision + 1, sifted: None, index: Index::default() }),
             dispatched: AtomicU64::new(revision),
             closed: SetOnce::new(),
             slots: Arc::new(Slots::new(watches_max)),
@@ -93,8 +99,9 @@ impl Hub {
     }
 
     /// Publishes the events of a commit that brought the state to `revision`. Never blocks the
-    /// apply path.
-    pub fn publish(&self, events: Vec<Event>, revision: Revision) {
+    /// apply path. Without `events`, they are read from the history.
+    pub fn publish(&self, events: Option<Vec<Event>>, revision: Revision) {
+        let Some(events) = events else { return self.reset(revision) };
         if self.shared.ring.lock().push(events, revision) {
             self.shared.published.notify_one();
         }
@@ -212,7 +219,7 @@ impl Shared {
     /// dispatcher has not passed `next`. Returns whether it did.
     pub fn sync(&self, subscription: &Arc<Subscription>, next: Revision) -> bool {
         let mut synced = self.synced.lock();
-        let caught_up = synced.next <= next;
+        let caught_up = synced.next <= next && synced.sifted != Some(next);
         if caught_up {
             subscription.inbox.lock().sync = SyncState::Synced { from: next };
             synced.index.insert(subscription.clone());
@@ -236,25 +243,83 @@ impl Shared {
         self.ring.lock().since(from, RING_COMMITS)
     }
 
-    /// Reads a chunk of history for a watch that is catching up, as soon as a permit is free.
-    pub async fn history(&self, subscription: Arc<Subscription>, from: Revision) -> Result<Found, ReadError> {
+    /// Reads a chunk of history for a watch that is catching up, as soon as a permit is free. The chunk begins
+    /// at position `from_sub` of revision `from`, and has at most `bytes_max` of any revision.
+    pub async fn history(
+        &self,
+        subscription: Arc<Subscription>,
+        from: Revision,
+        from_sub: u32,
+        bytes_max: usize,
+    ) -> Result<Found, ReadError> {
         let (state, budget) = (self.state.clone(), self.budget.clone());
         let read = move || {
             let bounds =
                 HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: budget.catch_up_bytes() };
-            let HistoryPage { events, next, .. } = state.history(&subscription.watch.keys, from, bounds)?;
-            Ok(subscription.find([&Commit::new(next, events)], from))
+            let wants = &|key: &[u8], deleted| {
+                subscription.watch.keys.contains(key) && subscription.wants_kind(deleted)
+            };
+            let query = HistoryQuery { from, from_sub, bounds, revision_bytes_max: bytes_max, wants };
+            let HistoryPart { page: HistoryPage { events, next, .. }, next_sub } =
+                state.history_part(&query)?;
+            let mut found = subscription.find([&Commit::new(next, events)], from);
+            for group in &mut found.groups {
+                let from_sub = if group.revision == from { from_sub } else { 0 };
+                let next_sub = if group.revision == next { next_sub } else { 0 };
+                if from_sub > 0 || next_sub > 0 {
+                    group.span = Span { from_sub, next_sub, bytes_max };
+                }
+            }
+            Ok(found)
         };
         read_with_permit(self.history_permits.clone(), read).await
     }
 
-    /// Reads a chunk of the history of all keys for the dispatcher. This read takes no permit, so the
-    /// dispatcher never waits for a watch.
-    async fn history_of_all_keys(&self, from: Revision) -> Result<HistoryPage, ReadError> {
+    /// Reads a chunk of the history of all keys for the dispatcher. If it begins within a revision, it has no
+    /// later one. This read takes no permit, so the dispatcher never waits for a watch.
+    async fn history_of_all_keys(&self, from: Revision, from_sub: u32) -> Result<HistoryPart, ReadError> {
         let state = self.state.clone();
-        let bounds = HistoryBounds { scan_bytes_max: HISTORY_BYTES, event_bytes_max: HISTORY_BYTES };
-        let reading = blocking(move || state.history(&KeyRange::all(), from, bounds));
+        let (bytes, revision_bytes_max) =
+            if from_sub == 0 { (HISTORY_BYTES, WHOLE_REVISION_BYTES_MAX) } else { (0, PART_BYTES) };
+        let bounds = HistoryBounds { scan_bytes_max: bytes, event_bytes_max: bytes };
+        let reading = blocking(move || {
+            state.history_part(&HistoryQuery {
+                from,
+                from_sub,
+                bounds,
+                revision_bytes_max,
+                wants: &|_, _| true,
+            })
+        });
         reading.await.unwrap_or_else(read_failed)
+    }
+
+    /// Reads the next revisions for the dispatcher, beginning with `from`.
+    async fn missed_commit(&self, from: Revision) -> Result<Commit, ReadError> {
+        let mut part = self.history_of_all_keys(from, 0).await?;
+        let next = part.page.next;
+        if next > from || part.next_sub == 0 {
+            part.page.events.retain(|event| event.kv.mod_revision < next);
+            return Ok(Commit::new(next, part.page.events));
+        }
+        self.synced.lock().sifted = Some(from);
+        let mut sieve = Sieve::default();
+        loop {
+            let at_once = (FAN_OUT_STEPS_MAX / (1 + self.synced.lock().index.lookup_steps())).max(1);
+            for events in part.page.events.chunks(at_once) {
+                self.sift(&mut sieve, events);
+                yield_now().await;
+            }
+            if part.next_sub == 0 || self.synced.lock().index.is_empty() {
+                return Ok(Commit::new(from + 1, sieve.kept));
+            }
+            part = self.history_of_all_keys(from, part.next_sub).await?;
+        }
+    }
+
+    fn sift(&self, sieve: &mut Sieve, events: &[Event]) {
+        let mut synced = self.synced.lock();
+        events.iter().for_each(|event| sieve.sift(event, &mut synced.index));
     }
 
     /// Dispatches some of the published events. Returns false if there were none.
@@ -264,8 +329,8 @@ impl Shared {
             Recent::Nothing => return Ok(false),
             Recent::Commits(commits) => commits.iter().for_each(|commit| self.deliver(commit)),
             Recent::Gone(_) if self.synced.lock().index.is_empty() => self.skip_to_ring(),
-            Recent::Gone(_) => match self.history_of_all_keys(next).await {
-                Ok(history) => self.deliver(&Commit::new(history.next, history.events)),
+            Recent::Gone(_) => match self.missed_commit(next).await {
+                Ok(commit) => self.deliver(&commit),
                 Err(ReadError::Compacted { .. }) => self.skip_to_ring(),
                 Err(error) => return Err(error.into()),
             },

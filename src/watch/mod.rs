@@ -25,7 +25,9 @@
 //! if the dispatcher has not passed `next`, which is checked under the same lock that the dispatcher holds
 //! when it advances. No event is lost or sent twice.
 //!
-//! A large revision is sent in parts, and [`Output::Events`] says whether more parts follow.
+//! A large revision is sent in parts, and [`Output::Events`] says whether more parts follow. A revision with
+//! millions of events is never in memory as a whole: each watch that wants many of them reads them from the
+//! history, part by part (`sieve`).
 //!
 //! The history is complete back to the compact revision. A watch that still needs older events ends
 //! with [`Error::Compacted`](quorate_types::Error::Compacted).
@@ -38,6 +40,7 @@ mod hub;
 mod index;
 mod overdraft;
 mod ring;
+mod sieve;
 mod slots;
 mod subscription;
 #[cfg(test)]
@@ -98,6 +101,9 @@ const OVERDRAFT_BYTES_MAX: usize = 32 << 20;
 /// The number of bytes of history in one read. This bounds the memory of a watch that is catching up, and how
 /// long the read blocks compaction.
 const HISTORY_BYTES: usize = 256 << 10;
+
+/// A revision with more events than this, as encoded, is read from the history in parts.
+const WHOLE_REVISION_BYTES_MAX: usize = 4 << 20;
 
 /// Maximum number of concurrent history reads by watches; others wait for a permit. Each read
 /// occupies a thread, and the state runs them one at a time. The dispatcher needs no permit.

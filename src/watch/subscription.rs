@@ -14,6 +14,21 @@ use super::{
     ring::{Commit, size},
 };
 
+/// The part of its revision that a [`Group`] covers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Span {
+    /// The position of the first event in the revision.
+    pub from_sub: u32,
+    /// The position at which the next part begins, or 0 if none follows.
+    pub next_sub: u32,
+    /// The bound with which the history was read. The same bound yields the same part again.
+    pub bytes_max: usize,
+}
+
+impl Span {
+    pub const WHOLE: Span = Span { from_sub: 0, next_sub: 0, bytes_max: usize::MAX };
+}
+
 /// The events of one revision that a watch sends.
 pub struct Group {
     pub revision: Revision,
@@ -22,6 +37,7 @@ pub struct Group {
     /// The number of events.
     pub count: usize,
     pub bytes: usize,
+    pub span: Span,
     /// Charges the budget for the group's slot in an inbox. The shared events are charged separately, once.
     _charge: Option<Charge>,
 }
@@ -32,7 +48,8 @@ impl Group {
         let revision = events.first()?.kv.mod_revision;
         let bytes = events.iter().map(size).sum();
         let count = events.len();
-        Some(Group { revision, events: Arc::new(budget.hold(events, bytes)), count, bytes, _charge: None })
+        let events = Arc::new(budget.hold(events, bytes));
+        Some(Group { revision, events, count, bytes, span: Span::WHOLE, _charge: None })
     }
 
     /// Returns a group for another watch, without copying or measuring the events again.
@@ -130,7 +147,11 @@ impl Subscription {
 
     /// Returns whether the watch asked for this kind of event. Does not check the key.
     pub fn wants(&self, event: &Event) -> bool {
-        if event.deleted { !self.watch.no_delete } else { !self.watch.no_put }
+        self.wants_kind(event.deleted)
+    }
+
+    pub fn wants_kind(&self, is_deletion: bool) -> bool {
+        if is_deletion { !self.watch.no_delete } else { !self.watch.no_put }
     }
 
     /// Selects the events that match this subscription, starting at revision `next`, until the size
@@ -219,7 +240,7 @@ mod tests {
     fn an_inbox_shrinks_as_it_is_drained() {
         let budget = Arc::<Budget>::default();
         let events = Arc::new(budget.hold::<Event>(Vec::new().into(), 0));
-        let group = Group { revision: 1, events, count: 0, bytes: 0, _charge: None };
+        let group = Group { revision: 1, events, count: 0, bytes: 0, span: Span::WHOLE, _charge: None };
         let subscription = Subscription::new(1, Watch::new(KeyRange::all()), 1, budget);
         let mut inbox = subscription.inbox.lock();
         inbox.groups.extend((0..INBOX_REVISIONS_MAX).map(|_| group.share()));

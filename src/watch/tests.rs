@@ -682,3 +682,39 @@ async fn a_slow_read_of_one_previous_pair_runs_on_a_blocking_thread() {
     assert!(futures::poll!(&mut next).is_pending());
     assert_eq!(next.await, "3: a=2 was 1");
 }
+
+/// Returns the keys in the next revision of a watch, and the number of its parts.
+async fn keys_in_parts(watcher: &mut Watcher) -> (Vec<String>, usize) {
+    let (mut keys, mut parts) = (Vec::new(), 0);
+    loop {
+        let Ok(Output::Events { events, more, .. }) = watcher.next().await else { panic!("expected events") };
+        keys.extend(events.iter().map(|event| String::from_utf8_lossy(&event.kv.key[..6]).into_owned()));
+        parts += 1;
+        if !more {
+            return (keys, parts);
+        }
+        // A report must not come between two parts.
+        watcher.progress_request().send();
+    }
+}
+
+#[tokio::test]
+async fn a_revision_that_is_too_large_for_memory_is_read_in_parts() {
+    let mut store = Store::new().dispatching();
+    let names: Vec<_> = (0..900).map(|number| format!("d/{number:04}")).collect();
+    store.commit(names.iter().map(|name| put(&format!("{name}{}", "x".repeat(8000)), "")).collect());
+    let watched = ["d/", "d/0899", "other"].map(KeyRange::prefix);
+    let [mut all, mut one, mut other] = watched.map(|keys| store.watch(Watch::new(keys)));
+    for watcher in [&mut all, &mut one, &mut other] {
+        assert_eq!(output(watcher).await, "created 901");
+        assert!(futures::poll!(std::pin::pin!(watcher.next())).is_pending());
+    }
+    store.commit(vec![Operation::Delete(Delete { keys: KeyRange::prefix("d/"), prev_kv: false })]);
+    store.put("other", "1");
+    assert_eq!(output(&mut other).await, "903: other=1");
+    assert!(store.hub.buffered_bytes() < 64 << 10, "nothing is read for a watch that is not polled");
+    assert_eq!(keys_in_parts(&mut one).await, (vec!["d/0899".to_owned()], 1));
+    let (keys, parts) = keys_in_parts(&mut all).await;
+    assert!(keys == names && parts >= 7, "{} keys in {parts} parts", keys.len());
+    assert!(output(&mut all).await.starts_with("progress 90"));
+}

@@ -11,11 +11,11 @@ use tokio::{
 };
 
 use super::{
-    INLINE_READS_MAX, PAIR_BYTES, PART_BYTES,
+    INLINE_READS_MAX, PAIR_BYTES, PART_BYTES, WHOLE_REVISION_BYTES_MAX,
     hub::{Shared, read_with_permit},
     ring::Recent,
     slots::Slot,
-    subscription::{Found, Group, ProgressRequest, Subscription, SyncState, copy_pair, pop_and_shrink},
+    subscription::{Found, Group, ProgressRequest, Span, Subscription, SyncState, copy_pair, pop_and_shrink},
 };
 
 /// One output of a watch. The node turns it into a [`WatchUpdate`](quorate_types::WatchUpdate) by
@@ -46,7 +46,9 @@ pub struct Watcher {
     /// Events found while catching up that have not been sent yet. They precede everything in the inbox.
     found: VecDeque<Group>,
     sending: Option<Sending>,
-    /// A part ends as soon as it has reached this size.
+    /// If not 0, the position at which the watch continues to read a large revision.
+    next_sub: u32,
+    /// The first part of a revision ends as soon as it has reached this size.
     part_bytes: usize,
     /// All matching events up to this revision have been sent.
     sent_revision: Revision,
@@ -87,6 +89,7 @@ impl Watcher {
             created: false,
             found: VecDeque::new(),
             sending: None,
+            next_sub: 0,
             part_bytes: PART_BYTES,
             sent_revision: present.min(next - 1),
             last_sent: Instant::now(),
@@ -122,14 +125,20 @@ impl Watcher {
             self.hub.check_open()?;
             if let Some(sending) = &mut self.sending {
                 let prev_kv = self.subscription.watch.prev_kv;
-                let Some(events) = sending.next_part(&self.hub, prev_kv, self.part_bytes).await? else {
+                let is_split = sending.sent > 0 || sending.group.span != Span::WHOLE;
+                let part_bytes = if is_split { self.part_bytes.min(PART_BYTES) } else { self.part_bytes };
+                let Some(mut events) = sending.next_part(&self.hub, prev_kv, part_bytes).await? else {
                     sending.restore(&self.hub, &self.subscription).await?;
                     continue;
                 };
+                if sending.sent + events.len() < sending.group.count {
+                    shorten(&mut events);
+                }
                 sending.sent += events.len();
-                let (revision, more) = (sending.group.revision, sending.sent < sending.group.count);
+                let Group { revision, count, span, .. } = sending.group;
+                let more = sending.sent < count || span.next_sub > 0;
+                self.sending.take_if(|sending| sending.sent == count);
                 if !more {
-                    self.sending = None;
                     self.sent_revision = revision;
                 }
                 return Ok(self.output(Output::Events { revision, events, more }));
@@ -183,6 +192,8 @@ impl Watcher {
         let progress_due =
             inbox.progress_requested || interval.is_some_and(|interval| self.last_sent.elapsed() >= interval);
         match inbox.sync {
+            // Nothing may come between the parts of a revision.
+            SyncState::Unsynced { next } if self.next_sub > 0 => Step::CatchUp(next),
             // Catching up can take a while, so progress is reported between its steps. At least one
             // step runs between two reports, since the second would otherwise repeat the first.
             SyncState::Unsynced { next } if !progress_due || !self.tried_to_catch_up => Step::CatchUp(next),
@@ -212,10 +223,15 @@ impl Watcher {
     /// revision `next`.
     async fn catch_up(&mut self, next: Revision) -> Result<(), Error> {
         self.tried_to_catch_up = true;
+        if self.next_sub > 0 {
+            let found = self.hub.history(self.subscription.clone(), next, self.next_sub, PART_BYTES).await?;
+            self.continue_with(found);
+            return Ok(());
+        }
         if self.hub.sync(&self.subscription, next) {
             return Ok(());
         }
-        let Found { groups, next } = match self.hub.recent(next) {
+        let found = match self.hub.recent(next) {
             Recent::Nothing => return Ok(()),
             Recent::Commits(commits) => {
                 let found = self.subscription.find(commits.iter().map(|commit| &**commit), next);
@@ -226,11 +242,19 @@ impl Watcher {
                 }
                 found
             }
-            Recent::Gone(_) => self.hub.history(self.subscription.clone(), next).await?,
+            Recent::Gone(_) => {
+                let bytes_max = self.part_bytes.max(WHOLE_REVISION_BYTES_MAX);
+                self.hub.history(self.subscription.clone(), next, 0, bytes_max).await?
+            }
         };
+        self.continue_with(found);
+        Ok(())
+    }
+
+    fn continue_with(&mut self, Found { groups, next }: Found) {
+        self.next_sub = groups.back().map_or(0, |group| group.span.next_sub);
         self.found = groups;
         self.subscription.inbox.lock().sync = SyncState::Unsynced { next };
-        Ok(())
     }
 }
 
@@ -271,10 +295,12 @@ impl Sending {
         if self.group.events.get().is_some() {
             return Ok(());
         }
-        let requested = self.group.revision;
+        let Group { revision: requested, span, .. } = self.group;
         let found = match hub.recent(requested) {
-            Recent::Commits(commits) => subscription.find(commits.first().map(|commit| &**commit), requested),
-            Recent::Nothing | Recent::Gone(_) => hub.history(subscription.clone(), requested).await?,
+            Recent::Commits(commits) if span == Span::WHOLE => {
+                subscription.find(commits.first().map(|commit| &**commit), requested)
+            }
+            _ => hub.history(subscription.clone(), requested, span.from_sub, span.bytes_max).await?,
         };
         let Some(group) = found.groups.into_iter().find(|group| group.revision == requested) else {
             return Err(Error::Compacted { requested, compacted: hub.state.view().compact_revision });
@@ -305,6 +331,16 @@ fn part(
         }
     }
     Ok(part)
+}
+
+/// Cuts a part at [`PART_BYTES`]. Once a revision has to be split, a larger part would only take more memory.
+fn shorten(part: &mut Vec<WatchEvent>) {
+    let mut bytes = 0;
+    let last = part.iter().position(|event| {
+        bytes += wire_bytes(event);
+        bytes >= PART_BYTES
+    });
+    part.truncate(last.map_or(part.len(), |last| last + 1));
 }
 
 /// Returns an upper bound for the encoded size of an event.

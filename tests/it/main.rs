@@ -7,6 +7,7 @@ mod api;
 mod bad_input;
 mod compatibility;
 mod etcd;
+mod large;
 mod library;
 mod manual;
 mod process;

@@ -503,6 +503,23 @@ impl Txn {
     pub fn ops(&self) -> impl Iterator<Item = &Op> {
         self.then_ops.iter().chain(&self.else_ops)
     }
+
+    /// Whether the transaction has no put and no delete, in either branch and at any depth. Without guards
+    /// and a session, such a transaction is a linearizable read and adds nothing to the log.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// use quorate::{Op, Txn};
+    ///
+    /// assert!(Txn { then_ops: vec![Op::get("a"), Op::get("b")], ..Txn::default() }.is_read_only());
+    /// ```
+    pub fn is_read_only(&self) -> bool {
+        self.ops().all(|op| match op {
+            Op::Put(_) | Op::Delete(_) => false,
+            Op::Range(_) => true,
+            Op::Txn(nested) => nested.is_read_only(),
+        })
+    }
 }
 
 /// The result of a delete.

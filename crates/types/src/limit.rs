@@ -59,6 +59,14 @@ limits! {
     KeysDeleted = "of keys deleted by one write",
     /// The bytes of keys and values that one write reads.
     BytesRead = "of bytes read by one write",
+    /// The bytes of stored values that one write puts again.
+    BytesCopied = "of bytes copied by one write",
+    /// The size of one answer, as encoded.
+    AnswerBytes = "of an answer",
+    /// The size of the answer to a call in a pipeline.
+    PipelinedAnswerBytes = "the answer to a pipelined call",
+    /// The pairs in one answer that are not in key order.
+    SortedPairs = "of sorted pairs in an answer",
     /// The size of the previous pairs that a write returns.
     PrevKvAnswerBytes = "the answer with prev_kv",
     /// The calls, operations, compares and guards in one message.
@@ -69,9 +77,9 @@ limits! {
     UnfragmentedRevisionBytes = "of a watch without fragment",
     /// The size of one revision's events with their previous pairs.
     PrevKvRevisionBytes = "of a watch with prev_kv",
-    /// The pairs that a range of the etcd API returns if it sets no limit.
+    /// The pairs that a range of the etcd API returns if it sets no limit. Only older members report it.
     EtcdRangePairs = "pairs in a range without a limit",
-    /// The bytes that a range of the etcd API returns if it sets no limit.
+    /// The bytes that a range of the etcd API returns if it sets no limit. Only older members report it.
     EtcdRangeBytes = "bytes in a range without a limit",
     /// The members of a cluster.
     Members = "members",
@@ -109,13 +117,31 @@ impl Limit {
             Limit::KeysVisited => format!("the write visits at least {actual} keys"),
             Limit::KeysDeleted => format!("the write deletes at least {actual} keys and must be split up"),
             Limit::BytesRead => format!("the write reads at least {actual} bytes"),
+            Limit::BytesCopied => format!("the write copies at least {actual} bytes"),
+            Limit::AnswerBytes => format!("the answer has at least {actual} bytes: ask for less"),
+            Limit::SortedPairs => format!("the answer has at least {actual} sorted pairs: set a limit"),
+            Limit::PrevKvAnswerBytes if self.is_lifted_by_upgrade(max) => {
+                format!("the answer to the write has at least {actual} bytes")
+            }
             Limit::MessageParts => format!("the message has at least {actual} operations"),
             Limit::UnfragmentedRevisionBytes | Limit::PrevKvRevisionBytes => {
                 format!("one revision has at least {actual} bytes")
             }
             _ => return None,
         };
-        Some(format!("{found}; {} is {max}", self.title()))
+        let remedy = if self.is_lifted_by_upgrade(max) { " until `quorate upgrade` is run" } else { "" };
+        Some(format!("{found}; {} is {max}{remedy}", self.title()))
+    }
+
+    /// Whether `max` is the value that this limit has in log format 2, and in no later one.
+    fn is_lifted_by_upgrade(self, max: u64) -> bool {
+        let in_format_2 = [
+            (Limit::KeysVisited, 100_000),
+            (Limit::KeysDeleted, 10_000),
+            (Limit::BytesRead, 8 << 20),
+            (Limit::PrevKvAnswerBytes, 3 << 20),
+        ];
+        in_format_2.contains(&(self, max))
     }
 
     /// The limit as the subject of a sentence.
@@ -124,6 +150,10 @@ impl Limit {
             Limit::KeysVisited => "the limit on keys visited by one write",
             Limit::KeysDeleted => "the limit on keys deleted by one write",
             Limit::BytesRead => "the limit on bytes read by one write",
+            Limit::BytesCopied => "the limit on bytes copied by one write",
+            Limit::AnswerBytes => "the limit on an answer",
+            Limit::SortedPairs => "the limit on sorted pairs in an answer",
+            Limit::PrevKvAnswerBytes => "the limit on the answer with prev_kv",
             Limit::MessageParts => "the limit on a message",
             Limit::UnfragmentedRevisionBytes => "the limit on a watch without fragment",
             Limit::PrevKvRevisionBytes => "the limit on a watch with prev_kv",

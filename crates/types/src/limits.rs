@@ -34,18 +34,18 @@ pub mod work {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Limits {
-    /// The maximum size of a key. Every member keeps all keys in memory. Default: 8 KiB.
+    /// The maximum size of a key. Every member keeps all keys in memory. Default: 1.5 MiB, as in etcd.
     pub key_bytes_max: usize,
     /// The maximum size of a value. Default: 1.5 MiB, as in etcd.
     pub value_bytes_max: usize,
     /// The maximum size of an encoded request. It is below the message size limit between members, so that
     /// every log entry can be replicated. Default: 2 MiB.
     pub request_bytes_max: usize,
-    /// The maximum number of operations in a transaction, including compares and nested
-    /// transactions. Default: 128.
+    /// The maximum length of each list in a transaction: the compares and the two branches. A nested
+    /// transaction gets what its parent's longest list leaves over. Default: 128, as in etcd.
     pub txn_ops_max: usize,
     /// The maximum nesting depth of transactions. A transaction without nested ones has depth 1.
-    /// Default: 8.
+    /// Default: 32, which is the most that the log can hold.
     pub txn_depth_max: usize,
     /// The maximum number of pairs that a range read returns. A longer result is truncated and has
     /// `more` set. A scan has no such limit. Default: 10,000.
@@ -81,7 +81,7 @@ pub struct Limits {
     /// [`Error::Overloaded`](crate::Error::Overloaded). Default: 20,000.
     pub sessions_max: usize,
     /// The maximum number of watches on one stream. Above it, new watches are cancelled. Default:
-    /// 10,000.
+    /// 100,000.
     pub watches_per_stream_max: usize,
     /// The maximum number of watches on one member. Above it, new watches are cancelled. Default:
     /// 100,000.
@@ -93,11 +93,11 @@ pub struct Limits {
 impl Default for Limits {
     fn default() -> Self {
         Limits {
-            key_bytes_max: 8 << 10,
+            key_bytes_max: 1536 << 10,
             value_bytes_max: 1536 << 10,
             request_bytes_max: 2 << 20,
             txn_ops_max: 128,
-            txn_depth_max: 8,
+            txn_depth_max: 32,
             range_pairs_max: 10_000,
             range_bytes_max: 3 << 20,
             inflight_writes_max: 4096,
@@ -108,7 +108,7 @@ impl Default for Limits {
             lease_ttl_max: Duration::from_secs(9_000_000_000),
             leases_max: 1_000_000,
             sessions_max: 20_000,
-            watches_per_stream_max: 10_000,
+            watches_per_stream_max: 100_000,
             watches_max: 100_000,
             lock_permits_max: 100_000,
         }
@@ -161,6 +161,18 @@ impl Limits {
             ));
         }
         Ok(())
+    }
+
+    /// Returns the smallest valid [`request_bytes_max`](Limits::request_bytes_max): room for the largest value
+    /// with a key of up to 8 KiB. A longer key shares the request with its value.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// let limits = quorate::Limits::default();
+    /// assert!(limits.request_bytes_min() <= limits.request_bytes_max);
+    /// ```
+    pub fn request_bytes_min(&self) -> usize {
+        self.value_bytes_max.saturating_add(self.key_bytes_max.min(8 << 10))
     }
 
     /// Returns the smallest valid [`client_bytes_max`](Limits::client_bytes_max). A connection can use half

@@ -3,10 +3,10 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use quorate_client::api::{KvApi, LeaseApi};
-use quorate_store::state::{EtcdOp, EtcdTxn};
+use quorate_store::state::{EtcdOp, EtcdTxn, Operation};
 use quorate_types::{
-    Consistency, DeleteResult, Error, KeyRange, Level, Limit, Limits, OpResult, Range, RangeAnswer,
-    RangeResult, Scan, SortBy, WriteAnswer,
+    CallOptions, Consistency, DeleteResult, Error, Header, KeyRange, KeyValue, Level, Range, RangeAnswer,
+    RangeResult, Scan, SortBy, TxnResult, WriteAnswer,
 };
 use tonic::{Request, Response};
 
@@ -16,22 +16,20 @@ use super::{
     call::{Call, with_deduplication, with_evidence},
     convert,
     error::{COMPACTED, EtcdError, STREAM_FILTERS, STREAM_ORDER, TOO_LARGE},
-    header,
+    header, mvccpb,
     pb::{self, range_request::SortOrder},
     txn,
 };
-use crate::api::native::kv::{bytes, check_answer, check_written};
+use crate::{
+    api::large::{
+        self,
+        memory::{Need, admit_written, bytes, check_written, read_in_turn},
+    },
+    node::{Fetched, only_delete, only_put, only_range},
+};
 
 /// The maximum size of a write. etcd has the same limit.
 const REQUEST_BYTES_MAX: usize = 1536 << 10;
-
-/// The maximum total size of the pairs in a response. It is generous because etcd has no such limit, so its
-/// clients might not check `more`.
-const RANGE_BYTES_MAX: usize = 16 << 20;
-
-/// The maximum number of pairs in a response. The size limit alone is not enough, because every pair has a
-/// fixed memory overhead.
-const RANGE_PAIRS_MAX: usize = 250_000;
 
 impl Etcd {
     async fn read(
@@ -41,69 +39,61 @@ impl Etcd {
     ) -> Result<Response<pb::RangeResponse>, EtcdError> {
         let consistency = call.consistency(request.serializable);
         let query = convert::range(request)?;
-        let mut range = query.to_read();
-        let is_empty = range.keys.is_empty();
-        if is_empty {
-            // An empty range still needs a header and a check that its revision is readable. Reading an
-            // arbitrary key provides both.
-            range = Range { keys: KeyRange::key("\0"), count_only: true, ..range };
+        if query.range.keys.single().is_some() && !query.range.has_revision_bounds() {
+            return Ok(self.get(query.range, consistency, call).await?);
         }
-        let mut answer = self.node(call).range_with(range.clone(), consistency, call.options()?).await?;
-        if is_truncated(&answer.result, &range) {
-            answer = self.read_more(&range, answer, call).await?;
-        }
-        answer.result = query.answer(answer.result);
-        if range.has_revision_bounds() {
-            answer.result.count = self.count(&range, &answer, call).await?;
-        }
-        if is_empty {
-            answer.result = RangeResult::default();
-        }
-        check_answer(&call.context, bytes(&answer.result.kvs))?;
-        let RangeAnswer { header: at, result: RangeResult { kvs, count, more }, evidence } = answer;
-        let kvs = convert::pairs(kvs);
-        let response = pb::RangeResponse { header: Some(header(&at)), kvs, more, count: count as i64 };
-        Ok(with_evidence(response, &evidence))
+        let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Range(query)));
+        let build = |at: &Header, result| Ok(range_response(at, only_range(result)?));
+        Ok(self.evaluate(op, consistency, call, build).await?)
     }
 
-    /// Reads a range again, at the same revision but with a higher limit, because the first answer
-    /// was truncated.
-    ///
-    /// A client that has set a limit checks `more`, so it gets the pairs that fit. Other clients might not
-    /// check it and would miss pairs, so they get an error if the range is still too large.
-    async fn read_more(
+    /// Reads a single key. This is the most common request, and usually needs no other thread.
+    async fn get(
         &self,
-        range: &Range,
-        first: RangeAnswer,
+        range: Range,
+        consistency: Consistency,
         call: &Call,
-    ) -> Result<RangeAnswer, EtcdError> {
-        let memory = call.context.memory();
-        let bytes_max = RANGE_BYTES_MAX.min(memory.answer_bytes_max());
-        memory.try_hold(bytes_max)?;
-        let revision = if range.revision == 0 { first.header.revision } else { range.revision };
-        let range = Range { revision, ..range.clone() };
-        let limits = self.node.limits().clone();
-        let limits = Limits { range_pairs_max: RANGE_PAIRS_MAX, range_bytes_max: bytes_max, ..limits };
+    ) -> Result<Response<pb::RangeResponse>, Error> {
         let node = self.node(call);
-        let read = node.reread(range.clone(), call.options()?, &limits).await;
-        memory.release(bytes_max);
-        let result = read?;
-        if range.limit == 0 && is_truncated(&result, &range) {
-            let (what, limit, actual) = match result.kvs.len() {
-                RANGE_PAIRS_MAX => (Limit::EtcdRangePairs, RANGE_PAIRS_MAX, result.count as usize),
-                _ => (Limit::EtcdRangeBytes, bytes_max, bytes_max + 1),
-            };
-            return Err(Error::too_large(what, limit, actual).into());
-        }
-        Ok(RangeAnswer { result, ..first })
+        let read = || async { node.range_with(range.clone(), consistency, call.options()?).await };
+        let need = |answer: &RangeAnswer| Need::of_pairs(&answer.result.kvs);
+        let answer = read_in_turn(&call.context, call.context.deadline(), read, need).await?;
+        Ok(with_evidence(range_response(&answer.header, answer.result), &answer.evidence))
     }
 
-    /// Counts all keys in a range at the revision of `answer`. Revision filters do not affect the count.
-    async fn count(&self, range: &Range, answer: &RangeAnswer, call: &Call) -> Result<u64, Error> {
-        let revision = if range.revision == 0 { answer.header.revision } else { range.revision };
-        let all = Range { revision, count_only: true, ..Range::new(range.keys.clone()) };
-        let counted = self.node(call).range_with(all, Level::Eventual.into(), call.options()?).await?;
-        Ok(counted.result.count)
+    /// Runs a transaction that only reads. `build` makes the response of its results.
+    async fn evaluate<M: Message + Default>(
+        &self,
+        op: Operation,
+        consistency: Consistency,
+        call: &Call,
+        build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
+    ) -> Result<Response<M>, Error> {
+        let node = self.node(call);
+        let read = || async { node.transact(op.clone(), consistency, call.context.patient_options()?).await };
+        let need = |(answer, _): &(WriteAnswer<Fetched>, _)| Need::of(&answer.result);
+        let (answer, evidence) =
+            read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
+        let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
+        if let Some(evidence) = evidence {
+            *response.metadata_mut() = with_evidence((), &evidence).into_parts().0;
+        }
+        Ok(response)
+    }
+
+    /// Runs a delete or a transaction through the log. `build` makes the response of its results.
+    async fn commit<M: Message + Default>(
+        &self,
+        op: Operation,
+        options: CallOptions,
+        call: &Call,
+        build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
+    ) -> Result<Response<M>, Error> {
+        let (answer, _) = self.node(call).transact(op, Consistency::default(), options).await?;
+        admit_written(&call.context, call.context.patient_deadline(), Need::of(&answer.result)).await?;
+        let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
+        *response.metadata_mut() = with_deduplication((), &answer.write).into_parts().0;
+        Ok(response)
     }
 
     /// Streams a range of any size, read at one revision.
@@ -175,11 +165,7 @@ impl Etcd {
         convert::check_put(&put)?;
         check_size(&put)?;
         let WriteAnswer { header: at, result: prev_kv, write } = if put.ignore_value || put.ignore_lease {
-            let answer = self.amend(put, call).await?;
-            only_result(
-                answer,
-                |result| if let OpResult::Put(prev_kv) = result { Some(prev_kv) } else { None },
-            )?
+            self.amend(put, call).await?
         } else {
             self.node(call).put_with(convert::put(put), call.write_options()?).await?
         };
@@ -190,9 +176,10 @@ impl Etcd {
 
     /// Puts a key, but keeps its value or its lease. If neither the key nor the new lease exists, the missing
     /// lease is reported, as in etcd.
-    async fn amend(&self, put: pb::PutRequest, call: &Call) -> Result<WriteAnswer<Vec<OpResult>>, Error> {
+    async fn amend(&self, put: pb::PutRequest, call: &Call) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
         let lease = put.lease as u64;
-        let answer = self.run(EtcdOp::Put(txn::etcd_put(put)), call).await;
+        let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Put(txn::etcd_put(put))));
+        let answer = self.node(call).transact_whole(op, call.write_options()?, only_put).await;
         if lease != 0 && matches!(answer, Err(Error::KeyNotFound(_))) {
             self.node(call).time_to_live(lease, None, call.options()?).await?;
         }
@@ -205,29 +192,17 @@ impl Etcd {
         call: &Call,
     ) -> Result<Response<pb::DeleteRangeResponse>, EtcdError> {
         let delete = convert::delete(request)?;
-        let WriteAnswer { header: at, result, write } = if delete.keys.is_empty() {
-            let answer = self.run(EtcdOp::Delete(delete), call).await?;
-            only_result(
-                answer,
-                |result| if let OpResult::Delete(result) = result { Some(result) } else { None },
-            )?
-        } else {
-            self.node(call).delete_with(delete, call.write_options()?).await?
+        // Only a transaction accepts an empty range.
+        let op = match delete.keys.is_empty() {
+            true => Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Delete(delete))),
+            false => Operation::Delete(delete),
         };
-        let DeleteResult { deleted, prev_kvs } = result;
-        check_written(&call.context, bytes(&prev_kvs))?;
-        let prev_kvs = convert::pairs(prev_kvs);
-        let response =
-            pb::DeleteRangeResponse { header: Some(header(&at)), deleted: deleted as i64, prev_kvs };
-        Ok(with_deduplication(response, &write))
-    }
-
-    /// Runs one operation as a transaction, for cases that a plain put or delete does not support.
-    async fn run(&self, op: EtcdOp, call: &Call) -> Result<WriteAnswer<Vec<OpResult>>, Error> {
-        let txn = EtcdTxn { then_ops: vec![op], ..EtcdTxn::default() };
-        let WriteAnswer { header, result, write } =
-            self.node(call).etcd_txn(txn, call.write_options()?).await?;
-        Ok(WriteAnswer { header, result: result.results, write })
+        let build = |at: &Header, result| {
+            let DeleteResult { deleted, prev_kvs } = only_delete(result)?;
+            let prev_kvs = convert::pairs(prev_kvs);
+            Ok(pb::DeleteRangeResponse { header: Some(header(at)), deleted: deleted as i64, prev_kvs })
+        };
+        Ok(self.commit(op, call.write_options()?, call, build).await?)
     }
 
     async fn transact(
@@ -235,12 +210,16 @@ impl Etcd {
         request: pb::TxnRequest,
         call: &Call,
     ) -> Result<Response<pb::TxnResponse>, EtcdError> {
-        check_size(&request)?;
-        let txn = txn::txn(request, self.node.limits().txn_ops_max)?;
-        let answer = self.node(call).etcd_txn(txn, call.write_options()?).await?;
-        let response = txn::response(answer.result, header(&answer.header), answer.header.revision);
-        check_written(&call.context, response.encoded_len())?;
-        Ok(with_deduplication(response, &answer.write))
+        let (size, consistency) = (check_size(&request), call.consistency(txn::is_serializable(&request)));
+        let op = txn::txn(request, self.node.limits().txn_ops_max).map(Operation::EtcdTxn);
+        let options = call.write_options()?;
+        let build = |at: &Header, result| Ok(txn::response(result, header(at), at.revision));
+        match op {
+            Ok(op) if op.is_read_only() && options.guards.is_empty() && options.session.is_none() => {
+                Ok(self.evaluate(op, consistency, call, build).await?)
+            }
+            op => Ok(self.commit(size.and(op)?, options, call, build).await?),
+        }
     }
 
     /// Compacts the history. As in etcd, compacting the same revision twice is an error. To detect that, this
@@ -256,20 +235,19 @@ impl Etcd {
     }
 }
 
-/// Returns whether a result was truncated by the member's limit rather than the client's.
-fn is_truncated(result: &RangeResult, range: &Range) -> bool {
-    result.more && (range.limit == 0 || (result.kvs.len() as u64) < range.limit)
+fn respond<M: Message + Default>(
+    fetched: Fetched,
+    call: &Call,
+    build: impl FnOnce(TxnResult) -> Result<M, Error>,
+) -> Result<Response<M>, Error> {
+    large::respond::<mvccpb::KeyValue, _, _>(fetched, build, || {
+        let call = call.clone();
+        move |error: Error| call.status(error)
+    })
 }
 
-/// Extracts the result of the only operation of a transaction.
-fn only_result<T>(
-    answer: WriteAnswer<Vec<OpResult>>,
-    extract: impl FnOnce(OpResult) -> Option<T>,
-) -> Result<WriteAnswer<T>, Error> {
-    let WriteAnswer { header, mut result, write } = answer;
-    let wrong = || Error::Protocol("the state machine returned a result for the wrong operation".to_owned());
-    let result = result.pop().and_then(extract).ok_or_else(wrong)?;
-    Ok(WriteAnswer { header, result, write })
+fn range_response(at: &Header, RangeResult { kvs, count, more }: RangeResult) -> pb::RangeResponse {
+    pb::RangeResponse { header: Some(header(at)), kvs: convert::pairs(kvs), more, count: count as i64 }
 }
 
 fn check_size(request: &impl Message) -> Result<(), EtcdError> {

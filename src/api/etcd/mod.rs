@@ -44,9 +44,15 @@ const VERSION: &str = "3.6.5";
 /// The path prefix of [`KvService`].
 pub const KV_PATH: &str = "/etcdserverpb.KV/";
 
-/// The unary calls that wait for other clients to release a lock or resign. Only the client's own deadline
-/// applies to them.
-const WAITING: [&str; 2] = ["/v3lockpb.Lock/Lock", "/v3electionpb.Election/Campaign"];
+/// The unary calls that wait for other clients: to release a lock, to resign, or to take their large answers. Only
+/// the client's own deadline applies to such a wait.
+const WAITING: [&str; 5] = [
+    "/v3lockpb.Lock/Lock",
+    "/v3electionpb.Election/Campaign",
+    "/etcdserverpb.KV/Range",
+    "/etcdserverpb.KV/DeleteRange",
+    "/etcdserverpb.KV/Txn",
+];
 
 /// The full names of all services.
 pub const SERVICES: [&str; 8] = [

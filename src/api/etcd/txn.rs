@@ -26,6 +26,14 @@ pub fn txn(request: pb::TxnRequest, ops_max: usize) -> Result<EtcdTxn, EtcdError
     Ok(txn)
 }
 
+/// Whether a transaction has only serializable ranges, which etcd reads without asking the leader. etcd also
+/// does that for one with nothing but compares, although its client has not asked for it.
+pub fn is_serializable(request: &pb::TxnRequest) -> bool {
+    let mut ops = request.success.iter().chain(&request.failure).peekable();
+    ops.peek().is_some()
+        && ops.all(|op| matches!(&op.request, Some(Request::RequestRange(range)) if range.serializable))
+}
+
 fn unchecked(request: pb::TxnRequest, ops_max: usize) -> Result<EtcdTxn, EtcdError> {
     let pb::TxnRequest { compare, success, failure } = request;
     let longest = compare.len().max(success.len()).max(failure.len());

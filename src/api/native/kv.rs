@@ -9,15 +9,22 @@ use quorate_client::{
     api::KvApi,
     pb::{convert, v1},
 };
-use quorate_types::{Error, KeyValue, Range, Scan};
+use quorate_store::state::Operation;
+use quorate_types::{CallOptions, Consistency, Error, Range, RangeAnswer, Scan, Txn, TxnResult, WriteAnswer};
 use tonic::{Request, Response, Streaming};
 
 use super::pipeline;
-use crate::api::{Handlers, Messages, Reply, context::RpcContext};
-
-/// Answers up to this size are sent even if the memory budget is exhausted, because an error in their place
-/// would take about as much memory.
-const SMALL_ANSWER_BYTES_MAX: usize = 512;
+use crate::{
+    api::{
+        Handlers, Messages, Reply,
+        context::RpcContext,
+        large::{
+            self,
+            memory::{Need, admit_written, bytes, check_written, read_in_turn, txn_bytes},
+        },
+    },
+    node::only_delete,
+};
 
 /// Unary calls and pipelined calls share these methods.
 impl Handlers {
@@ -28,9 +35,9 @@ impl Handlers {
     ) -> Result<v1::RangeResponse, Error> {
         let range = Range::try_from(convert::required("query", request.query)?)?;
         let consistency = convert::consistency(request.consistency)?;
-        let answer = self.node(call).range_with(range, consistency, call.options()?).await?;
-        check_answer(call, bytes(&answer.result.kvs))?;
-        Ok(answer.into())
+        let read = || async { self.node(call).range_with(range.clone(), consistency, call.options()?).await };
+        let need = |answer: &RangeAnswer| Need::of_pairs(&answer.result.kvs);
+        Ok(read_in_turn(call, call.deadline(), read, need).await?.into())
     }
 
     pub(crate) async fn put(
@@ -60,12 +67,71 @@ impl Handlers {
         request: v1::TxnRequest,
         call: &RpcContext,
     ) -> Result<v1::TxnResponse, Error> {
-        let depth_max = self.node.limits().txn_depth_max;
-        let txn = convert::txn(convert::required("txn", request.txn)?, depth_max)?;
-        let answer = self.node(call).txn_with(txn, call.write_options(request.write_options)?).await?;
-        let response = v1::TxnResponse::from(answer);
-        check_written(call, response.encoded_len())?;
-        Ok(response)
+        let (txn, options) = self.txn_of(request, call)?;
+        if txn.is_read_only() && options.session.is_none() {
+            return self.read_only_txn(txn, options, call).await;
+        }
+        let answer = self.node(call).txn_with(txn, options).await?;
+        check_written(call, txn_bytes(&answer.result))?;
+        Ok(answer.into())
+    }
+
+    fn txn_of(&self, request: v1::TxnRequest, call: &RpcContext) -> Result<(Txn, CallOptions), Error> {
+        let txn = convert::txn(convert::required("txn", request.txn)?, self.node.limits().txn_depth_max)?;
+        Ok((txn, call.write_options(request.write_options)?))
+    }
+
+    async fn read_only_txn(
+        &self,
+        txn: Txn,
+        options: CallOptions,
+        call: &RpcContext,
+    ) -> Result<v1::TxnResponse, Error> {
+        let read = || async {
+            let options = CallOptions { guards: options.guards.clone(), ..call.options()? };
+            self.node(call).txn_with(txn.clone(), options).await
+        };
+        let need = |answer: &WriteAnswer<TxnResult>| Need::Whole(txn_bytes(&answer.result));
+        Ok(read_in_turn(call, call.deadline(), read, need).await?.into())
+    }
+
+    /// Runs a write outside of a pipeline, where its answer can have any size.
+    async fn write_alone<T, M: Message + Default + From<WriteAnswer<T>>>(
+        &self,
+        op: Operation,
+        options: CallOptions,
+        call: &RpcContext,
+        extract: impl FnOnce(TxnResult) -> Result<T, Error>,
+    ) -> Result<Response<M>, Error> {
+        let (WriteAnswer { header, result, write }, _) =
+            self.node(call).transact(op, Consistency::default(), options).await?;
+        admit_written(call, call.deadline(), Need::of(&result)).await?;
+        let build = |result| Ok(WriteAnswer { header, result: extract(result)?, write }.into());
+        large::respond::<v1::KeyValue, _, _>(result, build, || {
+            let call = call.clone();
+            move |error| call.status(&error)
+        })
+    }
+
+    async fn delete_alone(
+        &self,
+        request: v1::DeleteRequest,
+        call: &RpcContext,
+    ) -> Result<Response<v1::DeleteResponse>, Error> {
+        let options = call.write_options(request.write_options.clone())?;
+        self.write_alone(Operation::Delete(request.try_into()?), options, call, only_delete).await
+    }
+
+    async fn txn_alone(
+        &self,
+        request: v1::TxnRequest,
+        call: &RpcContext,
+    ) -> Result<Response<v1::TxnResponse>, Error> {
+        let (txn, options) = self.txn_of(request, call)?;
+        if txn.is_read_only() && options.session.is_none() {
+            return self.read_only_txn(txn, options, call).await.map(Response::new);
+        }
+        self.write_alone(Operation::Txn(txn), options, call, Ok).await
     }
 
     /// Streams the pairs at one revision until the end of the range or the deadline.
@@ -102,23 +168,6 @@ impl Handlers {
     }
 }
 
-/// Returns the total size of the keys and values.
-pub(crate) fn bytes(kvs: &[KeyValue]) -> usize {
-    kvs.iter().map(|kv| kv.key.len() + kv.value.len()).sum()
-}
-
-/// Checks that an answer is small or fits in the memory budget.
-pub(crate) fn check_answer(call: &RpcContext, bytes: usize) -> Result<(), Error> {
-    if bytes <= SMALL_ANSWER_BYTES_MAX { Ok(()) } else { call.memory().check(bytes) }
-}
-
-/// Checks that the response to a write fits in the memory budget. If it does not, the client gets
-/// an unknown-outcome error.
-pub(crate) fn check_written(call: &RpcContext, bytes: usize) -> Result<(), Error> {
-    let lost = |error| Error::UnknownOutcome(format!("the {bytes}-byte response was dropped: {error}"));
-    check_answer(call, bytes).map_err(lost)
-}
-
 #[tonic::async_trait]
 impl v1::kv_server::Kv for Handlers {
     type ScanStream = Messages<v1::ScanResponse>;
@@ -141,12 +190,12 @@ impl v1::kv_server::Kv for Handlers {
 
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Reply<v1::DeleteResponse> {
         let (call, request) = RpcContext::split(request)?;
-        call.respond(self.delete(request, &call).await)
+        self.delete_alone(request, &call).await.map_err(|error| call.status(&error))
     }
 
     async fn txn(&self, request: Request<v1::TxnRequest>) -> Reply<v1::TxnResponse> {
         let (call, request) = RpcContext::split(request)?;
-        call.respond(self.txn(request, &call).await)
+        self.txn_alone(request, &call).await.map_err(|error| call.status(&error))
     }
 
     async fn pipeline(
@@ -162,18 +211,5 @@ impl v1::kv_server::Kv for Handlers {
         let options = call.write_options(request.write_options);
         let compact = async { self.node(&call).compact(request.revision, options?).await };
         call.respond(compact.await)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::api::context::tests::limited_call;
-
-    #[test]
-    fn a_small_answer_is_sent_even_when_memory_is_exhausted() {
-        let call = limited_call(0);
-        assert_eq!(check_written(&call, 0), Ok(()));
-        assert!(matches!(check_written(&call, SMALL_ANSWER_BYTES_MAX + 1), Err(Error::UnknownOutcome(_))));
     }
 }

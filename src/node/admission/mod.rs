@@ -24,9 +24,10 @@ use std::{
 use futures::FutureExt;
 use parking_lot::Mutex;
 use quorate_client::env::blocking;
+use quorate_platform::usable_memory;
 use quorate_types::{Error, Limits, NodeId};
 use tokio::{
-    sync::oneshot,
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
     task::yield_now,
     time::{Instant, sleep, timeout_at},
 };
@@ -56,13 +57,17 @@ const PAUSE_MAX: Duration = Duration::from_millis(20);
 /// Maximum number of slow reads of a single key that run at once. Each can load a page of many megabytes.
 const POINT_READS_MAX: usize = 2;
 
-/// Maximum number of slow writes that a leader proposes at once. Each can take about 25 ms to apply, which
-/// delays all other writes and lease renewals. A write is slow if it has ranges, copies values, or may
+/// Maximum number of slow writes that a leader proposes at once. Applying one delays all other writes and
+/// lease renewals. A write is slow if it has ranges, copies values, or may
 /// read a value slowly.
 const SLOW_WRITES_MAX: usize = 32;
 
 /// Maximum number of slow writes that a leader proposes at once for one origin.
 const SLOW_WRITES_PER_ORIGIN_MAX: usize = 8;
+
+/// The maximum memory for the pages of large answers that are kept from measuring them until they are sent. A
+/// member uses at most a sixteenth of its memory for them. Further pages are read twice.
+const KEPT_PAGES_BYTES_MAX: usize = 256 << 20;
 
 /// The sender of a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
@@ -96,6 +101,9 @@ pub struct Admission {
     hashes: Arc<Turns>,
     slow_writes: Arc<Turns>,
     compactions: Arc<Turns>,
+    /// One permit for each of `kept_pages_bytes_max` bytes.
+    kept_pages: Arc<Semaphore>,
+    kept_pages_bytes_max: usize,
     pub grants: Grants,
 }
 
@@ -143,6 +151,17 @@ pub struct Load {
     pub times: Buckets,
 }
 
+/// The use of a queue or a budget.
+#[derive(Debug)]
+pub struct QueueLoad {
+    pub name: &'static str,
+    /// The turns or bytes that are held.
+    pub used: usize,
+    pub max: usize,
+    /// The requests that are queued.
+    pub waiting: usize,
+}
+
 /// The requests in progress.
 struct Requests {
     limit: AdaptiveLimit,
@@ -176,6 +195,8 @@ struct Admitted {
 impl Admission {
     /// Creates admission control with `inflight_reads_max` and `inflight_writes_max` as its upper limits.
     pub fn new(limits: &Limits) -> Admission {
+        let sixteenth = usable_memory().map_or(usize::MAX, |bytes| (bytes / 16) as usize);
+        let kept_pages_bytes_max = KEPT_PAGES_BYTES_MAX.min(sixteenth);
         Admission {
             reads: Gate::new("limits.inflight_reads_max", limits.inflight_reads_max),
             writes: Gate::new("limits.inflight_writes_max", limits.inflight_writes_max),
@@ -184,6 +205,8 @@ impl Admission {
             hashes: Turns::new(1),
             slow_writes: Turns::with_origin_limit(SLOW_WRITES_MAX, SLOW_WRITES_PER_ORIGIN_MAX),
             compactions: Turns::new(1),
+            kept_pages: Arc::new(Semaphore::new(kept_pages_bytes_max)),
+            kept_pages_bytes_max,
             grants: Grants::default(),
         }
     }
@@ -276,6 +299,28 @@ impl Admission {
     pub async fn hash(&self, permit: &Permit, call: &Call) -> Result<Turn, Error> {
         permit.0.is_large.store(true, Ordering::Relaxed);
         call.within("other state hashes to finish", self.hashes.next(call.origin)).await
+    }
+
+    /// Reserves memory to keep a page of a large answer, if there is any.
+    pub fn keep_page(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.kept_pages.clone().try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()
+    }
+
+    pub fn queues(&self) -> Vec<QueueLoad> {
+        let max = self.kept_pages_bytes_max;
+        vec![
+            self.large_reads.load("large_reads"),
+            self.point_reads.load("point_reads"),
+            self.hashes.load("hashes"),
+            self.slow_writes.load("slow_writes"),
+            self.compactions.load("compactions"),
+            QueueLoad {
+                name: "kept_pages",
+                used: max - self.kept_pages.available_permits(),
+                max,
+                waiting: 0,
+            },
+        ]
     }
 
     /// Refuses new requests. Running ones may finish.

@@ -5,7 +5,7 @@ use std::{collections::VecDeque, sync::Arc};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::Origin;
+use super::{Origin, QueueLoad};
 
 /// Lets a few large requests run at once. Waiting clients are served round-robin, so a client with
 /// many waiting requests does not delay the rest.
@@ -40,6 +40,13 @@ impl Turns {
         let waiting =
             Waiting { turns_max, turns_per_origin_max, holders: Vec::new(), clients: VecDeque::new() };
         Arc::new(Turns(Mutex::new(waiting)))
+    }
+
+    pub fn load(&self, name: &'static str) -> QueueLoad {
+        let queue = self.0.lock();
+        let waiting =
+            queue.clients.iter().flat_map(|(_, requests)| requests).filter(|request| !request.is_closed());
+        QueueLoad { name, used: queue.holders.len(), max: queue.turns_max, waiting: waiting.count() }
     }
 
     /// Waits for a turn. If the caller stops waiting, the next request gets the turn.

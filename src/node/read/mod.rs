@@ -7,6 +7,7 @@
 pub mod index;
 pub mod leader_lease;
 pub mod level;
+pub mod pairs;
 pub mod quorum;
 pub mod scan;
 pub mod staleness;

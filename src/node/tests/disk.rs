@@ -3,7 +3,7 @@
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use quorate_client::api::LeaseApi;
-use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn};
+use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn, Operation};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};
 
 use super::*;
@@ -53,7 +53,8 @@ async fn comparisons_and_leases_cannot_use_up_the_space_for_deletes() {
 
     let target = CompareTarget::Value(vec![0; 1 << 20].into());
     let compare = Compare { keys: KeyRange::key("k"), operator: Operator::Equal, target };
-    let txn = Txn { compares: vec![compare], ..Txn::default() };
+    let txn =
+        Txn { compares: vec![compare], then_ops: vec![quorate_types::Op::delete("k")], ..Txn::default() };
     let compared = node.txn_with(txn, within(SOON)).await.map(drop);
     assert!(is_refused_for(1)(&compared), "{compared:?}");
     let grant = Grant { id: 0, ttl: SOON, session: true };
@@ -297,13 +298,13 @@ async fn copied_values_count_toward_snapshots_and_the_reserve() {
     let large = Put { value: vec![0; 40 << 10].into(), ..put("k") };
     node.put_with(large, within(SOON)).await.expect("a write");
     let copy = EtcdOp::Put(EtcdPut { put: put("k"), keep_value: true, keep_lease: false });
-    let txn = EtcdTxn { then_ops: vec![copy], ..EtcdTxn::default() };
-    node.etcd_txn(txn.clone(), within(SOON)).await.expect("a copy");
+    let txn = Operation::EtcdTxn(EtcdTxn::only(copy));
+    node.transact_whole(txn.clone(), within(SOON), Ok).await.expect("a copy");
     eventually("a snapshot after 80 KiB of writes", || node.inner.snapshots.newest().ok().flatten()).await;
 
     set_measured(&cluster, mib(130));
     write(node).await.expect("control: a small write fits");
-    let copied = node.etcd_txn(txn, within(SOON)).await.map(drop);
+    let copied = node.transact_whole(txn, within(SOON), Ok).await.map(drop);
     assert!(is_refused_for(1)(&copied), "{copied:?}");
 }
 

@@ -134,7 +134,7 @@ async fn every_call_is_answered_with_evidence() {
     let mut cluster = ClusterClient::new(member.channel.clone());
     let status = cluster.status(v1::StatusRequest {}).await.expect("status").into_inner();
     assert_eq!((status.role(), status.leader_id, status.ready), (v1::MemberRole::RoleLeader, 1, true));
-    assert_eq!(status.limits["limits.key_bytes_max"], 8192);
+    assert_eq!(status.limits["limits.key_bytes_max"], 1536 << 10);
     let members = cluster.members(v1::MembersRequest {}).await.expect("members").into_inner().members;
     assert_eq!((members.len(), &members[0].client_addr), (1, &member.address));
     let hash = v1::StateHashRequest { revision: 0 };
@@ -227,9 +227,9 @@ async fn invalid_requests_are_refused_and_the_member_keeps_running() {
     assert_eq!(status.code(), Code::InvalidArgument, "{status:?}");
     assert!(matches!(error(&status), Error::Invalid(_)));
 
-    let status = kv.put(put(&"k".repeat(8193), "1")).await.expect_err("a large key");
+    let status = kv.put(put(&"k".repeat(1572865), "1")).await.expect_err("a large key");
     let what = "limits.key_bytes_max".to_owned();
-    assert_eq!(error(&status), Error::TooLarge { what, limit: 8192, actual: 8193 });
+    assert_eq!(error(&status), Error::TooLarge { what, limit: 1572864, actual: 1572865 });
 
     let status = kv.put(put("k", &"v".repeat(2 << 20))).await.expect_err("a large request");
     assert!(matches!(error(&status), Error::TooLarge { what, .. } if what == "limits.request_bytes_max"));

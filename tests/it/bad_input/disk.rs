@@ -155,7 +155,9 @@ fn large_comparison() -> v1::Txn {
         target: Some(v1::compare::Target::Value(vec![b'x'; 1_000_000].into())),
         ..Default::default()
     };
-    v1::Txn { compares: vec![compare], ..Default::default() }
+    // Without a write, the transaction would not enter the log.
+    let delete = quorate_types::Txn { then_ops: vec![quorate_types::Op::delete("k")], ..Default::default() };
+    v1::Txn { compares: vec![compare], ..delete.into() }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -1,11 +1,11 @@
-//! Tests requests that touch enough keys to block all other traffic. Such a request is refused,
-//! truncated or executed in steps, and the response says which.
+//! Tests requests that touch enough keys to block all other traffic. If such a request is
+//! truncated or executed in steps, the response says so.
 
 use quorate_types::{KeyRange, LeaseId, Level, Op, Put, Range, Txn};
 
 use crate::support::cluster::{Cluster, Spec};
 
-/// More keys than one revision can delete.
+/// More keys than one step of a lease's end deletes.
 const MANY: usize = 10_001;
 
 const TXN_OPS: usize = 1000;
@@ -35,15 +35,19 @@ async fn count(cluster: &Cluster) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_command_line_deletes_many_keys_in_several_revisions() {
+async fn the_command_line_deletes_many_keys_in_one_revision_and_says_when_a_list_is_cut() {
     let cluster = member().await;
     fill(&cluster, short_keys(), 0).await;
-    let refused = cluster.cli(&["del", "k/", "--prefix", "--prev-kv"]).expect(2);
-    assert!(refused.stderr.contains("the limit on keys deleted by one write is 10000"), "{refused:?}");
-    assert_eq!(count(&cluster).await, MANY as u64);
-    let deleted = cluster.cli(&["del", "k/", "--prefix"]).expect(0);
-    assert!(deleted.stdout.starts_with("10001 deleted"), "{deleted:?}");
-    assert!(deleted.stderr.contains("in several revisions"), "{deleted:?}");
+    for form in ["simple", "table"] {
+        let listed = cluster.cli(&["get", "k/", "--prefix", "-o", form]).expect(0);
+        assert!(listed.stderr.contains("showing 10000 of 10001 pairs"), "{form}: {}", listed.stderr);
+    }
+    assert_eq!(cluster.cli(&["get", "k/", "--prefix", "-o", "json"]).expect(0).json()["more"], true);
+    let read = cluster.cli(&["txn", "then get prefix k/"]).expect(0);
+    assert!(read.stdout.starts_with("succeeded, revision 12\nget: 10001 found\n"), "{}", read.stderr);
+    let deleted = cluster.cli(&["del", "k/", "--prefix", "--prev-kv"]).expect(0);
+    assert_eq!(deleted.stdout.lines().next(), Some("10001 deleted, revision 13"));
+    assert_eq!(deleted.stdout.lines().count(), 1 + MANY);
     assert_eq!(count(&cluster).await, 0);
 }
 

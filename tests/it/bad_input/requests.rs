@@ -54,8 +54,8 @@ async fn invalid_writes_are_refused_with_a_detailed_error() {
         ("an empty key", put("", "v"), ("invalid", "key is empty")),
         (
             "a long key",
-            put(vec![b'k'; 8193], "v"),
-            ("too_large", "is 8193 bytes; limits.key_bytes_max is 8192"),
+            put(vec![b'k'; 1572865], "v"),
+            ("too_large", "is 1572865 bytes; limits.key_bytes_max is 1572864"),
         ),
         ("a big value", put("k", vec![0; (1536 << 10) + 1]), ("too_large", "is 1572865 bytes; limits.")),
         ("an unknown lease", v1::PutRequest { lease: 77, ..put("k", "v") }, ("lease_not_found", "77")),
@@ -87,7 +87,7 @@ async fn invalid_transactions_are_refused_as_a_whole() {
     let node = cluster.node(1);
     let many = |count: usize| (0..count).map(|n| put_op(format!("k{n}"))).collect();
     let nested = |inner: v1::Txn| v1::Op { op: Some(op::Op::Txn(inner)) };
-    let deep = (0..20).fold(then(vec![put_op("k")]), |inner, _| then(vec![nested(inner)]));
+    let deep = (0..40).fold(then(vec![put_op("k")]), |inner, _| then(vec![nested(inner)]));
     let old = v1::RangeQuery { keys: key("k"), revision: 1, ..v1::RangeQuery::default() };
     let old = v1::Op { op: Some(op::Op::Range(old)) };
     let delete = v1::DeleteRequest { keys: interval("a", "z"), prev_kv: false, ..Default::default() };
@@ -103,7 +103,7 @@ async fn invalid_transactions_are_refused_as_a_whole() {
         ),
         ("a key put twice", then(vec![put_op("same"), put_op("same")]), ("invalid", "same")),
         ("a put in a deleted range", then(vec![put_op("k"), delete]), ("invalid", "k")),
-        ("20 levels of nesting", deep, ("too_large", "")),
+        ("40 levels of nesting", deep, ("too_large", "")),
         ("a past revision", then(vec![old]), ("invalid", "revision")),
         ("an empty operation", then(vec![v1::Op { op: None }]), ("invalid", "")),
         ("a comparison without a target", without_target, ("invalid", "target")),

@@ -67,7 +67,7 @@ pub fn replay(entries: &[LedgerEntry]) -> Result<Replayed, String> {
                 ended.insert(lease, entry.committed);
             }
         }
-        for event in committed.events {
+        for event in committed.events.ok_or("a revision is too large for the reference replica")? {
             events.entry(event.kv.mod_revision).or_insert_with(Vec::new).push(event);
         }
     }

@@ -9,7 +9,7 @@ use quorate_client::{
     api::{KvApi, LeaseApi},
 };
 use quorate_lab::torture::locker::{LockApi, Locker};
-use quorate_store::state::KEYS_DELETED_MAX;
+use quorate_store::state::LEASE_STEP_KEYS;
 use quorate_types::{
     CallOptions, Error, Grant, KeyRange, LeaseId, Level, Limits, Op, Put, Range, Txn, mutant::Mutant,
 };
@@ -154,7 +154,7 @@ async fn long_revocation(stage: &Stage) -> Result<(), Error> {
     let client = stage.client_for(&[1], Duration::from_secs(10));
     stage.put_until_acked(&client, "k").await;
     let lease = session(&client).await?;
-    attach_keys(&client, lease, KEYS_DELETED_MAX as usize + 1).await?;
+    attach_keys(&client, lease, LEASE_STEP_KEYS as usize + 1).await?;
     // Keys are deleted in order, so the lock's entry is the last.
     let locker = Locker::new(client.clone(), stage.world().client_env().net(), LockApi::Recipe, "z");
     let guards = vec![locker.acquire("", lease).await?.guard()];

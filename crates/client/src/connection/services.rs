@@ -8,7 +8,8 @@ use crate::{
 };
 
 pub fn kv(channel: Channel) -> KvClient<Channel> {
-    KvClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+    // The previous pairs of a delete can have any size.
+    KvClient::new(channel).max_decoding_message_size(i32::MAX as usize)
 }
 
 pub fn lease(channel: Channel) -> LeaseClient<Channel> {

@@ -3,7 +3,7 @@
 use std::future::Future;
 
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, Header, KeyValue, Put, Range, RangeAnswer,
+    CallOptions, Consistency, Delete, DeleteResult, Error, Header, KeyValue, Op, Put, Range, RangeAnswer,
     Revision, Route, Txn, TxnResult, WriteAnswer,
 };
 use tonic::{Request, Response, Status};
@@ -45,7 +45,7 @@ impl KvApi for Client {
     fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
         boxed(async move {
             let request = |write_options| v1::PutRequest { write_options, ..put.clone().into() };
-            self.write_kv(options, request, answer::put).await
+            self.write_kv(options, Size::Small, request, answer::put).await
         })
     }
 
@@ -56,14 +56,24 @@ impl KvApi for Client {
     ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
         boxed(async move {
             let request = |write_options| v1::DeleteRequest { write_options, ..delete.clone().into() };
-            self.write_kv(options, request, answer::delete).await
+            self.write_kv(options, Size::of_delete(&delete), request, answer::delete).await
         })
     }
 
     fn txn_with(&self, txn: Txn, options: CallOptions) -> impl AsyncResult<WriteAnswer<TxnResult>> {
         boxed(async move {
             let request = |write_options| v1::TxnRequest { txn: Some(txn.clone().into()), write_options };
-            self.write_kv(options, request, answer::txn).await
+            if !txn.is_read_only() || !options.guards.is_empty() || options.session.is_some() {
+                return self.write_kv(options, Size::of_txn(&txn), request, answer::txn).await;
+            }
+            // This is a read: it needs no session, and any member can serve it.
+            let plan = self.plan(Kind::Read, route_of_read(Consistency::default()), options)?;
+            let in_flight = self.kv_call_started();
+            let send = |to: Transport, request| to.send(request, in_flight.pipelined);
+            let answered = self.call(&plan, || request(None), send).await?;
+            let answer = answer::txn(answered.message)?;
+            self.learn_term(&answered.endpoint, &answer.header)?;
+            Ok(answer)
         })
     }
 
@@ -86,16 +96,40 @@ impl KvApi for Client {
     }
 }
 
+/// How large the answer to a write can be.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Size {
+    Small,
+    /// Too large for a pipeline, whose answers a member builds in memory.
+    Any,
+}
+
+impl Size {
+    fn of_delete(delete: &Delete) -> Size {
+        if delete.prev_kv && delete.keys.single().is_none() { Size::Any } else { Size::Small }
+    }
+
+    fn of_txn(txn: &Txn) -> Size {
+        let of = |op: &Op| match op {
+            Op::Put(Put { prev_kv: true, .. }) | Op::Delete(Delete { prev_kv: true, .. }) => Size::Any,
+            Op::Txn(nested) => Size::of_txn(nested),
+            _ => Size::Small,
+        };
+        txn.ops().map(of).max().unwrap_or(Size::Small)
+    }
+}
+
 impl Client {
-    /// Sends a write that can go through the pipeline.
+    /// Sends a write that can go through the pipeline if its answer is small.
     async fn write_kv<R: Pipelined, T>(
         &self,
         options: CallOptions,
+        answer: Size,
         request: impl Fn(Option<v1::WriteOptions>) -> R,
         convert: impl Fn(R::Answer) -> Result<WriteAnswer<T>, Error>,
     ) -> Result<WriteAnswer<T>, Error> {
         let in_flight = self.kv_call_started();
-        let send = |to: Transport, request| to.send(request, in_flight.pipelined);
+        let send = |to: Transport, request| to.send(request, in_flight.pipelined && answer == Size::Small);
         self.write(options, request, send, convert).await
     }
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    Alarm, Delete, DeleteResult, Error, Granted, Guard, KeyRange, KeyValue, LeaseId, Limit, NodeId, Op, Put,
-    Revision, Revoked, SessionSeq, Txn, TxnResult,
+    Alarm, Delete, DeleteResult, Error, Granted, Guard, KeyRange, KeyValue, LeaseId, Limit, NodeId, Op,
+    OpResult, Put, Revision, Revoked, SessionSeq, Txn, TxnResult,
 };
 
 use super::apply::{
@@ -71,6 +71,15 @@ impl Operation {
             Operation::Claim(claim) => txn_puts(&claim.txn),
             Operation::Import(import) => !import.pairs.is_empty(),
             Operation::EtcdTxn(txn) => txn.any(&|op| matches!(op, EtcdOp::Put(_))),
+            _ => false,
+        }
+    }
+
+    /// Whether the operation is a transaction without a put or a delete, in any branch.
+    pub fn is_read_only(&self) -> bool {
+        match self {
+            Operation::Txn(txn) => txn.is_read_only(),
+            Operation::EtcdTxn(txn) => !txn.any(&|op| !matches!(op, EtcdOp::Range(_))),
             _ => false,
         }
     }
@@ -207,6 +216,9 @@ pub enum Outcome {
     Delete(DeleteResult),
     /// The branch that was executed, and the results of its operations.
     Txn(TxnResult),
+    /// The results of a put, a delete or a transaction whose pairs are too many for an answer, without those
+    /// pairs. [`Plan`](super::Plan) reads them. A put or a delete has one result.
+    Deferred(TxnResult),
     Compact,
     /// The answer to an operation that has no result of its own, such as a marker or a recorded time.
     Marker,
@@ -221,6 +233,20 @@ pub enum Outcome {
     },
     /// The command was refused and changed nothing.
     Refused(Refusal),
+}
+
+impl Outcome {
+    /// Returns the results of a transaction, or the one result of a put or a delete. Any other outcome is
+    /// returned as the error.
+    pub fn into_results(self) -> Result<TxnResult, Outcome> {
+        let only = |result| Ok(TxnResult { succeeded: true, results: vec![result] });
+        match self {
+            Outcome::Put(previous) => only(OpResult::Put(previous)),
+            Outcome::Delete(result) => only(OpResult::Delete(result)),
+            Outcome::Txn(result) => Ok(result),
+            other => Err(other),
+        }
+    }
 }
 
 /// Why a command was refused. Deterministic: all members refuse the same commands.
@@ -268,8 +294,7 @@ pub enum Refusal {
         /// would have meant scanning too many keys.
         current_token: Revision,
     },
-    /// The previous pairs (`prev_kv`) do not fit into one answer. Delete fewer keys, or unset
-    /// `prev_kv`.
+    /// The pairs do not fit into one answer, and the rules do not allow to defer it.
     AnswerTooLarge {
         /// The maximum size of an answer in bytes.
         limit: u64,

@@ -31,13 +31,19 @@ use crate::storage::{Engine, Key};
 /// most.
 const CHUNK_KEYS: usize = 1024;
 
-/// The committed state in memory. A commit changes all of it under one lock.
+/// A chunk of long keys ends at this size.
+const CHUNK_BYTES: usize = 256 << 10;
+
+/// The committed state in memory. A commit changes all of it under one lock, except that a large one adds its
+/// records to the index beforehand. Readers do not see them, because they read at the head's revision or below.
 #[derive(Default)]
 pub(crate) struct Published {
     pub index: Index,
     /// Newest records of recently used keys. Always consistent with the index.
     pub cache: RecordCache,
     pub head: Head,
+    /// The number of keys that exist at the head's revision.
+    pub keys: u64,
     pub membership: Option<Membership>,
     pub leases: Leases,
     pub times: RevisionTimes,
@@ -52,7 +58,7 @@ impl Published {
             revision: self.head.revision,
             compact_revision: self.head.compact_revision,
             applied: self.head.applied,
-            keys: self.index.live(),
+            keys: self.keys,
         }
     }
 
@@ -73,6 +79,11 @@ impl Published {
         let revision = if requested == 0 { view.revision } else { requested };
         self.check_readable(revision)?;
         Ok((revision, view))
+    }
+
+    /// Fails if a revision is compacted, and no hold has kept its records.
+    pub fn check_held_or_readable(&self, revision: Revision) -> Result<(), ReadError> {
+        if self.holds.protects(revision) { Ok(()) } else { self.check_readable(revision) }
     }
 
     /// Fails if a revision is compacted.
@@ -138,10 +149,10 @@ impl Core {
         if content.is_some_and(|content| content.journal != journal.last_checksum) {
             return Err(Corruption::Damaged("the lease journal is truncated".to_owned()));
         }
-        let (cache, holds) = (RecordCache::default(), Holds::default());
+        let (cache, holds, keys) = (RecordCache::default(), Holds::default(), index.live());
         let times = RevisionTimes::load(&*engine)?;
         let published =
-            RwLock::new(Published { index, cache, head, membership, leases, times, added, holds });
+            RwLock::new(Published { index, cache, head, keys, membership, leases, times, added, holds });
         Ok((Core { engine, published, progress: Mutex::new(progress) }, journal))
     }
 
@@ -182,10 +193,12 @@ impl Core {
         revision: Revision,
     ) -> Result<Record, ReadError> {
         let id = found.meta.id();
-        // A separate statement, so that the lock is released before the engine is read.
-        let cached =
-            self.published.read().cache.get(&found.key).filter(|record| record.meta.id() == id).cloned();
-        cached.map_or_else(|| self.stored(reader, id, revision), Ok)
+        self.cached(&found.key, id).map_or_else(|| self.stored(reader, id, revision), Ok)
+    }
+
+    /// Returns a record of a key if it is in the cache.
+    pub fn cached(&self, key: &[u8], id: RecordId) -> Option<Record> {
+        self.published.read().cache.get(key).filter(|record| record.meta.id() == id).cloned()
     }
 
     /// Reads a record from the engine. The record must be visible at `revision`.
@@ -235,6 +248,8 @@ pub(crate) struct Walk<'a> {
     core: &'a Core,
     keys: &'a KeyRange,
     revision: Revision,
+    /// The number of changes of the next revision that the walk sees too.
+    changes: u32,
     after: Option<Bytes>,
     chunk: vec::IntoIter<FoundKey>,
     /// Whether `chunk` is the last one.
@@ -247,7 +262,13 @@ pub(crate) struct Walk<'a> {
 impl<'a> Walk<'a> {
     /// Starts after the key `after`, or at the start of the range.
     pub fn new(core: &'a Core, keys: &'a KeyRange, revision: Revision, after: Option<Bytes>) -> Self {
-        Walk { core, keys, revision, after, chunk: Vec::new().into_iter(), done: false, uses_holds: false }
+        let chunk = Vec::new().into_iter();
+        Walk { core, keys, revision, changes: 0, after, chunk, done: false, uses_holds: false }
+    }
+
+    /// Walks over the keys as a transaction saw them after it had made this many changes to the revision.
+    pub fn after_changes(self, changes: u32) -> Self {
+        Walk { changes, ..self }
     }
 
     /// Lets the walk continue after a compaction for as long as the revision is held.
@@ -256,13 +277,15 @@ impl<'a> Walk<'a> {
     }
 
     fn check_readable(&self, published: &Published) -> Result<(), ReadError> {
-        let is_held = self.uses_holds && published.holds.contains(self.revision);
-        if is_held { Ok(()) } else { published.check_readable(self.revision) }
+        match self.uses_holds {
+            true => published.check_held_or_readable(self.revision),
+            false => published.check_readable(self.revision),
+        }
     }
 
     /// Visits up to [`CHUNK_KEYS`] keys under the lock. They are copied into one shared buffer.
     fn visit(&mut self) -> Result<Vec<FoundKey>, ReadError> {
-        if let (Some(key), None) = (self.keys.single(), &self.after) {
+        if let (Some(key), None, 0) = (self.keys.single(), &self.after, self.changes) {
             self.done = true;
             let published = self.core.published.read();
             self.check_readable(&published)?;
@@ -273,13 +296,18 @@ impl<'a> Walk<'a> {
         let (mut visited, mut last) = (0, &[][..]);
         let published = self.core.published.read();
         self.check_readable(&published)?;
-        let deleted = if self.revision == published.head.revision {
+        let deleted = if self.revision >= published.index.revision {
             Deleted::Skip
         } else {
             Deleted::Since(self.revision + 1)
         };
-        let range = published.index.range(self.keys, self.after.as_deref(), self.revision, deleted);
-        for (key, meta) in range.take(CHUNK_KEYS) {
+        let end = RecordId { sub: self.changes, ..RecordId::after(self.revision) };
+        self.done = true;
+        for (key, meta) in published.index.range_before(self.keys, self.after.as_deref(), end, deleted) {
+            if visited == CHUNK_KEYS || buffer.len() >= CHUNK_BYTES {
+                self.done = false;
+                break;
+            }
             visited += 1;
             last = key;
             if let Some(meta) = meta.filter(|meta| !meta.tombstone) {
@@ -288,7 +316,6 @@ impl<'a> Walk<'a> {
                 found.push((start..buffer.len(), meta));
             }
         }
-        self.done = visited < CHUNK_KEYS;
         self.after = Some(Bytes::copy_from_slice(last));
         drop(published);
         let buffer = Bytes::from(buffer);

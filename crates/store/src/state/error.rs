@@ -1,8 +1,8 @@
 //! Why the state cannot be used or read.
 
-use quorate_types::{Error, LogId, Revision};
+use quorate_types::{Error, Limit, LogId, Revision};
 
-use super::format::codec::Malformed;
+use super::{format::codec::Malformed, read::plan::SORTED_KEYS_MAX};
 use crate::{NewerFormat, storage::EngineError};
 
 /// The state is unusable: its data is damaged or of a newer format, its engine failed, or entries were applied
@@ -46,6 +46,8 @@ pub enum ReadError {
     FutureRevision { requested: Revision, current: Revision },
     #[error("the caller stopped waiting for the read")]
     Cancelled,
+    #[error("the answer has at least {actual} sorted pairs")]
+    TooManySorted { actual: usize },
     /// The state is corrupt: stop the member.
     #[error(transparent)]
     Broken(#[from] Corruption),
@@ -57,6 +59,9 @@ impl From<ReadError> for Error {
             ReadError::Compacted { requested, compacted } => Error::Compacted { requested, compacted },
             ReadError::FutureRevision { requested, current } => Error::FutureRevision { requested, current },
             ReadError::Cancelled => Error::deadline("the data to be read"),
+            ReadError::TooManySorted { actual } => {
+                Error::too_large(Limit::SortedPairs, SORTED_KEYS_MAX, actual)
+            }
             ReadError::Broken(corruption) => Error::Stopped(corruption.to_string()),
         }
     }

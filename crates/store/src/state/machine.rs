@@ -2,14 +2,15 @@
 
 use std::sync::Arc;
 
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
 use quorate_types::{LeaseId, LogId, mutant::Mutant};
 
 use super::{
     ApplyBatch, Compactor, Corruption, Event, Membership, PinnedSnapshot, StateReader,
+    apply::batch::Sweep,
     core::{Core, Published, SharedCore},
     format::{
-        block::{BLOCK_BYTES, Packer},
+        block::{BLOCK_BYTES, Packer, Record},
         head::{self, ContentDigest, Head},
     },
     index::cache::RecordCache,
@@ -17,11 +18,14 @@ use super::{
 };
 use crate::storage::{Batch, Engine};
 
+/// A commit lets readers in after it has added this many records to the index.
+const INDEX_CHUNK_RECORDS: usize = 1024;
+
 /// The changes that a commit made visible.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Committed {
-    /// Key changes, in revision order.
-    pub events: Vec<Event>,
+    /// Key changes, in revision order. `None` if there are too many: read them from the history.
+    pub events: Option<Vec<Event>>,
     /// Lease changes, in log order.
     pub leases: Vec<LeaseChange>,
 }
@@ -118,6 +122,7 @@ impl StateMachine {
             return Err(Corruption::StaleBatch { begun: batch.base.applied, applied: old.applied });
         }
         batch.changes.iter().for_each(|record| added.add(record.meta.id()));
+        batch.sweeps.iter().flat_map(Sweep::ids).for_each(|id| added.add(id));
         let mut writes = encode(&batch, &mut self.journal);
         let content = ContentDigest { added, journal: self.journal.last_checksum };
         if Mutant::AppliedPositionSeparate.is_on() {
@@ -130,14 +135,9 @@ impl StateMachine {
         }
         batch.head.put(&mut writes, content);
         core.engine.write(&writes)?;
-        let copies: Vec<_> = batch.changes.iter().map(RecordCache::copy).collect();
         {
-            let mut published = core.published.write();
-            for (record, copy) in batch.changes.iter().zip(copies) {
-                let hint = published.cache.hint(&record.key);
-                let slot = published.index.insert(&record.key, record.meta, hint);
-                published.cache.set(&record.key, copy, slot);
-            }
+            let mut published = add_to_index(&core, &batch)?;
+            published.keys = published.index.live();
             published.head = batch.head;
             published.added = added;
             if batch.membership.is_some() {
@@ -147,7 +147,7 @@ impl StateMachine {
             published.times = batch.times;
         }
         Ok(Committed {
-            events: batch.changes.into_iter().map(Event::new).collect(),
+            events: batch.sweeps.is_empty().then(|| batch.changes.into_iter().map(Event::new).collect()),
             leases: batch.lease_ops.iter().filter_map(LeaseChange::from_op).collect(),
         })
     }
@@ -167,11 +167,53 @@ impl StateMachine {
     }
 }
 
+/// Splits the changes of a batch at its sweeps. Yields each run of records with the sweep that follows it.
+fn runs(batch: &ApplyBatch) -> impl Iterator<Item = (&[Record], Option<&Sweep>)> {
+    let mut rest = &batch.changes[..];
+    batch.sweeps.iter().map(Some).chain([None]).map(move |sweep| {
+        let count = rest.partition_point(|record| sweep.is_none_or(|sweep| record.meta.id() < sweep.first));
+        let records;
+        (records, rest) = rest.split_at(count);
+        (records, sweep)
+    })
+}
+
+/// Adds the records of a batch to the index and the cache, and returns the lock.
+///
+/// The threads that send heartbeats also take the lock, so a large batch releases it again and again.
+fn add_to_index<'a>(
+    core: &'a Core,
+    batch: &ApplyBatch,
+) -> Result<RwLockWriteGuard<'a, Published>, Corruption> {
+    let mut copies = batch.changes.iter().map(RecordCache::copy).collect::<Vec<_>>().into_iter();
+    let (mut published, mut added) = (core.published.write(), 0);
+    let mut add = |record: &Record, copy| {
+        let hint = published.cache.hint(&record.key);
+        let slot = published.index.insert(&record.key, record.meta, hint);
+        published.cache.set(&record.key, copy, slot);
+        added += 1;
+        if added % INDEX_CHUNK_RECORDS == 0 {
+            RwLockWriteGuard::bump(&mut published);
+        }
+    };
+    for (records, sweep) in runs(batch) {
+        records.iter().for_each(|record| add(record, copies.next().flatten()));
+        for block in sweep.iter().flat_map(|sweep| &sweep.blocks) {
+            block.records()?.iter().for_each(|tombstone| add(tombstone, None));
+        }
+    }
+    Ok(published)
+}
+
 /// Encodes the changes of a batch, without its head.
 fn encode(batch: &ApplyBatch, journal: &mut Journal) -> Batch {
     let mut packer = Packer::new(BLOCK_BYTES);
-    batch.changes.iter().for_each(|record| packer.push(record));
     let mut writes = Batch::default();
+    for (records, sweep) in runs(batch) {
+        records.iter().for_each(|record| packer.push(record));
+        packer.close();
+        sweep.iter().flat_map(|sweep| &sweep.blocks).for_each(|block| block.clone().put(&mut writes));
+    }
     packer.finish().into_iter().for_each(|block| block.put(&mut writes));
     journal.commit(&batch.lease_ops, &batch.leases, &mut writes);
     if let Some((at, bytes)) = &batch.membership {

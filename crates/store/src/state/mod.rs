@@ -42,7 +42,8 @@
 //! # Bounded work
 //!
 //! A command that visits, deletes or reads too much is refused, because all other writes would have
-//! to wait for it. The keys of a large lease are deleted in steps.
+//! to wait for it. The keys of a large lease are deleted in steps. A large answer is read after the command,
+//! by one member: see [`Plan`].
 //!
 //! # Versions
 //!
@@ -82,7 +83,7 @@ mod view;
 pub use self::{
     apply::{
         batch::ApplyBatch,
-        budget::{BYTES_READ_MAX, KEYS_DELETED_MAX, KEYS_VISITED_MAX},
+        budget::{BYTES_COPIED_MAX, LEASE_STEP_KEYS, forecast::Forecast},
         claims::{Claim, Claimant, LockCall},
         etcd::{EtcdOp, EtcdPut, EtcdRange, EtcdTxn},
         import::Import,
@@ -98,8 +99,10 @@ pub use self::{
     leases::{GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord, LeaseTime, LeaseTimes},
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
     read::{
-        history::{HistoryBounds, HistoryPage},
+        history::{HistoryBounds, HistoryPage, HistoryPart, HistoryQuery},
         holds::Hold,
+        listing::Listing,
+        plan::{Plan, Results},
         reader::{LeaseKeys, Page, PageQuery, RevisionHash, StateReader},
     },
     rules::Rules,

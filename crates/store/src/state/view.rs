@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use quorate_types::{KeyValue, LogId, Revision};
 
-use super::format::block::{Record, RecordMeta};
+use super::{
+    ReadError,
+    format::block::{Record, RecordMeta},
+};
 
 /// A membership, encoded by the Raft layer, with the id of the log entry that set it.
 pub type Membership = (LogId, Bytes);
@@ -17,6 +20,19 @@ pub struct View {
     pub applied: Option<LogId>,
     /// The number of keys that exist at the newest revision.
     pub keys: u64,
+}
+
+impl View {
+    /// Checks that a revision (0 means the newest) was readable at this instant.
+    pub(crate) fn check(&self, requested: Revision) -> Result<(), ReadError> {
+        let View { revision: current, compact_revision: compacted, .. } = *self;
+        match requested {
+            0 => Ok(()),
+            _ if requested > current => Err(ReadError::FutureRevision { requested, current }),
+            _ if requested < compacted => Err(ReadError::Compacted { requested, compacted }),
+            _ => Ok(()),
+        }
+    }
 }
 
 /// One change to one key. A revision may have several.

@@ -108,6 +108,11 @@ pub trait Engine: Send + Sync + 'static {
         true
     }
 
+    /// Returns how full the engine's write buffer is. At 1, writes block.
+    fn buffer_fill(&self) -> f64 {
+        0.0
+    }
+
     /// Writes out buffered batches, so that the engine has capacity again. Slow.
     fn drain(&self) -> Result<(), EngineError> {
         Ok(())

@@ -6,6 +6,7 @@
 mod codec;
 mod health;
 mod json;
+mod large;
 mod routes;
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
@@ -25,7 +26,7 @@ use tower::Service;
 
 use self::codec::Codec;
 pub use self::health::page;
-use crate::transport::CallMemory;
+use crate::{api::large::Answer, transport::CallMemory};
 
 /// The maximum size of a request. Keys and values are in base64, which takes a third more space.
 const REQUEST_BYTES_MAX: usize = 3 << 20;
@@ -99,9 +100,12 @@ where
     let mut grpc = Grpc::new(services).max_decoding_message_size(usize::MAX);
     let called = grpc.streaming(request, codec::path(&method), Codec).await?;
     let headers = own_headers(called.metadata());
+    let large = called.extensions().get::<Answer>().cloned();
     let mut messages = called.into_inner();
     let mut response = if method.is_server_streaming() {
         respond(StatusCode::OK, lines(memory, method.output(), messages))
+    } else if let Some(answer) = large {
+        respond(StatusCode::OK, large::body(answer, method.output())?)
     } else {
         let message = messages.message().await?.ok_or_else(|| Status::unknown("missing response"))?;
         let text = format(memory, method.output(), message).await?;

@@ -36,7 +36,8 @@ pub enum Item {
     Progress(Revision),
 }
 
-/// Batches the outputs of a watch into items. `may_split` allows a response to be split into several items.
+/// Batches the outputs of a watch into items. `may_split` allows a response to be split into several items
+/// even between revisions.
 pub fn batches(
     outputs: WatchOutputs,
     may_split: bool,
@@ -101,7 +102,7 @@ impl Batcher {
             events,
             revision: held.unwrap_or(revision),
             complete_until: if more { revision - 1 } else { revision },
-            fragment: self.may_split && keeps_turn,
+            fragment: more || (self.may_split && keeps_turn),
             keeps_turn,
         }
     }

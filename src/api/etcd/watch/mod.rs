@@ -17,7 +17,7 @@ use futures::{
     future::{self, AbortHandle, BoxFuture, FusedFuture},
     stream::{self, BoxStream, FuturesUnordered, StreamFuture, abortable},
 };
-use quorate_types::{Error, KeyRange, Limit, Revision, Watch};
+use quorate_types::{Error, KeyRange, Revision, Watch};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -33,7 +33,7 @@ use super::{
     error::{COMPACTED, EtcdError, WATCH_ID_TAKEN, WATCH_RANGE_EMPTY},
     pb::{self, WatchCreateRequest, watch_create_request::FilterType, watch_request::RequestUnion},
 };
-use crate::{node::RevisionLimit, watch::ProgressRequest};
+use crate::watch::ProgressRequest;
 
 /// The id in the response to a rejected request, and in a progress report about all watches.
 const NO_ID: i64 = -1;
@@ -48,9 +48,9 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 /// reached its start revision.
 const BEHIND_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The size limit per revision for a watch without `fragment`, where a revision must fit in one response.
-const REVISION_LIMIT: RevisionLimit =
-    RevisionLimit { name: Limit::UnfragmentedRevisionBytes, bytes: 16 << 20 };
+/// A watch without `fragment` gets a revision of up to this size in one response. A larger one comes in fragments
+/// all the same. etcd's Go client joins them, and other clients get the events in several responses.
+const WHOLE_REVISION_BYTES_MAX: usize = 16 << 20;
 
 /// The metadata key that makes a stream fail when the member has no leader, so the client can fail over.
 const REQUIRE_LEADER: &str = "hasleader";
@@ -270,8 +270,8 @@ impl Multiplexer {
             progress_interval: create.progress_notify.then_some(PROGRESS_INTERVAL),
             ..Watch::new(keys)
         };
-        let revision_limit = (!create.fragment).then_some(REVISION_LIMIT);
-        let (outputs, progress) = self.etcd.node(&self.call).open_watch(watch, revision_limit)?;
+        let whole_bytes_max = (!create.fragment).then_some(WHOLE_REVISION_BYTES_MAX);
+        let (outputs, progress) = self.etcd.node(&self.call).open_watch_in_parts(watch, whole_bytes_max)?;
         let (batches, abort) = abortable(batches(outputs, create.fragment));
         self.outputs.push(batches.map(move |batch| (id, batch)).boxed().into_future());
         self.watches.insert(id, OpenWatch { progress, abort });
@@ -331,10 +331,6 @@ impl Multiplexer {
                 let response =
                     pb::WatchResponse { compact_revision: compacted as i64, ..self.response_at(id, 0) };
                 self.end(id, response);
-            }
-            Err(error @ Error::TooLarge { .. }) => {
-                let cancel_reason = EtcdError::from(error).text.into_owned();
-                self.end(id, pb::WatchResponse { cancel_reason, ..self.response(id) });
             }
             Err(error) => return Err(self.call.status(error)),
         }

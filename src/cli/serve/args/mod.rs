@@ -257,7 +257,7 @@ struct MonitoringFlags {
 #[derive(Debug, Default, Args, Serialize)]
 #[command(next_help_heading = "Limits")]
 struct LimitFlags {
-    /// Maximum size of a key [default: 8KiB]
+    /// Maximum size of a key [default: 1536KiB]
     #[arg(long, env = "QUORATE_KEY_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     key_bytes_max: Option<usize>,
     /// Maximum size of a value [default: 1536KiB]
@@ -269,7 +269,7 @@ struct LimitFlags {
     /// Maximum number of operations in a transaction, nested ones included [default: 128]
     #[arg(long, env = "QUORATE_TXN_OPS_MAX", value_name = "COUNT")]
     txn_ops_max: Option<usize>,
-    /// Maximum nesting depth of transactions [default: 8]
+    /// Maximum nesting depth of transactions [default: 32]
     #[arg(long, env = "QUORATE_TXN_DEPTH_MAX", value_name = "COUNT")]
     txn_depth_max: Option<usize>,
     /// Maximum number of pairs in the response to a range read [default: 10000]
@@ -305,7 +305,7 @@ struct LimitFlags {
     /// Maximum number of sessions in the cluster [default: 20000]
     #[arg(long, env = "QUORATE_SESSIONS_MAX", value_name = "COUNT")]
     sessions_max: Option<usize>,
-    /// Maximum number of watches on one stream [default: 10000]
+    /// Maximum number of watches on one stream [default: 100000]
     #[arg(long, env = "QUORATE_WATCHES_PER_STREAM_MAX", value_name = "COUNT")]
     watches_per_stream_max: Option<usize>,
     /// Maximum number of watches on this member [default: 100000]
@@ -432,7 +432,7 @@ const FIRST_VALUE_BYTES_MAX: usize = 1 << 20;
 /// Falls back to the smaller default of the first release if today's largest value does not fit into a
 /// request, so that the limits which that release accepted remain valid.
 fn fit_value_into_request(limits: &mut Limits) {
-    if limits.value_bytes_max.saturating_add(limits.key_bytes_max) > limits.request_bytes_max {
+    if limits.request_bytes_min() > limits.request_bytes_max {
         limits.value_bytes_max = FIRST_VALUE_BYTES_MAX;
     }
 }

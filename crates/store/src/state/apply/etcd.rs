@@ -2,24 +2,20 @@
 //!
 //! They differ from Quorate's own transactions:
 //! - All compares, nested ones included, are evaluated before the first write.
-//! - A read can specify an old revision, and counts all keys in its range. If its pairs do not fit into the
-//!   answer, the transaction is refused.
+//! - A read can specify an old revision, and counts all keys in its range. Its result is never cut short,
+//!   except by its own limit.
 //! - A put can keep the value or the lease of an existing key.
 //! - A range may be empty.
 
 use std::collections::VecDeque;
 
 use quorate_types::{
-    Compare, Delete, Error, KeyValue, Limit, Limits, OpResult, Put, Range, RangeResult, Revision, SortBy,
-    TxnResult,
+    Compare, Delete, Error, KeyValue, Limit, Limits, MESSAGE_PARTS_MAX, Op, OpResult, Put, Range,
+    RangeResult, Revision, SortBy, Txn, TxnResult,
 };
 
-use super::{ANSWER_BYTES_MAX, Abort, Execution, validate};
-use crate::state::{Refusal, command::is_range};
-
-/// The number of lists in a transaction: the compares and the two branches. Each can have
-/// `limits.txn_ops_max` elements.
-const LISTS: usize = 3;
+use super::{ANSWER_BYTES_MAX, Abort, Execution, budget::Budget, validate};
+use crate::state::{Operation, Refusal, command::is_range};
 
 /// A transaction with etcd's semantics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -58,7 +54,7 @@ pub struct EtcdRange {
 
 impl EtcdRange {
     /// The range to read from the store.
-    pub fn to_read(&self) -> Range {
+    fn to_read(&self) -> Range {
         let range = self.range.clone();
         if !self.sorts_page {
             return range;
@@ -68,7 +64,7 @@ impl EtcdRange {
     }
 
     /// Builds the answer from the result of the read.
-    pub fn answer(&self, mut read: RangeResult) -> RangeResult {
+    fn answer(&self, mut read: RangeResult) -> RangeResult {
         if !self.sorts_page {
             return read;
         }
@@ -88,7 +84,41 @@ impl EtcdRange {
     }
 }
 
+impl From<&Txn> for EtcdTxn {
+    fn from(txn: &Txn) -> EtcdTxn {
+        let all = |ops: &[Op]| ops.iter().map(EtcdOp::from).collect();
+        EtcdTxn { compares: txn.compares.clone(), then_ops: all(&txn.then_ops), else_ops: all(&txn.else_ops) }
+    }
+}
+
+impl From<&Op> for EtcdOp {
+    fn from(op: &Op) -> EtcdOp {
+        match op {
+            Op::Put(put) => EtcdOp::Put(EtcdPut { put: put.clone(), ..EtcdPut::default() }),
+            Op::Delete(delete) => EtcdOp::Delete(delete.clone()),
+            Op::Range(range) => EtcdOp::Range(EtcdRange { range: range.clone(), sorts_page: false }),
+            Op::Txn(nested) => EtcdOp::Txn(nested.into()),
+        }
+    }
+}
+
 impl EtcdTxn {
+    /// Creates a transaction with one operation.
+    pub fn only(op: EtcdOp) -> EtcdTxn {
+        EtcdTxn { then_ops: vec![op], ..EtcdTxn::default() }
+    }
+
+    /// Returns the compares and operations of a put, a delete or a transaction in one form, for inspection.
+    pub(crate) fn of(op: &Operation) -> Option<EtcdTxn> {
+        match op {
+            Operation::Put(put) => Some(EtcdTxn::only((&Op::Put(put.clone())).into())),
+            Operation::Delete(delete) => Some(EtcdTxn::only(EtcdOp::Delete(delete.clone()))),
+            Operation::Txn(txn) => Some(txn.into()),
+            Operation::EtcdTxn(txn) => Some(txn.clone()),
+            _ => None,
+        }
+    }
+
     /// The operations of both branches. A nested transaction counts as one operation.
     pub fn ops(&self) -> impl Iterator<Item = &EtcdOp> {
         self.then_ops.iter().chain(&self.else_ops)
@@ -124,7 +154,7 @@ impl EtcdTxn {
         self.ops().map(copied).sum()
     }
 
-    fn branch(&self, succeeded: bool) -> &[EtcdOp] {
+    pub(crate) fn branch(&self, succeeded: bool) -> &[EtcdOp] {
         if succeeded { &self.then_ops } else { &self.else_ops }
     }
 
@@ -152,9 +182,14 @@ impl EtcdTxn {
     }
 }
 
-/// Validates the sizes. The API layer has already checked everything else against etcd's rules.
+/// Validates the sizes. The API layer has already checked everything else against etcd's rules, which limit
+/// each list of operations but not their total. A command with more parts than a message could not be decoded.
 pub(crate) fn check_sizes(txn: &EtcdTxn, limits: &Limits) -> Result<(), Error> {
-    validate::within(Limit::TxnOps, limits.txn_ops_max.saturating_mul(LISTS), txn.count(1, limits)?)?;
+    validate::within(
+        Limit::MessageParts,
+        MESSAGE_PARTS_MAX.saturating_sub(limits.guards_max),
+        txn.count(1, limits)?,
+    )?;
     txn.validate_sizes(limits)
 }
 
@@ -183,7 +218,11 @@ impl Execution<'_> {
             results.push(match op {
                 EtcdOp::Put(put) => OpResult::Put(self.etcd_put(put)?),
                 EtcdOp::Delete(delete) => OpResult::Delete(self.delete(delete)?),
-                EtcdOp::Range(range) => OpResult::Range(range.answer(self.etcd_range(&range.to_read())?)),
+                EtcdOp::Range(range) => {
+                    self.check_revision(range.range.revision)?;
+                    let read = self.answer_part(|budget| self.etcd_range(budget, &range.to_read()))?;
+                    OpResult::Range(range.answer(read))
+                }
                 EtcdOp::Txn(nested) => OpResult::Txn(self.run(nested, decisions)?),
             });
         }
@@ -198,7 +237,8 @@ impl Execution<'_> {
         let found = self.batch.find(&put.key).ok_or_else(|| Refusal::KeyNotFound(put.key.clone()))?;
         let mut put = put.clone();
         if *keep_value {
-            put.value = self.read(&mut self.batch.record_reader(), &found)?.value;
+            put.value = self.read(&self.budget, &mut self.batch.record_reader(), &found)?.value;
+            self.budget.copy(&put.value)?;
         }
         if *keep_lease {
             put.lease = found.meta.lease;
@@ -206,16 +246,15 @@ impl Execution<'_> {
         self.put(&put)
     }
 
-    fn etcd_range(&mut self, range: &Range) -> Result<RangeResult, Abort> {
-        self.check_revision(range.revision)?;
-        let mut result = self.range(range)?;
+    fn etcd_range(&self, budget: &Budget, range: &Range) -> Result<RangeResult, Abort> {
+        let mut result = self.range(budget, range)?;
         if result.more && (range.limit == 0 || (result.kvs.len() as u64) < range.limit) {
             let limit = ANSWER_BYTES_MAX as u64;
             return Err(Abort::Refused(Refusal::AnswerTooLarge { limit, actual: limit + 1 }));
         }
         if range.has_revision_bounds() {
             result.count = 0;
-            for found in self.visit(&range.keys, range.revision)? {
+            for found in self.visit(budget, &range.keys, range.revision)? {
                 found?;
                 result.count += 1;
             }

@@ -1,13 +1,12 @@
 //! Executes one command on a batch: session deduplication first, then guards, then the operation.
 //!
-//! The size of an answer is bounded by constants, not by the configuration, because all members must give the
-//! same answer even if they are configured differently. If a range inside a transaction is too large, its
-//! result is truncated and has `more` set. Previous pairs (`prev_kv`) cannot be truncated without returning a
-//! wrong answer, so a command that asks for too many of them is refused.
+//! `answer` builds the pairs that a command returns, and `budget` bounds its work.
 
+mod answer;
 pub mod batch;
 pub mod budget;
 pub mod claims;
+mod delete;
 pub mod etcd;
 pub mod guards;
 pub mod import;
@@ -17,15 +16,10 @@ pub mod validate;
 pub mod value_reads;
 
 use bytes::Bytes;
-use quorate_types::{
-    Alarm, Delete, DeleteResult, KeyRange, KeyValue, LeaseId, LogId, Put, Range, RangeResult, Revision,
-    SessionSeq,
-};
+use quorate_types::{Alarm, KeyRange, KeyValue, LeaseId, LogId, Put, Revision, SessionSeq};
 
-use self::{
-    batch::ApplyBatch,
-    budget::{Budget, KEYS_VISITED_MAX},
-};
+pub(crate) use self::answer::{ANSWER_BYTES_MAX, PAIR_OVERHEAD_BYTES};
+use self::{answer::AnswerBudget, batch::ApplyBatch, budget::Budget};
 use super::{
     Applied, Command, Corruption, Outcome, Refusal, Rules,
     command::{Operation, SetAlarm, is_range},
@@ -35,15 +29,8 @@ use super::{
         head::Head,
     },
     leases::op::LeaseOp,
-    read::range::{self, AnswerLimits},
     times::RevisionTime,
 };
-
-/// Maximum size of the answer to one command: keys, values, and [`PAIR_OVERHEAD_BYTES`] per pair.
-pub(crate) const ANSWER_BYTES_MAX: usize = 3 << 20;
-
-/// Allowance for a pair's metadata in an answer.
-const PAIR_OVERHEAD_BYTES: usize = 64;
 
 /// The reason a command's execution was aborted.
 pub(crate) enum Abort {
@@ -79,8 +66,8 @@ pub(crate) fn apply(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Res
 /// Applies a command that is not a retry. If it is refused, the batch is unchanged.
 fn apply_new(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Applied, Corruption> {
     let savepoint = batch.savepoint();
-    let budget = Budget::new(batch.rules);
-    let mut execution = Execution { batch, changes: 0, budget, answer_budget: ANSWER_BYTES_MAX };
+    let (budget, answer) = (Budget::of(batch.rules, &command.op), AnswerBudget::of(batch.rules, &command.op));
+    let mut execution = Execution { batch, changes: 0, budget, answer };
     let outcome = match execution.command(at, command) {
         Ok(outcome) => outcome,
         Err(Abort::Refused(refusal)) => {
@@ -143,8 +130,7 @@ pub(crate) struct Execution<'a> {
     changes: u32,
     /// The work done so far.
     pub(crate) budget: Budget,
-    /// What is left of [`ANSWER_BYTES_MAX`].
-    answer_budget: usize,
+    answer: AnswerBudget,
 }
 
 impl Execution<'_> {
@@ -154,7 +140,7 @@ impl Execution<'_> {
         self.check_alarms(&command.op)?;
         let outcome = self.operation(at, &command.op)?;
         self.batch.head.revision += u64::from(self.changes > 0);
-        Ok(outcome)
+        Ok(self.answer.finish(outcome))
     }
 
     fn operation(&mut self, at: LogId, op: &Operation) -> Result<Outcome, Abort> {
@@ -206,7 +192,7 @@ impl Execution<'_> {
         self.check_lease(put.lease)?;
         let previous = self.batch.find(&put.key);
         let answer = match &previous {
-            Some(found) if put.prev_kv => Some(self.previous_pair(found)?),
+            Some(found) if put.prev_kv => self.previous_pairs(std::slice::from_ref(found))?.pop(),
             _ => None,
         };
         let RecordId { main, sub } = self.next_id();
@@ -229,24 +215,6 @@ impl Execution<'_> {
         }
     }
 
-    pub(crate) fn delete(&mut self, delete: &Delete) -> Result<DeleteResult, Abort> {
-        self.charge_just_deleted(&delete.keys)?;
-        let mut keys = Vec::new();
-        for found in self.batch.range(&delete.keys, Revision::MAX) {
-            let found = found?;
-            self.budget.delete(&found.key)?;
-            keys.push(found);
-        }
-        let mut result = DeleteResult { deleted: keys.len() as u64, prev_kvs: Vec::new() };
-        for found in keys {
-            if delete.prev_kv {
-                result.prev_kvs.push(self.previous_pair(&found)?);
-            }
-            self.remove(found.key);
-        }
-        Ok(result)
-    }
-
     pub(crate) fn remove(&mut self, key: Bytes) {
         let meta = RecordMeta::tombstone(self.next_id());
         self.write(Record { meta, key, value: Bytes::new() });
@@ -257,7 +225,7 @@ impl Execution<'_> {
         self.batch.push(record);
     }
 
-    /// Iterates over the keys in a range that exist at a revision, charging each to the budget. Revision 0
+    /// Iterates over the keys in a range that exist at a revision, charging each to `budget`. Revision 0
     /// means the newest, including this command's earlier changes.
     ///
     /// A range at an old revision also has to skip keys that did not exist then. To account for that work,
@@ -265,19 +233,20 @@ impl Execution<'_> {
     /// compacted.
     pub(crate) fn visit<'a>(
         &'a self,
+        budget: &'a Budget,
         keys: &'a KeyRange,
         revision: Revision,
     ) -> Result<impl Iterator<Item = Result<FoundKey, Abort>> + 'a, Refusal> {
         let revision = if revision == 0 { Revision::MAX } else { revision };
         let prepaid = revision < self.batch.head.revision && is_range(keys);
         if prepaid {
-            self.budget.visit(self.batch.count_up_to(keys, KEYS_VISITED_MAX as usize + 1))?;
+            budget.visit(self.batch.count_up_to(keys, budget.allowance.visited as usize + 1))?;
         } else {
-            self.charge_just_deleted(keys)?;
+            self.charge_just_deleted(budget, keys)?;
         }
         Ok(self.batch.range(keys, revision).map(move |found| -> Result<FoundKey, Abort> {
             if !prepaid {
-                self.budget.visit(1)?;
+                budget.visit(1)?;
             }
             Ok(found?)
         }))
@@ -285,49 +254,23 @@ impl Execution<'_> {
 
     /// Charges for the keys in a range that this command has deleted. They stay in the index until the batch
     /// is committed, so every later range has to skip them.
-    fn charge_just_deleted(&self, keys: &KeyRange) -> Result<(), Refusal> {
+    fn charge_just_deleted(&self, budget: &Budget, keys: &KeyRange) -> Result<(), Refusal> {
         if self.changes == 0 || !is_range(keys) {
             return Ok(());
         }
-        self.budget.visit(self.batch.count_just_deleted(keys))
+        budget.visit(self.batch.count_just_deleted(keys))
     }
 
-    /// Reads a record and charges it to the budget.
-    pub(crate) fn read(&self, reader: &mut RecordReader, found: &FoundKey) -> Result<Record, Abort> {
+    /// Reads a record and charges it to `budget`.
+    pub(crate) fn read(
+        &self,
+        budget: &Budget,
+        reader: &mut RecordReader,
+        found: &FoundKey,
+    ) -> Result<Record, Abort> {
         let record = self.batch.record(reader, found)?;
-        self.budget.read(&record)?;
+        budget.read(&record)?;
         Ok(record)
-    }
-
-    pub(crate) fn range(&mut self, range: &Range) -> Result<RangeResult, Abort> {
-        let bytes = self.answer_budget;
-        let mut reader = self.batch.record_reader();
-        let limits = AnswerLimits { pairs: bytes / PAIR_OVERHEAD_BYTES, bytes };
-        let read = |found: &FoundKey| self.read(&mut reader, found);
-        let mut result = range::select(range, limits, self.visit(&range.keys, range.revision)?, read)?;
-        // Even the first pair is dropped if earlier operations of the transaction have used up the
-        // budget.
-        let fits = result.kvs.iter().take_while(|pair| self.reserve(pair)).count();
-        result.more |= fits < result.kvs.len();
-        result.kvs.truncate(fits);
-        Ok(result)
-    }
-
-    /// Reads the pair that a change is about to replace, to return it as `prev_kv`.
-    fn previous_pair(&mut self, found: &FoundKey) -> Result<KeyValue, Abort> {
-        let pair = self.read(&mut self.batch.record_reader(), found)?.into_pair();
-        if self.reserve(&pair) {
-            return Ok(pair);
-        }
-        let actual = ANSWER_BYTES_MAX - self.answer_budget + answer_bytes(&pair);
-        Err(Abort::Refused(Refusal::AnswerTooLarge { limit: ANSWER_BYTES_MAX as u64, actual: actual as u64 }))
-    }
-
-    /// Deducts a pair from the answer's budget. Returns false, and deducts nothing, if the pair does not fit.
-    fn reserve(&mut self, pair: &KeyValue) -> bool {
-        let left = self.answer_budget.checked_sub(answer_bytes(pair));
-        self.answer_budget = left.unwrap_or(self.answer_budget);
-        left.is_some()
     }
 
     /// Advances the compact revision. [`super::Compactor`] removes the records later. Compacting to the
@@ -356,8 +299,4 @@ impl Execution<'_> {
         self.changes += 1;
         id
     }
-}
-
-fn answer_bytes(pair: &KeyValue) -> usize {
-    PAIR_OVERHEAD_BYTES + range::size(pair)
 }

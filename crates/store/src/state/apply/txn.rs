@@ -10,7 +10,7 @@ use quorate_types::{Compare, CompareTarget, Op, OpResult, Operator, Txn, TxnResu
 use super::{Abort, Execution};
 use crate::state::{
     core::FoundKey,
-    format::block::{RecordId, RecordMeta, RecordReader},
+    format::block::{Record, RecordId, RecordMeta},
 };
 
 impl Execution<'_> {
@@ -24,7 +24,9 @@ impl Execution<'_> {
     /// Whether all compares hold. Stops at the first that fails.
     pub(crate) fn all_hold(&self, compares: &[Compare]) -> Result<bool, Abort> {
         for compare in compares {
-            if !self.holds(compare)? {
+            let mut reader = self.batch.record_reader();
+            let keys = self.visit(&self.budget, &compare.keys, 0)?;
+            if !holds(compare, keys, |found| self.read(&self.budget, &mut reader, found))? {
                 return Ok(false);
             }
         }
@@ -35,47 +37,49 @@ impl Execution<'_> {
         match op {
             Op::Put(put) => self.put(put).map(OpResult::Put),
             Op::Delete(delete) => self.delete(delete).map(OpResult::Delete),
-            Op::Range(range) => self.range(range).map(OpResult::Range),
+            Op::Range(range) => self.answer_part(|budget| self.range(budget, range)).map(OpResult::Range),
             Op::Txn(txn) => self.txn(txn).map(OpResult::Txn),
         }
     }
+}
 
-    /// Evaluates a compare. It must hold for every existing key in its range. If the range contains no keys,
-    /// the compare is evaluated once, as if for a key that does not exist.
-    fn holds(&self, compare: &Compare) -> Result<bool, Abort> {
-        let mut reader = self.batch.record_reader();
-        let mut keys = self.visit(&compare.keys, 0)?.peekable();
-        if keys.peek().is_none() {
-            return Ok(accepts(compare.operator, self.order(&mut reader, &compare.target, None)?));
-        }
-        for found in keys {
-            if !accepts(compare.operator, self.order(&mut reader, &compare.target, Some(&found?))?) {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+/// Evaluates a compare on `keys`, the existing keys in its range. It must hold for each. If there are none,
+/// it is evaluated once, as if for a key that does not exist.
+pub(crate) fn holds<E>(
+    compare: &Compare,
+    keys: impl Iterator<Item = Result<FoundKey, E>>,
+    mut read: impl FnMut(&FoundKey) -> Result<Record, E>,
+) -> Result<bool, E> {
+    let mut keys = keys.peekable();
+    if keys.peek().is_none() {
+        return Ok(accepts(compare.operator, order(&compare.target, None, read)?));
     }
+    for found in keys {
+        if !accepts(compare.operator, order(&compare.target, Some(&found?), &mut read)?) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
+}
 
-    /// Orders the stored property of a key relative to the operand. Returns `None` when comparing the value
-    /// of a key that does not exist, in which case no compare holds.
-    fn order(
-        &self,
-        reader: &mut RecordReader,
-        target: &CompareTarget,
-        found: Option<&FoundKey>,
-    ) -> Result<Option<Ordering>, Abort> {
-        // All numeric properties of a key that does not exist are 0.
-        let meta = found.map_or(RecordMeta::tombstone(RecordId::default()), |found| found.meta);
-        let order = match (target, found) {
-            (CompareTarget::Value(_), None) => return Ok(None),
-            (CompareTarget::Value(operand), Some(found)) => self.read(reader, found)?.value.cmp(operand),
-            (CompareTarget::Version(operand), _) => meta.version.cmp(operand),
-            (CompareTarget::CreateRevision(operand), _) => meta.create.cmp(operand),
-            (CompareTarget::ModRevision(operand), _) => meta.modified.cmp(operand),
-            (CompareTarget::Lease(operand), _) => meta.lease.cmp(operand),
-        };
-        Ok(Some(order))
-    }
+/// Orders the stored property of a key relative to the operand. Returns `None` when comparing the value
+/// of a key that does not exist, in which case no compare holds.
+fn order<E>(
+    target: &CompareTarget,
+    found: Option<&FoundKey>,
+    read: impl FnOnce(&FoundKey) -> Result<Record, E>,
+) -> Result<Option<Ordering>, E> {
+    // All numeric properties of a key that does not exist are 0.
+    let meta = found.map_or(RecordMeta::tombstone(RecordId::default()), |found| found.meta);
+    let order = match (target, found) {
+        (CompareTarget::Value(_), None) => return Ok(None),
+        (CompareTarget::Value(operand), Some(found)) => read(found)?.value.cmp(operand),
+        (CompareTarget::Version(operand), _) => meta.version.cmp(operand),
+        (CompareTarget::CreateRevision(operand), _) => meta.create.cmp(operand),
+        (CompareTarget::ModRevision(operand), _) => meta.modified.cmp(operand),
+        (CompareTarget::Lease(operand), _) => meta.lease.cmp(operand),
+    };
+    Ok(Some(order))
 }
 
 fn accepts(operator: Operator, order: Option<Ordering>) -> bool {

@@ -5,7 +5,7 @@
 
 use quorate_types::{LeaseId, Revision};
 
-use crate::state::format::block::RecordMeta;
+use crate::state::format::block::{RecordId, RecordMeta};
 
 /// The maximum number of changes after the first in a run, chosen so that a run takes 64 bytes.
 const LATER_MAX: usize = 6;
@@ -132,11 +132,17 @@ impl KeyHistory {
 
     /// Returns the last change at or below a revision. The change can be a tombstone.
     pub fn at(&self, revision: Revision) -> Option<RecordMeta> {
-        let is_visible = |change: &RecordMeta| change.main <= revision;
+        self.before(RecordId::after(revision))
+    }
+
+    /// Returns the last change whose id is below `end`. The change can be a tombstone.
+    pub fn before(&self, end: RecordId) -> Option<RecordMeta> {
+        let is_visible = |change: &RecordMeta| change.id() < end;
         match self {
             KeyHistory::One(change) => Some(change.unpack()).filter(is_visible),
             KeyHistory::Many(runs) => {
-                let after = runs.partition_point(|run| widen(run.first.main) <= revision);
+                let id = |run: &Run| RecordId { main: widen(run.first.main), sub: run.first.sub };
+                let after = runs.partition_point(|run| id(run) < end);
                 runs[..after].last()?.changes().take_while(is_visible).last()
             }
         }
@@ -164,7 +170,6 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::state::format::block::RecordId;
 
     const FIRST: RecordMeta =
         RecordMeta { main: 2, create: 2, modified: 2, version: 1, lease: 0, sub: 0, tombstone: false };

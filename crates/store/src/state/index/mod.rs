@@ -153,6 +153,8 @@ pub(crate) struct Index {
     pub leased: LeasedKeys,
     /// The sum of [`Index::key_bytes`] over all keys.
     bytes: usize,
+    /// The revision of the newest change. It is above the head's while a large commit is under way.
+    pub revision: Revision,
 }
 
 /// Which deleted keys an iterator over the index visits. Reads of earlier revisions need them.
@@ -189,6 +191,7 @@ impl Index {
 
     /// Adds the newest change to a key. Returns the slot of its history.
     pub fn insert(&mut self, key: &[u8], change: RecordMeta, hint: Option<Hint>) -> Slot {
+        self.revision = self.revision.max(change.main);
         let known = hint.filter(|hint| self.is_valid(hint)).map(|hint| hint.slot);
         let known = known.or_else(|| self.slot(key));
         self.bytes -= known.map_or(0, |slot| self.key_bytes(key, slot));
@@ -256,6 +259,17 @@ impl Index {
         revision: Revision,
         deleted: Deleted,
     ) -> impl Iterator<Item = (&'a [u8], Option<RecordMeta>)> {
+        self.range_before(keys, after, RecordId::after(revision), deleted)
+    }
+
+    /// Like [`Index::range`], but each key comes with its last change whose id is below `end`.
+    pub fn range_before<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        after: Option<&'a [u8]>,
+        end: RecordId,
+        deleted: Deleted,
+    ) -> impl Iterator<Item = (&'a [u8], Option<RecordMeta>)> {
         let bounds = bounds(keys, after);
         let existing = bounds.into_iter().flat_map(|bounds| self.keys.range::<[u8], _>(bounds));
         let mut existing = existing.map(|(key, slot)| (&**key, *slot)).peekable();
@@ -269,7 +283,7 @@ impl Index {
             (_, Some(_)) => deleted.next(),
             (_, None) => existing.next(),
         });
-        slots.map(move |(key, slot)| (key, self.histories.get(slot).and_then(|history| history.at(revision))))
+        slots.map(move |(key, slot)| (key, self.histories.get(slot).and_then(|history| history.before(end))))
     }
 
     /// Returns whether a compaction to `revision` must keep a record.

@@ -112,7 +112,7 @@ pub struct LeaseTime {
 pub(crate) struct Leases {
     alarms: RedBlackTreeMapSync<(Alarm, NodeId), ()>,
     by_id: RedBlackTreeMapSync<LeaseId, Lease>,
-    sessions: u64,
+    pub sessions: u64,
     pub response_bytes: u64,
     pub claims: Claims,
     clock_ms: u64,

@@ -70,6 +70,10 @@ fn put_outcome(out: &mut Vec<u8>, outcome: &Outcome) {
             put_kind(out, 3, &[]);
             put_txn(out, result);
         }
+        Outcome::Deferred(result) => {
+            put_kind(out, 11, &[]);
+            put_txn(out, result);
+        }
         Outcome::Compact => put_kind(out, 4, &[]),
         Outcome::Marker => put_kind(out, 5, &[]),
         Outcome::Grant(granted) => put_kind(out, 6, &[granted.id, granted.ttl.as_millis() as u64]),
@@ -167,6 +171,7 @@ impl Input<'_> {
             8 => Outcome::Expire { leases: self.varint()?, deleted: self.varint()? },
             9 => Outcome::Refused(self.refusal()?),
             10 => Outcome::SetAlarm,
+            11 => Outcome::Deferred(self.txn(0)?),
             _ => return Err(UNKNOWN),
         })
     }

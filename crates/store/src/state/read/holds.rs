@@ -8,38 +8,48 @@ use std::{
     sync::{Arc, Weak},
 };
 
+use parking_lot::Mutex;
 use quorate_types::Revision;
 
 /// Keeps a revision readable for [`StateReader::scan_page`](crate::state::StateReader::scan_page) until the hold is
 /// dropped. The hold is released early if a snapshot replaces the state or the compactor breaks the hold.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Hold {
     _holders: Arc<()>,
 }
 
-/// The held revisions. There is at most one for each running scan.
+/// The held revisions. There is at most one for each running request. They have their own lock, so that taking a
+/// hold does not make readers wait.
 #[derive(Default)]
-pub(crate) struct Holds(BTreeMap<Revision, Weak<()>>);
+pub(crate) struct Holds(Mutex<BTreeMap<Revision, Weak<()>>>);
 
 impl Holds {
     /// Holds a revision, which must not be compacted.
-    pub fn add(&mut self, revision: Revision) -> Hold {
-        self.0.retain(|_, holders| holders.strong_count() > 0);
-        let holders = self.0.get(&revision).and_then(Weak::upgrade).unwrap_or_default();
-        self.0.insert(revision, Arc::downgrade(&holders));
+    pub fn add(&self, revision: Revision) -> Hold {
+        let mut held = self.0.lock();
+        held.retain(|_, holders| holders.strong_count() > 0);
+        let holders = held.get(&revision).and_then(Weak::upgrade).unwrap_or_default();
+        held.insert(revision, Arc::downgrade(&holders));
         Hold { _holders: holders }
     }
 
+    /// Whether the records of a revision are kept. Compaction stops at the oldest hold, which therefore protects
+    /// all later revisions too.
+    pub fn protects(&self, revision: Revision) -> bool {
+        self.oldest().is_some_and(|oldest| oldest <= revision)
+    }
+
     pub fn contains(&self, revision: Revision) -> bool {
-        self.0.get(&revision).is_some_and(|holders| holders.strong_count() > 0)
+        self.0.lock().get(&revision).is_some_and(|holders| holders.strong_count() > 0)
     }
 
     pub fn oldest(&self) -> Option<Revision> {
-        self.0.keys().copied().find(|revision| self.contains(*revision))
+        self.0.lock().iter().find(|(_, holders)| holders.strong_count() > 0).map(|(revision, _)| *revision)
     }
 
     pub fn break_below(&mut self, revision: Revision) {
-        self.0 = self.0.split_off(&revision);
+        let held = self.0.get_mut();
+        *held = held.split_off(&revision);
     }
 }
 

@@ -3,5 +3,7 @@
 
 pub mod history;
 pub mod holds;
+pub mod listing;
+pub mod plan;
 pub mod range;
 pub mod reader;

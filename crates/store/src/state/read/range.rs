@@ -39,7 +39,7 @@ pub(crate) fn select<E>(
     let requested = usize::try_from(range.limit).unwrap_or(usize::MAX);
     let limit = if requested == 0 { limits.pairs } else { requested.min(limits.pairs) };
     let limit = if range.count_only { 0 } else { limit };
-    let (mut heap, mut held_bytes, mut count) = (BinaryHeap::new(), 0, 0);
+    let (mut heap, mut held_bytes, mut key_bytes, mut count) = (BinaryHeap::new(), 0, 0, 0);
     for found in keys {
         let found = found?;
         if !matches(range, &found.meta) {
@@ -54,13 +54,17 @@ pub(crate) fn select<E>(
             continue;
         }
         held_bytes += candidate.held_bytes();
+        key_bytes += candidate.found.key.len();
         heap.push(candidate);
         // Keep dropping the last candidate in sort order while the others alone reach the pair limit or the
-        // byte limit.
-        while let Some(last) = heap.peek().map(Candidate::held_bytes)
-            && (heap.len() > limit || (heap.len() > 1 && held_bytes - last >= limits.bytes))
+        // byte limit. `pairs` would not read it.
+        while let Some((last, last_key)) = heap.peek().map(|last| (last.held_bytes(), last.found.key.len()))
+            && (heap.len() > limit
+                || (heap.len() > 1 && held_bytes - last >= limits.bytes)
+                || (heap.len() > 2 && key_bytes - last_key > limits.bytes))
         {
             held_bytes -= last;
+            key_bytes -= last_key;
             heap.pop();
         }
     }

@@ -12,8 +12,9 @@ use super::{
     range::{self, AnswerLimits},
 };
 use crate::state::{
-    Corruption, HistoryBounds, HistoryPage, Hold, LockCall, Operation, ReadError, Refusal, View,
-    apply::{budget, value_reads::ValueReads},
+    Corruption, Forecast, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, Hold, LockCall, Operation,
+    ReadError, Rules, View,
+    apply::{budget::forecast, value_reads::ValueReads},
     core::{Core, SharedCore, Walk},
     format::block::{Record, RecordId, RecordReader},
     leases::{LeaseRecord, LeaseTimes},
@@ -122,10 +123,9 @@ impl StateReader {
         PinnedSnapshot::new(self.shared.core()).write(&mut io::sink())
     }
 
-    /// Checks whether a command is certain to be refused with [`Refusal::TooMuchWork`] in this state. The
-    /// check can take as long as applying the command.
-    pub fn check_work(&self, op: &Operation) -> Result<(), Refusal> {
-        budget::precheck_work(&self.shared.core(), op)
+    /// Estimates the work of applying a command to this state. This visits as many keys as applying it.
+    pub fn forecast(&self, rules: Rules, op: &Operation) -> Forecast {
+        forecast::forecast(&self.shared.core(), rules, op)
     }
 
     /// Returns whether reading even one uncached value can take milliseconds.
@@ -186,9 +186,16 @@ impl StateReader {
     /// view at the moment the hold was taken.
     pub fn hold(&self, requested: Revision) -> Result<(Hold, View), ReadError> {
         let core = self.shared.core();
-        let mut published = core.published.write();
+        let published = core.published.read();
         let (revision, view) = published.resolve(requested)?;
         Ok((published.holds.add(revision), view))
+    }
+
+    /// Protects all readable revisions, and all future ones, from compaction.
+    pub fn hold_history(&self) -> (Hold, View) {
+        let core = self.shared.core();
+        let published = core.published.read();
+        (published.holds.add(published.head.compact_revision), published.view())
     }
 
     /// Reads one page of a scan. Fails with [`ReadError::Compacted`] if the revision is compacted and has no
@@ -221,7 +228,14 @@ impl StateReader {
         from: Revision,
         bounds: HistoryBounds,
     ) -> Result<HistoryPage, ReadError> {
-        history::read(&self.shared.core(), keys, from, bounds)
+        let wants = |key: &[u8], _| keys.contains(key);
+        let query = HistoryQuery { from, from_sub: 0, bounds, revision_bytes_max: usize::MAX, wants: &wants };
+        Ok(self.history_part(&query)?.page)
+    }
+
+    /// Reads events like [`StateReader::history`], but can begin and end within a large revision.
+    pub fn history_part(&self, query: &HistoryQuery) -> Result<HistoryPart, ReadError> {
+        history::read(&self.shared.core(), query)
     }
 
     /// Returns a lease, or `None` if it does not exist or is ending.
@@ -261,6 +275,15 @@ impl StateReader {
     /// Returns the number of leases, sessions included.
     pub fn lease_count(&self) -> usize {
         self.shared.core().published.read().leases.count()
+    }
+
+    pub fn session_count(&self) -> u64 {
+        self.shared.core().published.read().leases.sessions
+    }
+
+    /// Returns how full the engine's write buffer is. At 1, apply waits.
+    pub fn buffer_fill(&self) -> f64 {
+        self.shared.core().engine.buffer_fill()
     }
 
     /// Returns the raised alarms and their members.

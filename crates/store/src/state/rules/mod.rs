@@ -14,7 +14,8 @@ pub enum Rules {
     /// smaller, and a write whose response does not fit is rolled back.
     V2,
     /// The guards of a lease fail from the first step of its end, and a revocation counts the keys of all
-    /// steps. The holder that a failed guard reports may be an etcd client.
+    /// steps. The holder that a failed guard reports may be an etcd client. A write may delete and compare
+    /// millions of keys, and a large answer is deferred instead of refused.
     #[default]
     V3,
 }

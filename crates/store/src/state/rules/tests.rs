@@ -38,7 +38,7 @@ fn a_large_revocation() {
 
 #[test]
 fn a_large_delete() {
-    for (rules, left) in [(Rules::V1, 0), (Rules::V2, 251), (Rules::V3, 251)] {
+    for (rules, left) in [(Rules::V1, 0), (Rules::V2, 251), (Rules::V3, 0)] {
         let mut machine = large_lease();
         run_by(rules, &mut machine, Operation::Delete(Delete { keys: KeyRange::all(), prev_kv: false }));
         assert_eq!(machine.reader().view().keys, left, "{rules:?}");

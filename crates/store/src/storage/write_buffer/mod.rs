@@ -20,7 +20,10 @@ use std::{
     collections::{BTreeMap, VecDeque},
     iter, mem,
     panic::{AssertUnwindSafe, catch_unwind},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     thread::{self, JoinHandle},
     time::Duration,
 };
@@ -55,6 +58,8 @@ struct Shared {
     changed: Condvar,
     /// Held while writing to the engine, so that batches arrive in order.
     writing: Mutex<()>,
+    /// Whether a single batch has exceeded [`BUFFER_BYTES_MAX`]. Reads of the engine wait while it is written.
+    is_overfull: AtomicBool,
 }
 
 #[derive(Default)]
@@ -99,7 +104,8 @@ impl WriteBuffer {
     /// Fails if the writer thread cannot be started.
     pub fn new(engine: Arc<dyn Engine>) -> Result<WriteBuffer, EngineError> {
         let (buffer, changed, writing) = (Mutex::default(), Condvar::new(), Mutex::default());
-        let shared = Arc::new(Shared { engine, buffer, changed, writing });
+        let shared =
+            Arc::new(Shared { engine, buffer, changed, writing, is_overfull: AtomicBool::new(false) });
         let worker = shared.clone();
         let writer = thread::Builder::new().name("state-writer".into()).spawn(move || worker.run());
         let writer = writer.map_err(failed("start the state writer"))?;
@@ -155,6 +161,7 @@ impl Shared {
             let mut buffer = self.buffer.lock();
             buffer.immutable.pop_front();
             buffer.bytes -= memtable.bytes;
+            self.is_overfull.store(buffer.bytes > BUFFER_BYTES_MAX, Relaxed);
             self.changed.notify_all();
         }
         direct.map_or(Ok(()), |batch| self.write_to_engine(batch))
@@ -221,6 +228,7 @@ impl Engine for WriteBuffer {
         buffer.check()?;
         let was_empty = buffer.bytes == 0;
         buffer.bytes += bytes;
+        self.shared.is_overfull.store(buffer.bytes > BUFFER_BYTES_MAX, Relaxed);
         buffer.active.bytes += bytes;
         for (key, value) in batch.ops() {
             buffer.active.pairs.extend(value.clone().map(|value| (key.clone(), value)));
@@ -236,11 +244,15 @@ impl Engine for WriteBuffer {
     }
 
     fn has_slow_reads(&self) -> bool {
-        self.shared.engine.has_slow_reads()
+        self.shared.is_overfull.load(Relaxed) || self.shared.engine.has_slow_reads()
     }
 
     fn has_capacity(&self) -> bool {
         self.shared.buffer.lock().bytes < BUFFER_BYTES_MAX / 2
+    }
+
+    fn buffer_fill(&self) -> f64 {
+        self.shared.buffer.lock().bytes as f64 / BUFFER_BYTES_MAX as f64
     }
 
     fn drain(&self) -> Result<(), EngineError> {

@@ -304,6 +304,7 @@ fn describe(applied: &Applied) -> String {
         Outcome::Txn(result) => describe_txn(result, 1),
         Outcome::Compact => "compacted".to_owned(),
         Outcome::Marker => "passed".to_owned(),
+        Outcome::Deferred(_) => "applied, and the answer is deferred".to_owned(),
         Outcome::SetAlarm => "alarm set".to_owned(),
         Outcome::Grant(granted) => format!("granted {} for {:?}", granted.id, granted.ttl),
         Outcome::Revoke(revoked) => format!("revoked, with {} keys", revoked.deleted),
@@ -350,7 +351,7 @@ fn describe_txn(result: &TxnResult, depth: usize) -> String {
 }
 
 fn describe_committed(committed: &Committed, wanted: bool) -> String {
-    if wanted { describe_events(&committed.events) } else { String::new() }
+    if wanted { describe_events(committed.events.as_ref().expect("few events")) } else { String::new() }
 }
 
 fn describe_events(events: &[Event]) -> String {

@@ -3,11 +3,14 @@
 //! Commands read the state only through the batch, so an entry sees the effects of all earlier ones,
 //! committed or not. Batch boundaries therefore never affect an answer.
 
+mod sweep;
+
 use std::{collections::BTreeMap, iter, ops::Bound, sync::Arc};
 
 use bytes::Bytes;
 use quorate_types::{KeyRange, LeaseId, LogId, Revision};
 
+pub(crate) use self::sweep::Sweep;
 use super::budget::deletable_and_next;
 use crate::state::{
     Applied, Command, Corruption, Membership, ReadError, Rules, apply,
@@ -28,8 +31,10 @@ pub struct ApplyBatch {
     pub(crate) base: Head,
     pub(crate) head: Head,
     pub(crate) membership: Option<Membership>,
-    /// The new records, in order.
+    /// The new records, in order, except for those in `sweeps`.
     pub(crate) changes: Vec<Record>,
+    /// The large deletes, in order. `by_key` and `leased` do not reflect them.
+    pub(crate) sweeps: Vec<Sweep>,
     /// The changes to each key, as indexes into `changes`, in order.
     by_key: BTreeMap<Bytes, Vec<usize>>,
     /// The keys in `by_key` that are attached to a lease. With this index, expiring a lease visits only its
@@ -47,6 +52,7 @@ pub struct ApplyBatch {
 pub(crate) struct Savepoint {
     head: Head,
     changes: usize,
+    sweeps: usize,
     lease_ops: usize,
     leases: Leases,
 }
@@ -63,6 +69,7 @@ impl ApplyBatch {
             head: base,
             membership: None,
             changes: Vec::new(),
+            sweeps: Vec::new(),
             by_key: BTreeMap::new(),
             leased: LeasedKeys::default(),
             leases,
@@ -121,6 +128,7 @@ impl ApplyBatch {
         Savepoint {
             head: self.head,
             changes: self.changes.len(),
+            sweeps: self.sweeps.len(),
             lease_ops: self.lease_ops.len(),
             leases: self.leases.clone(),
         }
@@ -130,6 +138,7 @@ impl ApplyBatch {
         self.head = savepoint.head;
         self.lease_ops.truncate(savepoint.lease_ops);
         self.leases = savepoint.leases;
+        self.sweeps.truncate(savepoint.sweeps);
         while self.changes.len() > savepoint.changes {
             let Some(Record { meta, key, .. }) = self.changes.pop() else { return };
             let changes = self.by_key.entry(key.clone()).or_default();
@@ -160,16 +169,34 @@ impl ApplyBatch {
     /// so that the caller can tell whether any remain.
     pub(crate) fn keys_of_lease(&self, lease: LeaseId, deletes_left: u64) -> Vec<Bytes> {
         let published = self.core.published.read();
-        let committed = published.index.leased.keys(lease).filter(|key| !self.by_key.contains_key(key));
-        let changed = deletable_and_next(self.leased.keys(lease), deletes_left);
+        let committed = self.unchanged_keys_of_lease(&published.index, lease);
+        let changed = deletable_and_next(self.changed_keys_of_lease(lease), deletes_left);
         let mut keys: Vec<Bytes> = deletable_and_next(committed, deletes_left).chain(changed).collect();
         keys.sort();
         deletable_and_next(keys.into_iter(), deletes_left).collect()
     }
 
-    /// Counts the keys of a lease, in time that depends only on the size of the batch.
+    /// Iterates over the keys of a lease that the batch has not touched.
+    fn unchanged_keys_of_lease(&self, index: &Index, lease: LeaseId) -> impl Iterator<Item = Bytes> {
+        let is_swept = |key: &Bytes| self.sweeps.iter().any(|sweep| sweep.keys.contains(key));
+        index.leased.keys(lease).filter(move |key| !self.by_key.contains_key(key) && !is_swept(key))
+    }
+
+    /// Iterates over the keys of a lease that the batch has put.
+    fn changed_keys_of_lease(&self, lease: LeaseId) -> impl Iterator<Item = Bytes> {
+        let put = |key: &Bytes| self.found(key, self.by_key.get(key)?);
+        self.leased
+            .keys(lease)
+            .filter(move |key| put(key).is_some_and(|put| self.sweep_of(key, &put.meta).is_none()))
+    }
+
+    /// Counts the keys of a lease. Unless the batch has a sweep, the time depends only on the size of the batch.
     pub(crate) fn count_keys_of_lease(&self, lease: LeaseId) -> usize {
         let published = self.core.published.read();
+        if !self.sweeps.is_empty() {
+            let unchanged = self.unchanged_keys_of_lease(&published.index, lease);
+            return unchanged.chain(self.changed_keys_of_lease(lease)).count();
+        }
         let was_attached = |key: &&Bytes| published.newest(key).is_some_and(|meta| meta.lease == lease);
         let changed = self.by_key.keys().filter(was_attached).count();
         published.index.leased.count(lease) - changed + self.leased.count(lease)
@@ -177,13 +204,16 @@ impl ApplyBatch {
 
     /// Looks up the newest version of a key. Returns `None` if it does not exist.
     pub(crate) fn find(&self, key: &Bytes) -> Option<FoundKey> {
-        match self.by_key.get(key) {
-            Some(changes) => self.found(key, changes),
-            None => {
-                let meta = self.core.published.read().newest(key)?;
-                Some(FoundKey::committed(key.clone(), meta))
-            }
-        }
+        let found = match self.by_key.get(key) {
+            Some(changes) => self.found(key, changes)?,
+            None => FoundKey::committed(key.clone(), self.core.published.read().newest(key)?),
+        };
+        self.sweep_of(key, &found.meta).is_none().then_some(found)
+    }
+
+    /// Returns the sweep that has deleted a version of a key.
+    fn sweep_of(&self, key: &[u8], version: &RecordMeta) -> Option<&Sweep> {
+        self.sweeps.iter().find(|sweep| sweep.deletes(key, version))
     }
 
     /// Returns a key's version after the last of `changes`, or `None` if that change deleted the key.
@@ -196,6 +226,18 @@ impl ApplyBatch {
     /// Iterates over the keys in a range that exist at a revision, in order. [`Revision::MAX`] includes the
     /// command that is being applied.
     pub(crate) fn range<'a>(
+        &'a self,
+        keys: &'a KeyRange,
+        revision: Revision,
+    ) -> impl Iterator<Item = Result<FoundKey, Corruption>> + 'a {
+        let matters = |sweep: &&Sweep| sweep.first.main <= revision && sweep.overlaps(keys);
+        let sweeps: Vec<_> = self.sweeps.iter().filter(matters).collect();
+        let is_swept =
+            move |found: &FoundKey| sweeps.iter().any(|sweep| sweep.deletes(&found.key, &found.meta));
+        self.range_without_sweeps(keys, revision).filter(move |found| !found.as_ref().is_ok_and(&is_swept))
+    }
+
+    fn range_without_sweeps<'a>(
         &'a self,
         keys: &'a KeyRange,
         revision: Revision,
@@ -246,10 +288,13 @@ impl ApplyBatch {
         self.uncompacted(&published.index, keys).take(limit).count()
     }
 
-    /// Counts the keys in a range that the command being applied has deleted.
+    /// Counts the keys in a range that the command being applied has deleted. A sweep that overlaps the range
+    /// counts in full.
     pub(crate) fn count_just_deleted(&self, keys: &KeyRange) -> usize {
         let newest = self.newest_changes(keys);
-        newest.filter(|(_, meta)| meta.tombstone && meta.main > self.head.revision).count()
+        let listed = newest.filter(|(_, meta)| meta.tombstone && meta.main > self.head.revision).count();
+        let is_own = |sweep: &&Sweep| sweep.first.main > self.head.revision && sweep.overlaps(keys);
+        listed + self.sweeps.iter().filter(is_own).map(|sweep| sweep.count as usize).sum::<usize>()
     }
 
     /// Iterates over the keys in a range, unordered, each with its newest change.
@@ -266,6 +311,9 @@ impl ApplyBatch {
             .filter(move |(key, _)| !self.by_key.contains_key(*key))
             .filter_map(|(key, newest)| Some((key, newest?)))
             .chain(self.newest_changes(keys))
+            .map(|(key, newest)| {
+                (key, self.sweep_of(key, &newest).map_or(newest, |sweep| RecordMeta::tombstone(sweep.first)))
+            })
             .filter(move |(_, newest)| !newest.tombstone || newest.main >= self.head.compact_revision)
     }
 

@@ -7,17 +7,23 @@ use quorate_types::{
     SessionSeq, SortBy, Txn,
 };
 
-use super::{BYTES_READ_MAX, KEYS_DELETED_MAX, KEYS_VISITED_MAX};
+use super::{Allowance, BYTES_COPIED_MAX, Budget};
 use crate::{
     state::{
-        Command, EtcdOp, EtcdRange, EtcdTxn, Expire, ExpiredLease, GrantLease, Operation, Outcome, Refusal,
-        StateMachine, testing,
+        Command, EtcdOp, EtcdPut, EtcdRange, EtcdTxn, Expire, ExpiredLease, GrantLease, Operation, Outcome,
+        Refusal, Rules, StateMachine, testing,
     },
     storage::MemoryEngine,
 };
 
+// The limits of `Rules::V2`, which are small enough to reach.
+const KEYS_VISITED_MAX: u64 = 100_000;
+const KEYS_DELETED_MAX: u64 = 10_000;
+const BYTES_READ_MAX: u64 = 8 << 20;
+
 struct Store {
     machine: StateMachine,
+    rules: Rules,
     index: u64,
 }
 
@@ -25,7 +31,7 @@ impl Store {
     /// A store with the keys `k/000000` and up, attached to `lease` unless that is 0.
     fn with_keys(keys: u64, lease: LeaseId) -> Store {
         let machine = StateMachine::open(Arc::new(MemoryEngine::default())).expect("an empty engine opens");
-        let mut store = Store { machine, index: 0 };
+        let mut store = Store { machine, rules: Rules::V2, index: 0 };
         if lease != 0 {
             store.apply([grant(lease)]);
         }
@@ -36,6 +42,7 @@ impl Store {
     /// Applies operations in one batch. Returns the last outcome.
     fn apply(&mut self, ops: impl IntoIterator<Item = impl Into<Command>>) -> Outcome {
         let mut batch = self.machine.begin();
+        batch.set_rules(self.rules);
         let mut last = Outcome::Marker;
         for op in ops {
             let at = LogId { term: 1, index: self.index };
@@ -55,6 +62,10 @@ impl Store {
         assert!(actual > limit);
         assert_eq!(self.machine.reader().view().revision, before);
         Some(limit)
+    }
+
+    fn check_work(&self, op: &Operation) -> Result<(), Refusal> {
+        self.machine.reader().forecast(self.rules, op).refusal.map_or(Ok(()), Err)
     }
 
     fn keys(&self) -> u64 {
@@ -122,6 +133,39 @@ fn a_transaction_that_repeatedly_scans_all_keys_is_refused() {
 }
 
 #[test]
+fn the_newest_rules_serve_what_older_ones_refuse() {
+    let mut store = Store::with_keys(KEYS_DELETED_MAX + 1, 0);
+    store.rules = Rules::V3;
+    for op in [compares(CompareTarget::Version(0), 11), compares(CompareTarget::Value("x".into()), 1)] {
+        assert!(matches!(store.apply([op]), Outcome::Txn(result) if result.succeeded));
+    }
+    assert_eq!(store.check_work(&etcd_counts(0, 128)), Ok(()));
+    assert!(matches!(store.apply([etcd_counts(0, 128)]), Outcome::Deferred(_)));
+    let all = delete(KeyRange::prefix("k/"));
+    let forecast = store.machine.reader().forecast(Rules::V3, &all);
+    assert_eq!((forecast.refusal, forecast.tombstone_bytes), (None, 16 * 10_001));
+    store.apply([all]);
+    assert_eq!(store.keys(), 0);
+}
+
+#[test]
+fn a_write_can_delete_a_million_keys_of_512_bytes() {
+    let (budget, key) = (Budget::new(Allowance::LONG), [0; 512]);
+    assert!((0..1_000_000).all(|_| budget.delete(&key).is_ok()));
+    assert!(matches!(budget.delete(&key), Err(Refusal::TooMuchWork { limit: 4_000_000, .. })));
+}
+
+#[test]
+fn a_write_that_copies_too_much_is_refused() {
+    let mut store = Store::with_keys(0, 0);
+    store.rules = Rules::V3;
+    let put = Put { key: "k".into(), ..Put::default() };
+    store.apply([Operation::Put(Put { value: vec![7; 1 << 20].into(), ..put.clone() })]);
+    let again = EtcdOp::Put(EtcdPut { put, keep_value: true, keep_lease: false });
+    assert_eq!(store.refused(etcd_repeated(again, 65)), Some(BYTES_COPIED_MAX));
+}
+
+#[test]
 fn deleted_keys_cost_nothing() {
     let mut store = Store::with_keys(2000, 0);
     store.apply([delete(KeyRange::interval(key(0), Some(key(1000).into())))]);
@@ -132,11 +176,11 @@ fn deleted_keys_cost_nothing() {
 fn a_large_delete_is_refused_before_it_enters_the_log() {
     let mut store = Store::with_keys(KEYS_DELETED_MAX + 1, 0);
     let all = delete(KeyRange::prefix("k/"));
-    let checked = store.machine.reader().check_work(&all);
+    let checked = store.check_work(&all);
     assert!(matches!(checked, Err(Refusal::TooMuchWork { limit: KEYS_DELETED_MAX, .. })), "{checked:?}");
     assert_eq!(store.refused(all.clone()), Some(KEYS_DELETED_MAX));
     store.apply([delete(KeyRange::key(key(0)))]);
-    assert_eq!(store.machine.reader().check_work(&all), Ok(()));
+    assert_eq!(store.check_work(&all), Ok(()));
     store.apply([all]);
     assert_eq!(store.keys(), 0);
 }
@@ -146,6 +190,7 @@ fn a_large_delete_is_refused_before_it_enters_the_log() {
 #[test]
 fn a_large_lease_is_revoked_in_steps() {
     let mut store = Store::with_keys(2 * KEYS_DELETED_MAX + 1, 7);
+    store.rules = Rules::V3;
     let expire = || {
         let leases = vec![ExpiredLease { lease: 7, granted_at: 0 }];
         Operation::Expire(Expire { leases, term: 1 })
@@ -193,10 +238,10 @@ fn a_transaction_is_charged_for_skipping_its_own_tombstones() {
 #[test]
 fn a_large_etcd_transaction_is_refused_before_it_enters_the_log() {
     let mut store = Store::with_keys(KEYS_DELETED_MAX + 1, 0);
-    assert_eq!(store.machine.reader().check_work(&etcd_counts(0, 9)), Ok(()));
+    assert_eq!(store.check_work(&etcd_counts(0, 9)), Ok(()));
     let all = EtcdOp::Delete(Delete { keys: KeyRange::prefix("k/"), prev_kv: false });
     for op in [etcd_counts(0, 10), etcd_repeated(all, 1)] {
-        let refusal = store.machine.reader().check_work(&op).expect_err("too much work");
+        let refusal = store.check_work(&op).expect_err("too much work");
         assert_eq!(store.apply([op]), Outcome::Refused(refusal));
     }
 }
@@ -211,8 +256,9 @@ fn a_long_key_counts_as_several_deletes() {
     let mut store = Store::with_keys(0, 7);
     store.apply((1..=fit + 1).map(long));
     let all = delete(KeyRange::prefix("k/"));
-    let refusal = store.machine.reader().check_work(&all).expect_err("too much work");
+    let refusal = store.check_work(&all).expect_err("too much work");
     assert_eq!(store.apply([all]), Outcome::Refused(refusal));
+    store.rules = Rules::V3;
     assert_eq!(store.apply([long(0), Operation::Revoke(7)]), Outcome::Revoke(Revoked { deleted: fit + 2 }));
     let expire = Expire { leases: vec![ExpiredLease { lease: 7, granted_at: 0 }], term: 1 };
     assert_eq!(store.apply([Operation::Expire(expire)]), Outcome::Expire { leases: 1, deleted: 2 });

@@ -139,6 +139,10 @@ impl Execution<'_> {
         Outcome::Marker
     }
 
+    pub(crate) fn is_claimed(&self, key: &[u8]) -> bool {
+        !self.batch.leases.claims.on(key).is_empty()
+    }
+
     /// Drops the claims on a key that is written or deleted.
     pub(crate) fn drop_claims(&mut self, key: &Bytes) {
         self.set_claims(key, Vec::new());

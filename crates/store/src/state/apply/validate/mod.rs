@@ -5,8 +5,8 @@ use std::{collections::BTreeSet, time::Duration};
 
 use bytes::Bytes;
 use quorate_types::{
-    Compare, CompareTarget, Delete, Error, Guard, KeyRange, Limit, Limits, Op, Put, Range, SessionSeq, Txn,
-    error::printable,
+    Compare, CompareTarget, Delete, Error, Guard, KeyRange, Limit, Limits, MESSAGE_PARTS_MAX, Op, Put, Range,
+    SessionSeq, Txn, error::printable,
 };
 
 use super::etcd;
@@ -96,7 +96,9 @@ pub(crate) fn put(put: &Put, limits: &Limits) -> Result<(), Error> {
 }
 
 fn txn(txn: &Txn, limits: &Limits) -> Result<(), Error> {
-    within(Limit::TxnOps, limits.txn_ops_max, count_ops(txn, 1, limits)?)?;
+    let Size { longest, total } = measure(txn, 1, limits)?;
+    within(Limit::TxnOps, limits.txn_ops_max, longest)?;
+    within(Limit::MessageParts, MESSAGE_PARTS_MAX.saturating_sub(limits.guards_max), total)?;
     validate_txn(txn, limits)?;
     effects_of_txn(txn).map(drop)
 }
@@ -128,18 +130,26 @@ pub(crate) fn key_sizes(keys: &KeyRange, limits: &Limits) -> Result<(), Error> {
     if end > limits.key_bytes_max + 1 { within(Limit::KeyBytes, limits.key_bytes_max, end) } else { Ok(()) }
 }
 
-/// Counts the compares and operations of a transaction, including nested ones. A nested transaction
-/// itself counts as one operation.
-fn count_ops(txn: &Txn, depth: usize, limits: &Limits) -> Result<usize, Error> {
+/// The number of compares and operations of a transaction. A nested transaction itself counts as one operation.
+struct Size {
+    /// The length of the longest of the three lists, plus the largest such number among the nested
+    /// transactions. This is what etcd limits.
+    longest: usize,
+    total: usize,
+}
+
+fn measure(txn: &Txn, depth: usize, limits: &Limits) -> Result<Size, Error> {
     within(Limit::TxnDepth, limits.txn_depth_max, depth)?;
-    let mut total = txn.compares.len();
+    let lists = [txn.compares.len(), txn.then_ops.len(), txn.else_ops.len()];
+    let own = lists.into_iter().max().unwrap_or(0);
+    let mut size = Size { longest: own, total: lists.iter().sum() };
     for op in txn.ops() {
-        total += 1;
         if let Op::Txn(nested) = op {
-            total += count_ops(nested, depth + 1, limits)?;
+            let nested = measure(nested, depth + 1, limits)?;
+            size = Size { longest: size.longest.max(own + nested.longest), total: size.total + nested.total };
         }
     }
-    Ok(total)
+    Ok(size)
 }
 
 fn validate_txn(txn: &Txn, limits: &Limits) -> Result<(), Error> {

@@ -38,8 +38,8 @@ fn check_delete(keys: KeyRange) -> String {
 fn keys_values_and_revisions_are_validated() {
     assert_eq!(check_put("k", 1536 << 10), "ok");
     assert_eq!(check_put("", 0), "key is empty");
-    assert_eq!(check_put(vec![1; 8192], 0), "ok");
-    assert_eq!(check_put(vec![1; 8193], 0), "the key is 8193 bytes; limits.key_bytes_max is 8192");
+    assert_eq!(check_put(vec![1; 1536 << 10], 0), "ok");
+    assert_eq!(check_put(vec![1; 1572865], 0), "the key is 1572865 bytes; limits.key_bytes_max is 1572864");
     assert_eq!(
         check_put("k", (1536 << 10) + 1),
         "the value is 1572865 bytes; limits.value_bytes_max is 1572864"
@@ -52,15 +52,15 @@ fn keys_values_and_revisions_are_validated() {
 #[test]
 fn empty_ranges_and_oversized_bounds_are_rejected() {
     let empty = "range is empty: its end must sort after its start";
-    let too_long = "the key is 8194 bytes; limits.key_bytes_max is 8192";
+    let too_long = "the key is 1572866 bytes; limits.key_bytes_max is 1572864";
     assert_eq!(check_delete(KeyRange::all()), "ok");
     assert_eq!(check_delete(KeyRange::key("")), "key is empty");
     assert_eq!(check_delete(KeyRange::interval("b", Some("a".into()))), empty);
     assert_eq!(check_delete(KeyRange::interval("a", Some("a".into()))), empty);
-    assert_eq!(check_delete(KeyRange::key(vec![1; 8192])), "ok");
-    assert_eq!(check_delete(KeyRange::interval("a", Some(vec![b'b'; 8193].into()))), "ok");
-    assert_eq!(check_delete(KeyRange::interval("a", Some(vec![b'b'; 8194].into()))), too_long);
-    assert_eq!(check_delete(KeyRange::interval(vec![b'b'; 8194], None)), too_long);
+    assert_eq!(check_delete(KeyRange::key(vec![1; 1536 << 10])), "ok");
+    assert_eq!(check_delete(KeyRange::interval("a", Some(vec![b'b'; 1572865].into()))), "ok");
+    assert_eq!(check_delete(KeyRange::interval("a", Some(vec![b'b'; 1572866].into()))), too_long);
+    assert_eq!(check_delete(KeyRange::interval(vec![b'b'; 1572866], None)), too_long);
     let read = Range::new(KeyRange::interval("b", Some("a".into())));
     assert_eq!(validate_range(&read, &Limits::default()).unwrap_err().to_string(), empty);
 }
@@ -92,26 +92,27 @@ fn errors_truncate_long_keys() {
 }
 
 #[test]
-fn nested_operations_count_towards_the_limit() {
+fn each_list_is_limited_and_a_nested_one_gets_the_rest() {
     let gets = |count| vec![get("a", 0); count];
     let too_many = "the transaction has 129 operations; limits.txn_ops_max is 128";
     assert_eq!(check_txn(txn(gets(128), vec![])), "ok");
-    assert_eq!(check_txn(txn(gets(100), gets(29))), too_many);
-    assert_eq!(check_txn(txn(vec![Op::Txn(txn(gets(64), gets(64)))], vec![])), too_many);
+    assert_eq!(check_txn(txn(gets(100), gets(129))), too_many);
+    assert_eq!(check_txn(txn(vec![Op::Txn(txn(gets(127), gets(127)))], vec![])), "ok");
+    assert_eq!(check_txn(txn(vec![Op::Txn(txn(gets(1), gets(128)))], vec![])), too_many);
     let compare = Compare {
         keys: KeyRange::key("a"),
         operator: quorate_types::Operator::Equal,
         target: CompareTarget::Version(0),
     };
-    let with_compare = Txn { compares: vec![compare], ..txn(gets(128), vec![]) };
-    assert_eq!(check_txn(with_compare), too_many);
+    let with_compare = Txn { compares: vec![compare; 128], ..txn(gets(128), gets(128)) };
+    assert_eq!(check_txn(with_compare), "ok");
 }
 
 #[test]
 fn depth_is_bounded() {
     let deep = |depth| (1..depth).fold(txn(vec![], vec![]), |inner, _| txn(vec![Op::Txn(inner)], vec![]));
-    assert_eq!(check_txn(deep(8)), "ok");
-    assert_eq!(check_txn(deep(9)), "the transaction is nested 9 deep; limits.txn_depth_max is 8");
+    assert_eq!(check_txn(deep(32)), "ok");
+    assert_eq!(check_txn(deep(33)), "the transaction is nested 33 deep; limits.txn_depth_max is 32");
 }
 
 #[test]

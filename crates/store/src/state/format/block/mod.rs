@@ -52,7 +52,12 @@ impl RecordId {
 
     /// The exclusive end of a scan over all blocks that begin at or below `revision`.
     pub fn end_of(revision: Revision) -> Bytes {
-        RecordId { main: revision.saturating_add(1), sub: 0 }.block_key()
+        RecordId::after(revision).block_key()
+    }
+
+    /// The lowest id above all records of `revision`.
+    pub fn after(revision: Revision) -> RecordId {
+        RecordId { main: revision.saturating_add(1), sub: 0 }
     }
 }
 
@@ -144,14 +149,9 @@ impl Block {
         self.raw_records().map(|raw| Ok(self.record(raw?))).collect()
     }
 
+    #[cfg(test)]
     pub fn find(&self, id: RecordId) -> Result<Option<Record>, Corruption> {
-        for raw in self.raw_records() {
-            let raw = raw?;
-            if raw.meta.id() == id {
-                return Ok(Some(self.record(raw)));
-            }
-        }
-        Ok(None)
+        Cursor { block: self.clone(), next: Cursor::START }.find(id)
     }
 
     fn record(&self, raw: RawRecord) -> Record {
@@ -297,11 +297,37 @@ fn open(key: &[u8], bytes: Bytes) -> Result<Block, Corruption> {
     }
 }
 
-/// Reads records by id. Caches the last block, because neighbouring records are often read
-/// together.
+/// Reads records by id. It continues in the last block, because neighbouring records are often read in order.
 pub(crate) struct RecordReader<'a> {
     engine: &'a dyn Engine,
-    last: Option<Block>,
+    last: Option<Cursor>,
+}
+
+/// A position in a block.
+struct Cursor {
+    block: Block,
+    /// The offset of the next record, and the id of the one before it.
+    next: (usize, Option<RecordId>),
+}
+
+impl Cursor {
+    const START: (usize, Option<RecordId>) = (codec::ENVELOPE_BYTES, None);
+
+    fn find(&mut self, id: RecordId) -> Result<Option<Record>, Corruption> {
+        let (offset, mut previous) = if self.next.1 < Some(id) { self.next } else { Cursor::START };
+        let mut input = Input::resume(&self.block.bytes, offset);
+        while !input.is_empty() {
+            let raw =
+                decode(&mut input, self.block.id, previous).map_err(|why| damaged(self.block.id, why))?;
+            previous = Some(raw.meta.id());
+            if previous == Some(id) {
+                // A record ends with its value.
+                self.next = (raw.value.end, previous);
+                return Ok(Some(self.block.record(raw)));
+            }
+        }
+        Ok(None)
+    }
 }
 
 impl<'a> RecordReader<'a> {
@@ -311,14 +337,14 @@ impl<'a> RecordReader<'a> {
 
     /// Returns `None` if compaction has removed the record.
     pub fn find(&mut self, id: RecordId) -> Result<Option<Record>, Corruption> {
-        if let Some(block) = &self.last
-            && block.id <= id
-            && let Some(record) = block.find(id)?
+        if let Some(cursor) = &mut self.last
+            && cursor.block.id <= id
+            && let Some(record) = cursor.find(id)?
         {
             return Ok(Some(record));
         }
         let Some(block) = floor(self.engine, id)? else { return Ok(None) };
-        self.last.insert(block).find(id)
+        self.last.insert(Cursor { block, next: Cursor::START }).find(id)
     }
 }
 

@@ -1,0 +1,96 @@
+//! Estimates the work of a command before it enters the log.
+
+use quorate_types::{Delete, KeyRange};
+
+use super::{Budget, may_be_large};
+use crate::state::{
+    EtcdOp, EtcdTxn, Operation, Refusal, Rules,
+    core::{Core, Walk},
+};
+
+/// The size of a tombstone without its key.
+const TOMBSTONE_BYTES: usize = 8;
+
+/// What applying a command to the present state would take.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Forecast {
+    /// Set if the command is certain to be refused. Work that depends on a compare, a value, or an earlier
+    /// delete in the same command is checked only during apply.
+    pub refusal: Option<Refusal>,
+    /// The size of the tombstones that the command's first delete may write.
+    pub tombstone_bytes: usize,
+}
+
+pub(crate) fn forecast(core: &Core, rules: Rules, op: &Operation) -> Forecast {
+    let Some(txn) = EtcdTxn::of(op) else { return Forecast::default() };
+    let mut survey = Survey { core, rules, op, budget: Budget::of(rules, op), tombstone_bytes: 0 };
+    let certain = if txn.compares.is_empty() { &txn.then_ops[..] } else { &[] };
+    let refusal = survey.check(certain).err();
+    if refusal.is_none() && survey.tombstone_bytes == 0 {
+        survey.measure_first_delete(&txn);
+    }
+    Forecast { refusal, tombstone_bytes: survey.tombstone_bytes }
+}
+
+struct Survey<'a> {
+    core: &'a Core,
+    rules: Rules,
+    op: &'a Operation,
+    budget: Budget,
+    tombstone_bytes: usize,
+}
+
+impl Survey<'_> {
+    /// Charges operations that are certain to run, up to the first delete.
+    fn check(&mut self, ops: &[EtcdOp]) -> Result<(), Refusal> {
+        for op in ops {
+            match op {
+                EtcdOp::Put(_) => {}
+                EtcdOp::Range(_) if may_be_large(self.rules, self.op) => {}
+                EtcdOp::Range(read) if read.range.revision == 0 => {
+                    self.visit(&read.range.keys, |_| self.budget.visit(1))?;
+                }
+                EtcdOp::Delete(delete) => return self.delete(delete),
+                // These are checked during apply instead. A requested revision may be compacted, in which case
+                // the client must get `Compacted` rather than `TooMuchWork`.
+                EtcdOp::Range(_) | EtcdOp::Txn(_) => return Ok(()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Measures the first delete that finds keys in a range, whichever branch it is in.
+    fn measure_first_delete(&mut self, txn: &EtcdTxn) {
+        for op in txn.ops() {
+            match op {
+                _ if self.tombstone_bytes > 0 => return,
+                // The delete may never run, so exceeding the budget only ends the measurement.
+                EtcdOp::Delete(delete) if delete.keys.single().is_none() => drop(self.delete(delete)),
+                EtcdOp::Txn(nested) => self.measure_first_delete(nested),
+                _ => {}
+            }
+        }
+    }
+
+    fn delete(&mut self, delete: &Delete) -> Result<(), Refusal> {
+        let mut bytes = 0;
+        let charged = self.visit(&delete.keys, |key| {
+            bytes += TOMBSTONE_BYTES + key.len();
+            self.budget.delete(key)
+        });
+        self.tombstone_bytes = bytes;
+        charged
+    }
+
+    /// Calls `count` for each existing key in a range. Stops early if the revision is compacted in the
+    /// meantime.
+    fn visit(
+        &self,
+        keys: &KeyRange,
+        mut count: impl FnMut(&[u8]) -> Result<(), Refusal>,
+    ) -> Result<(), Refusal> {
+        let revision = self.core.published.read().head.revision;
+        let mut found = Walk::new(self.core, keys, revision, None).map_while(Result::ok);
+        found.try_for_each(|found| count(&found.key))
+    }
+}
