@@ -1,0 +1,93 @@
+#!/usr/bin/env bash
+# Measures a list and a delete of a large directory on three members of etcd and of Quorate, through the etcd API.
+# Then checks that a member in a cgroup of 512 MiB refuses a request beyond a limit, and serves those within it.
+# Usage: `make large`, or scripts/large.sh [KEYS…]. ETCD_BIN is as for scripts/bench-etcd.sh.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/.."
+
+BIN=${QUORATE_BIN:-target/release/quorate}
+LARGE=${QUORATE_LARGE:-target/release/examples/large}
+BASE_PORT=${BASE_PORT:-}
+CGROUP=
+CONFINED=
+CGROUP_BYTES=$((512 << 20))
+[ $# -gt 0 ] || set -- 100000 1000000
+
+fail() {
+    echo "error: $*" >&2
+    exit 1
+}
+
+for program in "$BIN" "$LARGE"; do
+    [ -x "$program" ] || fail "$program does not exist: run \`make large\`"
+done
+
+# shellcheck source=scripts/bench-clusters.sh
+. scripts/bench-clusters.sh
+
+row() { printf '%-16s %9s  %-7s %8s %9s %11s %9s %10s\n' "$@"; }
+
+# Prints the highest value of a field in /proc/PID/status among the members, in MiB.
+memory() {
+    local pid
+    for pid in ${PIDS//,/ }; do cat "/proc/$pid/status"; done |
+        awk -v field="$1:" '$1 == field && $2 > most { most = $2 } END { printf "%.0f", most / 1024 }'
+}
+
+# measure STORE KEYS STEP…: loads the keys into the running cluster, and prints a row for each step.
+measure() {
+    local store=$1 keys=$2 step pid before measured took pause terms
+    shift 2
+    "$LARGE" "${ENDPOINTS%%,*}" "$keys" load
+    for step in "$@"; do
+        # Resets the peak of the resident memory.
+        for pid in ${PIDS//,/ }; do echo 5 >"/proc/$pid/clear_refs"; done
+        before=$(memory VmRSS)
+        measured=$("$LARGE" "${ENDPOINTS%%,*}" "$keys" "$step") || fail "$step failed on $store"
+        read -r took pause terms <<<"$measured"
+        row "$store" "$keys" "$step" "$took" "$pause" "$before" "$(memory VmHWM)" "$terms"
+    done
+}
+
+# Creates a memory cgroup below the one of this script, and sets CGROUP. Fails without the rights for that.
+create_cgroup() {
+    local own limit=memory.limit_in_bytes
+    own=/sys/fs/cgroup/memory$(sed -n 's/^[0-9]*:memory://p' /proc/self/cgroup)
+    if [ ! -d "$own" ]; then own=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup) limit=memory.max; fi
+    mkdir "$own/quorate-large-$$" || return 1
+    CGROUP=$own/quorate-large-$$
+    echo "$CGROUP_BYTES" >"$CGROUP/$limit"
+}
+
+# Starts one member in the cgroup, and sets ENDPOINTS and PIDS.
+start_confined() {
+    local base
+    base=${BASE_PORT:-$(free_base)}
+    ENDPOINTS=127.0.0.1:$((base + 1))
+    (
+        echo "$BASHPID" >"$CGROUP/cgroup.procs"
+        exec "$BIN" serve --id 1 --data-dir "$RUN/confined" --member "1=127.0.0.1:$((base + 101)),$ENDPOINTS"
+    ) >"$RUN/confined.log" 2>&1 &
+    CONFINED=$! PIDS=$!
+    "$BIN" --endpoints "$ENDPOINTS" --timeout "${READY_SECONDS}s" put ready yes >/dev/null
+}
+
+stop_confined() {
+    if [ -n "$CONFINED" ] && kill "$CONFINED"; then wait "$CONFINED" || true; fi
+    [ -z "$CGROUP" ] || rmdir "$CGROUP"
+}
+
+trap 'stop_confined; cleanup' EXIT
+find_etcd
+row store keys request ms "pause ms" "before MiB" "peak MiB" "new terms"
+for keys in "$@"; do
+    for store in etcd quorate; do
+        "start_$store"
+        measure "$store" "$keys" list delete
+        "stop_$store"
+    done
+done
+
+create_cgroup 2>/dev/null || fail "cannot create a memory cgroup: run as root, in a cgroup that may have children"
+start_confined
+measure "quorate, 512 MiB" "$keys" refuse list delete
