@@ -5,22 +5,24 @@
 
 use std::{
     error::Error,
-    fs,
     io::Write,
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
 use clap::{Args, Subcommand};
+use quorate_client::tls::{files, provider};
 use quorate_commands::Failure;
 use quorate_store::atomic_file;
+use quorate_types::input::Address;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
 };
 use rustls::{
-    client::verify_server_name,
-    pki_types::{CertificateDer, ServerName, pem::PemObject},
+    RootCertStore,
+    client::{verify_server_cert_signed_by_trust_anchor, verify_server_name},
+    pki_types::{ServerName, UnixTime},
     server::ParsedCertificate,
 };
 use time::{Duration, OffsetDateTime};
@@ -87,14 +89,33 @@ impl FileArgs {
     fn make_ca(&self) -> CertResult {
         private::create_directory(&self.dir)
             .map_err(|error| format!("cannot create {}: {error}", self.dir.display()))?;
-        let key = private_key(&self.key_path(CA))?;
+        let (path, key_path) = (self.path(CA), self.key_path(CA));
+        if path.exists() && !key_path.exists() {
+            let (path, key) = (path.display(), key_path.display());
+            return Err(format!(
+                "{path} exists, but {key} does not: bring the key back, or choose another --dir"
+            )
+            .into());
+        }
+        let key = private_key(&key_path)?;
+        if self.check_ca(&key)? > 1 {
+            return Err(format!(
+                "{} holds several CAs, and renewing would drop the others: move them to another file first",
+                path.display()
+            )
+            .into());
+        }
         let params = self.with_validity(ca(&key));
         self.save(CA, &params.self_signed(&key)?.pem())
     }
 
     fn make_member(&self, names: Vec<String>) -> CertResult {
-        let name = names.first().cloned().unwrap_or_default();
-        let mut params = CertificateParams::new(names)?;
+        let mut hosts = Vec::new();
+        for host in Address::split_list(&names.join(",")).map(host) {
+            hosts.extend(Some(host?).filter(|host| !hosts.contains(host)));
+        }
+        let name = hosts.first().cloned().unwrap_or_default();
+        let mut params = CertificateParams::new(hosts)?;
         // A member is a server for clients and peers, and a client of its peers.
         params.extended_key_usages =
             vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
@@ -102,7 +123,7 @@ impl FileArgs {
     }
 
     fn make_client(&self, name: &str) -> CertResult {
-        let path = self.dir.join(format!("{name}.pem"));
+        let path = self.path(name);
         if is_valid_for_host(&path, name) {
             return Err(format!("{} belongs to a member: choose another name", path.display()).into());
         }
@@ -124,11 +145,38 @@ impl FileArgs {
             );
         }
         let ca_key = private_key(&ca_key)?;
+        self.check_ca(&ca_key)?;
         params.distinguished_name = common_name(name);
         params.use_authority_key_identifier_extension = true;
         let key = private_key(&self.key_path(name))?;
         let signed = self.with_validity(params).signed_by(&key, &Issuer::new(ca(&ca_key), ca_key))?;
         self.save(name, &signed.pem())
+    }
+
+    /// Checks that the certificates signed with `key` are valid under the CA's file, if there is one. Returns the
+    /// number of CAs in the file.
+    fn check_ca(&self, key: &KeyPair) -> Result<usize, Box<dyn Error>> {
+        let path = self.path(CA);
+        if !path.exists() {
+            return Ok(0);
+        }
+        let (certificates, mut trusted) = (files::certificates(&path)?, RootCertStore::empty());
+        let count = certificates.len();
+        trusted.add_parsable_certificates(certificates);
+        let trial =
+            CertificateParams::default().signed_by(&KeyPair::generate()?, &Issuer::new(ca(key), key))?;
+        let (trial, algorithms) =
+            (ParsedCertificate::try_from(trial.der())?, provider().signature_verification_algorithms);
+        match verify_server_cert_signed_by_trust_anchor(&trial, &trusted, &[], UnixTime::now(), algorithms.all) {
+            Ok(()) => Ok(count),
+            Err(_) => Err(format!(
+                "{} was not made by `quorate cert ca` with {}: issue certificates with the tool that made it, or \
+                 choose another --dir",
+                path.display(),
+                self.key_path(CA).display()
+            )
+            .into()),
+        }
     }
 
     /// Sets the validity period and a new serial number. The certificate is backdated by a day to
@@ -142,10 +190,14 @@ impl FileArgs {
     }
 
     fn save(&self, name: &str, certificate: &str) -> CertResult {
-        let path = self.dir.join(format!("{name}.pem"));
+        let path = self.path(name);
         atomic_file::write(&path, certificate.as_bytes())
             .map_err(|error| format!("cannot write {}: {error}", path.display()))?;
         Ok((path, self.key_path(name)))
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.join(format!("{name}.pem"))
     }
 
     fn key_path(&self, name: &str) -> PathBuf {
@@ -153,13 +205,22 @@ impl FileArgs {
     }
 }
 
+/// Returns the host in a name or an address, with or without OpenSSL's `DNS:` or `IP:` before it.
+fn host(typed: &str) -> Result<String, String> {
+    let bare = typed.trim_start_matches("DNS:").trim_start_matches("IP:");
+    let is_valid = |host: &String| ServerName::try_from(host.strip_prefix("*.").unwrap_or(host)).is_ok();
+    let with_port = format!("{}:0", bare.trim_end_matches('/'));
+    let in_address = [bare, &with_port].into_iter().find_map(|text| Address::parse(text).ok());
+    let candidates = [bare.to_owned()].into_iter().chain(in_address.map(|address| address.host().to_owned()));
+    candidates.into_iter().find(is_valid).ok_or_else(|| {
+        format!("{typed:?} is neither a host name nor an IP address: list names such as db1,10.0.0.1")
+    })
+}
+
 /// Returns whether `path` holds a certificate that is valid for the host `name`, as a member's would be.
 fn is_valid_for_host(path: &Path, name: &str) -> bool {
-    let (Ok(certificate), Ok(host)) = (CertificateDer::from_pem_file(path), ServerName::try_from(name))
-    else {
-        return false;
-    };
-    let parsed = ParsedCertificate::try_from(&certificate);
+    let (Ok(chain), Ok(host)) = (files::certificates(path), ServerName::try_from(name)) else { return false };
+    let parsed = ParsedCertificate::try_from(&chain[0]);
     parsed.is_ok_and(|certificate| verify_server_name(&certificate, &host).is_ok())
 }
 
@@ -185,8 +246,13 @@ fn common_name(name: &str) -> DistinguishedName {
 fn private_key(path: &Path) -> Result<KeyPair, Box<dyn Error>> {
     let unusable = |error: &dyn Error| format!("cannot use {}: {error}", path.display());
     if path.exists() {
-        let text = fs::read_to_string(path).map_err(|error| unusable(&error))?;
-        return Ok(KeyPair::from_pem(&text).map_err(|error| unusable(&error))?);
+        let foreign = |_| {
+            format!(
+                "{} was not made by `quorate cert`: use the tool that made it, or choose another --dir",
+                path.display()
+            )
+        };
+        return Ok(KeyPair::try_from(&files::private_key(path)?).map_err(foreign)?);
     }
     let key = KeyPair::generate()?;
     let file = private::create_file(path);

@@ -35,6 +35,11 @@ impl Acceptor {
         self.current.current().expiry
     }
 
+    /// Returns when the first of the port's trusted CAs expires, or `None` if it has no CA file.
+    pub fn ca_expiry(&self) -> Option<SystemTime> {
+        self.current.current().ca_expiry
+    }
+
     /// Keeps the certificate up to date with its files, and logs what is wrong with it.
     pub(in crate::transport) async fn watch_certificate(&self) -> Infallible {
         let mut logged: Option<(Problem, Instant)> = None;

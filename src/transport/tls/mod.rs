@@ -20,7 +20,8 @@ use rustls::{
     ClientConfig, RootCertStore, ServerConfig, ServerConnection,
     client::verify_server_cert_signed_by_trust_anchor,
     pki_types::UnixTime,
-    server::{NoServerSessionStorage, ParsedCertificate, WebPkiClientVerifier},
+    server::{NoServerSessionStorage, ParsedCertificate},
+    sign::SingleCertAndKey,
 };
 use tokio::{
     io::{AsyncRead, AsyncWrite, AsyncWriteExt, copy, sink},
@@ -42,6 +43,9 @@ const CALL_TIME: Duration = Duration::from_millis(100);
 /// The answer to clients that speak plain HTTP.
 const NEEDS_TLS: &str = "this port accepts only TLS";
 
+/// The log's reason for refusing them.
+const NO_TLS: &str = "the client does not speak TLS: give it the CA, and an https:// address";
+
 /// Accepts TLS connections on a port.
 pub struct Acceptor {
     current: Reloaded<Current>,
@@ -56,6 +60,7 @@ struct Current {
     /// For connections to other members, which present the same certificate.
     client: Arc<ClientConfig>,
     trusted: Arc<RootCertStore>,
+    ca_expiry: Option<SystemTime>,
     expiry: SystemTime,
     /// The result of [`check_usages`].
     usages: Result<(), String>,
@@ -114,7 +119,7 @@ impl Acceptor {
             // Wait for the client to send a call: it shows this error only if it has a call in flight.
             sleep(CALL_TIME).await;
             io.write_all(&answer).await?;
-            return Err(self.refuse(io, io::Error::other("the client does not speak TLS")).await);
+            return Err(self.refuse(io, io::Error::other(NO_TLS)).await);
         }
         let current = self.current.current();
         let accepting = TlsAcceptor::from(current.server.clone()).accept(io);
@@ -124,8 +129,9 @@ impl Acceptor {
         };
         let session = stream.get_ref().1;
         if self.members_only
-            && let Err(error) = check_member(session)
-                .and_then(|()| check_issuers(session, &current.trusted).map_err(io::Error::other))
+            && let Err(error) = check_member(session).and_then(|()| {
+                check_issuers(session, &current.trusted).map_err(|why| explain(io::Error::other(why)))
+            })
         {
             return Err(self.refuse(stream.into_inner().0, error).await);
         }
@@ -151,21 +157,18 @@ impl Acceptor {
 }
 
 fn configure(certificates: &Certificates) -> Result<Current, Box<dyn Error + Send + Sync>> {
-    let trusted = Arc::new(certificates.trusted()?);
-    let verifier = match trusted.is_empty() {
-        true => WebPkiClientVerifier::no_client_auth(),
-        false => WebPkiClientVerifier::builder_with_provider(trusted.clone(), provider()).build()?,
-    };
-    let (chain, key) = certificates.identity().ok_or("no certificate is configured")?;
+    let (verifier, identity) = (certificates.client_verifier()?, certificates.server_identity()?);
     let server = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let mut server = server.with_client_cert_verifier(verifier).with_single_cert(chain, key)?;
+    let identity = Arc::new(SingleCertAndKey::from(identity));
+    let mut server = server.with_client_cert_verifier(verifier).with_cert_resolver(identity);
     // Disable session resumption, because it does not check whether the client's certificate has expired.
     server.session_storage = Arc::new(NoServerSessionStorage {});
     server.alpn_protocols = vec![HTTP2.to_vec(), b"http/1.1".to_vec()];
     Ok(Current {
         server: Arc::new(server),
         client: Arc::new(client_config(certificates)?),
-        trusted,
+        trusted: Arc::new(certificates.trusted()?),
+        ca_expiry: certificates.ca_expiry(),
         expiry: certificates.validity().map_or(UNIX_EPOCH, |validity| validity.not_after),
         usages: check_usages(certificates),
     })
@@ -177,7 +180,7 @@ fn check_usages(certificates: &Certificates) -> Result<(), String> {
         return Ok(());
     }
     Err("other members refuse this certificate, because its extended key usage does not list both serverAuth \
-         and clientAuth: issue one that does, for example with `quorate cert member`"
+         and clientAuth, or it is a CA certificate: issue one that does, for example with `quorate cert member`"
         .to_owned())
 }
 

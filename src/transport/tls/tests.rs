@@ -282,3 +282,102 @@ async fn a_stalled_handshake_times_out() {
     timeout(Duration::from_secs(60), serving).await.expect("closed");
     assert_eq!((began.elapsed(), connections.count()), (Duration::from_secs(5), 0));
 }
+
+/// Returns a copy of `files` in which the certificate and the key have these contents.
+fn saved_as(files: &TlsFiles, cert: impl AsRef<[u8]>, key: impl AsRef<[u8]>) -> TlsFiles {
+    let [cert_path, key_path] = ["saved.crt", "saved.key"].map(|name| files.ca.with_file_name(name));
+    fs::write(&cert_path, cert).and_then(|()| fs::write(&key_path, key)).expect("written");
+    TlsFiles { ca: files.ca.clone(), cert: cert_path, key: key_path }
+}
+
+#[tokio::test]
+async fn files_work_however_they_were_saved() {
+    let (ca, other) = (Ca::new("ours"), Ca::new("theirs"));
+    let files = ca.files("member", &ca);
+    let [cert, key, root, foreign] = [&files.cert, &files.key, &files.ca, &other.files("member", &other).ca]
+        .map(|path| fs::read_to_string(path).expect("a file"));
+    let utf16 =
+        |text: &str| Vec::from_iter(format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes));
+    let der = quorate_client::tls::files::certificates(&files.cert).expect("a certificate")[0].to_vec();
+    // `cat` joins a file without its last line end, and one with a byte order mark.
+    fs::write(&files.ca, format!("{}\u{feff}{root}", foreign.trim_end())).expect("written");
+    for (what, cert, key) in [
+        ("UTF-16", utf16(&cert), utf16(&key)),
+        ("indented, CR", cert.replace('\n', " \r  ").into(), key.replace('\n', "\r").into()),
+        ("DER", der, KeyPair::from_pem(&key).expect("a key").serialize_der()),
+        ("one file, CA first", format!("{root}{key}{cert}").into(), format!("{root}{key}{cert}").into()),
+    ] {
+        let acceptor = Acceptor::for_clients(saved_as(&files, cert, key)).expect(what);
+        assert_eq!(connect(acceptor, ca.files("client", &ca)).await, ("ok".into(), "ok".into()), "{what}");
+    }
+}
+
+#[test]
+fn a_file_that_cannot_be_used_is_refused_with_the_cause() {
+    let ca = Ca::new("ours");
+    let files = ca.files("member", &ca);
+    let [cert, key, other_key] = [&files.cert, &files.key, &ca.files("client", &ca).key]
+        .map(|path| fs::read_to_string(path).expect("a file"));
+    let p521 = b"\x30\x0c\x02\x01\x01\x06\x05\x2b\x81\x04\x00\x23\x00\x00";
+    for (cert, key, cause) in [
+        (&*key, cert.as_bytes(), "swapped"),
+        (&cert, cert.as_bytes(), "swapped"),
+        (&cert, other_key.as_bytes(), "does not match"),
+        (&cert, key.replace("PRIVATE", "ENCRYPTED PRIVATE").as_bytes(), "passphrase"),
+        (&cert, &p521[..], "P-521"),
+        (&cert[..100], key.as_bytes(), "cut off"),
+        (&cert.replace("CERTIFICATE", "CERTIFICATE REQUEST"), key.as_bytes(), "certificate request"),
+        ("", key.as_bytes(), "empty"),
+    ] {
+        let why = Acceptor::for_clients(saved_as(&files, cert, key)).err().expect(cause);
+        assert!(why.contains(cause) && why.contains("saved."), "{why}");
+    }
+}
+
+#[tokio::test]
+async fn both_sides_name_a_certificate_of_version_1_or_for_another_host() {
+    let (ca, key) = (Ca::new("ours"), KeyPair::generate().expect("a key"));
+    let files = ca.files("member", &ca);
+    // Version 1 has no extensions, and lacks the five bytes of the version.
+    let mut der = CertificateParams::default().signed_by(&key, &ca.issuer).expect("signed").der().to_vec();
+    assert_eq!(Vec::from_iter(der.drain(7..12)), [0xa0, 3, 2, 1, 2]);
+    let length = (der.len() as u16 - 4).to_be_bytes();
+    (der[2], der[3], der[6]) = (length[0], length[1], der[6] - 5);
+    let old = saved_as(&files, der, key.serialize_pem());
+    assert!(Acceptor::for_clients(old.clone()).is_err_and(|why| why.contains("version 1")));
+    let found = connect(Acceptor::for_clients(files).expect("usable files"), old).await;
+    assert!(found.0.contains("version 1") && found.1.contains("version 1"), "{found:?}");
+    let named = ca.issue("named", CertificateParams::new(["db1".to_owned()]).expect("a name"));
+    let found = connect(Acceptor::for_clients(named).expect("usable files"), ca.files("client", &ca)).await;
+    assert!(
+        found.0.contains("not valid for 127.0.0.1, only for db1:") && found.1.contains("name"),
+        "{found:?}"
+    );
+}
+
+#[tokio::test]
+async fn a_self_signed_certificate_passes_only_if_it_is_trusted_valid_and_for_the_host() {
+    let (ca, now) = (Ca::new("ours"), now());
+    let self_signed = |name: &str, mut params: CertificateParams| {
+        let (files, key) = (ca.files(name, &ca), KeyPair::generate().expect("a key"));
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        fs::write(&files.cert, params.self_signed(&key).expect("signed").pem()).expect("written");
+        fs::write(&files.key, key.serialize_pem()).expect("written");
+        TlsFiles { ca: files.cert.clone(), ..files }
+    };
+    let (own, twin) = (self_signed("own", member()), self_signed("twin", member()));
+    let (expired, nameless) = (valid(member(), now - 2 * DAY, now - DAY), CertificateParams::default());
+    let (expired, nameless) = (self_signed("expired", expired), self_signed("nameless", nameless));
+    let stranger = TlsFiles { ca: own.ca.clone(), ..twin.clone() };
+    for (server, client, dialled, accepted) in [
+        (&own, &own, "ok", "ok"),
+        (&own, &twin, "is self-signed", "refuses"),
+        (&own, &stranger, "refuses", "is self-signed"),
+        (&expired, &expired, "has expired", "has expired"),
+        (&nameless, &nameless, "no subjectAltName", "refuses"),
+    ] {
+        let found =
+            connect(Acceptor::for_clients(server.clone()).expect("usable files"), client.clone()).await;
+        assert!(found.0.contains(dialled) && found.1.contains(accepted), "{dialled}: {found:?}");
+    }
+}

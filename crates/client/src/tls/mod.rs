@@ -3,7 +3,11 @@
 
 mod certificate;
 mod explanation;
+#[doc(hidden)]
+pub mod files;
+mod identity;
 mod reloaded;
+mod self_signed;
 
 use std::{
     error::Error,
@@ -16,15 +20,16 @@ use std::{
 use futures::future::BoxFuture;
 use rustls::{
     ClientConfig, CommonState, RootCertStore,
+    client::WebPkiServerVerifier,
     crypto::{CryptoProvider, ring},
-    pki_types::{
-        CertificateDer, PrivateKeyDer, ServerName,
-        pem::{self, PemObject},
-    },
+    pki_types::{CertificateDer, PrivateKeyDer, ServerName},
+    server::{WebPkiClientVerifier, danger::ClientCertVerifier},
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 use tokio::{io::AsyncBufReadExt, time::timeout};
 use tokio_rustls::{TlsConnector, client::TlsStream};
 
+use self::self_signed::OrTrusted;
 pub use self::{
     certificate::{Usage, Validity},
     explanation::explain,
@@ -37,7 +42,7 @@ pub use crate::log_limit::LogLimit;
 /// member behind a proxy may stay silent until the client has sent something.
 const FIRST_BYTES_TIME_MAX: Duration = Duration::from_millis(200);
 
-/// The PEM files of one side of a TLS connection. An empty path means that the file is not used.
+/// The files of one side of a TLS connection, in PEM or DER. An empty path means that the file is not used.
 ///
 /// New connections pick up changes to the files within a second. A certificate that has expired, or is not
 /// valid yet, does not replace a valid one.
@@ -81,33 +86,26 @@ impl TlsFiles {
     }
 
     fn read(&self) -> Result<Certificates, String> {
-        let ca = if is_none(&self.ca) { Vec::new() } else { certificates(&self.ca)? };
+        let ca = if is_none(&self.ca) { Vec::new() } else { files::certificates(&self.ca)? };
         let identity = match (is_none(&self.cert), is_none(&self.key)) {
             (true, true) => None,
-            (false, false) => {
-                let key = PrivateKeyDer::from_pem_file(&self.key);
-                Some((certificates(&self.cert)?, key.map_err(|error| unreadable(&self.key, &error))?))
-            }
+            (false, false) => Some(self.read_identity()?),
             _ => return Err("a certificate and its private key must be specified together".to_owned()),
         };
         Ok(Certificates { ca, identity })
+    }
+
+    fn read_identity(&self) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
+        let (chain, key) = (files::certificates(&self.cert)?, files::private_key(&self.key)?);
+        let paired = identity::pair(chain, key.clone_key()).map_err(|why| {
+            format!("cannot use {} with {}: {why}", self.cert.display(), self.key.display())
+        })?;
+        Ok((paired.cert, key))
     }
 }
 
 fn is_none(path: &Path) -> bool {
     path.as_os_str().is_empty()
-}
-
-/// Reads the certificates in a file. Fails if there are none.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, String> {
-    let found = CertificateDer::pem_file_iter(path).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-    let found =
-        found.and_then(|found| if found.is_empty() { Err(pem::Error::NoItemsFound) } else { Ok(found) });
-    found.map_err(|error| unreadable(path, &error))
-}
-
-fn unreadable(path: &Path, error: &pem::Error) -> String {
-    format!("cannot read {}: {error}", path.display())
 }
 
 impl Certificates {
@@ -119,6 +117,37 @@ impl Certificates {
         let mut trusted = RootCertStore::empty();
         self.ca.iter().try_for_each(|ca| trusted.add(ca.clone()))?;
         Ok(trusted)
+    }
+
+    fn roots(&self) -> Result<Arc<RootCertStore>, &'static str> {
+        self.trusted().map(Arc::new).map_err(|_| "a certificate in the CA file is damaged: copy it again")
+    }
+
+    /// Returns the verifier for the certificates of clients. Without a CA file, it asks for none.
+    ///
+    /// # Errors
+    /// Fails if a CA's certificate is malformed.
+    pub fn client_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, Box<dyn Error + Send + Sync>> {
+        if self.ca.is_empty() {
+            return Ok(WebPkiClientVerifier::no_client_auth());
+        }
+        let verifier = WebPkiClientVerifier::builder_with_provider(self.roots()?, provider()).build()?;
+        Ok(Arc::new(OrTrusted { verifier, trusted: self.ca.clone() }))
+    }
+
+    /// Returns this side's certificate chain and private key, for a server.
+    ///
+    /// # Errors
+    /// Fails with the cause and the remedy if there is no certificate, or if no client could read it.
+    pub fn server_identity(&self) -> Result<CertifiedKey, String> {
+        let (chain, key) = self.identity().ok_or("no certificate is configured")?;
+        chain.first().map_or(Ok(()), identity::check_readable)?;
+        identity::pair(chain, key)
+    }
+
+    /// When the first of the trusted CAs expires. `None` if there is no CA file, or its dates cannot be read.
+    pub fn ca_expiry(&self) -> Option<SystemTime> {
+        self.ca.chunks(1).filter_map(Validity::of_chain).map(|validity| validity.not_after).min()
     }
 
     /// This side's certificate chain and private key.
@@ -139,6 +168,10 @@ impl Certificates {
     }
 
     fn check_dates(&self, now: SystemTime) -> Result<(), String> {
+        self.identity
+            .as_ref()
+            .and_then(|(chain, _)| chain.first())
+            .map_or(Ok(()), identity::check_readable)?;
         match (&self.identity, self.validity()) {
             (None, _) => Ok(()),
             (_, Some(validity)) => validity.check(now),
@@ -217,9 +250,19 @@ pub fn check_member(session: &CommonState) -> io::Result<()> {
 /// Fails if a certificate is malformed, or does not match its key.
 pub fn client_config(certificates: &Certificates) -> Result<ClientConfig, Box<dyn Error + Send + Sync>> {
     let config = ClientConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-    let config = config.with_root_certificates(certificates.trusted()?);
+    let config = match certificates.ca.is_empty() {
+        // A port for clients may have no CA, and then opens no connections.
+        true => config.with_root_certificates(RootCertStore::empty()),
+        false => {
+            let verifier = WebPkiServerVerifier::builder_with_provider(certificates.roots()?, provider());
+            let verifier = OrTrusted { verifier: verifier.build()?, trusted: certificates.ca.clone() };
+            config.dangerous().with_custom_certificate_verifier(Arc::new(verifier))
+        }
+    };
     let mut config = match certificates.identity() {
-        Some((chain, key)) => config.with_client_auth_cert(chain, key)?,
+        Some((chain, key)) => {
+            config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(identity::pair(chain, key)?)))
+        }
         None => config.with_no_client_auth(),
     };
     config.alpn_protocols = vec![b"h2".to_vec()];
@@ -243,7 +286,8 @@ impl Net for TlsNet {
         let (tls, log) = (TlsConnector::from((self.config)()), self.log.clone());
         let check = if self.members_only { check_member } else { |_: &_| Ok(()) };
         Box::pin(async move {
-            let name = name.map_err(io::Error::other)?;
+            let invalid = |_| io::Error::other("no certificate can be valid for this host name: use another");
+            let name = name.map_err(invalid)?;
             let opened = open(&tls, name, dialling.await?).await.map_err(explain);
             let opened = opened.and_then(|stream| check(stream.get_ref().1).map(|()| stream));
             if let Err(error) = &opened
