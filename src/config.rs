@@ -3,7 +3,13 @@
 //! `quorate serve` reads each field from its command-line flag, then from its `QUORATE_*` variable, then
 //! from the TOML file, and falls back to the defaults defined here.
 
-use std::{collections::BTreeMap, fmt::Debug, path::PathBuf, time::Duration};
+use std::{
+    collections::BTreeMap,
+    fmt::Debug,
+    io::{self, ErrorKind},
+    path::PathBuf,
+    time::Duration,
+};
 
 use quorate_client::TlsFiles;
 use quorate_store::log;
@@ -260,8 +266,12 @@ impl Config {
     /// # Errors
     /// Returns [`Error::Invalid`], which names the field, its value and the bound.
     pub fn validate(&self) -> Result<(), Error> {
-        self.check_members()
-            .and_then(|()| self.check_tls())
+        if !self.join.is_empty() && self.join.iter().all(|list| Address::split_list(list).next().is_none()) {
+            return Err(Error::Invalid("configuration: join is set, but names no address".into()));
+        }
+        self.check_tls()
+            .and_then(|()| self.check_addresses(|role| role != Role::Other))
+            .and_then(|()| self.clone().with_plain_addresses().check_members())
             .and_then(|()| self.check_minimums())
             .and_then(|()| self.check_maximums())
             .and_then(|()| self.check_relations())
@@ -301,7 +311,12 @@ impl Config {
             }
             for address in [&addr.peer, &addr.client].into_iter().filter(|address| !address.is_empty()) {
                 if let Some(other) = taken.insert(address, id) {
-                    return Err(format!("address {address} is used by both member {other} and member {id}"));
+                    return Err(match other == id {
+                        true => {
+                            format!("member {id} has {address} for both peers and clients: use two ports")
+                        }
+                        false => format!("address {address} is used by both member {other} and member {id}"),
+                    });
                 }
             }
         }
@@ -312,12 +327,13 @@ impl Config {
         if self.id != 0 || !self.members.is_empty() {
             return Err("the cluster assigns the id of a joining member: omit id and members".into());
         }
-        if let Some(address) = self.join.iter().find(|address| !address.contains(':')) {
-            return Err(format!("join address {address:?} is not of the form host:port"));
+        if self.advertise_peer.is_empty() {
+            return Err("a member that joins a cluster needs advertise_peer, of the form host:port".into());
         }
-        match self.advertise_peer.contains(':') {
-            true => Ok(()),
-            false => Err("a member that joins a cluster needs advertise_peer, of the form host:port".into()),
+        let mut needed = self.join.iter().chain([&self.advertise_peer]);
+        match needed.any(|address| !address.contains(':')) {
+            true => self.check_addresses(|_| true),
+            false => Ok(()),
         }
     }
 
@@ -525,6 +541,113 @@ impl Config {
     pub fn vote_guard(&self, promise: Duration) -> Duration {
         promise.mul_f64(1.0 + self.clock_drift_max) + self.lease_margin
     }
+}
+
+/// What a member does with a configured address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Role {
+    Listens,
+    /// It dials the address, and cannot run without it.
+    Dials,
+    /// It tells others the address, or needs it only to join.
+    Other,
+}
+
+/// The port of a member that an address leads to.
+#[derive(Clone, Copy)]
+pub(crate) enum Port {
+    Peer,
+    Client,
+}
+
+impl Config {
+    /// Checks the form and the scheme of each address whose role is `selected`.
+    pub(crate) fn check_addresses(&self, selected: impl Fn(Role) -> bool) -> Result<(), String> {
+        let mut addresses = self.addresses().into_iter().filter(|(_, text, ..)| !text.is_empty());
+        addresses.try_for_each(|(setting, text, port, role)| {
+            let parse = if setting.starts_with("listen_") { Address::parse_listener } else { Address::parse };
+            let checked = parse(text).and_then(|address| self.check_scheme(&address, port));
+            checked.or_else(|why| if selected(role) { Err(format!("{setting}: {why}")) } else { Ok(()) })
+        })
+    }
+
+    /// Fails if the scheme of an address contradicts the TLS settings of its port.
+    pub(crate) fn check_scheme(&self, address: &Address, port: Port) -> Result<(), String> {
+        match port {
+            Port::Peer => {
+                address.check_scheme(self.peer_tls().is_some(), "peer_tls_cert, peer_tls_key and peer_tls_ca")
+            }
+            Port::Client => address.check_scheme(self.client_tls().is_some(), "tls_cert and tls_key"),
+        }
+    }
+
+    /// Lists the addresses, each with the name of its setting.
+    fn addresses(&self) -> Vec<(String, &str, Port, Role)> {
+        // A member listens on the first of these that is set: `listen_*`, `advertise_*`, its entry in `members`.
+        let own = |overrides: &[&String]| match overrides.iter().all(|address| address.is_empty()) {
+            true => Role::Listens,
+            false => Role::Other,
+        };
+        let (peer, client) =
+            ([&self.listen_peer, &self.advertise_peer], [&self.listen_client, &self.advertise_client]);
+        let mut all = vec![
+            ("listen_peer".to_owned(), &*self.listen_peer, Port::Peer, Role::Listens),
+            ("listen_client".to_owned(), &self.listen_client, Port::Client, Role::Listens),
+            ("advertise_peer".to_owned(), &self.advertise_peer, Port::Peer, own(&peer[..1])),
+            ("advertise_client".to_owned(), &self.advertise_client, Port::Client, own(&client[..1])),
+        ];
+        for (id, addr) in &self.members {
+            let roles = match *id == self.id {
+                true => (own(&peer), own(&client)),
+                false if self.peer_dial.contains_key(id) => (Role::Other, Role::Other),
+                false => (Role::Dials, Role::Other),
+            };
+            all.push((format!("members.{id}.peer"), &addr.peer, Port::Peer, roles.0));
+            all.push((format!("members.{id}.client"), &addr.client, Port::Client, roles.1));
+        }
+        for (id, address) in &self.peer_dial {
+            all.push((format!("peer_dial.{id}"), address, Port::Peer, Role::Dials));
+        }
+        let join = self.join.iter().flat_map(|list| Address::split_list(list));
+        let join = join.filter(|address| !address.starts_with("srv:"));
+        all.extend(join.map(|address| ("join".to_owned(), address, Port::Peer, Role::Other)));
+        all
+    }
+
+    /// Rewrites each address as `host:port`, the form that is stored and compared.
+    pub(crate) fn with_plain_addresses(mut self) -> Config {
+        let join = self.join.iter().flat_map(|list| Address::split_list(list));
+        self.join = join.map(Address::tidy).collect();
+        let members = self.members.values_mut().flat_map(|addr| [&mut addr.peer, &mut addr.client]);
+        let advertised = [&mut self.advertise_peer, &mut self.advertise_client];
+        for address in members.chain(advertised).chain(self.peer_dial.values_mut()) {
+            *address = Address::tidy(address);
+        }
+        for address in [&mut self.listen_peer, &mut self.listen_client] {
+            if let Ok(parsed) = Address::parse_listener(address) {
+                *address = parsed.to_string();
+            }
+        }
+        self
+    }
+}
+
+/// Adds the remedy to an error from listening on an address. `setting` names the one that overrides it.
+pub(crate) fn explain_listening(error: io::Error, setting: &str) -> io::Error {
+    let why = match error.kind() {
+        ErrorKind::AddrInUse => {
+            "the address is in use: stop the program that has it, or choose another port".into()
+        }
+        ErrorKind::AddrNotAvailable => {
+            format!("it is not an address of this machine: set {setting} to one that is, or to 0.0.0.0:PORT")
+        }
+        ErrorKind::PermissionDenied => "permission denied: choose a port above 1023".into(),
+        _ if error.raw_os_error().is_none() => {
+            format!("its host name is unknown here: correct it, or set {setting} to 0.0.0.0:PORT ({error})")
+        }
+        _ => return error,
+    };
+    io::Error::new::<String>(error.kind(), why)
 }
 
 fn at_least<T: PartialOrd + Debug>(field: &str, value: T, least: T) -> Result<(), String> {

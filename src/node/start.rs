@@ -51,7 +51,7 @@ use super::{
     },
 };
 use crate::{
-    config::Config,
+    config::{Config, explain_listening},
     raft::{
         format::{FENCED_FORMAT, LOG_FORMAT},
         log_store::LogStore,
@@ -103,7 +103,7 @@ impl Node {
     /// [`Error::Invalid`] if the configuration, the data directory, its disk or an address cannot
     /// be used. The message gives the reason.
     pub async fn start(config: Config) -> Result<Node, Error> {
-        config.warn_about_plaintext();
+        config.clone().with_plain_addresses().warn_about_plaintext();
         Node::start_on(Arc::new(Disks), Env::real(), config).await
     }
 
@@ -120,7 +120,7 @@ impl Node {
     }
 
     async fn open_and_start(stores: Arc<dyn Stores>, env: Env, config: Config) -> Result<Node, Error> {
-        config.validate()?;
+        let config = config.admit()?;
         let (env, tls) = tls::secure(env, &config)?;
         let dir = Arc::new(DataDir::open(&config, stores.clone())?);
         let config = join::join_if_needed(config, &dir, &env).await?;
@@ -129,8 +129,9 @@ impl Node {
         let context = Arc::new(OnceLock::new());
         let addr = config.peer_listener();
         let listening = env.net().listen(addr.clone()).await;
-        let listening =
-            listening.map_err(|e| Error::Invalid(format!("cannot listen for peers on {addr}: {e}")))?;
+        let listening = listening
+            .map_err(|e| explain_listening(e, "listen_peer"))
+            .map_err(|e| Error::Invalid(format!("cannot listen for peers on {addr}: {e}")))?;
         let service = PeerService {
             me: config.id,
             cluster_id: bootstrap.cluster_id(),

@@ -8,7 +8,7 @@ use quorate_client::pb::v1::{
     status_response::{Lag, Stage},
 };
 use quorate_store::{log, state::RevisionHash};
-use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision};
+use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision, input::Address};
 
 use super::{
     Inner, Node, ScheduledBackups,
@@ -259,8 +259,8 @@ impl Inner {
         let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
         let member = |(id, peer): (&NodeId, &Peer)| Member {
             id: *id,
-            peer_addr: peer.peer_addr.clone(),
-            client_addr: peer.client_addr.clone(),
+            peer_addr: Address::tidy(&peer.peer_addr),
+            client_addr: Address::tidy(&peer.client_addr),
             voter: voters.contains(id),
             is_leader: metrics.current_leader == Some(*id),
             is_replica: peer.is_replica,

@@ -11,7 +11,7 @@ use quorate_client::{
     },
 };
 use quorate_store::state::Applied;
-use quorate_types::{ClusterId, Error, LogId, NodeId};
+use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
 use tokio::{
     sync::{mpsc, watch},
     time::Instant,
@@ -151,8 +151,8 @@ impl PeerClients {
             return Ok(link.clone());
         }
         let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
-        let channel = PeerChannel::new(self.net.clone().channel(addr)?, self.traffic.with(target));
-        let link = Link::new(channel, envelope, self.pacing);
+        let channel = self.net.clone().channel(&Address::tidy(addr))?;
+        let link = Link::new(PeerChannel::new(channel, self.traffic.with(target)), envelope, self.pacing);
         links.insert(target, (addr.to_owned(), link.clone()));
         Ok(link)
     }

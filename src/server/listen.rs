@@ -10,7 +10,7 @@ use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tonic::transport::server::TcpIncoming;
 
 use super::ServerError;
-use crate::config::Config;
+use crate::config::{Config, explain_listening};
 
 /// Length of the kernel's accept queue.
 const BACKLOG: u32 = 1024;
@@ -33,6 +33,8 @@ struct ListenAddress {
 
 impl ListenAddress {
     fn error(&self, why: io::Error) -> ServerError {
+        let setting = if self.field.starts_with("listen_") { &self.field } else { "listen_client" };
+        let why = explain_listening(why, setting);
         ServerError::Listen { field: self.field.clone(), address: self.address.clone(), why }
     }
 }

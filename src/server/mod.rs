@@ -118,7 +118,7 @@ async fn run_member(
 ) -> Result<(), ServerError> {
     let tls = acceptor(&config)?;
     let mut shutdown = pin!(shutdown);
-    let bound = listen::bind(&config).await?;
+    let bound = listen::bind(&config.clone().with_plain_addresses()).await?;
     let node = tokio::select! {
         node = Node::start(config) => node.map_err(ServerError::Start)?,
         () = &mut shutdown => return Ok(()),

@@ -143,8 +143,9 @@ pub struct ClientBuilder {
 }
 
 impl ClientBuilder {
-    /// Starts with the default settings. Each endpoint is the `host:port` of a member. The client discovers
-    /// the remaining members through these endpoints.
+    /// Starts with the default settings. Each endpoint is the `host:port` of a member, with or without
+    /// `http://` or `https://`, or a list of them. The client discovers the remaining members through these
+    /// endpoints.
     pub fn new<E: Into<String>>(endpoints: impl IntoIterator<Item = E>) -> ClientBuilder {
         ClientBuilder {
             endpoints: endpoints.into_iter().map(Into::into).collect(),
@@ -228,12 +229,12 @@ impl ClientBuilder {
     /// Builds the client. It connects when it is first used.
     ///
     /// # Errors
-    /// `Invalid` if there is no endpoint, one is not of the form `host:port`, or the TLS files cannot be
-    /// used; `TooLarge` for more than 64 endpoints.
-    pub fn build(mut self) -> Result<Client, Error> {
+    /// `Invalid` if there is no endpoint, one is not an address, its scheme contradicts the TLS setting, or
+    /// the TLS files cannot be used; `TooLarge` for more than 64 endpoints.
+    pub fn build(self) -> Result<Client, Error> {
         let mut unique = Vec::new();
-        for endpoint in std::mem::take(&mut self.endpoints) {
-            connection::endpoint(&endpoint)?;
+        for endpoint in self.endpoints.iter().flat_map(|list| input::Address::split_list(list)) {
+            let endpoint = connection::plain_address(endpoint, self.tls.is_some())?;
             if !unique.contains(&endpoint) {
                 unique.push(endpoint);
             }
@@ -290,6 +291,10 @@ impl Client {
     /// The configured endpoints, without duplicates.
     pub fn endpoints(&self) -> Vec<String> {
         self.view().addresses().map(str::to_owned).collect()
+    }
+
+    fn plain_address(&self, endpoint: &str) -> Result<String, Error> {
+        connection::plain_address(endpoint, self.inner.settings.tls.is_some())
     }
 
     fn view(&self) -> MutexGuard<'_, ClusterView> {

@@ -27,6 +27,7 @@ use tracing::{info, warn};
 
 use super::{
     identity::{DataDir, Identity},
+    join::at,
     wiped::Strangers,
 };
 use crate::{
@@ -57,6 +58,8 @@ pub struct Bootstrap {
     process: u64,
     /// The newest log format that all founding members can read, or 0 until they have answered.
     format: AtomicU32,
+    /// Why the founding members that are missing did not answer the last call.
+    absences: Mutex<Vec<String>>,
     pub strangers: Strangers,
 }
 
@@ -77,6 +80,7 @@ impl Bootstrap {
             joined: Notify::new(),
             process: random(),
             format: AtomicU32::new(0),
+            absences: Mutex::default(),
             strangers,
         })
     }
@@ -190,7 +194,12 @@ impl Bootstrap {
                 return Ok(cluster_id);
             }
             if attempts % ATTEMPTS_PER_REPORT == 0 {
-                info!(?missing, "waiting for the founding members");
+                let reason = match &self.absences.lock()[..] {
+                    [] => "the member with the lowest id has not founded the cluster yet: see its log"
+                        .to_owned(),
+                    absences => absences.join("; "),
+                };
+                info!(?missing, reason, "waiting for the founding members");
             }
             attempts += 1;
             let _ = timeout(RETRY_INTERVAL, self.joined.notified()).await;
@@ -206,10 +215,14 @@ impl Bootstrap {
     /// along with the replies received.
     async fn identify_all(&self, peer_clients: &PeerClients) -> (Vec<NodeId>, Vec<IdentifyReply>) {
         let others = self.config.members.iter().filter(|(id, _)| **id != self.config.id);
-        let answers =
-            others.map(|(id, addr)| async move { identify(peer_clients, *id, &addr.peer).await.ok_or(*id) });
+        let answers = others.map(|(id, addr)| async move {
+            try_identify(peer_clients, *id, &addr.peer)
+                .await
+                .map_err(|error| (*id, format!("member {id}: {error}")))
+        });
         let answers = futures::future::join_all(answers).await;
-        let missing = answers.iter().filter_map(|answer| answer.as_ref().err().copied()).collect();
+        let (missing, absences) = answers.iter().filter_map(|answer| answer.as_ref().err().cloned()).unzip();
+        *self.absences.lock() = absences;
         (missing, answers.into_iter().flatten().collect())
     }
 
@@ -370,11 +383,21 @@ pub fn founding_members(config: &Config) -> BTreeMap<NodeId, Peer> {
     config.members.iter().map(|(id, addr)| (*id, peer(addr))).collect()
 }
 
+fn listed(members: &BTreeMap<NodeId, Peer>) -> String {
+    let entry = |(id, peer): (&NodeId, &Peer)| format!("{id}={},{}", peer.peer_addr, peer.client_addr);
+    members.iter().map(entry).collect::<Vec<_>>().join(";")
+}
+
 /// Asks the member at an address for its identity. Returns `None` if member `id` does not answer there. If
 /// `id` is 0, any member may answer.
 pub async fn identify(peer_clients: &PeerClients, id: NodeId, addr: &str) -> Option<IdentifyReply> {
-    let mut client = peer_clients.to(id, addr).ok()?;
-    timeout(REQUEST_TIMEOUT, client.identify()).await.ok()?.ok()
+    try_identify(peer_clients, id, addr).await.ok()
+}
+
+async fn try_identify(peer_clients: &PeerClients, id: NodeId, addr: &str) -> Result<IdentifyReply, Error> {
+    let mut client = peer_clients.to(id, addr).map_err(Error::Invalid)?;
+    let late = |_| Err(Error::deadline(format!("an answer from {addr}")));
+    timeout(REQUEST_TIMEOUT, client.identify()).await.unwrap_or_else(late).map_err(|error| at(addr, error))
 }
 
 impl BootstrapHandler for Bootstrap {
@@ -395,10 +418,10 @@ impl BootstrapHandler for Bootstrap {
         }
         if members != self.founding_members() {
             return Err(Error::WrongCluster(format!(
-                "member {} is configured with members {:?}, but the founder has {:?}",
+                "member {} is configured with members {}, but the founder has {}: give all the same list",
                 self.config.id,
-                self.founding_members(),
-                members
+                listed(&self.founding_members()),
+                listed(&members)
             )));
         }
         self.adopt(cluster_id)

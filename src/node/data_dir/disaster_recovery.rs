@@ -12,7 +12,7 @@ use std::{
 };
 
 use quorate_store::state::snapshot::backup;
-use quorate_types::{ClusterId, Error, LogId, NodeId};
+use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
 
 use super::{
     crash_recovery::{RecoveredState, recover},
@@ -51,6 +51,12 @@ impl Survivor {
     /// # Errors
     /// [`Error::Invalid`] if the directory is in use, damaged, or belongs to no member.
     pub fn open(data_dir: &Path) -> Result<Survivor, Error> {
+        if !data_dir.exists() {
+            return Err(Error::Invalid(format!(
+                "{} does not exist, so it contains no member data",
+                data_dir.display()
+            )));
+        }
         let config = Config { data_dir: data_dir.into(), ..Config::default() };
         let dir = DataDir::open(&config, Arc::new(Disks))?;
         // An earlier recovery may have been interrupted.
@@ -141,5 +147,7 @@ fn save(
         machine.membership().ok_or_else(|| io::Error::other("it contains no cluster membership"))?;
     let (membership, _) = decode_membership(encoded).map_err(io::Error::other)?;
     let own = membership.get_node(&identity.node_id).cloned().unwrap_or_default();
-    Ok(MemberAddr { peer: own.peer_addr, client: own.client_addr })
+    // Earlier releases stored addresses as they were typed. The member announces its own when it starts.
+    let client = Address::parse(&own.client_addr).map(|address| address.to_string()).unwrap_or_default();
+    Ok(MemberAddr { peer: Address::tidy(&own.peer_addr), client })
 }

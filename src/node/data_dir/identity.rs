@@ -39,10 +39,13 @@ const LOCK: &str = "LOCK";
 const DATA: [&str; 3] = ["log", "state", "snapshots"];
 /// The file that holds the join key, which identifies a joining member until it has an id.
 const JOIN_KEY: &str = "join.key";
+/// The file that exists while a backup is being restored.
+const RESTORING: &str = "restoring";
 /// The files that an unused directory may contain: leftovers from an interrupted startup or recovery, and the
 /// file system's `lost+found`.
-const HARMLESS: [&str; 9] = [
+const HARMLESS: [&str; 10] = [
     LOCK,
+    RESTORING,
     JOIN_KEY,
     "join.tmp",
     "identity.tmp",
@@ -155,8 +158,10 @@ impl DataDir {
     /// Creates the directory if it does not exist, locks it, and makes it private to its owner.
     pub fn open(config: &Config, stores: Arc<dyn Stores>) -> Result<DataDir, Error> {
         let path = config.data_dir.clone();
-        let fail =
-            |what: &str, error: io::Error| Error::Invalid(format!("{what} {}: {error}", path.display()));
+        config.warn_about_unspecified_address();
+        let fail = |what: &str, error: io::Error| {
+            Error::Invalid(format!("{what} {}: {}", path.display(), unusable(&error)))
+        };
         fs::create_dir_all(&path).map_err(|e| fail("cannot create data directory", e))?;
         refuse_foreign(&path)?;
         let lock = File::options()
@@ -198,7 +203,9 @@ impl DataDir {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 return self.refuse_data().map(|()| None);
             }
-            Err(error) => return Err(Error::Invalid(format!("cannot read {}: {error}", path.display()))),
+            Err(error) => {
+                return Err(Error::Invalid(format!("cannot read {}: {}", path.display(), unusable(&error))));
+            }
         };
         let damaged = |error: toml::de::Error| {
             Error::Invalid(format!("{} is damaged: {}", path.display(), error.message()))
@@ -264,8 +271,36 @@ impl DataDir {
         DATA.iter().try_for_each(|name| remove_dir(&self.join(name)))
     }
 
+    /// Removes what an interrupted restore has left.
+    pub fn undo_restore(&self) -> io::Result<()> {
+        if self.is_restoring() { self.abandon_restore() } else { Ok(()) }
+    }
+
+    /// Marks the data that is written from now on as incomplete, until the identity is saved.
+    pub fn begin_restore(&self) -> io::Result<()> {
+        File::create(self.join(RESTORING))?;
+        File::open(&self.path)?.sync_all()
+    }
+
+    /// Removes the data and the mark of a restore that has failed.
+    pub fn abandon_restore(&self) -> io::Result<()> {
+        self.remove_incomplete()?;
+        ignore_not_found(fs::remove_file(self.join(RESTORING)))
+    }
+
+    fn is_restoring(&self) -> bool {
+        self.join(RESTORING).exists() && !has_identity(&self.path)
+    }
+
     /// Fails if the directory has data but no identity file, which means that the file was lost.
     fn refuse_data(&self) -> Result<(), Error> {
+        if self.is_restoring() {
+            return Err(Error::Invalid(format!(
+                "the restore into data directory {} was interrupted: run `quorate restore` again, or empty the \
+                 directory",
+                self.path.display()
+            )));
+        }
         if self.is_recovering() {
             return Err(Error::Invalid(format!(
                 "the recovery of data directory {} was interrupted: run `quorate recover` again",
@@ -309,6 +344,8 @@ impl DataDir {
         atomic_file::write(&path, text.as_bytes()).map_err(|error| {
             Error::Invalid(self.explain(format!("cannot write {}: {error}", path.display())))
         })?;
+        // A mark that is left behind has no effect beside an identity, and goes with the next change.
+        let _ = fs::remove_file(self.join(RESTORING));
         if identity.initialized {
             // If the key were kept, a member that loses its data would get its old id again.
             let _ = fs::remove_file(self.join(JOIN_KEY));
@@ -327,6 +364,24 @@ impl DataDir {
     /// Returns the free space on the directory's disk.
     pub fn free_space(&self) -> io::Result<FreeSpace> {
         self.stores.free_space(&self.path)
+    }
+}
+
+/// Whether a directory belongs to a member.
+pub fn has_identity(path: &Path) -> bool {
+    path.join(IDENTITY).exists()
+}
+
+/// Says why the data directory cannot be used, and what to do about it.
+fn unusable(error: &io::Error) -> String {
+    use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+    match error.kind() {
+        AlreadyExists | NotADirectory => "a file is in the way: set data_dir to a directory".to_owned(),
+        PermissionDenied => {
+            "permission denied: give it to this user with `chown -R`, or set data_dir".to_owned()
+        }
+        ReadOnlyFilesystem => "the file system is read-only: mount it writable, or set data_dir".to_owned(),
+        _ => error.to_string(),
     }
 }
 

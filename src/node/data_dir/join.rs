@@ -3,7 +3,10 @@
 //! The request contains a random key, which is stored in the data directory. If the answer is lost, or this
 //! member stops before it has stored its id, it sends the same key again and gets the same id.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use futures::TryFutureExt;
 use quorate_client::env::Env;
@@ -99,9 +102,9 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
     let mut rounds = 0;
     loop {
         // The DNS records may not exist yet, so each round looks them up again.
-        let (addresses, mut last_error) = match discover(&config.join).await {
-            Ok(addresses) => (addresses, Error::NoLeader),
-            Err(error) => (Vec::new(), error),
+        let (addresses, mut reasons) = match discover(&config.join).await {
+            Ok(addresses) => (addresses, BTreeSet::new()),
+            Err(error) => (Vec::new(), [error.to_string()].into()),
         };
         for address in &addresses {
             let asking = ask(&peers, 0, address, &request);
@@ -109,12 +112,13 @@ async fn ask_for_id(config: &Config, key: u64, env: &Env) -> Result<JoinReply, E
                 Err(error @ (Error::Invalid(_) | Error::MemberNotFound(_) | Error::TooLarge { .. })) => {
                     return Err(error);
                 }
-                Err(error) => last_error = error,
+                Err(error) => reasons.insert(error.to_string()),
                 Ok(reply) => return Ok(reply),
-            }
+            };
         }
         if rounds % ROUNDS_PER_REPORT == 0 {
-            info!(members = ?config.join, reason = %last_error, "waiting to join the cluster");
+            let reason = Vec::from_iter(reasons).join("; ");
+            info!(members = ?config.join, reason, "waiting to join the cluster");
         }
         rounds += 1;
         sleep(RETRY_INTERVAL).await;
@@ -131,7 +135,25 @@ pub async fn ask(
     debug!(address, "asking the cluster to accept this member");
     let mut client = peers.to(id, address).map_err(Error::Invalid)?;
     let late = |_| Err(Error::deadline(format!("an answer from {address}")));
-    timeout(REQUEST_TIMEOUT, client.join(request.clone())).await.unwrap_or_else(late)
+    timeout(REQUEST_TIMEOUT, client.join(request.clone()))
+        .await
+        .unwrap_or_else(late)
+        .map_err(|error| at(address, error))
+}
+
+/// Rewrites the error of a call to a peer so that it names the address, and the usual mistakes in one.
+pub fn at(address: &str, error: Error) -> Error {
+    let why = match error {
+        Error::Protocol(why) if why.starts_with("Unimplemented") => {
+            "it is a client port, or another program's: give the member's peer address".to_owned()
+        }
+        Error::Connection { why, .. } if why.contains("accepts only TLS") => {
+            "it accepts only TLS: set peer_tls_cert, peer_tls_key and peer_tls_ca".to_owned()
+        }
+        Error::Connection { why, .. } => why,
+        error => return error,
+    };
+    Error::Connection { endpoint: address.to_owned(), why, maybe_committed: false }
 }
 
 /// Returns the leader's reply, after repeating the request there if `reply` is a redirect.

@@ -11,7 +11,7 @@
 //! | made from a backup (`quorate restore`) | `restore_backup` |
 //! | all that is left of a cluster (`quorate recover`) | `disaster_recovery` |
 //!
-//! `identity` records whose data it is, and `stores` opens the log and the state.
+//! `identity` records whose data it is, `settings` admits a configuration, and `stores` opens the log and the state.
 
 pub mod bootstrap;
 pub mod contradictions;
@@ -20,5 +20,6 @@ pub mod disaster_recovery;
 pub mod identity;
 pub mod join;
 pub mod restore_backup;
+mod settings;
 pub mod stores;
 pub mod wiped;

@@ -9,7 +9,7 @@ use openraft::{
     ServerState, async_runtime::WatchReceiver, metrics::RaftServerMetrics,
     type_config::alias::WatchReceiverOf,
 };
-use quorate_types::{Error, MemberRole, NodeId, error::LeaderHint};
+use quorate_types::{Error, MemberRole, NodeId, error::LeaderHint, input::Address};
 use tokio::time::{Instant, timeout_at};
 use tracing::debug;
 
@@ -107,7 +107,7 @@ impl Inner {
     /// The leader's id and client address, if known.
     pub fn leader_hint(&self) -> Option<LeaderHint> {
         match self.leader() {
-            Leader::Other(id, peer) => Some(LeaderHint { id, client_addr: peer.client_addr }),
+            Leader::Other(id, peer) => Some(LeaderHint { id, client_addr: Address::tidy(&peer.client_addr) }),
             Leader::Me => {
                 Some(LeaderHint { id: self.config.id, client_addr: self.config.advertised().client })
             }

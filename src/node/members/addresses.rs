@@ -1,14 +1,31 @@
 //! Checks the addresses that a member announces or that an operator assigns to it.
 
-use quorate_types::{Error, NodeId, mutant::Mutant};
+use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address, mutant::Mutant};
 
 use super::Plan;
 use crate::{
+    config::Port,
     node::{Inner, data_dir::bootstrap::identify},
     raft::peer_clients::PeerClients,
 };
 
 impl Inner {
+    /// Checks the addresses in a change, and rewrites them as `host:port`.
+    pub(super) fn with_plain_addresses(&self, mut change: MemberChange) -> Result<MemberChange, Error> {
+        if let MemberChange::Add(NewMember { peer_addr, client_addr, .. })
+        | MemberChange::Update { peer_addr, client_addr, .. } = &mut change
+        {
+            for (text, port) in [(peer_addr, Port::Peer), (client_addr, Port::Client)] {
+                if !text.is_empty() {
+                    let address = Address::parse(text).map_err(Error::Invalid)?;
+                    self.config.check_scheme(&address, port).map_err(Error::Invalid)?;
+                    *text = address.to_string();
+                }
+            }
+        }
+        Ok(change)
+    }
+
     /// Checks that a member answers at the address that it announces.
     pub(super) async fn check_reachable(&self, id: NodeId, addr: &str) -> Result<(), Error> {
         match id == self.config.id || self.answers_at(id, addr).await? {

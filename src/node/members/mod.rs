@@ -11,6 +11,7 @@
 mod addresses;
 mod plan;
 mod upkeep;
+mod warnings;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -26,7 +27,7 @@ use openraft::{
     raft::Precondition,
 };
 use quorate_client::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
-use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId};
+use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId, input::Address};
 use tokio::time::{Instant, sleep};
 use tracing::info;
 
@@ -79,6 +80,7 @@ impl Node {
         options: CallOptions,
     ) -> Result<ChangedMembers, Error> {
         let (node, call) = (&self.inner, &self.enter(options).await?);
+        let change = node.with_plain_addresses(change)?;
         if change == MemberChange::Upgrade && !node.leads() {
             // A leader of an older version would report success, because it knows of no newer format.
             node.check_versions(true).await?;
@@ -147,6 +149,8 @@ impl Inner {
     /// is the leader, returns only the leader's address.
     pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
         let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id } = request;
+        // A member of an earlier release sends its addresses as they were typed.
+        let (peer_addr, client_addr) = (Address::tidy(&peer_addr), Address::tidy(&client_addr));
         let known = self.members.peer_addr(member_id).or_else(|| self.peer_addrs().remove(&member_id));
         if known.is_some_and(|known| known != peer_addr) {
             check_syntax(&peer_addr, &client_addr)?;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::ChangeMembers;
-use quorate_types::{Error, Limit, MemberChange, NewMember, NodeId};
+use quorate_types::{Error, Limit, MemberChange, NewMember, NodeId, input::Address};
 
 use crate::raft::{
     format::{self, LOG_FORMAT},
@@ -91,7 +91,9 @@ impl Current<'_> {
             self.check_unused(*id, [&member.peer_addr, &member.client_addr])?;
             return self.announce(*id, [&member.peer_addr, &member.client_addr]);
         }
-        let is_expected = |peer: &Peer| peer.joined == Joined::Expected && peer.peer_addr == member.peer_addr;
+        let is_expected = |peer: &Peer| {
+            peer.joined == Joined::Expected && Address::tidy(&peer.peer_addr) == member.peer_addr
+        };
         let Some((id, peer)) = self.membership.nodes().find(|(_, peer)| is_expected(peer)) else {
             return self.add(member, joined);
         };
@@ -104,7 +106,8 @@ impl Current<'_> {
             )));
         }
         check_syntax(&member.peer_addr, &member.client_addr)?;
-        Ok(self.set(*id, Peer { joined, client_addr: member.client_addr.clone(), ..peer.clone() }))
+        let NewMember { peer_addr, client_addr, .. } = member.clone();
+        Ok(self.set(*id, Peer { joined, peer_addr, client_addr, ..peer.clone() }))
     }
 
     fn add(&self, member: &NewMember, joined: Joined) -> Result<Plan, Error> {

@@ -10,7 +10,7 @@ use quorate_types::{Error, MemberChange, NodeId, mutant::Mutant};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::{Plan, in_progress};
+use super::{Plan, in_progress, warnings::Warnings};
 use crate::{
     discovery::discover,
     node::{
@@ -36,9 +36,11 @@ const SILENCE_MAX: Duration = Duration::from_secs(5);
 const ATTEMPTS_PER_REPORT: u32 = 20;
 
 /// Completes changes that a previous leader started, and promotes new members. Does nothing while another
-/// member is the leader.
+/// member is the leader, except that every member warns about what needs an operator.
 pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
+    let mut warnings = Warnings::default();
     loop {
+        warnings.update(&node);
         let committed = node.state.view().applied.map(|at| at.index);
         sleep(COMPLETION_INTERVAL).await;
         if node.leads()

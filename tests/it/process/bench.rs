@@ -152,7 +152,7 @@ fn invalid_options_are_refused_with_a_reason() {
         ("scan --pipeline", "--pipeline does not apply to the scan workload"),
         ("pipeline --etcd 127.0.0.1:2379", "etcd does not support pipelining"),
         ("put --server-pids 4194305", "there is no process 4194305"),
-        ("put --endpoints nonsense", "is not an endpoint"),
+        ("put --endpoints nonsense", "is not an address"),
         ("put --html no/such/directory/page.html", "cannot write no/such/directory/page.html"),
         ("put --clients 0", "0 is not in 1..=100000"),
         ("put --duration 1ms", "between 100ms and 1day"),

@@ -16,7 +16,7 @@ use futures::{
 };
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
-use quorate_types::Error;
+use quorate_types::{Error, input::Address};
 use tokio::time::{Instant, timeout};
 use tonic::{
     Response, Status,
@@ -172,12 +172,18 @@ fn timed_out(limit: Duration) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, format!("no connection within {} ms", limit.as_millis()))
 }
 
-/// Parses an address of the form `host:port`.
-pub(super) fn endpoint(address: &str) -> Result<Endpoint, Error> {
-    let invalid = || Error::Invalid(format!("{address:?} is not an endpoint of the form host:port"));
-    let (host, port) = address.rsplit_once(':').ok_or_else(invalid)?;
-    if host.is_empty() || port.parse::<u16>().is_err() || address.contains('/') {
-        return Err(invalid());
-    }
-    Endpoint::from_shared(format!("http://{address}")).map_err(|_| invalid())
+/// Returns an endpoint as `host:port`, however it was written.
+///
+/// # Errors
+/// `Invalid` if it is not an address, or its scheme contradicts `has_tls`.
+pub(super) fn plain_address(endpoint: &str, has_tls: bool) -> Result<String, Error> {
+    let address = Address::parse(endpoint).map_err(Error::Invalid)?;
+    address.check_scheme(has_tls, "a CA, with --tls-ca or ClientBuilder::tls").map_err(Error::Invalid)?;
+    Ok(address.to_string())
+}
+
+fn endpoint(address: &str) -> Result<Endpoint, Error> {
+    let address = Address::parse(address).map_err(Error::Invalid)?;
+    Endpoint::from_shared(format!("http://{address}"))
+        .map_err(|_| Error::Invalid(format!("{address} is not an address of the form host:port")))
 }

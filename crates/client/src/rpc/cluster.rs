@@ -104,6 +104,7 @@ impl Client {
         options: CallOptions,
     ) -> BoxFuture<'a, Result<v1::StatusResponse, Error>> {
         boxed(async move {
+            let endpoint = &self.plain_address(endpoint)?;
             let plan = self.plan(Kind::Read, Route::Any, options)?;
             let send =
                 |to: Transport, request| async move { services::cluster(to.channel).status(request).await };
@@ -139,6 +140,7 @@ impl Client {
         options: CallOptions,
     ) -> BoxFuture<'a, Result<v1::StateHashResponse, Error>> {
         boxed(async move {
+            let endpoint = &self.plain_address(endpoint)?;
             let plan = self.plan(Kind::Read, Route::Any, options)?;
             let send = |to: Transport, request| async move {
                 MaintenanceClient::new(to.channel).state_hash(request).await

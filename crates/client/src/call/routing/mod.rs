@@ -265,6 +265,8 @@ impl ClusterView {
         if address.is_empty() || member == 0 {
             return;
         }
+        // Earlier releases stored addresses as they were typed.
+        let address = &*quorate_types::input::Address::tidy(address);
         if let Some(endpoint) = self.endpoint(address) {
             endpoint.member = Some(member);
             return;
