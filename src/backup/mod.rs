@@ -12,6 +12,7 @@ mod reader;
 mod save;
 mod sink;
 mod source;
+mod unpack;
 
 pub use self::{
     error::SaveError,
@@ -20,4 +21,5 @@ pub use self::{
     save::save,
     sink::Sink,
     source::Source,
+    unpack::unpack,
 };

@@ -9,7 +9,6 @@
 use std::{
     collections::BTreeMap,
     error::Error as StdError,
-    io::BufReader,
     sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
@@ -34,7 +33,7 @@ use super::{
     stores::{Disks, Stores},
 };
 use crate::{
-    backup::{Location, Source},
+    backup::{Location, Source, unpack},
     config::Config,
     raft::{
         codec::encode_membership,
@@ -80,7 +79,15 @@ pub struct RestoredCluster {
 /// [`Error::Invalid`] if the backup, the configuration or the data directory cannot be used. Nothing
 /// is written unless the whole backup is intact.
 pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Result<RestoredCluster, Error> {
-    config.validate()?;
+    if !config.join.is_empty() {
+        return Err(Error::Invalid(
+            "the configuration has `join`, but a backup founds a new cluster: replace `join` with `id` and \
+             `members`, here and for `quorate serve`. To get this member back into a running cluster, start it \
+             with an empty data directory and no backup"
+                .to_owned(),
+        ));
+    }
+    let config = &config.clone().admit()?;
     if let Some(founder) = config.members.keys().next().filter(|founder| **founder != config.id) {
         return Err(Error::Invalid(format!(
             "member {founder} founds the cluster: restore the backup there, and start member {} with an \
@@ -88,18 +95,21 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
             config.id
         )));
     }
-    let mut file = open(source)?;
+    let mut file = open(source)?.rewindable().map_err(|error| Error::Invalid(error.to_string()))?;
     let backup = inspect(&mut file, source)?;
     file.rewind().map_err(|error| Error::Invalid(error.to_string()))?;
     let (revision, time) = select(&backup, point)?;
     let dir = DataDir::open(config, Arc::new(Disks))?;
     let shown = dir.path().display();
-    if dir.identity(config)?.is_some() {
-        return Err(Error::Invalid(format!("data directory {shown} is not empty: it belongs to a member")));
+    dir.undo_restore().map_err(|error| Error::Invalid(format!("cannot empty {shown}: {error}")))?;
+    if dir.stored_identity()?.is_some() {
+        return Err(Error::Invalid(format!(
+            "data directory {shown} is not empty: it belongs to a member. Move it aside, or choose another"
+        )));
     }
     let written = write(config, file, revision, &dir).map_err(|why| {
         let why = dir.explain(why.to_string());
-        Error::Invalid(match dir.remove_incomplete() {
+        Error::Invalid(match dir.abandon_restore() {
             Ok(()) => format!("cannot restore: {why}"),
             Err(error) => format!("cannot restore: {why}. Remove the incomplete data in {shown}: {error}"),
         })
@@ -135,8 +145,8 @@ pub fn inspect_backup(source: &Location) -> Result<VerifiedBackup, Error> {
 }
 
 fn inspect(file: &mut Source, source: &Location) -> Result<VerifiedBackup, Error> {
-    let inspected = backup::inspect(BufReader::new(file));
-    inspected.map_err(|error| Error::Invalid(format!("{source}: {error}")))
+    let content = unpack(file).map_err(|error| Error::Invalid(format!("{source}: {error}")))?;
+    backup::inspect(content).map_err(|error| Error::Invalid(format!("{source}: {error}")))
 }
 
 fn open(source: &Location) -> Result<Source, Error> {
@@ -192,7 +202,8 @@ fn write(
         .collect();
     let highest_id = nodes.keys().next_back().copied().unwrap_or(0);
     let members = Membership::new(vec![nodes.keys().copied().collect()], nodes)?;
-    let mut source = BufReader::new(file);
+    dir.begin_restore()?;
+    let mut source = unpack(file)?;
     backup::read_head(&mut source)?;
     let engine = Disks.generations(config, &dir.join("state")).open_current()?;
     let mut at = LogId::default();
