@@ -2,8 +2,9 @@
 
 use std::{
     ffi::OsStr,
-    io::{self, Read},
+    io::{self, IsTerminal, Read},
     os::unix::ffi::{OsStrExt, OsStringExt},
+    path::Path,
     process::ExitCode,
 };
 
@@ -21,8 +22,7 @@ use super::{
     output::{
         self, AnswerObject, DeleteObject, PairObject, PutObject, RangeObject, ScanEndObject, TxnObject,
     },
-    success_if,
-    txn::{json, text},
+    success_if, txn,
 };
 
 /// The maximum number of bytes read from standard input. It bounds memory use, and exceeds the members'
@@ -205,12 +205,13 @@ fn branch(result: &TxnResult) -> &'static str {
 
 fn read_txn(argument: Option<String>, is_json: bool) -> Result<Txn, Failure> {
     let text = match argument {
-        Some(text) if text != "-" => text,
-        _ => String::from_utf8(read_stdin()?)
-            .map_err(|_| Failure::usage("the transaction on standard input is not UTF-8"))?,
+        Some(path) if Path::new(&path).is_file() && !path.contains(char::is_whitespace) => {
+            return Err(Failure::usage(format!("{path} is a file: to apply it, run `quorate txn < {path}`")));
+        }
+        Some(text) if text != "-" => text.into_bytes(),
+        _ => read_stdin()?,
     };
-    let parsed = if is_json { json::parse(&text) } else { text::parse(&text) };
-    parsed.map_err(Failure::usage)
+    txn::read(&text, is_json).map_err(Failure::usage)
 }
 
 /// Prints one line per operation, followed by its pairs. The recursion is bounded by the server's nesting
@@ -289,6 +290,9 @@ fn print_chunk(context: &mut Context<'_>, kvs: Vec<KeyValue>, keys_only: bool) -
 
 /// Reads all of standard input.
 fn read_stdin() -> Result<Vec<u8>, Failure> {
+    if io::stdin().is_terminal() {
+        note("reading from the terminal: end the input with Ctrl-D");
+    }
     let mut bytes = Vec::new();
     let read = io::stdin().lock().take(STDIN_BYTES_MAX as u64 + 1).read_to_end(&mut bytes);
     read.map_err(|error| Failure::usage(format!("cannot read standard input: {error}")))?;

@@ -35,7 +35,7 @@ use quorate_types::MemberChange;
 pub use self::{
     args::{
         ClientCommand, GlobalArgs, GuardLockedArgs, MemberCommand, OutputForm, RunHealthCheckArgs,
-        RunLockedArgs,
+        RunLockedArgs, parsers::duration,
     },
     context::Context,
     failure::Failure,

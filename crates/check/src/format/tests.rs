@@ -225,10 +225,15 @@ fn the_format_is_detected_from_the_first_bytes() {
     for text in [&edn[..], jsonl.as_bytes(), b"; a comment\n [{:process 0, :type :invoke, :f :write}]"] {
         assert_eq!(history(text).expect("a history"), 1);
         assert_eq!(history(&[b"\xef\xbb\xbf", text].concat()).expect("the BOM is skipped"), 1);
+        let with_cr = text.iter().map(|byte| if *byte == b'\n' { b'\r' } else { *byte });
+        let utf16: Vec<u8> = with_cr.flat_map(|byte| [byte, 0]).collect();
+        assert_eq!(history(&utf16).expect("UTF-16 is decoded"), 1);
     }
+    assert_eq!(history(format!("# a run\n\n{jsonl}// the end").as_bytes()).expect("comments are skipped"), 1);
+    let array = history(b"[\n  {\n    \"quorate_history\": 1").expect_err("an array").to_string();
+    assert!(array.contains("found a JSON array"), "{array}");
     for (text, expected) in [
         (&b"\x1f\x8b\x08"[..], "found a gzip archive: decompress it first"),
-        (b"\xff\xfe{\0:\0", "found UTF-16 text: convert it to UTF-8 first"),
         (b"JEPSEN\0\0", "found Jepsen's binary format: use history.edn from the same run"),
     ] {
         let error = history(text).expect_err(expected).to_string();

@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum};
 use quorate_client::TlsFiles;
-use quorate_types::{Consistency, Level, Revision, Route};
+use quorate_types::{Consistency, Level, Revision, Route, input::Address};
 
 use super::parsers::{one_of, positive_duration};
 
@@ -92,6 +92,28 @@ impl GlobalArgs {
             level => level,
         };
         Ok(Consistency { level, route: self.route })
+    }
+
+    /// Returns the endpoints as `host:port` or `srv:NAME`, however they were written.
+    ///
+    /// # Errors
+    /// Fails if there is none, one is not an address, or its scheme contradicts the TLS options.
+    pub fn plain_endpoints(&self) -> Result<Vec<String>, String> {
+        let plain = |text: &str| match Address::parse(text) {
+            Ok(address) => {
+                address.check_scheme(self.tls().is_some(), "--tls-ca").map(|()| address.to_string())
+            }
+            Err(_) if text.starts_with("srv:") => Ok(text.to_owned()),
+            Err(why) => Err(why),
+        };
+        // clap has split the list at its commas, so quotes around it are now on different entries.
+        let endpoints =
+            Address::split_list(&self.endpoints.join(",")).map(plain).collect::<Result<Vec<_>, _>>();
+        let source = if self.endpoints_explicit { "--endpoints" } else { "QUORATE_ENDPOINTS" };
+        match endpoints.map_err(|why| format!("{source}: {why}"))? {
+            none if none.is_empty() => Err(format!("{source} is empty: list members as host:port")),
+            endpoints => Ok(endpoints),
+        }
     }
 
     /// Returns the TLS files, or `None` for a plaintext connection.

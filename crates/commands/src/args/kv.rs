@@ -101,7 +101,7 @@ pub struct PutArgs {
     #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "ID", value_parser = lease_id)]
     pub lease: u64,
     /// Delete the key after this time, such as 30s or 12h, unless it is put again.
-    #[arg(long, value_parser = humantime::parse_duration, conflicts_with = "lease", value_name = "TIME")]
+    #[arg(long, value_parser = super::parsers::duration, conflicts_with = "lease", value_name = "TIME")]
     pub ttl: Option<Duration>,
     /// Print the previous key-value pair.
     #[arg(long)]

@@ -14,7 +14,7 @@ pub enum LeaseCommand {
     #[command(after_help = help::LEASE)]
     Grant {
         /// Time to live: the lease expires this long after its last renewal.
-        #[arg(long, value_parser = humantime::parse_duration, default_value = "60s", value_name = "TIME")]
+        #[arg(long, value_parser = super::parsers::duration, default_value = "60s", value_name = "TIME")]
         ttl: Duration,
         /// Id of the lease; 0 lets the cluster choose one.
         #[arg(long, default_value_t = 0, hide_default_value = true, value_name = "ID", value_parser = lease_id)]

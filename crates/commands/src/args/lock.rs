@@ -44,17 +44,17 @@ pub enum LockCommand {
 #[derive(Debug, Args)]
 pub struct HoldArgs {
     /// Time after which the lock is released if its holder dies.
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "10s", value_name = "TIME")]
+    #[arg(long, value_parser = super::parsers::duration, default_value = "10s", value_name = "TIME")]
     pub ttl: Duration,
     /// How long to wait for the lock; 0s fails immediately if it is taken [default: no limit]
-    #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
+    #[arg(long, value_parser = super::parsers::duration, value_name = "TIME")]
     pub wait: Option<Duration>,
     /// Exit code if another client still holds the lock after --wait [default: 1]
     #[arg(long, requires = "wait", value_name = "N")]
     pub busy_exit_code: Option<u8>,
     /// How long the processes that COMMAND leaves running may take to exit. Those that write its output
     /// get more time while they work.
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "10s", value_name = "TIME")]
+    #[arg(long, value_parser = super::parsers::duration, default_value = "10s", value_name = "TIME")]
     pub grace: Duration,
     /// Command to run while holding the lock. Without one, print the key and token, and hold the
     /// lock until interrupted.
@@ -82,7 +82,7 @@ pub struct HealthArgs {
     pub health_failures: NonZeroU32,
     /// How long COMMAND may take to pass its first check. Failures do not count until then.
     #[arg(long, requires_all = ["health", "command"], conflicts_with = "health_external")]
-    #[arg(value_parser = humantime::parse_duration, default_value = "30s", value_name = "TIME")]
+    #[arg(value_parser = super::parsers::duration, default_value = "30s", value_name = "TIME")]
     pub health_start: Duration,
     /// The check tests a service other than COMMAND, so it must pass before the lock is taken. Implied
     /// without a COMMAND.
@@ -124,7 +124,7 @@ pub struct GuardLockedArgs {
     #[arg(long, value_name = "FD")]
     pub lifeline: i32,
     /// Time to live of the lock.
-    #[arg(long, value_parser = humantime::parse_duration, value_name = "TIME")]
+    #[arg(long, value_parser = super::parsers::duration, value_name = "TIME")]
     pub ttl: Duration,
     /// Process group of the command.
     #[arg(long, value_name = "PID")]

@@ -1,6 +1,7 @@
 //! The arguments of `member`.
 
 use clap::Subcommand;
+use quorate_types::input::Address;
 
 use crate::help;
 
@@ -86,9 +87,11 @@ pub struct MemberAddrArg {
 
 /// Parses `PEER[,CLIENT]`. The cluster checks the addresses.
 fn member_addr(text: &str) -> Result<MemberAddrArg, String> {
-    let (peer_addr, client_addr) = text.split_once(',').unwrap_or((text, ""));
-    match client_addr.contains(',') {
-        true => Err("expected PEER[,CLIENT], e.g. 10.0.0.4:7501,10.0.0.4:7401".to_owned()),
-        false => Ok(MemberAddrArg { peer_addr: peer_addr.into(), client_addr: client_addr.into() }),
+    match Address::split_list(text).collect::<Vec<_>>()[..] {
+        [peer] if !text.trim_start().starts_with(',') => {
+            Ok(MemberAddrArg { peer_addr: peer.into(), client_addr: String::new() })
+        }
+        [peer, client] => Ok(MemberAddrArg { peer_addr: peer.into(), client_addr: client.into() }),
+        _ => Err("expected PEER[,CLIENT], e.g. 10.0.0.4:7501,10.0.0.4:7401".to_owned()),
     }
 }

@@ -5,7 +5,7 @@ mod kv;
 mod lease;
 mod lock;
 mod member;
-mod parsers;
+pub mod parsers;
 
 use std::ffi::OsString;
 

@@ -3,6 +3,9 @@
 use std::{num::ParseIntError, time::Duration};
 
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use quorate_types::input;
+
+use crate::note;
 
 /// Returns a parser that maps each name in `values` to its value.
 pub fn one_of<T, const N: usize>(values: [(&'static str, T); N]) -> impl TypedValueParser<Value = T>
@@ -19,11 +22,21 @@ pub fn lease_id(text: &str) -> Result<u64, ParseIntError> {
     text.strip_suffix(".0").unwrap_or(text).parse()
 }
 
+/// Parses a duration, and warns if it probably does not mean what its author thinks.
+///
+/// # Errors
+/// Fails with the cause and the remedy.
+pub fn duration(text: &str) -> Result<Duration, String> {
+    if let Some(doubt) = input::duration::doubt(text) {
+        note(doubt);
+    }
+    input::duration::parse(text)
+}
+
 /// Parses a duration and rejects zero.
 pub fn positive_duration(text: &str) -> Result<Duration, String> {
-    match humantime::parse_duration(text) {
-        Ok(time) if time.is_zero() => Err("must be longer than 0".into()),
-        Ok(time) => Ok(time),
-        Err(error) => Err(error.to_string()),
+    match duration(text)? {
+        Duration::ZERO => Err("must be longer than 0".into()),
+        time => Ok(time),
     }
 }

@@ -1,7 +1,9 @@
 //! `status`, `members` and `hash`: query the members, and print each member's answer.
 
+mod reach;
+
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     io::{self, Write},
     process::ExitCode,
     time::Duration,
@@ -15,6 +17,7 @@ use serde::Serialize;
 use super::{
     Context, Failure,
     args::OutputForm,
+    note,
     output::{self, ErrorObject, HashObject, MemberObject, StatusObject, Unreachable, list_object},
     success_if,
 };
@@ -179,7 +182,11 @@ fn status_row(endpoint: &str, status: &v1::StatusResponse, lag: Option<&u64>) ->
 pub(super) async fn members(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     let answer = context.client.members(context.options()).await?;
     require_one_cluster(context).await?;
-    print_members(context, answer.header, answer.members)?;
+    let unreachable = reach::unreachable(context, &answer.members).await;
+    let advice: Vec<_> =
+        answer.members.iter().filter(|it| unreachable.contains(&it.id)).map(reach::advice).collect();
+    print_list(context, answer.header, answer.members, &unreachable)?;
+    advice.into_iter().for_each(note);
     Ok(ExitCode::SUCCESS)
 }
 
@@ -189,19 +196,33 @@ pub(super) fn print_members(
     header: Option<v1::Header>,
     members: Vec<v1::Member>,
 ) -> Result<(), Failure> {
+    print_list(context, header, members, &BTreeSet::new())
+}
+
+fn print_list(
+    context: &mut Context<'_>,
+    header: Option<v1::Header>,
+    members: Vec<v1::Member>,
+    unreachable: &BTreeSet<u64>,
+) -> Result<(), Failure> {
     if context.global.output == OutputForm::Json {
         let header = Header::from(header.unwrap_or_default());
         output::json(context.out, &list_object::<MemberObject, _>(header, "members", members))?;
     } else {
-        writeln!(context.out, "{}", members_table(&members))?;
+        writeln!(context.out, "{}", members_table(&members, unreachable))?;
+        context.out.flush()?;
+        if members.iter().filter(|member| !member.is_replica && member.replaces == 0).count() == 2 {
+            note("a cluster of two voters stops if either does: add a third, or keep one as a read replica");
+        }
     }
     Ok(())
 }
 
-fn members_table(members: &[v1::Member]) -> String {
+fn members_table(members: &[v1::Member], unreachable: &BTreeSet<u64>) -> String {
     let row = |member: &v1::Member| {
         let leads = if member.is_leader { "leader" } else { "-" };
-        let [id, kind, leads] = [member.id.to_string(), kind(member), leads.to_owned()];
+        let kind = kind(member) + if unreachable.contains(&member.id) { ", unreachable" } else { "" };
+        let [id, kind, leads] = [member.id.to_string(), kind, leads.to_owned()];
         vec![id, kind, leads, member.peer_addr.clone(), member.client_addr.clone()]
     };
     output::table(&["ID", "KIND", "LEADS", "PEERS", "CLIENTS"], members.iter().map(row))

@@ -31,7 +31,16 @@ pub fn parse(text: &str) -> Result<Txn, ParseError> {
         let why = why.split(" at line ").next().unwrap_or_default();
         // serde_json says "expected value" even if there is a value, but of the wrong type.
         let is_type_error = why.starts_with("invalid ") || why == "expected value";
-        let why = if why == "expected value" { "a value of the wrong type" } else { why }.to_owned();
+        let why = match why {
+            "expected value" => "a value of the wrong type",
+            "expected ident" => "expected JSON, with strings in double quotes",
+            "key must be a string" => "expected a name in double quotes; JSON has no comments",
+            cut if cut.starts_with("EOF while") => {
+                "the JSON ends too early: a quote or a bracket is not closed"
+            }
+            other => other,
+        };
+        let why = why.to_owned();
         match is_type_error.then(|| field_before(text, line, column)).flatten() {
             Some(field) => ParseError { line, column, why: format!("{field}: {why}") },
             None => ParseError { line, column, why },

@@ -6,6 +6,8 @@
 
 use super::ParseError;
 
+const LINE_ENDS: [char; 2] = ['\n', '\r'];
+
 /// The kinds of tokens.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
@@ -33,7 +35,7 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token>, ParseError> {
         let start = text.len() - rest.len();
         let error = |at, why: &str| ParseError::new(text, start + at, why);
         let (kind, length) = match first {
-            '\n' | ';' => (Kind::End, 1),
+            '\n' | '\r' | ';' => (Kind::End, 1),
             '"' => quoted(rest).map_err(|(at, why)| error(at, why))?,
             '(' | ')' | '=' | '!' | '<' | '>' => {
                 let symbol = symbol(rest).map_err(|why| error(0, &why))?;
@@ -54,8 +56,19 @@ pub(super) fn tokens(text: &str) -> Result<Vec<Token>, ParseError> {
 
 /// Skips leading white space and any comment, but stops at a line break.
 fn skip_blanks(text: &str) -> &str {
-    let text = text.trim_start_matches(|c: char| c != '\n' && c.is_whitespace());
-    if text.starts_with('#') { &text[text.find('\n').unwrap_or(text.len())..] } else { text }
+    // A byte order mark follows a line break if files were concatenated.
+    let text =
+        text.trim_start_matches(|c: char| !LINE_ENDS.contains(&c) && (c.is_whitespace() || c == '\u{feff}'));
+    if text.starts_with('#') { &text[text.find(LINE_ENDS).unwrap_or(text.len())..] } else { text }
+}
+
+/// Returns the first word that is enclosed in single or typographic quotes, which do not quote.
+pub(super) fn wrongly_quoted(text: &str) -> Option<String> {
+    const QUOTES: [char; 6] = ['\'', '\u{2018}', '\u{2019}', '\u{201c}', '\u{201d}', '\u{201e}'];
+    tokens(text).ok()?.into_iter().find_map(|token| match token.kind {
+        Kind::Word(word) if word.starts_with(QUOTES) && word.ends_with(QUOTES) => Some(word),
+        _ => None,
+    })
 }
 
 fn symbol(text: &str) -> Result<&'static str, String> {

@@ -155,3 +155,35 @@ fn json_errors_name_line_and_column() {
     let deep = r#"{"then":[{"txn":"#.repeat(1000);
     assert!(json::parse(&deep).is_err_and(|error| error.why.contains("recursion")));
 }
+
+#[test]
+fn a_transaction_is_the_same_however_it_was_saved() {
+    let meant = super::read(b"then put a b; then put c d", false).expect("valid");
+    let json = r#"{"then": [{"put": {"key": "a", "value": "b"}}, {"put": {"key": "c", "value": "d"}}]}"#;
+    for text in ["# comment\rthen put a b\rthen put c d\r", "then put a b\r\n\u{feff}then put c d\r\n", json]
+    {
+        let marked = format!("\u{feff}{text}");
+        let utf16: Vec<u8> = marked.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        for saved in [text.as_bytes(), marked.as_bytes(), &utf16] {
+            assert_eq!(super::read(saved, false).as_ref(), Ok(&meant), "{text:?}");
+        }
+    }
+    let escaped = super::read(br#"then put a "x\r\ny""#, false);
+    assert_eq!(super::read(b"then put a \"x\r\ny\"", false), escaped, "a value keeps its bytes");
+}
+
+#[test]
+fn a_file_that_is_no_transaction_is_refused_with_the_cause() {
+    for (text, is_json, cause) in [
+        ("", false, "empty"),
+        (" \n", true, "empty"),
+        ("# only a comment\r", false, "empty"),
+        ("then put a b", true, "leave out --json"),
+        ("then put a b\rput c d", false, "line 2, column 1"),
+        ("value(\"a\") = \"1\"", false, "unlike in etcdctl"),
+        ("{\u{201c}then\u{201d}: []}", true, "typographic quotes"),
+    ] {
+        let why = super::read(text.as_bytes(), is_json).expect_err(cause);
+        assert!(why.contains(cause), "{why}");
+    }
+}

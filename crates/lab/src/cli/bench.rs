@@ -43,7 +43,7 @@ pub struct BenchArgs {
     #[arg(value_parser = duration_from(Duration::from_millis(100)))]
     pub duration: Duration,
     /// Length of the warm-up before the measurement.
-    #[arg(long, default_value = "2s", value_parser = humantime::parse_duration, value_name = "TIME")]
+    #[arg(long, default_value = "2s", value_parser = quorate_commands::duration, value_name = "TIME")]
     pub warmup: Duration,
     /// Size of each value, up to 64MiB.
     #[arg(long, default_value = "256", value_parser = parse_value_size, value_name = "BYTES")]

@@ -16,6 +16,7 @@ use quorate_check::{
     format::{self, Format, jepsen},
 };
 use quorate_commands::{Failure, GlobalArgs, OutputForm, byte_size, output};
+use quorate_types::input::text::unreadable;
 
 mod verdict;
 
@@ -32,7 +33,7 @@ pub struct CheckArgs {
     #[arg(long, value_name = "MODEL")]
     pub model: Option<Model>,
     /// Time limit for searches. Anything undecided by then is reported as unknown.
-    #[arg(long, value_parser = humantime::parse_duration, default_value = "60s", value_name = "TIME")]
+    #[arg(long, value_parser = quorate_commands::duration, default_value = "60s", value_name = "TIME")]
     pub deadline: Duration,
     /// Memory limit for searches, such as 512MiB.
     #[arg(long, value_parser = byte_size::parse::<u64>, default_value = "2GiB", value_name = "SIZE")]
@@ -89,7 +90,8 @@ fn read(args: &CheckArgs) -> Result<History, Failure> {
     let history = match &*args.file.to_string_lossy() {
         "-" => format::read(io::stdin().lock(), args.format),
         _ => {
-            let file = File::open(&args.file).map_err(|error| file_error(&args.file, &error))?;
+            let file = File::open(&args.file);
+            let file = file.map_err(|error| file_error(&args.file, &unreadable(&args.file, &error)))?;
             format::read(BufReader::with_capacity(BUFFER_BYTES, file), args.format)
         }
     };

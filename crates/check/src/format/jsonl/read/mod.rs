@@ -13,6 +13,7 @@ use crate::{
     format::{
         Malformed, ROW_BYTES_MAX, ReadError,
         order::{self, LineNumbers},
+        start::is_blank_or_comment,
         text::Interner,
     },
     history::{About, Delivery, DeliveryKind, Event, History},
@@ -41,7 +42,7 @@ impl FieldError {
 pub fn read(mut input: impl BufRead) -> Result<History, ReadError> {
     let mut reader = Reader::default();
     let mut line = Vec::new();
-    let mut number = 0;
+    let (mut number, mut has_begun) = (0, false);
     loop {
         line.clear();
         number += 1;
@@ -54,10 +55,14 @@ pub fn read(mut input: impl BufRead) -> Result<History, ReadError> {
             return Err(Malformed::new(number, ROW_BYTES_MAX, what).into());
         }
         let line = line.trim_ascii_end();
-        let found = if number == 1 { reader.about(line) } else { reader.row(line, number) };
+        if is_blank_or_comment(line) {
+            continue;
+        }
+        let found = if has_begun { reader.row(line, number) } else { reader.about(line) };
+        has_begun = true;
         found.map_err(|(column, what)| Malformed::new(number, column, what))?;
     }
-    if number == 1 {
+    if !has_begun {
         return Err(Malformed::new(1, 1, format!("expected {EXPECTED_FIRST}, found nothing")).into());
     }
     let Reader { mut history, lines, .. } = reader;
@@ -91,9 +96,6 @@ impl Reader {
     }
 
     fn row(&mut self, line: &[u8], number: usize) -> Result<(), ErrorAt> {
-        if line.is_empty() {
-            return Ok(());
-        }
         match kind(line) {
             Kind::Operation => {
                 let row: OperationRow = parse(line)?;
