@@ -15,6 +15,7 @@ mod client_options;
 mod cluster;
 mod help;
 mod manual;
+mod mistakes;
 mod recover;
 mod restore;
 mod serve;
@@ -28,9 +29,10 @@ use std::{
     thread,
 };
 
+use clap::CommandFactory;
 use futures::future::LocalBoxFuture;
 use quorate_commands::{
-    Context, Failure, OutputForm,
+    Context, Failure, OutputForm, note,
     output::{self, FailureObject},
     supervisor,
 };
@@ -41,7 +43,7 @@ use tokio::{
 };
 
 pub use self::args::Cli;
-use self::args::Command;
+use self::{args::Command, mistakes::variables::Variables};
 use crate::{discovery::discover, telemetry};
 
 /// Upper bound on a member's default number of threads. More would not help, because Raft runs in a
@@ -54,7 +56,7 @@ const SERVER_THREADS_MAX: usize = 8;
 /// If the arguments are invalid or ask for help, prints a message and returns the exit code.
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
     let args: Vec<_> = args.into_iter().collect();
-    client_options::parse(args.iter().cloned()).map_err(|error| usage_error::report(&error, &args))
+    client_options::parse(args.iter().cloned()).map_err(|error| usage_error::report(error, &args))
 }
 
 /// Creates the runtime for a command.
@@ -103,7 +105,13 @@ pub fn run(cli: Cli) -> LocalBoxFuture<'static, ExitCode> {
 
 async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     let mut global = cli.global;
+    if global.uses_endpoints && matches!(cli.command, Command::Client(_) | Command::Backup(_)) {
+        // A user who names the endpoints on the command line does not count on etcdctl's variables.
+        let is_relevant = |warning: &String| !global.endpoints_explicit || !warning.starts_with("ETCDCTL_");
+        variable_warnings(false).into_iter().filter(is_relevant).for_each(note);
+    }
     if global.uses_endpoints {
+        global.endpoints = global.plain_endpoints().map_err(Failure::usage)?;
         let late = |_| Error::deadline("the SRV records of the endpoints");
         global.endpoints = timeout(global.timeout, discover(&global.endpoints)).await.map_err(late)??;
     }
@@ -137,6 +145,11 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
             command.run(&global, out).await
         }
     }
+}
+
+/// Warns about the variables that a member or a client command would ignore or misread.
+fn variable_warnings(is_server: bool) -> Vec<String> {
+    Variables::of_process(&Cli::command(), is_server).warnings()
 }
 
 /// Prints a failure and returns the exit code. Write errors are ignored: there is nowhere left to

@@ -9,6 +9,7 @@ use std::{
 use quorate_client::env::blocking;
 use quorate_commands::{Failure, OutputForm, note, output};
 use quorate_store::state::snapshot::ENDED_LEASE_TTL_MS;
+use quorate_types::input::unquote;
 
 use super::{
     args::RestoreArgs,
@@ -22,6 +23,7 @@ pub(super) async fn run(
     form: OutputForm,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
+    super::variable_warnings(true).into_iter().for_each(note);
     let config = args.config.load().map_err(Failure::usage)?;
     let has_others = config.members.len() > 1;
     let point = match (args.revision, args.time) {
@@ -43,6 +45,25 @@ pub(super) async fn run(
         note("now start all members with `quorate serve`; the other members need empty data directories");
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Parses a time such as `2026-05-31T14:05:00Z` or `2026-05-31 16:05+02:00`. Without an offset, it is in UTC.
+pub(super) fn parse_time(text: &str) -> Result<SystemTime, &'static str> {
+    const FORM: &str =
+        "expected a date and a time, such as 2026-05-31T14:05:00Z or \"2026-05-31 16:05+02:00\"";
+    let text = unquote(text).trim_end_matches("UTC").trim_end_matches('Z').trim_end();
+    let (date, rest) = text.split_once(['T', ' ']).ok_or(FORM)?;
+    let (clock, offset) = rest.split_at(rest.find(['+', '-']).unwrap_or(rest.len()));
+    let (clock, seconds) = (clock.trim(), if clock.matches(':').count() == 1 { ":00" } else { "" });
+    let local = humantime::parse_rfc3339_weak(&format!("{date}T{clock}{seconds}")).map_err(|_| FORM)?;
+    let Some((sign, digits)) = offset.split_at_checked(1) else { return Ok(local) };
+    let minutes = match (digits.replace(':', "").len(), digits.replace(':', "").parse::<u64>()) {
+        (2, Ok(hours)) => hours * 60,
+        (4, Ok(both)) => both / 100 * 60 + both % 100,
+        _ => return Err(FORM),
+    };
+    let offset = Duration::from_secs(minutes * 60);
+    Ok(if sign == "+" { local - offset } else { local + offset })
 }
 
 fn since_epoch(time: SystemTime) -> Duration {
@@ -68,5 +89,24 @@ pub(super) fn note_deleted_locks(restored: &RestoredCluster) {
             "deleted the holders and waiters of locks and elections ({}), because their grants may have ended",
             restored.lock_entries_deleted
         ));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_may_have_an_offset_and_lack_seconds() {
+        let meant = humantime::parse_rfc3339("2026-05-31T14:05:00Z").expect("a time");
+        for typed in [
+            "2026-05-31 14:05",
+            "2026-05-31T14:05:00.000Z",
+            "2026-05-31T16:05+02:00",
+            "2026-05-31 08:35:00 -0530",
+        ] {
+            assert_eq!(parse_time(typed), Ok(meant), "{typed}");
+        }
+        assert!(parse_time("31.05.2026 14:05").is_err() && parse_time("2026-05-31 16:05 CEST").is_err());
     }
 }

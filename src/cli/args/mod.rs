@@ -100,7 +100,7 @@ pub enum BackupCommand {
     /// Verify a backup, and show what it contains.
     #[command(after_help = help::BACKUP)]
     Inspect {
-        /// The path or URL of the backup.
+        /// The path or URL of the backup, or - for standard input. It may be compressed with gzip.
         #[arg(value_parser = Location::parse)]
         file: Location,
     },
@@ -108,7 +108,7 @@ pub enum BackupCommand {
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// The path or URL of the backup.
+    /// The path or URL of the backup, or - for standard input. It may be compressed with gzip.
     #[arg(id = "backup", value_name = "FILE", value_parser = Location::parse)]
     pub file: Location,
     /// Restore the state at this revision instead of the newest
@@ -116,7 +116,7 @@ pub struct RestoreArgs {
     pub revision: Option<Revision>,
     /// Restore the state at this time, in UTC, such as 2026-05-31T14:05:00Z
     #[arg(id = "at_time", long = "time", value_name = "TIME", conflicts_with = "at_revision")]
-    #[arg(value_parser = humantime::parse_rfc3339_weak)]
+    #[arg(value_parser = super::restore::parse_time)]
     pub time: Option<SystemTime>,
     #[command(flatten)]
     pub config: ConfigArgs,

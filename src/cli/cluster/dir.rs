@@ -9,6 +9,7 @@ use std::{
 
 use quorate_commands::launcher::MemberDir;
 use quorate_store::atomic_file::{self, ignore_not_found};
+use quorate_types::input::text;
 
 use super::{error::ClusterError, settings::Settings, until};
 
@@ -67,7 +68,7 @@ impl ClusterDir {
     pub fn settings(&self) -> Result<Option<Settings>, ClusterError> {
         let file = self.settings_file();
         let settings = match fs::read(&file) {
-            Ok(bytes) => String::from_utf8_lossy(&bytes).parse(),
+            Ok(bytes) => text::decode(&bytes).and_then(|text| text.parse()),
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(cannot("read", &file)(error)),
         };

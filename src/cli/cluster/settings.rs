@@ -3,7 +3,7 @@
 use std::{fmt, ops::RangeInclusive, str::FromStr};
 
 use quorate_commands::launcher::{Addrs, HOST};
-use quorate_types::NodeId;
+use quorate_types::{NodeId, input::unquote};
 
 use super::args::SettingsArgs;
 
@@ -66,7 +66,7 @@ impl FromStr for Settings {
             base_port: field(file, "BASE_PORT", parse_base_port)?,
             log_store: field(file, "LOG_STORE", parse_log_store)?,
             // The first release did not write this line.
-            tls: file.lines().any(|line| line == "TLS=yes"),
+            tls: value(file, "TLS").is_some() && field(file, "TLS", parse_yes_or_no)?,
         })
     }
 }
@@ -83,9 +83,18 @@ impl fmt::Display for Settings {
 }
 
 fn field<T>(file: &str, name: &str, parse: fn(&str) -> Result<T, String>) -> Result<T, String> {
-    let value = file.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
-    let value = value.ok_or_else(|| format!("{name} is missing"))?;
+    let value = value(file, name).ok_or_else(|| format!("{name} is missing"))?;
     parse(value).map_err(|why| format!("{name} is {value}: {why}"))
+}
+
+fn value<'a>(file: &'a str, name: &str) -> Option<&'a str> {
+    let mut pairs = file.lines().filter_map(|line| line.split('#').next()?.split_once('='));
+    pairs.find(|(key, _)| key.trim() == name).map(|(_, value)| unquote(value))
+}
+
+fn parse_yes_or_no(text: &str) -> Result<bool, String> {
+    let is_meant = |answer: &bool| yes_or_no(*answer).eq_ignore_ascii_case(text);
+    [true, false].into_iter().find(is_meant).ok_or_else(|| "it must be yes or no".into())
 }
 
 fn yes_or_no(answer: bool) -> &'static str {
@@ -103,4 +112,16 @@ pub(super) fn parse_base_port(text: &str) -> Result<u16, String> {
 
 pub(super) fn parse_log_store(text: &str) -> Result<&'static str, String> {
     ["wal", "sled"].into_iter().find(|known| *known == text).ok_or_else(|| "it must be wal or sled".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_edited_file_keeps_its_meaning() {
+        let edited = "# mine\nNODES=5 \n BASE_PORT = 8000 # free\nLOG_STORE=\"sled\"\t\nTLS=yes  \n";
+        assert_eq!(edited.parse(), Ok(Settings { nodes: 5, base_port: 8000, log_store: "sled", tls: true }));
+        assert!(edited.replace("yes", "on").parse::<Settings>().is_err_and(|why| why.contains("yes or no")));
+    }
 }

@@ -13,8 +13,9 @@ use std::{
 
 use futures::FutureExt;
 use quorate_client::env;
-use quorate_commands::{Failure, signals};
+use quorate_commands::{Failure, note, signals};
 use quorate_types::Error;
+use tracing::level_filters::LevelFilter;
 
 use self::{args::ServeArgs, watchdog::Watchdog};
 use crate::{
@@ -28,16 +29,23 @@ const DEFAULT_ENDPOINT: &str = "127.0.0.1:7401";
 
 /// Runs `serve` until a signal arrives.
 pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-    let config = args.config.load().map_err(Failure::usage)?;
+    let mut doubts = super::variable_warnings(true);
+    let config = load(&args, &mut doubts);
+    // Without a running member, there is no log.
+    if config.is_err() || args.print_config {
+        doubts.iter().for_each(note);
+    }
+    let config = config?;
     if args.print_config {
         let text = toml::to_string(&config).map_err(Failure::usage)?;
         out.write_all(text.as_bytes())?;
         return Ok(ExitCode::SUCCESS);
     }
-    config.validate().map_err(Failure::usage)?;
     signals::survive_file_size_limit()?;
     telemetry::init(args.log_format, Some(&args.log_level)).map_err(Failure::usage)?;
     telemetry::log_panics();
+    doubts.iter().for_each(|doubt| tracing::warn!("{doubt}"));
+    let config = config.admit().map_err(Failure::usage)?;
     if let Some(file) = std::env::var_os(env::CLOCK_VARIABLE) {
         env::follow_clock_file(file.into());
     }
@@ -59,6 +67,24 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
         Failure::new(code, error)
     })?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Loads the configuration, and adds the warnings about it to `doubts`.
+fn load(args: &ServeArgs, doubts: &mut Vec<String>) -> Result<Config, Failure> {
+    let (config, more) = args.config.load_with_doubts().map_err(Failure::usage)?;
+    doubts.extend(more);
+    // A filter that is one word names a module, unless it is a level. An unknown module turns all logs off.
+    let level = &args.log_level;
+    let is_module = level.contains([':', '=', ',', '_']) || ["quorate", "openraft"].contains(&&**level);
+    if !is_module && level.parse::<LevelFilter>().is_err() {
+        note(format_args!(
+            "{level:?} is not a log level, so little is logged: use error, warn, info, debug or trace"
+        ));
+    }
+    if !args.print_config {
+        config.validate().map_err(Failure::usage)?;
+    }
+    Ok(config)
 }
 
 /// Prints example commands, since a single-member cluster usually means a first-time user.

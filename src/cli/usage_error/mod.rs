@@ -1,6 +1,8 @@
 //! Reports usage errors, using clap's message by default. With `-o json`, it prints one line on standard error
 //! and a JSON object on standard output, as for any other failure.
 
+mod advice;
+
 use std::{
     ffi::{OsStr, OsString},
     io,
@@ -13,7 +15,8 @@ use quorate_commands::{Failure, OutputForm};
 use super::fail;
 
 /// Prints a parse error, or the help or version that was asked for. Returns the exit code.
-pub(super) fn report(error: &clap::Error, args: &[OsString]) -> ExitCode {
+pub(super) fn report(error: clap::Error, args: &[OsString]) -> ExitCode {
+    let error = &advice::improve(error, args);
     if error.use_stderr() && wants_json(args) {
         return fail(Failure::usage(one_line(error)), OutputForm::Json, &mut io::stdout().lock());
     }

@@ -34,3 +34,21 @@ fn the_message_is_one_line_and_keeps_claps_tip() {
         "{level}"
     );
 }
+
+#[test]
+fn habits_from_etcd_and_wrong_numbers_get_a_remedy() {
+    for (line, remedy) in [
+        ("quorate serve --cert-file a.pem", "tip: for etcd's --cert-file, use --tls-cert"),
+        ("quorate get a --cacert ca.pem", "tip: for etcd's --cacert, use --tls-ca"),
+        ("quorate snapshot save a", "`quorate backup`"),
+        ("quorate lease grant 60", "--ttl 60s"),
+        ("quorate lease grant --ttl 60", "60 has no unit"),
+        ("quorate lease revoke 694d77aa9e38260f", "hexadecimal"),
+        ("quorate serve --leases-max 1,000", "expected a whole number"),
+        ("quorate lock a ls", "put -- before"),
+    ] {
+        let error = client_options::parse(args(line)).expect_err(line);
+        let said = one_line(&advice::improve(error, &args(line)));
+        assert!(said.contains(remedy), "{said}");
+    }
+}

@@ -8,6 +8,7 @@ mod lost_log;
 mod non_members;
 mod requests;
 mod start;
+mod typed;
 
 use quorate_types::Level;
 

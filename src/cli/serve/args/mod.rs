@@ -3,12 +3,17 @@
 //! Options and variables are converted to a TOML table, which is merged over the file's table and
 //! then parsed into [`Config`]. Every source is therefore parsed and checked in the same way.
 
-use std::{collections::BTreeSet, fmt::Display, fs, ops, path::PathBuf};
+mod file;
 
-use clap::{Arg, Args};
+use std::{collections::BTreeSet, fmt::Display, ops, path::PathBuf};
+
+use clap::{Arg, Args, builder::BoolishValueParser};
 use quorate_commands::byte_size::parse as byte_size;
 use quorate_store::log;
-use quorate_types::{Limits, NodeId};
+use quorate_types::{
+    Limits, NodeId,
+    input::{self, Address},
+};
 use serde::{
     Deserialize, Serialize, Serializer,
     de::{IntoDeserializer, value},
@@ -68,19 +73,19 @@ pub struct ConfigFlags {
     /// A founding member, as ID=PEER[,CLIENT] with host:port addresses. Repeat for each member,
     /// with the same list on all of them; in the variable, separate members with semicolons. Replaces
     /// all members in the file.
-    #[arg(long = "member", env = "QUORATE_MEMBERS", value_delimiter = ';', value_name = "ID=PEER[,CLIENT]")]
-    #[arg(value_parser = member)]
+    #[arg(long = "member", env = "QUORATE_MEMBERS", value_name = "ID=PEER[,CLIENT]")]
+    #[arg(value_parser = members)]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]
-    members: Vec<(NodeId, MemberAddr)>,
+    members: Vec<PerMember<MemberAddr>>,
     /// Join an existing cluster: the peer address of any member, or srv:NAME for SRV records. Repeat
     /// for several, or separate them with commas. Once this member has joined, it only checks that they
     /// do not belong to another cluster
-    #[arg(long, env = "QUORATE_JOIN", value_delimiter = ',', value_name = "HOST:PEER_PORT")]
+    #[arg(long, env = "QUORATE_JOIN", value_name = "HOST:PEER_PORT")]
     #[arg(conflicts_with_all = ["id", "members"])]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     join: Vec<String>,
     /// With --join: stay a read replica, without a vote
-    #[arg(long, env = "QUORATE_LEARNER")]
+    #[arg(long, env = "QUORATE_LEARNER", value_parser = BoolishValueParser::new())]
     #[serde(skip_serializing_if = "ops::Not::not")]
     learner: bool,
     /// With --join: id of the member to replace, which leaves as soon as the new member has caught up
@@ -100,10 +105,10 @@ pub struct ConfigFlags {
     listen_client: Option<String>,
     /// Address to dial for a member instead of the one in its --member entry, as ID=HOST:PORT. Repeat for
     /// each member; in the variable, separate them with semicolons. Replaces all entries in the file.
-    #[arg(long, env = "QUORATE_PEER_DIAL", value_delimiter = ';', value_name = "ID=HOST:PORT")]
-    #[arg(value_parser = dial_address)]
+    #[arg(long, env = "QUORATE_PEER_DIAL", value_name = "ID=HOST:PORT")]
+    #[arg(value_parser = dial_addresses)]
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]
-    peer_dial: Vec<(NodeId, String)>,
+    peer_dial: Vec<PerMember<String>>,
     /// Implementation of the Raft log: wal, sled or memory. Fixed when the data directory is
     /// created [default: wal]
     #[arg(long, env = "QUORATE_LOG_STORE", value_parser = log_store, value_name = "KIND")]
@@ -316,43 +321,64 @@ struct LimitFlags {
     lock_permits_max: Option<u32>,
 }
 
-/// Parses a member given as `ID=PEER[,CLIENT]`.
-fn member(text: &str) -> Result<(NodeId, MemberAddr), String> {
-    let parsed = split_id(text).and_then(|(id, addresses)| {
-        let (peer, client) = addresses.split_once(',').unwrap_or((addresses, ""));
-        let is_valid = !peer.is_empty() && !client.contains(',');
-        is_valid.then(|| (id, MemberAddr { peer: peer.trim().into(), client: client.trim().into() }))
+/// The entries in one option or variable.
+type PerMember<T> = Box<[(NodeId, T)]>;
+
+/// Parses members, each given as `ID=PEER[,CLIENT]`.
+fn members(text: &str) -> Result<PerMember<MemberAddr>, String> {
+    let members = per_member(text, |addresses| match addresses {
+        [peer] => Some(MemberAddr { peer: peer.clone(), client: String::new() }),
+        [peer, client] => Some(MemberAddr { peer: peer.clone(), client: client.clone() }),
+        _ => None,
     });
-    parsed.ok_or_else(|| {
-        format!("{text:?} is not of the form ID=PEER[,CLIENT], e.g. 1=10.0.0.1:7501,10.0.0.1:7401")
+    members.ok_or_else(|| {
+        format!("{text:?} is not of the form ID=PEER[,CLIENT] with a number as ID, e.g. 1=10.0.0.1:7501,10.0.0.1:7401")
     })
 }
 
-/// Parses a dial address given as `ID=HOST:PORT`.
-fn dial_address(text: &str) -> Result<(NodeId, String), String> {
-    let parsed = split_id(text).filter(|(_, address)| address.contains(':'));
-    let (id, address) = parsed.ok_or_else(|| format!("{text:?} is not of the form ID=HOST:PORT"))?;
-    Ok((id, address.trim().to_owned()))
+/// Parses dial addresses, each given as `ID=HOST:PORT`.
+fn dial_addresses(text: &str) -> Result<PerMember<String>, String> {
+    let addresses = per_member(text, |addresses| match addresses {
+        [address] if address.contains(':') => Some(address.clone()),
+        _ => None,
+    });
+    addresses.ok_or_else(|| format!("{text:?} is not of the form ID=HOST:PORT"))
 }
 
-/// Splits `ID=REST` into the member id and the rest.
-fn split_id(text: &str) -> Option<(NodeId, &str)> {
-    let (id, rest) = text.split_once('=')?;
-    Some((id.trim().parse().ok()?, rest))
+/// Splits a list in which each `ID=` begins an entry, and converts the addresses of each entry.
+fn per_member<T>(text: &str, convert: fn(&[String]) -> Option<T>) -> Option<PerMember<T>> {
+    let text = text.split('=').map(str::trim).collect::<Vec<_>>().join("=");
+    let mut entries: Vec<(NodeId, Vec<String>)> = Vec::new();
+    for word in Address::split_list(&text) {
+        match word.split_once('=') {
+            Some((_, "")) => return None,
+            Some((id, address)) => entries.push((id.parse().ok()?, vec![address.to_owned()])),
+            None => entries.last_mut()?.1.push(word.to_owned()),
+        }
+    }
+    entries.first()?;
+    entries.iter().map(|(id, addresses)| Some((*id, convert(addresses)?))).collect()
 }
 
 /// Serializes one entry per member as a table.
-fn table<T: Serialize, S: Serializer>(entries: &[(NodeId, T)], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(entries.iter().map(|(id, value)| (id.to_string(), value)))
+fn table<T: Serialize, S: Serializer>(lists: &[PerMember<T>], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer
+        .collect_map(lists.iter().flat_map(|list| list.iter()).map(|(id, value)| (id.to_string(), value)))
 }
 
-/// Validates a duration but keeps it as a string, as in the configuration file.
-fn duration(text: &str) -> Result<String, humantime::DurationError> {
-    humantime::parse_duration(text).map(|_| text.to_owned())
+/// Validates a duration, and returns it as the configuration file has it. A doubtful one stays as it was typed,
+/// for the warning.
+fn duration(text: &str) -> Result<String, String> {
+    let time = input::duration::parse(text)?;
+    Ok(match input::duration::doubt(text) {
+        Some(_) => input::unquote(text).to_owned(),
+        None => humantime::format_duration(time).to_string(),
+    })
 }
 
-fn log_store(text: &str) -> Result<log::Kind, value::Error> {
-    log::Kind::deserialize(text.into_deserializer())
+fn log_store(text: &str) -> Result<log::Kind, &'static str> {
+    let kind = log::Kind::deserialize(input::unquote(text).to_ascii_lowercase().into_deserializer());
+    kind.map_err(|_: value::Error| "expected wal, sled or memory")
 }
 
 /// Hides an option from the help of `restore` if it affects only a running member.
@@ -369,17 +395,22 @@ impl ConfigArgs {
     /// # Errors
     /// Returns one line that names the source and the error; for the file, also the line number.
     pub fn load(&self) -> Result<Config, String> {
+        self.load_with_doubts().map(|(config, _)| config)
+    }
+
+    /// Like [`ConfigArgs::load`], and also returns a warning for each setting that may not mean what was intended.
+    pub fn load_with_doubts(&self) -> Result<(Config, Vec<String>), String> {
         let mut table = match &self.file {
             Some(path) => {
-                let fail = |error: String| format!("configuration file {}: {error}", path.display());
-                let text = fs::read_to_string(path).map_err(|error| fail(error.to_string()))?;
-                read_table(&text).map_err(fail)?
+                file::read(path).map_err(|why| format!("configuration file {}: {why}", path.display()))?
             }
             None => toml::Table::new(),
         };
         let mut seen = BTreeSet::new();
         // Reject duplicates, because there is no way to tell which address was meant.
-        if let Some((id, _)) = self.fields.members.iter().find(|(id, _)| !seen.insert(id)) {
+        if let Some((id, _)) =
+            self.fields.members.iter().flat_map(|list| list.iter()).find(|(id, _)| !seen.insert(id))
+        {
             return Err(format!("configuration: member {id} is given twice"));
         }
         let fail = |error: &dyn Display| format!("configuration: {}", one_line(&error.to_string()));
@@ -403,14 +434,13 @@ impl ConfigArgs {
         if table.get("limits").and_then(|limits| limits.get("value_bytes_max")).is_none() {
             fit_value_into_request(&mut config.limits);
         }
-        Ok(config)
+        let join: Vec<_> =
+            config.join.iter().flat_map(|list| Address::split_list(list)).map(str::to_owned).collect();
+        if !join.is_empty() {
+            config.join = join;
+        }
+        Ok((config, file::doubts(&table)))
     }
-}
-
-/// Parses the file. The text is first parsed as a [`Config`], so that errors in its fields have line numbers.
-fn read_table(text: &str) -> Result<toml::Table, String> {
-    toml::from_str::<Config>(text).map_err(|error| located(text, &error))?;
-    toml::from_str(text).map(with_current_names).map_err(|error| located(text, &error))
 }
 
 /// Settings that were renamed: the former name, and the current one.
@@ -435,16 +465,6 @@ fn fit_value_into_request(limits: &mut Limits) {
     if limits.request_bytes_min() > limits.request_bytes_max {
         limits.value_bytes_max = FIRST_VALUE_BYTES_MAX;
     }
-}
-
-fn located(text: &str, error: &toml::de::Error) -> String {
-    let line = error.span().map(|span| text[..span.start.min(text.len())].matches('\n').count() + 1);
-    let at = line.map_or(String::new(), |line| format!("line {line}: "));
-    let why = one_line(error.message());
-    // Most numbers are sizes, which have units on the command line but not in the file.
-    let number = why.contains("expected u64") || why.contains("expected usize");
-    let hint = if number { "; sizes are in bytes, e.g. 67108864" } else { "" };
-    format!("{at}{why}{hint}")
 }
 
 fn one_line(text: &str) -> String {

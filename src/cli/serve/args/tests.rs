@@ -1,4 +1,4 @@
-use std::time::Duration;
+use std::{fs, time::Duration};
 
 use clap::{CommandFactory, Parser};
 
@@ -71,7 +71,7 @@ fn sizes_may_have_units() {
     let config = load(&["--snapshot-log-bytes", "64MiB", "--key-bytes-max", "9KiB"]).expect("loads");
     assert_eq!((config.snapshot_log_bytes, config.limits.key_bytes_max), (64 << 20, 9 << 10));
     let error = load(&["--free-bytes-min", "1MB"]).expect_err("no such unit");
-    assert!(error.contains("--free-bytes-min") && error.contains("64MiB"), "{error}");
+    assert!(error.contains("--free-bytes-min") && error.contains("1MiB"), "{error}");
 }
 
 #[test]
@@ -113,10 +113,18 @@ fn every_field_has_an_option_and_a_variable() {
 fn errors_are_one_line_and_name_their_source() {
     let wrong = [
         (file("id = 1\nheartbat = '1s'\n"), "line 2: unknown field `heartbat`"),
-        (file("heartbeat = 5\n"), "line 1: "),
+        (file("heartbeat = 5\n"), "line 1: heartbeat: 5 has no unit"),
         (file("id = = 1\n"), "line 1: "),
         (file("[limits]\nkey_bytes_max = -1\n"), "line 2: "),
-        (file("snapshot_log_bytes = '64MiB'\n"), "sizes are in bytes, e.g. 67108864"),
+        (file("snapshot_log_bytes = '64MB'\n"), "write 64MiB"),
+        (file("data-dir = 'a'\n"), "did you mean `data_dir`?"),
+        (file("cert-file = 'a'\n"), "did you mean `tls_cert`?"),
+        (file("[limits]\ndata_dir = 'a'\n"), "line 2: unknown field `data_dir`: it is below a [table]"),
+        (file("key_bytes_max = 1\n"), "put it below [limits]"),
+        (file("heartbeat = 50ms\n"), "in double quotes"),
+        (file("data_dir = \u{201c}a\u{201d}\n"), "typographic quotes"),
+        (file("name: infra1\n"), "not YAML"),
+        (file("[members]\n1 = 'a:1'\n"), "expected { peer = "),
     ];
     for (file, why) in wrong {
         let error = load(&["--config", file.path().to_str().expect("UTF-8")]).expect_err(why);
@@ -124,7 +132,7 @@ fn errors_are_one_line_and_name_their_source() {
         assert!(error.starts_with("configuration file ") && !error.contains('\n'), "{error}");
     }
     let missing = load(&["--config", "/does/not/exist.toml"]).expect_err("no such file");
-    assert!(missing.contains("/does/not/exist.toml") && missing.contains("No such file"), "{missing}");
+    assert!(missing.contains("/does/not/exist.toml") && missing.contains("no such file"), "{missing}");
     let twice = load(&["--member", "1=a:1", "--member", "1=b:1"]).expect_err("twice");
     assert_eq!(twice, "configuration: member 1 is given twice");
 }
@@ -133,12 +141,31 @@ fn errors_are_one_line_and_name_their_source() {
 fn peer_dial_overrides_addresses_by_member() {
     let config = load(&["--peer-dial", "2=proxy:1", "--peer-dial", "3=proxy:2"]).expect("loads");
     assert_eq!(config.peer_dial, [(2, "proxy:1".to_owned()), (3, "proxy:2".to_owned())].into());
-    assert!(dial_address("2").is_err() && dial_address("2=x").is_err());
+    assert!(dial_addresses("2").is_err() && dial_addresses("2=x").is_err());
 }
 
 #[test]
 fn a_malformed_member_is_rejected() {
     for bad in ["1", "x=a:1", "1=", "1=a:1,b:2,c:3", "-1=a:1"] {
-        assert!(member(bad).is_err_and(|error| error.contains("ID=PEER")), "{bad}");
+        assert!(members(bad).is_err_and(|error| error.contains("ID=PEER")), "{bad}");
+    }
+}
+
+#[test]
+fn the_file_takes_the_forms_of_the_options_however_it_was_saved() {
+    let flags = "--join a:1,b:2 --heartbeat 20ms --history-kept 0 --free-bytes-min 1GiB --key-bytes-max 9KiB";
+    let text = "\u{feff}# mine\rjoin = 'a:1,b:2'\rheartbeat = '20MS'\r\nhistory_kept = 0\n\
+                free_bytes_min = '1Gi'\n[limits]\nkey_bytes_max = '9 KiB'";
+    let saved = file("");
+    fs::write(saved.path(), Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes))).expect("written");
+    let loaded = load(&["--config", saved.path().to_str().expect("UTF-8")]).expect("loads");
+    assert_eq!(Ok(loaded), load(&Vec::from_iter(flags.split(' '))));
+}
+
+#[test]
+fn a_list_of_members_may_be_written_as_for_etcd() {
+    let members = |list| load(&["--member", list]).expect("loads").with_plain_addresses().members;
+    for list in ["1=http://a:1,2=http://b:1/,c:2", "'1 = a:1; 2=b:1, c:2;'"] {
+        assert_eq!(members(list), members("1=a:1;2=b:1,c:2"), "{list}");
     }
 }

@@ -1,0 +1,111 @@
+//! Adds to clap's errors what clap cannot know: etcd's names, and that a value came from a variable.
+
+use std::{
+    error::Error as _,
+    ffi::OsString,
+    num::{IntErrorKind, ParseFloatError, ParseIntError},
+};
+
+use clap::{
+    Arg, Command, CommandFactory, Error,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
+use quorate_types::input::{text::lookalike, unquote};
+
+use crate::cli::{Cli, mistakes::etcd};
+
+/// Returns the error with a tip, and with plain words in place of those of Rust's number parsers.
+pub(super) fn improve(mut error: Error, args: &[OsString]) -> Error {
+    let args: Vec<_> = args.iter().skip(1).filter_map(|arg| arg.to_str()).collect();
+    let tip = tip(&error, &args);
+    if let Some(expected) = expected_number(&error) {
+        let (value, arg) =
+            (context(&error, ContextKind::InvalidValue), context(&error, ContextKind::InvalidArg));
+        let tip = tip.map_or(String::new(), |tip| format!("\n  tip: {tip}\n"));
+        return Error::raw(error.kind(), format!("invalid value '{value}' for '{arg}': {expected}\n{tip}"));
+    }
+    if let Some(tip) = tip {
+        error.remove(ContextKind::SuggestedArg);
+        error.remove(ContextKind::SuggestedSubcommand);
+        error.remove(ContextKind::SuggestedValue);
+        error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+    }
+    error
+}
+
+fn context(error: &Error, kind: ContextKind) -> String {
+    error.get(kind).map(ToString::to_string).unwrap_or_default()
+}
+
+fn expected_number(error: &Error) -> Option<&'static str> {
+    let (cause, value) = (error.source()?, context(error, ContextKind::InvalidValue));
+    if cause.is::<ParseFloatError>() {
+        return Some("expected a number such as 0.05");
+    }
+    Some(match cause.downcast_ref::<ParseIntError>()?.kind() {
+        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "the number is too large",
+        _ if value.len() > 12 && u64::from_str_radix(&value, 16).is_ok() => {
+            "expected a decimal number, as Quorate prints it; etcdctl prints ids in hexadecimal"
+        }
+        _ => "expected a whole number that is not negative, in digits only",
+    })
+}
+
+fn tip(error: &Error, args: &[&str]) -> Option<String> {
+    let arg = context(error, ContextKind::InvalidArg);
+    match error.kind() {
+        ErrorKind::UnknownArgument => unknown_argument(&arg, args),
+        ErrorKind::InvalidSubcommand => {
+            let name = context(error, ContextKind::InvalidSubcommand);
+            etcd::command(&name).map(|ours| format!("for etcdctl's `{name}`, run {ours}"))
+        }
+        ErrorKind::InvalidValue if context(error, ContextKind::InvalidValue) == "serializable" => {
+            Some("etcd's serializable reads are called eventual here".to_owned())
+        }
+        ErrorKind::InvalidValue | ErrorKind::ValueValidation => from_variable(&arg, args),
+        _ => None,
+    }
+}
+
+fn unknown_argument(arg: &str, args: &[&str]) -> Option<String> {
+    if let Some(hint) = lookalike(arg) {
+        return Some(hint.to_owned());
+    }
+    if !arg.starts_with('-') {
+        let runs_commands = ["lock", "elect", "watch"].iter().any(|name| args.contains(name));
+        return match args.contains(&"grant") {
+            true => Some("give the time to live as an option, such as --ttl 60s".to_owned()),
+            false if runs_commands => Some("put -- before the command to run".to_owned()),
+            false => None,
+        };
+    }
+    let ours = etcd::server_option(arg).or_else(|| etcd::client_option(arg))?;
+    options(args)
+        .iter()
+        .any(|option| option.get_long() == Some(ours))
+        .then(|| format!("for etcd's {arg}, use --{ours}"))
+}
+
+/// Names the variable from which the value of `arg` came, if it came from one.
+fn from_variable(arg: &str, args: &[&str]) -> Option<String> {
+    let flag = arg
+        .split(' ')
+        .next()
+        .filter(|flag| args.iter().all(|typed| typed.split('=').next() != Some(flag)))?;
+    let option = options(args).into_iter().find(|option| option.get_long() == flag.strip_prefix("--"))?;
+    let name = option.get_env()?.to_str()?;
+    Some(match &*std::env::var(name).ok()? {
+        "" => format!("{name} is set, but empty: give it a value, or unset it"),
+        value if unquote(value) != value => {
+            format!("remove the quotes or the white space around the value of {name}")
+        }
+        _ => format!("the value comes from {name}"),
+    })
+}
+
+/// Returns the options of the command in `args`, and then the global ones.
+fn options(args: &[&str]) -> Vec<Arg> {
+    let top = Cli::command();
+    let command = args.iter().find_map(|arg| top.find_subcommand(arg));
+    command.into_iter().chain([&top]).flat_map(Command::get_arguments).cloned().collect()
+}
