@@ -534,7 +534,7 @@ async fn invalid_request_ids_are_refused_locally() {
 
 #[test]
 fn endpoints_are_validated_and_deduplicated() {
-    for bad in ["", "host", "host:", ":1", "host:99999", "http://host:1", "ho st:1", "host:1/path"] {
+    for bad in ["", "host", "host:", ":1", "host:99999", "https://host:1", "ho st:1", "host:1/path"] {
         assert!(matches!(Client::connect([bad]), Err(Error::Invalid(_))), "{bad:?}");
     }
     assert!(Client::connect(Vec::<String>::new()).is_err());

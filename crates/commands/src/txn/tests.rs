@@ -145,8 +145,8 @@ fn json_errors_name_line_and_column() {
         ),
         (r#"{"then": [{"get": {"key": "k", "limit": -1}}]}"#, "limit: invalid type: integer `-1`"),
         (r#"{"if": [{"key": "k", "version": 1}]}"#, "version: a value of the wrong type"),
-        ("{", "EOF"),
-        ("", "EOF"),
+        ("{", "ends too early"),
+        ("", "ends too early"),
     ];
     for (typed, why) in wrong {
         let error = json::parse(typed).expect_err(typed).to_string();
