@@ -102,8 +102,13 @@ pub fn add_certificates(samples: &mut Samples, node: &Node, port: Option<&Client
     let client = port.map(|port| ("client", port.tls.as_deref()));
     let ports = client.into_iter().chain([("peer", node.peer_tls())]);
     let help = "When the member's certificate for a port expires, in Unix time; +Inf without TLS";
-    let expiries = ports.map(|(port, tls)| (label("port", port), unix_time(tls.map(Acceptor::expiry))));
+    let expiries =
+        ports.clone().map(|(port, tls)| (label("port", port), unix_time(tls.map(Acceptor::expiry))));
     samples.gauges("quorate_certificate_expiry_time_seconds", help, expiries);
+    let help = "When the first CA that a port trusts expires, in Unix time; +Inf without one";
+    let expiries =
+        ports.map(|(port, tls)| (label("port", port), unix_time(tls.and_then(Acceptor::ca_expiry))));
+    samples.gauges("quorate_ca_expiry_time_seconds", help, expiries);
 }
 
 fn unix_time(time: Option<SystemTime>) -> f64 {
