@@ -25,6 +25,7 @@ use tower::Service;
 use super::{
     Settings,
     answer::{Piece, answer},
+    authority::WithoutAuthority,
     connections::{Admitted, Connection},
     http1,
     memory::CallMemory,
@@ -109,7 +110,7 @@ pub async fn serve<S>(
         Ok(Ok((io, false))) => return http1::serve(io, service, &admitted, stop).await,
         Ok(Err(_)) | Err(_) => return tracing::debug!("closed a connection that sent no request"),
     };
-    let handshake = timeout(HANDSHAKE_TIME_MAX, http2(&settings).handshake(io));
+    let handshake = timeout(HANDSHAKE_TIME_MAX, http2(&settings).handshake(WithoutAuthority::new(io)));
     let opened = tokio::select! {
         opened = handshake => opened,
         () = connection.evicted() => return,

@@ -13,6 +13,7 @@
 //! of this (docs/adr/0015-http2.md).
 
 mod answer;
+mod authority;
 mod buffers;
 mod connection;
 mod connections;
