@@ -130,7 +130,7 @@ impl BodySender {
         cx: &mut Context<'_>,
     ) -> Poll<Result<Option<Frame<Bytes>>, Ended>> {
         if let Poll::Ready(frame) = Pin::new(body).poll_frame(cx) {
-            return Poll::Ready(frame.transpose().map_err(|_| self.reset(Reason::INTERNAL_ERROR)));
+            return Poll::Ready(frame.transpose().map_err(|_| self.reset()));
         }
         if self.stream.poll_reset(cx).is_ready() {
             return Poll::Ready(Err(Ended));
@@ -164,7 +164,7 @@ impl BodySender {
                 Poll::Pending => {
                     let is_idle = self.idle.poll_abort(&self.memory, cx).is_ready();
                     if is_idle || (ready!(self.stall.poll_check(cx)).is_stalled && self.memory.must_yield()) {
-                        return Poll::Ready(Err(self.reset(Reason::ENHANCE_YOUR_CALM)));
+                        return Poll::Ready(Err(self.reset()));
                     }
                 }
             }
@@ -181,11 +181,14 @@ impl BodySender {
         {
             return Ended;
         }
-        self.reset(Reason::ENHANCE_YOUR_CALM)
+        self.reset()
     }
 
-    fn reset(&mut self, reason: Reason) -> Ended {
-        self.stream.send_reset(reason);
+    /// Ends the call at any point. gRPC clients report this reason as `INTERNAL`, after which etcd's client resumes
+    /// its watches. It gives them up after `ENHANCE_YOUR_CALM`, and `REFUSED_STREAM` would deny that a write was
+    /// applied.
+    fn reset(&mut self) -> Ended {
+        self.stream.send_reset(Reason::INTERNAL_ERROR);
         Ended
     }
 }

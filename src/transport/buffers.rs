@@ -12,6 +12,7 @@ use std::{
 };
 
 use futures::task::AtomicWaker;
+use quorate_types::Error;
 use tonic::Status;
 
 use super::{
@@ -61,6 +62,26 @@ impl IdleTimer {
             }
         }
         Poll::Pending
+    }
+}
+
+/// Tracks the size of the buffer from which a call's requests are decoded: that of the largest so far.
+#[derive(Default)]
+pub struct ReceiveBuffer {
+    bytes: usize,
+}
+
+impl ReceiveBuffer {
+    /// Makes room for a message of `bytes`. The room stays charged until the call ends.
+    ///
+    /// # Errors
+    /// `Overloaded` if it does not fit in the budget.
+    pub fn fit(&mut self, bytes: usize, memory: &CallMemory) -> Result<(), Error> {
+        if bytes > CALL_BYTES.max(self.bytes) {
+            memory.try_hold_buffer(bytes - self.bytes)?;
+            self.bytes = bytes;
+        }
+        Ok(())
     }
 }
 

@@ -8,6 +8,7 @@
 //!   connections that hold the most memory. Idle calls with large buffers are aborted too (`buffers`).
 //! - *TLS.* The handshake runs in the connection's own task (`tls`).
 //! - *Cancelled calls and small messages* never close a connection.
+//! - *What gRPC clients send.* A request may have any `:authority` (`authority`), and compressed messages (`gzip`).
 //!
 //! This module uses the `h2` library directly, because hyper and tonic's server support only some
 //! of this (docs/adr/0015-http2.md).
@@ -17,6 +18,7 @@ mod authority;
 mod buffers;
 mod connection;
 mod connections;
+mod gzip;
 mod http1;
 mod inbox;
 mod memory;
@@ -45,6 +47,7 @@ use tower::Service;
 
 pub use self::{
     connections::{Connections, Limits},
+    gzip::decompress,
     memory::{CallMemory, Memory},
     tls::Acceptor,
 };

@@ -17,8 +17,9 @@ use quorate_types::Error;
 use tonic::codegen::StdError;
 
 use super::{
+    buffers::ReceiveBuffer,
     inbox::{Inbox, poll_data},
-    memory::{CALL_BYTES, CallMemory},
+    memory::CallMemory,
     stall::StallTimer,
 };
 
@@ -134,14 +135,12 @@ struct Messages {
     header_bytes: usize,
     /// Bytes of the message that have not arrived.
     missing: usize,
-    /// The bytes charged for the largest message so far. They stay charged until the call ends, because tonic
-    /// never shrinks its receive buffer.
-    held: usize,
+    buffer: ReceiveBuffer,
     count: u64,
     bytes_max: usize,
 }
 
-const HEADER_BYTES: usize = 5;
+pub const HEADER_BYTES: usize = 5;
 
 impl Messages {
     /// Charges each message to the memory budget once its header is complete.
@@ -172,9 +171,8 @@ impl Messages {
         let length = u32::from_be_bytes(length) as usize;
         (self.header_bytes, self.missing) = (0, length);
         self.count += 1;
-        if length > CALL_BYTES.max(self.held) && length <= self.bytes_max {
-            memory.try_hold_buffer(length - self.held)?;
-            self.held = length;
+        if length <= self.bytes_max {
+            self.buffer.fit(length, memory)?;
         }
         Ok(())
     }
@@ -188,7 +186,10 @@ impl Messages {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{connections::Connection, memory::Memory},
+        super::{
+            connections::Connection,
+            memory::{CALL_BYTES, Memory},
+        },
         *,
     };
 

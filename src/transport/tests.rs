@@ -132,6 +132,18 @@ async fn a_client_that_ignores_pings_is_disconnected() {
     assert_eq!(began.elapsed(), SETTINGS.ping_interval + SETTINGS.ping_timeout);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_call_may_have_a_list_as_its_authority() {
+    use tokio::io::AsyncWriteExt;
+    let (mut client, _connections) = served(64 * MIB, |_| done());
+    client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.expect("written");
+    client.write_all(b"\0\0\x0c\x01\x05\0\0\0\x01\x83\x86\x84\x41\x07a:1,b:2").await.expect("written");
+    let mut frames = Vec::new();
+    client.read_to_end(&mut frames).await.expect("closed after a ping");
+    let status_200 = b"\0\0\x01\x01\x05\0\0\0\x01\x88";
+    assert!(frames.windows(status_200.len()).any(|frame| frame == status_200), "{frames:?}");
+}
+
 /// By default, HTTP/2 libraries treat many cancelled calls as an attack and close the connection.
 #[tokio::test]
 async fn thousands_of_cancelled_calls_do_not_close_the_connection() {
@@ -252,7 +264,7 @@ async fn calls_with_unread_responses_are_aborted_under_memory_pressure() {
         assert!(connections.memory().held() >= count * MIB, "answer {count} is counted");
     }
     let ended = unread[0].data().await.expect("a stream error").expect_err("reset");
-    assert_eq!(ended.reason(), Some(h2::Reason::ENHANCE_YOUR_CALM));
+    assert_eq!(ended.reason(), Some(h2::Reason::INTERNAL_ERROR));
     assert!(connections.memory().held() <= 6 * MIB, "{} bytes", connections.memory().held());
 }
 
