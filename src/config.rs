@@ -139,6 +139,10 @@ pub struct Config {
     /// Timeout for a graceful shutdown, which hands over leadership and drains requests. Default: 5 s.
     #[serde(with = "humantime_serde")]
     pub shutdown_timeout: Duration,
+    /// How long an etcd client's watch with `progress_notify` is idle before it reports its progress.
+    /// Default: 10 min, as in etcd.
+    #[serde(with = "humantime_serde")]
+    pub watch_progress_interval: Duration,
 
     /// A snapshot is taken once the log has grown by this many bytes since the last one, or by the
     /// size of the last snapshot if that is larger. Default: 64 MiB.
@@ -219,6 +223,7 @@ impl Default for Config {
             default_timeout: Duration::from_secs(5),
             timeout_max: Duration::from_secs(60),
             shutdown_timeout: Duration::from_secs(5),
+            watch_progress_interval: Duration::from_secs(600),
             snapshot_log_bytes: 64 << 20,
             history_kept: Duration::from_secs(3600),
             log_entries_kept: 10_000,
@@ -440,6 +445,7 @@ impl Config {
         at_least("default_timeout", self.default_timeout, ms(1))?;
         at_least("timeout_max", self.timeout_max, ms(1))?;
         at_least("shutdown_timeout", self.shutdown_timeout, ms(100))?;
+        at_least("watch_progress_interval", self.watch_progress_interval, ms(100))?;
         if !self.history_kept.is_zero() {
             at_least("history_kept", self.history_kept, ms(1000))?;
         }
@@ -458,6 +464,7 @@ impl Config {
             ("default_timeout", self.default_timeout),
             ("timeout_max", self.timeout_max),
             ("shutdown_timeout", self.shutdown_timeout),
+            ("watch_progress_interval", self.watch_progress_interval),
             ("history_kept", self.history_kept),
             ("backup_every", self.backup_every),
         ];

@@ -312,6 +312,13 @@ fn request_id(metadata: &HeaderMap) -> Result<String, Error> {
     checked_id(Limit::RequestIdHeader, value.as_bytes())
 }
 
+/// Removes a request id for which the call would be refused. The call then gets a random one.
+pub(super) fn discard_invalid_id(metadata: &mut HeaderMap) {
+    if metadata.contains_key(REQUEST_ID_HEADER) && request_id(metadata).is_err() {
+        metadata.remove(REQUEST_ID_HEADER);
+    }
+}
+
 /// Validates a request id. The limit is named after the field or metadata key that holds the id.
 fn checked_id(name: Limit, bytes: &[u8]) -> Result<String, Error> {
     if bytes.len() > REQUEST_ID_BYTES_MAX {

@@ -13,7 +13,7 @@ use quorate_types::Error;
 pub const METADATA: &str = "grpc-timeout";
 
 /// The maximum number of digits that gRPC allows in a timeout.
-const DIGITS_MAX: usize = 8;
+pub const DIGITS_MAX: usize = 8;
 
 /// Parses a `grpc-timeout`: 1 to 8 digits and one of the units `H M S m u n`.
 ///

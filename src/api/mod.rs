@@ -108,7 +108,8 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
     let etcd = etcd::Etcd::new(node);
     let others = etcd.add_to(others);
     let kv = KvServer::new(handlers).max_decoding_message_size(message_bytes_max(node.limits()));
-    let services = Services { kv, etcd_kv: etcd.kv(), others: add_reflection(others, bytes_max).prepare() };
+    let others = add_reflection(others, bytes_max).prepare();
+    let services = Services { kv, etcd: etcd.clone(), etcd_kv: etcd.kv(), others };
     let grpc = RequestService::new(node.config(), services).counting(port.calls.clone());
     (Pages { grpc, node: node.clone(), port, etcd }, health)
 }

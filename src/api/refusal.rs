@@ -4,15 +4,20 @@
 //! with `OUT_OF_RANGE`. Both are client errors, so they become [`Error::Invalid`] and
 //! [`Error::TooLarge`], which tell the client what to change.
 
-use http::Response;
+use http::{HeaderValue, Response};
 use quorate_client::pb::convert;
 use quorate_types::{Error, Limit};
 use tonic::{Code, Status, body::Body};
 
 /// Replaces the response if tonic itself refused the request. Statuses from our own handlers carry
 /// details and pass unchanged.
-pub fn explain(response: Response<Body>, request_id: &str) -> Response<Body> {
-    match Status::from_header_map(response.headers()).as_ref().and_then(translate) {
+pub fn explain(mut response: Response<Body>, request_id: &str) -> Response<Body> {
+    let Some(status) = Status::from_header_map(response.headers()) else { return response };
+    // tonic refuses an unknown compression with a list of those that it knows. It never sees gzip.
+    if let Some(known) = response.headers_mut().get_mut("grpc-accept-encoding") {
+        *known = HeaderValue::from_static("gzip,identity");
+    }
+    match translate(&status) {
         Some(error) => convert::to_status(&error, request_id).into_http(),
         None => response,
     }

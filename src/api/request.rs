@@ -20,7 +20,7 @@ use tonic::{Status, body::Body};
 use tower::Service;
 
 use super::{
-    context::{REQUEST_ID_HEADER, RpcContext, Timeouts, log_error, random_id},
+    context::{REQUEST_ID_HEADER, RpcContext, Timeouts, discard_invalid_id, log_error, random_id},
     etcd, large,
     probes::calls::{Calls, RunningCall},
     refusal,
@@ -28,7 +28,7 @@ use super::{
 use crate::{
     config::Config,
     trace::{self, Tracer},
-    transport::CallMemory,
+    transport::{self, CallMemory},
 };
 
 /// The grace period after the deadline before a call is aborted. The node never waits past the
@@ -44,6 +44,7 @@ pub struct RequestService<S> {
     inner: S,
     timeouts: Timeouts,
     calls: Arc<Calls>,
+    message_bytes_max: usize,
 }
 
 impl<S> RequestService<S> {
@@ -52,6 +53,7 @@ impl<S> RequestService<S> {
             inner,
             timeouts: Timeouts::new(config),
             calls: Arc::new(Calls::new(Tracer::default())),
+            message_bytes_max: super::message_bytes_max(&config.limits),
         }
     }
 
@@ -65,6 +67,11 @@ impl<S> RequestService<S> {
             .extensions_mut()
             .remove::<Arc<CallMemory>>()
             .ok_or_else(|| (Error::Protocol("the request has no memory budget".into()), random_id()))?;
+        transport::decompress(request, &memory, self.message_bytes_max);
+        if etcd::serves(request.uri().path()) {
+            // The client is unaware of request ids, so a proxy's id that does not suit us must not fail its call.
+            discard_invalid_id(request.headers_mut());
+        }
         RpcContext::new(request.headers(), self.timeouts, memory)
     }
 }
@@ -91,7 +98,7 @@ where
             Ok(call) => call,
             Err((error, id)) => {
                 log_error(&id, &error);
-                let refusal = convert::to_status(&error, &id).into_http();
+                let refusal = refusal_for(request.uri().path(), error, &id).into_http();
                 return Box::pin(future::ready(Ok(finish(refusal, &id, counted))));
             }
         };
@@ -121,6 +128,11 @@ where
             Ok(finish(response, &id, counted))
         })
     }
+}
+
+/// Returns the status for a call that is refused on arrival, in the form of the API that it belongs to.
+fn refusal_for(path: &str, error: Error, request_id: &str) -> Status {
+    if etcd::serves(path) { etcd::refusal(path, error) } else { convert::to_status(&error, request_id) }
 }
 
 /// Returns the response for a call that timed out while being received or handled.

@@ -2,6 +2,7 @@
 
 use std::{
     convert::Infallible,
+    future::{Ready, ready},
     task::{Context, Poll},
 };
 
@@ -20,6 +21,7 @@ use super::{Handlers, etcd};
 #[derive(Clone)]
 pub struct Services {
     pub(super) kv: KvServer<Handlers>,
+    pub(super) etcd: etcd::Etcd,
     pub(super) etcd_kv: etcd::KvService,
     pub(super) others: Routes,
 }
@@ -31,7 +33,7 @@ impl Service<Request<Body>> for Services {
         <KvServer<Handlers> as Service<Request<Body>>>::Future,
         Either<
             <etcd::KvService as Service<Request<Body>>>::Future,
-            <Routes as Service<Request<Body>>>::Future,
+            Either<<Routes as Service<Request<Body>>>::Future, Ready<Result<Response<Body>, Infallible>>>,
         >,
     >;
 
@@ -43,10 +45,14 @@ impl Service<Request<Body>> for Services {
         let path = request.uri().path();
         if is_for_kv(path) {
             Either::Left(self.kv.call(request))
+        } else if etcd::serves(path)
+            && let Err(refusal) = self.etcd.admit(request.headers())
+        {
+            Either::Right(Either::Right(Either::Right(ready(Ok(refusal.into_http())))))
         } else if path.starts_with(etcd::KV_PATH) {
             Either::Right(Either::Left(self.etcd_kv.call(request)))
         } else {
-            Either::Right(Either::Right(self.others.call(request)))
+            Either::Right(Either::Right(Either::Left(self.others.call(request))))
         }
     }
 }

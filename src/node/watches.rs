@@ -5,6 +5,7 @@ use std::{
     future::Future,
     pin::Pin,
     task::{Poll, ready},
+    time::Duration,
 };
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
@@ -23,6 +24,10 @@ use crate::watch::{Output, ProgressRequest, wire_bytes};
 /// longer) without confirmation by a quorum. This leaves enough time for an election, even one that needs a
 /// second round.
 const OUT_OF_TOUCH_ELECTIONS: u32 = 4;
+
+/// A member does not lack a leader sooner than this, however short its election timeout. etcd's clients expect no
+/// less patience than etcd has by default.
+const LEADERLESS_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// The maximum size of one revision's events for an in-process watch with `prev_kv`. The previous key-value
 /// pairs are loaded separately for each such watch. Other watches need no limit, because their events are no
@@ -194,9 +199,21 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn is_out_of_touch(&self) -> bool {
+        self.inner.staleness(&self.inner.state.view()).is_none_or(|age| age > self.unconfirmed_time_max())
+    }
+
+    /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
+    /// [`Node::is_out_of_touch`], it is false for a member that is merely slow to apply its log, or is starting.
+    pub(crate) fn lacks_leader(&self) -> bool {
+        let node = &self.inner;
+        let confirmed = node.read_index.staleness.newest().unwrap_or(node.contact.started);
+        node.is_recovered()
+            && node.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN)
+    }
+
+    fn unconfirmed_time_max(&self) -> Duration {
         let config = &self.inner.config;
-        let age_max = config.election_timeout_max.max(config.staleness_interval) * OUT_OF_TOUCH_ELECTIONS;
-        self.inner.staleness(&self.inner.state.view()).is_none_or(|age| age > age_max)
+        config.election_timeout_max.max(config.staleness_interval) * OUT_OF_TOUCH_ELECTIONS
     }
 
     /// Completes when this member is [out of touch](Node::is_out_of_touch).

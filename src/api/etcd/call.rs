@@ -20,7 +20,10 @@ use tonic::{
     metadata::{AsciiMetadataValue, BinaryMetadataValue, MetadataMap},
 };
 
-use super::error::{DEADLINE, EtcdError};
+use super::{
+    error::{DEADLINE, EtcdError},
+    gate,
+};
 use crate::api::context::RpcContext;
 
 const CONSISTENCY: &str = "quorate-consistency";
@@ -37,6 +40,8 @@ pub struct Call {
     session: Option<SessionSeq>,
     /// Whether the lease that the client requests should be a session.
     pub opens_session: bool,
+    /// Whether a stream must end when the member has no leader.
+    pub needs_leader: bool,
     guards: Vec<Guard>,
 }
 
@@ -44,10 +49,11 @@ impl Call {
     /// Splits a request into the call and its message. Fails if the metadata is invalid.
     pub fn begin<T>(request: Request<T>) -> Result<(Call, T), Status> {
         let requested = CallMetadata::parse(request.metadata());
+        let needs_leader = gate::needs_leader(request.metadata().as_ref());
         let (context, message) = RpcContext::split(request)?;
         match requested {
             Ok(CallMetadata { consistency, session, opens_session, guards }) => {
-                Ok((Call { context, consistency, session, opens_session, guards }, message))
+                Ok((Call { context, consistency, session, opens_session, needs_leader, guards }, message))
             }
             Err(why) => Err(status(&context, Error::Invalid(why).into())),
         }
@@ -100,11 +106,10 @@ impl Call {
     }
 }
 
-/// Converts an error into a status. The metadata carries Quorate's error reason and says whether a
-/// write may still be applied.
+/// Logs an error and converts it into a status.
 fn status(context: &RpcContext, error: EtcdError) -> Status {
     let has_passed = |end: Instant| end <= Instant::now();
-    let EtcdError { code, text, cause } = match &error.cause {
+    let error = match &error.cause {
         // The client's deadline has passed, so return the same error that the client's timer would report.
         Some(cause)
             if matches!(**cause, Error::Deadline { .. })
@@ -114,16 +119,10 @@ fn status(context: &RpcContext, error: EtcdError) -> Status {
         }
         _ => error,
     };
-    let mut status = Status::new(code, text);
-    if let Some(error) = cause {
-        context.log(&error);
-        let metadata = status.metadata_mut();
-        metadata.insert("quorate-reason", error.reason().parse().expect("error reasons are ASCII"));
-        if error.maybe_committed() {
-            metadata.insert("quorate-maybe-committed", "true".parse().expect("ASCII"));
-        }
+    if let Some(cause) = &error.cause {
+        context.log(cause);
     }
-    status
+    error.into()
 }
 
 /// Adds a read's consistency level and staleness bound to the response metadata.

@@ -1,8 +1,10 @@
 //! `etcdserverpb.Cluster`.
+//!
+//! In etcd, a member may have several peer URLs. Here it has one address, so one of them is chosen. The answer
+//! shows which.
 
-use http::uri::Authority;
 use quorate_client::pb::v1;
-use quorate_types::{Error, MemberChange, NewMember};
+use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address};
 use tonic::Request;
 
 use super::{
@@ -49,31 +51,47 @@ impl Etcd {
         Ok(Changed { header, id: self.member_id(changed.id), members: self.to_etcd(changed.members) })
     }
 
-    /// Extracts the address from a member's single peer URL. Fails if the address is already in use.
-    fn address(&self, urls: &[String]) -> Result<String, EtcdError> {
-        let [url] = urls else { return Err(URLS_INVALID) };
-        let address = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
-        let address =
-            address.filter(|address| address.parse::<Authority>().is_ok_and(|at| at.port().is_some()));
-        let address = address.ok_or(URLS_INVALID)?;
-        match self.node.members().iter().any(|member| member.peer_addr == address) {
+    /// Extracts the addresses from the peer URLs of member `id`, or of a new member if `id` is 0. Fails if there
+    /// are none, or if another member has one of them.
+    fn addresses(&self, id: NodeId, urls: &[String]) -> Result<Vec<String>, EtcdError> {
+        let address = |url: &String| Address::parse(url).ok().filter(|address| address.wants_tls().is_some());
+        let addresses: Option<Vec<_>> = urls.iter().map(|url| Some(address(url)?.to_string())).collect();
+        let addresses = addresses.filter(|addresses| !addresses.is_empty()).ok_or(URLS_INVALID)?;
+        match self
+            .node
+            .members()
+            .iter()
+            .any(|member| member.id != id && addresses.contains(&member.peer_addr))
+        {
             true => Err(URLS_TAKEN),
-            false => Ok(address.to_owned()),
+            false => Ok(addresses),
         }
     }
 
+    /// Adds a member at its first URL.
     async fn add(&self, request: pb::MemberAddRequest, call: &Call) -> Result<Changed, EtcdError> {
-        let peer_addr = self.address(&request.peer_ur_ls)?;
+        let peer_addr = self.addresses(0, &request.peer_ur_ls)?.swap_remove(0);
         let member = NewMember { peer_addr, is_replica: request.is_learner, ..NewMember::default() };
         self.change(MemberChange::Add(member), call).await
     }
 
+    /// Moves a member to the first URL that the leader accepts, unless its present address is among them.
     async fn update(&self, request: pb::MemberUpdateRequest, call: &Call) -> Result<Changed, EtcdError> {
         let id = self.member_id(request.id);
-        let known = self.node.members().into_iter().find(|member| member.id == id);
-        let client_addr = known.ok_or(MEMBER_NOT_FOUND)?.client_addr;
-        let peer_addr = self.address(&request.peer_ur_ls)?;
-        self.change(MemberChange::Update { id, peer_addr, client_addr }, call).await
+        let known = self.node.members().into_iter().find(|member| member.id == id).ok_or(MEMBER_NOT_FOUND)?;
+        let mut addresses = self.addresses(id, &request.peer_ur_ls)?;
+        addresses.sort_by_key(|address| *address != known.peer_addr);
+        let mut refusal = URLS_INVALID;
+        for peer_addr in addresses {
+            let change = MemberChange::Update { id, peer_addr, client_addr: known.client_addr.clone() };
+            match self.change(change, call).await {
+                Err(error) if matches!(error.cause.as_deref(), Some(Error::ChangeRefused(_))) => {
+                    refusal = error
+                }
+                result => return result,
+            }
+        }
+        Err(refusal)
     }
 
     async fn promote(&self, id: u64, call: &Call) -> Result<Changed, EtcdError> {

@@ -175,7 +175,8 @@ impl v3electionpb::election_server::Election for Etcd {
             let (at, leader) = observer.next().await?;
             Ok(Some((leader_response(at, leader), observer)))
         });
-        Ok(Response::new(call.context.items("a leader change", leaders.into_stream())))
+        let leaders = call.context.clone().items("a leader change", leaders.into_stream());
+        Ok(Response::new(self.while_led(call, leaders)))
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Reply<ResignResponse> {

@@ -3,7 +3,11 @@
 use std::borrow::Cow;
 
 use quorate_types::{Alarm, Error, Limit};
-use tonic::Code::{self, *};
+use tonic::{
+    Code::{self, *},
+    Status,
+    metadata::AsciiMetadataValue,
+};
 
 /// An error as etcd reports it.
 #[derive(Clone, Debug, PartialEq)]
@@ -31,6 +35,7 @@ pub const TOO_LARGE: EtcdError = refusal(InvalidArgument, "etcdserver: request i
 pub const SORT_OPTION: EtcdError = refusal(InvalidArgument, "etcdserver: invalid sort option");
 pub const COMPARE_OPTION: EtcdError = refusal(InvalidArgument, "etcdserver: invalid compare option");
 pub const ALARM_OPTION: EtcdError = refusal(InvalidArgument, "etcdserver: invalid alarm option");
+pub const API_VERSION_INVALID: EtcdError = refusal(InvalidArgument, "etcdserver: invalid client api version");
 pub const COMPACTED: EtcdError =
     refusal(OutOfRange, "etcdserver: mvcc: required revision has been compacted");
 const FUTURE_REVISION: EtcdError =
@@ -128,7 +133,29 @@ impl From<Error> for EtcdError {
     }
 }
 
+/// The metadata carries Quorate's error reason and says whether a write may still be applied.
+impl From<EtcdError> for Status {
+    fn from(EtcdError { code, text, cause }: EtcdError) -> Status {
+        let mut status = Status::new(code, text);
+        if let Some(error) = cause {
+            let metadata = status.metadata_mut();
+            metadata.insert("quorate-reason", error.reason().parse().expect("error reasons are ASCII"));
+            if error.maybe_committed() {
+                metadata.insert("quorate-maybe-committed", AsciiMetadataValue::from_static("true"));
+            }
+        }
+        status
+    }
+}
+
 impl EtcdError {
+    /// Replaces the code of an overload with `Unavailable`, for a stream of watches. clientv3 resumes them only
+    /// after `Unavailable` or `Internal`.
+    pub fn resumable(self) -> EtcdError {
+        let is_overload = matches!(self.cause.as_deref(), Some(Error::Overloaded { .. }));
+        EtcdError { code: if is_overload { Unavailable } else { self.code }, ..self }
+    }
+
     /// Replaces the code with `Unknown`, as etcd's lock and election services do. A deadline error
     /// keeps its code. So does a shutdown, after which an etcd server would have closed the connection.
     pub fn unknown(self) -> EtcdError {

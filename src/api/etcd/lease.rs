@@ -150,13 +150,12 @@ impl pb::lease_server::Lease for Etcd {
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Reply<Self::LeaseKeepAliveStream> {
         let (call, requests) = Call::begin(request)?;
-        let etcd = self.clone();
-        let context = call.context.clone();
+        let (etcd, context, renewing) = (self.clone(), call.context.clone(), call.clone());
         let responses = respond_concurrently(context, requests, move |request: pb::LeaseKeepAliveRequest| {
-            let (etcd, call) = (etcd.clone(), call.clone());
+            let (etcd, call) = (etcd.clone(), renewing.clone());
             async move { etcd.keep_alive(request.id, &call).await }
         });
-        Ok(Response::new(responses.map(Result::flatten).boxed()))
+        Ok(Response::new(self.while_led(call, responses.map(Result::flatten).boxed())))
     }
 
     async fn lease_time_to_live(

@@ -2,7 +2,8 @@
 //!
 //! The services translate this API into calls to the same [`Node`] that serves `quorate.v1`, so
 //! both APIs see the same keys, revisions and leases. `error` maps Quorate's errors to etcd's.
-//! `call` parses the metadata that lets an etcd client choose a read level, a session and guards.
+//! `gate` applies the metadata that etcd reads. `call` parses the metadata that lets an etcd client choose a
+//! read level, a session and guards.
 //! docs/etcd.md lists the differences from etcd.
 
 mod auth;
@@ -11,6 +12,7 @@ mod cluster;
 mod convert;
 mod election;
 mod error;
+mod gate;
 pub mod gateway;
 mod kv;
 mod lease;
@@ -26,6 +28,7 @@ use quorate_etcd_proto::{etcdserverpb as pb, mvccpb, v3electionpb, v3lockpb};
 use quorate_types::{CallOptions, Error, Header, KeyRange, Level, NodeId, Range};
 use tonic::service::Routes;
 
+pub use self::gate::{refusal, serves};
 use self::{
     call::Call,
     pb::{

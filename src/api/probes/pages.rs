@@ -5,7 +5,6 @@ use std::{
     convert::Infallible,
     sync::Arc,
     task::{Context, Poll},
-    time::Duration,
 };
 
 use futures::{
@@ -13,22 +12,22 @@ use futures::{
     future::{BoxFuture, Either},
 };
 use http::{Method, Request, Response, StatusCode, Version, header, request::Parts};
-use quorate_types::{Error, Level};
+use quorate_types::Error;
 use tonic::body::Body;
 use tower::Service;
 
-use super::metrics::{self, ClientPort};
+use super::{
+    checks::{self, Check, LIVENESS, Outcome, READINESS},
+    metrics::{self, ClientPort},
+};
 use crate::{
     api::etcd::{Etcd, gateway},
     node::Node,
     transport::CallMemory,
 };
 
-/// How long `/readyz?sync` waits for the member to catch up.
-const SYNC_TIME_MAX: Duration = Duration::from_secs(5);
-
-/// A member is not ready if it has not heard from its leader for this many election timeouts.
-const SILENT_TIMEOUTS: u32 = 3;
+/// The pages, for the answer to a request for another.
+const PAGES: &str = "/livez, /readyz, /metrics, /health or /version";
 
 /// Serves the pages, and forwards API calls, which always use POST, to the gRPC services.
 #[derive(Clone)]
@@ -53,13 +52,12 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
-        if request.method() == Method::POST {
-            if gateway::is_route(request.uri().path()) {
-                return Either::Right(gateway::answer(self.grpc.clone(), request).map(Ok).boxed());
-            }
-            if request.version() == Version::HTTP_2 {
-                return Either::Left(self.grpc.call(request));
-            }
+        let is_page = matches!(*request.method(), Method::HEAD | Method::OPTIONS);
+        if !is_page && gateway::is_route(request.uri().path()) {
+            return Either::Right(gateway::answer(self.grpc.clone(), request).map(Ok).boxed());
+        }
+        if request.method() == Method::POST && request.version() == Version::HTTP_2 {
+            return Either::Left(self.grpc.call(request));
         }
         let (node, port, etcd) = (self.node.clone(), self.port.clone(), self.etcd.clone());
         let (head, _) = request.into_parts();
@@ -81,80 +79,81 @@ where
 /// would restart a healthy member.
 fn check_memory(request: &Parts) -> Result<(), Error> {
     match request.extensions.get::<Arc<CallMemory>>() {
-        Some(memory) if request.uri.path() != "/livez" => memory.check(0),
+        Some(memory) if !request.uri.path().starts_with("/livez") => memory.check(0),
         _ => Ok(()),
     }
 }
 
 async fn answer(request: &Parts, node: &Node, port: &ClientPort, etcd: &Etcd) -> Response<Body> {
-    if !matches!(request.method, Method::GET | Method::HEAD) {
-        let why = "pages require GET, and gRPC requires HTTP/2\n";
-        return text(StatusCode::METHOD_NOT_ALLOWED, why.to_owned());
-    }
-    let has =
-        |option: &str| request.uri.query().is_some_and(|query| query.split('&').any(|one| one == option));
-    match request.uri.path() {
-        "/livez" => report(&[check_liveness(node)], has("verbose")),
-        "/readyz" => {
-            let mut checks = check_readiness(node).await;
-            if has("sync") {
-                checks.push(check_sync(node).await);
-            }
-            report(&checks, has("verbose"))
+    let (path, query) = (request.uri.path(), request.uri.query().unwrap_or_default());
+    let page = match request.method {
+        Method::GET | Method::HEAD => page(path, query, node, port, etcd).await,
+        // HAProxy's checks send this unless told otherwise. etcd answers 200 for any path, but a probe should keep
+        // its meaning.
+        Method::OPTIONS => {
+            page(path, query, node, port, etcd).await.or_else(|| Some(text(StatusCode::OK, String::new())))
         }
-        "/metrics" => match metrics::page(node, port).await {
+        // The answer tells a client that tries other versions of etcd's API to go on with the next.
+        _ if path.starts_with("/v2/") || path.starts_with("/v3") => None,
+        _ => Some(text(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "pages require GET, and gRPC requires HTTP/2\n".to_owned(),
+        )),
+    };
+    page.unwrap_or_else(|| {
+        text(StatusCode::NOT_FOUND, format!("no page at {path}: try {PAGES}, or POST to /v3/\n"))
+    })
+}
+
+async fn page(
+    path: &str,
+    query: &str,
+    node: &Node,
+    port: &ClientPort,
+    etcd: &Etcd,
+) -> Option<Response<Body>> {
+    match path {
+        "/metrics" => Some(match metrics::page(node, port).await {
             Ok(page) => with_type(StatusCode::OK, metrics::CONTENT_TYPE, page),
             Err(error) => text(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()),
+        }),
+        _ => match probe(path, query, node).await {
+            None => gateway::page(etcd, path, query).await,
+            report => report,
         },
-        path => {
-            let page = gateway::page(etcd, path, request.uri.query().unwrap_or_default()).await;
-            page.unwrap_or_else(|| {
-                let known = "/livez, /readyz, /metrics, /health or /version";
-                text(StatusCode::NOT_FOUND, format!("no page at {path}: try {known}\n"))
-            })
-        }
     }
 }
 
-/// The name and result of a check. The error says why the check failed.
-type Check = (&'static str, Result<(), String>);
-
-/// Checks whether the process should keep running.
-fn check_liveness(node: &Node) -> Check {
-    ("member", node.failed().now_or_never().map_or(Ok(()), Err))
+/// Answers `/livez` and `/readyz`, or one of their checks, such as `/readyz/leader`. Returns `None` for other paths.
+async fn probe(path: &str, query: &str, node: &Node) -> Option<Response<Body>> {
+    let probes: [(&str, &[Check]); 2] = [("/livez", LIVENESS), ("/readyz", READINESS)];
+    let (rest, checks) =
+        probes.into_iter().find_map(|(probe, checks)| Some((path.strip_prefix(probe)?, checks)))?;
+    let outcomes = if rest.is_empty() {
+        let is_wanted = |check: &Check| !values(query, "exclude").any(|name| check.is_excluded_by(name));
+        let wanted: Vec<_> = checks.iter().copied().filter(is_wanted).collect();
+        checks::run_all(wanted, node).await
+    } else {
+        let check = *checks.iter().find(|check| rest.strip_prefix('/') == Some(check.name()))?;
+        vec![(check, check.run(node).await)]
+    };
+    Some(report(&outcomes, values(query, "verbose").next().is_some()))
 }
 
-/// Checks whether the member can serve linearizable reads and writes.
-async fn check_readiness(node: &Node) -> Vec<Check> {
-    let status = node.status().await;
-    let expect = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
-    let silence_max = node.config().election_timeout_max * SILENT_TIMEOUTS;
-    let in_contact = status.leader_contact_age.is_some_and(|age| age < silence_max);
-    vec![
-        check_liveness(node),
-        ("recovery", expect(status.ready, "the member has not recovered or cannot reach a quorum")),
-        ("leader", expect(status.leader_id.is_some() && in_contact, "no recent contact with a leader")),
-    ]
-}
-
-/// Waits until the member has applied everything that was committed when the request arrived.
-async fn check_sync(node: &Node) -> Check {
-    let read = node.get("/").at(Level::Linearizable).timeout(SYNC_TIME_MAX).await;
-    ("sync", read.map(drop).map_err(|error| error.to_string()))
+/// Returns the values of a parameter in a query. One without `=` has an empty value.
+fn values<'a>(query: &'a str, name: &'a str) -> impl Iterator<Item = &'a str> {
+    let parameters = query.split('&').map(|parameter| parameter.split_once('=').unwrap_or((parameter, "")));
+    parameters.filter_map(move |(key, value)| (key == name).then_some(value))
 }
 
 /// Returns 200 if all checks passed, otherwise 503. Lists the checks if any failed or `verbose` is set.
-fn report(checks: &[Check], verbose: bool) -> Response<Body> {
-    let failed = checks.iter().any(|(_, result)| result.is_err());
-    if !failed && !verbose {
-        return text(StatusCode::OK, "ok\n".to_owned());
+fn report(outcomes: &[Outcome], verbose: bool) -> Response<Body> {
+    let lines: String = outcomes.iter().map(|(check, result)| check.line(result)).collect();
+    match (checks::has_failure(outcomes), verbose) {
+        (true, _) => text(StatusCode::SERVICE_UNAVAILABLE, lines),
+        (false, true) => text(StatusCode::OK, lines + "ok\n"),
+        (false, false) => text(StatusCode::OK, "ok\n".to_owned()),
     }
-    let line = |(name, result): &Check| match result {
-        Ok(()) => format!("[+] {name}: ok\n"),
-        Err(why) => format!("[-] {name}: {why}\n"),
-    };
-    let status = if failed { StatusCode::SERVICE_UNAVAILABLE } else { StatusCode::OK };
-    text(status, checks.iter().map(line).collect())
 }
 
 pub(super) fn text(status: StatusCode, text: String) -> Response<Body> {
@@ -174,7 +173,9 @@ mod tests {
 
     #[test]
     fn livez_is_served_when_memory_is_exhausted() {
-        for (path, is_served) in [("/livez", true), ("/livez?verbose", true), ("/metrics", false)] {
+        for (path, is_served) in
+            [("/livez", true), ("/livez/serializable_read?verbose", true), ("/metrics", false)]
+        {
             let request = Request::get(path).extension(CallMemory::limited(0)).body(()).expect("a request");
             assert_eq!(check_memory(&request.into_parts().0).is_ok(), is_served, "{path}");
         }

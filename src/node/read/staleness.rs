@@ -44,6 +44,11 @@ impl StalenessBounds {
         kept.drain(..newest);
         kept.front().map(|(requested, _)| now.since(*requested))
     }
+
+    /// When the newest bound was requested, whether or not it has been applied.
+    pub fn newest(&self) -> Option<Moment> {
+        self.kept.lock().back().map(|(requested, _)| *requested)
+    }
 }
 
 #[cfg(test)]

@@ -62,6 +62,16 @@ async fn json_is_translated_in_both_directions() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn older_paths_and_forms_are_served() {
+    let member = server::start().await;
+    let (status, body) =
+        answer(&member, "POST /v3beta/kv/put", r#"{"key":"YQ==\n","value":"YWFh\nYmJi\n"}"#).await;
+    assert_eq!(status, "200", "{body}");
+    let (_, body) = answer(&member, "POST //v3/kv/range", r#"{"key":"YQ"}"#).await;
+    assert!(body.contains(r#""value":"YWFhYmJi""#), "{body}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_watch_is_a_stream_of_lines() {
     let member = server::start().await;
     let mut lines = send(&member, "POST /v3/watch", r#"{"create_request":{"key":"YQ=="}}"#).await.lines();

@@ -6,7 +6,9 @@
 mod gateway;
 mod import;
 mod metadata;
+mod operators;
 mod text;
+mod wire;
 
 use std::{fs, path::Path};
 

@@ -18,7 +18,8 @@ pub async fn page(etcd: &Etcd, path: &str, query: &str) -> Option<http::Response
         "/version" => {
             let (release, _) = VERSION.rsplit_once('.')?;
             let cluster = format!("{release}.0");
-            Some(json(StatusCode::OK, json!({ "etcdserver": VERSION, "etcdcluster": cluster })))
+            let versions = json!({ "etcdserver": VERSION, "etcdcluster": cluster, "storage": cluster });
+            Some(json(StatusCode::OK, versions))
         }
         "/health" => Some(match problem(etcd, query).await {
             None => json(StatusCode::OK, json!({ "health": "true", "reason": "" })),
@@ -39,7 +40,11 @@ async fn problem(etcd: &Etcd, query: &str) -> Option<String> {
     if let Some(alarm) = alarms.iter().map(name).find(|name| !has(&format!("exclude={name}"))) {
         return Some(format!("ALARM {alarm}"));
     }
-    let level = if has("serializable=true") { Level::Eventual } else { Level::Linearizable };
+    let is_serializable = has("serializable=true");
+    if !is_serializable && etcd.node.lacks_leader() {
+        return Some("RAFT NO LEADER".to_owned());
+    }
+    let level = if is_serializable { Level::Eventual } else { Level::Linearizable };
     let range = Range { count_only: true, ..Range::new(KeyRange::key("health")) };
     let read = etcd.node.range_with(range, Consistency::from(level), CallOptions::default());
     read.await.err().map(|error| format!("RANGE ERROR:{error}"))

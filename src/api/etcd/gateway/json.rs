@@ -12,9 +12,14 @@ use prost_reflect::{
     DeserializeOptions, DynamicMessage, Kind, MessageDescriptor, MethodDescriptor, SerializeOptions,
 };
 use quorate_types::MESSAGE_PARTS_MAX;
-use serde::ser::{Error as _, Serialize, SerializeMap, Serializer};
+use serde::{
+    de::IgnoredAny,
+    ser::{Error as _, Serialize, SerializeMap, Serializer},
+};
 use serde_json::{Deserializer, json};
 use tonic::Status;
+
+use super::lenient;
 
 const READ_OPTIONS: DeserializeOptions = DeserializeOptions::new().deny_unknown_fields(false);
 const WRITE_OPTIONS: SerializeOptions = SerializeOptions::new().use_proto_field_name(true);
@@ -38,23 +43,35 @@ pub fn parsed_bytes(body: &[u8]) -> Result<usize, Status> {
     Ok(values * VALUE_BYTES)
 }
 
-/// Converts a request into encoded messages. Only a client-streaming method accepts more than one message. An
-/// empty body counts as one empty message.
+/// Converts a request into encoded messages. An empty body counts as one empty message. As in etcd, anything after
+/// the message is ignored, except for further messages to a client-streaming method.
 pub fn parse(body: &[u8], method: &MethodDescriptor) -> Result<Vec<Bytes>, Status> {
     let invalid = |error: serde_json::Error| Status::invalid_argument(error.to_string());
-    let mut json = Deserializer::from_slice(body);
-    let mut messages = Vec::new();
-    while json.end().is_err() {
-        if !messages.is_empty() && !method.is_client_streaming() {
-            return Err(Status::invalid_argument("trailing data after the request"));
+    let mut values = Deserializer::from_slice(body).into_iter::<IgnoredAny>();
+    let (mut messages, mut start) = (Vec::new(), 0);
+    while values.next().transpose().map_err(invalid)?.is_some() {
+        let end = values.byte_offset();
+        let message = parse_message(&body[start..end], &method.input()).map_err(invalid)?;
+        messages.push(Bytes::from(message.encode_to_vec()));
+        if !method.is_client_streaming() || !body[end..].trim_ascii_start().starts_with(b"{") {
+            break;
         }
-        let message = DynamicMessage::deserialize_with_options(method.input(), &mut json, &READ_OPTIONS);
-        messages.push(Bytes::from(message.map_err(invalid)?.encode_to_vec()));
+        start = end;
     }
     if messages.is_empty() {
         messages.push(Bytes::new());
     }
     Ok(messages)
+}
+
+/// Parses one message. Few clients need [`lenient`], so the others do not pay for its copy of the message.
+fn parse_message(text: &[u8], descriptor: &MessageDescriptor) -> serde_json::Result<DynamicMessage> {
+    let mut json = Deserializer::from_slice(text);
+    DynamicMessage::deserialize_with_options(descriptor.clone(), &mut json, &READ_OPTIONS).or_else(|_| {
+        let mut message = serde_json::from_slice(text)?;
+        lenient::normalize(&mut message, descriptor);
+        DynamicMessage::deserialize_with_options(descriptor.clone(), message, &READ_OPTIONS)
+    })
 }
 
 /// Converts an encoded message into JSON.
@@ -121,10 +138,11 @@ pub fn error(status: &Status) -> String {
     json!({ "error": text, "code": code, "message": text }).to_string()
 }
 
-/// Formats the error that ends a stream.
+/// Formats the error that ends a stream. Older clients read `grpc_code`; newer ones read `code`.
 pub fn stream_error(status: &Status, http: http::StatusCode) -> String {
     let reason = http.canonical_reason().unwrap_or_default();
     json!({
+        "code": status.code() as i32,
         "grpc_code": status.code() as i32,
         "http_code": http.as_u16(),
         "message": status.message(),
@@ -135,6 +153,8 @@ pub fn stream_error(status: &Status, http: http::StatusCode) -> String {
 
 #[cfg(test)]
 mod tests {
+    use proptest::{collection::vec, prelude::*};
+
     use super::*;
     use crate::api::etcd::gateway::routes;
 
@@ -155,9 +175,50 @@ mod tests {
     }
 
     #[test]
+    fn forms_that_etcd_tolerates_are_accepted() {
+        for (range, written) in [
+            (r#"{"key":"YWFh\nYmJi\r\n","rangeEnd":"YQ==\n"}"#, r#"{"key":"YWFhYmJi","range_end":"YQ=="}"#),
+            (r#"{"key":"-_8","range_end":"YQ\n"}"#, r#"{"key":"+/8=","range_end":"YQ=="}"#),
+            (
+                r#"{"key":"1e10","limit":"1e1","sort_order":2.0}"#,
+                r#"{"key":"1e10","limit":"10","sort_order":"DESCEND"}"#,
+            ),
+            (r#"{"key":"\n","revision":"9007199254740993"}"#, r#"{"revision":"9007199254740993"}"#),
+        ] {
+            let txn = |range| format!(r#"{{"success":[{{"request_range":{range}}}]}}"#);
+            assert_eq!(parsed("/v3beta/kv/txn", &txn(range)).expect(range), [txn(written)]);
+        }
+        for invalid in [r#"{"key":"Y Q=="}"#, r#"{"limit":"1.5"}"#, r#"{"limit":"9007199254740993.0"}"#] {
+            assert!(parsed("/v3/kv/range", invalid).is_err(), "{invalid}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn line_ends_anywhere_in_base64_change_nothing(lines in vec("[A-Za-z0-9+/]{4}", 0..9), end in "\r?\n") {
+            let put = |value: String| parsed("/v3/kv/put", &json!({ "value": value }).to_string()).expect("valid");
+            prop_assert_eq!(put(lines.join(&end)), put(lines.concat()));
+        }
+
+        #[test]
+        fn any_body_is_parsed_or_refused_as_invalid(
+            body in r#"(\{|\}|\[|\]|,| |"(create_request|key|filters|watch_id)":|"YQ\\n"|"1e3"|2\.0|null|.){0,12}"#,
+        ) {
+            match parsed("/v3/watch", &body) {
+                Ok(messages) => prop_assert!(!messages.is_empty()),
+                Err(refused) => prop_assert_eq!(refused.code(), tonic::Code::InvalidArgument),
+            }
+        }
+    }
+
+    #[test]
     fn only_a_streaming_method_accepts_several_messages() {
         assert_eq!(parsed("/v3/lease/keepalive", r#"{"ID":1} {"ID":2}"#).expect("valid").len(), 2);
-        assert!(parsed("/v3/lease/revoke", r#"{"ID":1} {"ID":2}"#).is_err());
+        assert!(parsed("/v3/lease/keepalive", r#"{"ID":1} {"ID":"#).is_err());
+        for rest in [r#" {"ID":2}"#, "\0", " x"] {
+            let body = format!(r#"{{"ID":1}}{rest}"#);
+            assert_eq!(parsed("/v3/lease/revoke", &body).expect("valid"), [r#"{"ID":"1"}"#]);
+        }
         assert_eq!(parsed("/v3/kv/range", "").expect("an empty message"), ["{}"]);
         assert!(parsed("/v3/kv/range", "nonsense").is_err());
     }

@@ -1,31 +1,32 @@
-//! The JSON gateway: `POST /v3/…`, over HTTP/1.1 and HTTP/2.
+//! The JSON gateway: `POST /v3/…` or `/v3beta/…`, over HTTP/1.1 and HTTP/2.
 //!
 //! The gateway transcodes messages using the protobuf descriptors and calls this member's gRPC services.
 //! Limits and responses are therefore the same as over gRPC, and no route needs its own handler.
 
 mod codec;
+mod headers;
 mod health;
 mod json;
 mod large;
+mod lenient;
 mod routes;
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use bytes::{Bytes, BytesMut};
 use futures::{StreamExt, TryStreamExt, stream};
-use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, header, request::Parts};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use prost_reflect::{MessageDescriptor, MethodDescriptor};
 use quorate_client::env::blocking;
-use quorate_client::pb::metadata::REQUEST_ID;
 use quorate_types::Error;
 use tokio::time::timeout;
-use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc, metadata::MetadataMap};
+use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc};
 use tower::Service;
 
 use self::codec::Codec;
-pub use self::health::page;
+pub use self::{health::page, routes::is_route};
 use crate::{api::large::Answer, transport::CallMemory};
 
 /// The maximum size of a request. Keys and values are in base64, which takes a third more space.
@@ -41,21 +42,6 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 /// The approximate memory needed to format a response as JSON, as a multiple of its protobuf size.
 const FORMAT_FACTOR: usize = 4;
 
-/// Headers that become metadata under a different name. Clients send their authentication token as
-/// `authorization`.
-const RENAMED: [(&str, &str); 1] = [("authorization", "token")];
-
-/// Headers that are forwarded unchanged, in addition to those that start with [`OWN`].
-const FORWARDED: [&str; 2] = ["grpc-timeout", REQUEST_ID];
-
-/// The prefix of Quorate's own metadata, which is forwarded in both directions.
-const OWN: &str = "quorate-";
-
-/// Returns whether the gateway serves a path.
-pub fn is_route(path: &str) -> bool {
-    path.starts_with("/v3/")
-}
-
 /// Answers a request by calling `services`.
 pub async fn answer<S>(services: S, request: Request<Body>) -> Response<Body>
 where
@@ -65,6 +51,9 @@ where
     let Some(method) = routes::method(head.uri.path()) else {
         return failure(&Status::not_found("Not Found"));
     };
+    if head.method != Method::POST {
+        return failure(&Status::unimplemented("Method Not Allowed: the gateway requires POST"));
+    }
     let Some(memory) = head.extensions.get::<Arc<CallMemory>>().cloned() else {
         return failure(&Status::internal("the request has no memory budget"));
     };
@@ -95,11 +84,14 @@ where
     let requests = stream::iter(parse(&memory, method.clone(), body).await?);
     let mut extensions = Extensions::default();
     extensions.insert(memory.clone());
-    let request = tonic::Request::from_parts(metadata(&head.headers), extensions, requests);
+    let request = tonic::Request::from_parts(headers::to_metadata(&head.headers), extensions, requests);
     // No size limit is needed here, because the services already limit their responses.
     let mut grpc = Grpc::new(services).max_decoding_message_size(usize::MAX);
-    let called = grpc.streaming(request, codec::path(&method), Codec).await?;
-    let headers = own_headers(called.metadata());
+    let called = match grpc.streaming(request, codec::path(&method), Codec).await {
+        Err(status) if method.is_server_streaming() => return Ok(failure_with(&status, error_line(&status))),
+        called => called?,
+    };
+    let headers = headers::from_metadata(called.metadata());
     let large = called.extensions().get::<Answer>().cloned();
     let mut messages = called.into_inner();
     let mut response = if method.is_server_streaming() {
@@ -160,11 +152,6 @@ fn refused(error: Error) -> Status {
     Status::resource_exhausted(error.to_string())
 }
 
-fn own_headers(metadata: &MetadataMap) -> HeaderMap {
-    let own = metadata.as_ref().iter().filter(|(name, _)| name.as_str().starts_with(OWN));
-    own.map(|(name, value)| (name.clone(), value.clone())).collect()
-}
-
 /// Reads a request body and charges it to the call's memory budget until the call completes.
 async fn read(memory: &CallMemory, mut body: Body) -> Result<Bytes, Status> {
     let mut read = BytesMut::new();
@@ -179,31 +166,21 @@ async fn read(memory: &CallMemory, mut body: Body) -> Result<Bytes, Status> {
     Ok(read.freeze())
 }
 
-fn metadata(headers: &HeaderMap) -> MetadataMap {
-    let forwarded = headers.iter().filter_map(|(name, value)| {
-        let renamed = RENAMED.iter().find(|(from, _)| name == from);
-        let is_forwarded = FORWARDED.iter().any(|passed| name == passed) || name.as_str().starts_with(OWN);
-        match renamed {
-            Some((_, to)) => Some((HeaderName::from_static(to), value.clone())),
-            None => is_forwarded.then(|| (name.clone(), value.clone())),
-        }
-    });
-    MetadataMap::from_headers(forwarded.collect())
-}
-
 /// Formats each message of a stream as a line. An error, if any, becomes the last line.
 fn lines(memory: Arc<CallMemory>, descriptor: MessageDescriptor, messages: Streaming<Bytes>) -> Body {
     let texts = messages.and_then(move |message| format(memory.clone(), descriptor.clone(), message));
     let lines = texts.map(|message| {
         let line = match message {
             Ok(message) => format!("{{\"result\":{message}}}\n"),
-            Err(status) => {
-                format!("{{\"error\":{}}}\n", json::stream_error(&status, http_status(status.code())))
-            }
+            Err(status) => error_line(&status),
         };
         Ok::<_, Status>(Frame::data(Bytes::from(line)))
     });
     Body::new(StreamBody::new(lines))
+}
+
+fn error_line(status: &Status) -> String {
+    format!("{{\"error\":{}}}\n", json::stream_error(status, http_status(status.code())))
 }
 
 fn respond(status: StatusCode, body: Body) -> Response<Body> {
@@ -214,8 +191,12 @@ fn respond(status: StatusCode, body: Body) -> Response<Body> {
 }
 
 fn failure(status: &Status) -> Response<Body> {
-    let mut response = respond(http_status(status.code()), Body::new(json::error(status)));
-    response.headers_mut().extend(own_headers(status.metadata()));
+    failure_with(status, json::error(status))
+}
+
+fn failure_with(status: &Status, text: String) -> Response<Body> {
+    let mut response = respond(http_status(status.code()), Body::new(text));
+    response.headers_mut().extend(headers::from_metadata(status.metadata()));
     response
 }
 

@@ -9,7 +9,10 @@ use quorate_etcd_proto::DESCRIPTORS;
 static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
     LazyLock::new(|| DescriptorPool::decode(DESCRIPTORS).expect("the compiled-in descriptors are valid"));
 
-/// The path of each route after `/v3/`, and its method.
+/// What the path of a route begins with. etcd still serves the second, which its releases before 3.4 had.
+const VERSIONS: [&str; 2] = ["v3", "v3beta"];
+
+/// The path of each route after the version, and its method.
 const ROUTES: &[(&str, &str)] = &[
     ("kv/range", "etcdserverpb.KV.Range"),
     ("kv/put", "etcdserverpb.KV.Put"),
@@ -64,9 +67,21 @@ const ROUTES: &[(&str, &str)] = &[
     ("election/resign", "v3electionpb.Election.Resign"),
 ];
 
+/// Returns whether a path belongs to the gateway.
+pub fn is_route(path: &str) -> bool {
+    after_version(path).is_some()
+}
+
+/// Returns the rest of a path that begins with a version. Slashes may be doubled, as they are by a client whose
+/// address ends with one.
+fn after_version(path: &str) -> Option<&str> {
+    let (version, rest) = path.trim_start_matches('/').split_once('/')?;
+    VERSIONS.contains(&version).then(|| rest.trim_start_matches('/'))
+}
+
 /// Returns the method that a path calls, or `None` if there is no such route.
 pub fn method(path: &str) -> Option<MethodDescriptor> {
-    let route = path.strip_prefix("/v3/")?;
+    let route = after_version(path)?;
     let (_, name) = ROUTES.iter().find(|(path, _)| *path == route)?;
     let (service, method) = name.rsplit_once('.')?;
     DESCRIPTOR_POOL.get_service_by_name(service)?.methods().find(|found| found.name() == method)

@@ -17,6 +17,7 @@ use futures::{
     future::{self, AbortHandle, BoxFuture, FusedFuture},
     stream::{self, BoxStream, FuturesUnordered, StreamFuture, abortable},
 };
+use quorate_client::pb::convert::{RequestKind, from_status};
 use quorate_types::{Error, KeyRange, Revision, Watch};
 use tokio::time::{Instant, sleep_until};
 use tonic::{Request, Response, Status, Streaming};
@@ -38,9 +39,6 @@ use crate::watch::ProgressRequest;
 /// The id in the response to a rejected request, and in a progress report about all watches.
 const NO_ID: i64 = -1;
 
-/// How long a `progress_notify` watch stays idle before reporting progress. Matches etcd's default.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(600);
-
 /// The delay before a watch that is still catching up is asked for its progress again.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
@@ -52,17 +50,13 @@ const BEHIND_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// all the same. etcd's Go client joins them, and other clients get the events in several responses.
 const WHOLE_REVISION_BYTES_MAX: usize = 16 << 20;
 
-/// The metadata key that makes a stream fail when the member has no leader, so the client can fail over.
-const REQUIRE_LEADER: &str = "hasleader";
-
 #[tonic::async_trait]
 impl pb::watch_server::Watch for Etcd {
     type WatchStream = Messages<pb::WatchResponse>;
 
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Reply<Self::WatchStream> {
-        let needs_leader = request.metadata().get(REQUIRE_LEADER).is_some_and(|value| value == "true");
         let (call, requests) = Call::begin(request)?;
-        let watches = Multiplexer::new(self.clone(), call, requests.boxed(), needs_leader);
+        let watches = Multiplexer::new(self.clone(), call, requests.boxed());
         let responses = stream::try_unfold(watches, |mut watches| async {
             Ok(watches.next().await?.map(|response| (response, watches)))
         });
@@ -88,8 +82,7 @@ struct Multiplexer {
     ready: VecDeque<pb::WatchResponse>,
     progress: Progress,
     ask_again_at: Option<Instant>,
-    /// Completes when the member closes its watches, or when it loses its leader on a stream that was opened
-    /// with [`REQUIRE_LEADER`].
+    /// Completes when the member closes its watches, or when it has lost the leader that the call needs.
     ended: future::Fuse<BoxFuture<'static, Error>>,
 }
 
@@ -108,12 +101,12 @@ enum Next {
 }
 
 impl Multiplexer {
-    fn new(etcd: Etcd, call: Call, requests: Messages<pb::WatchRequest>, needs_leader: bool) -> Multiplexer {
-        let (node, closed) = (etcd.node.clone(), etcd.node.watches_closed());
+    fn new(etcd: Etcd, call: Call, requests: Messages<pb::WatchRequest>) -> Multiplexer {
+        let (leader_lost, closed) = (etcd.leader_lost(&call), etcd.node.watches_closed());
         let ended = async move {
             tokio::select! {
                 () = closed => Error::ShuttingDown,
-                () = node.wait_until_out_of_touch(), if needs_leader => Error::NoLeader,
+                () = leader_lost => Error::NoLeader,
             }
         };
         Multiplexer {
@@ -140,12 +133,25 @@ impl Multiplexer {
                 return Ok(None);
             }
             match self.next_event().await {
-                Next::Request(request) => self.handle(request?)?,
+                Next::Request(request) => self.handle(request.map_err(|status| self.unreadable(status))?)?,
                 Next::Output(id, output) => self.respond(id, output)?,
-                Next::Ended(error) => return Err(self.call.status(error)),
+                Next::Ended(error) => return Err(self.failure(error)),
                 Next::AskAgain => self.ask_again(),
                 Next::Nothing => {}
             }
+        }
+    }
+
+    /// Returns the status that ends the stream.
+    fn failure(&self, error: Error) -> Status {
+        self.call.status(EtcdError::from(error).resumable())
+    }
+
+    /// Converts the reason for which a request could not be read, if the client should resume its watches.
+    fn unreadable(&self, status: Status) -> Status {
+        match from_status(&status, "", RequestKind::Read) {
+            error @ (Error::Overloaded { .. } | Error::Deadline { .. }) => self.failure(error),
+            _ => status,
         }
     }
 
@@ -226,7 +232,7 @@ impl Multiplexer {
         match self.open(id, &create, keys, present) {
             Ok(()) => {}
             Err(error @ (Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_))) => {
-                return Err(self.call.status(error));
+                return Err(self.failure(error));
             }
             Err(error) => return Ok(self.rejection(&EtcdError::from(error).text)),
         }
@@ -267,7 +273,9 @@ impl Multiplexer {
             no_put: create.filters().any(|filter| filter == FilterType::Noput),
             no_delete: create.filters().any(|filter| filter == FilterType::Nodelete),
             prev_kv: create.prev_kv,
-            progress_interval: create.progress_notify.then_some(PROGRESS_INTERVAL),
+            progress_interval: create
+                .progress_notify
+                .then_some(self.etcd.node.config().watch_progress_interval),
             ..Watch::new(keys)
         };
         let whole_bytes_max = (!create.fragment).then_some(WHOLE_REVISION_BYTES_MAX);
@@ -332,7 +340,7 @@ impl Multiplexer {
                     pb::WatchResponse { compact_revision: compacted as i64, ..self.response_at(id, 0) };
                 self.end(id, response);
             }
-            Err(error) => return Err(self.call.status(error)),
+            Err(error) => return Err(self.failure(error)),
         }
         Ok(())
     }

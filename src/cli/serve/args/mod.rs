@@ -195,6 +195,9 @@ struct TimingFlags {
     /// Time limit for a shutdown, which hands over leadership and drains requests [default: 5s]
     #[arg(long, env = "QUORATE_SHUTDOWN_TIMEOUT", value_parser = duration, value_name = "TIME")]
     shutdown_timeout: Option<String>,
+    /// How long an etcd client's watch is idle before it reports its progress, if it asks for that [default: 10m]
+    #[arg(long, env = "QUORATE_WATCH_PROGRESS_INTERVAL", value_parser = duration, value_name = "TIME")]
+    watch_progress_interval: Option<String>,
 }
 
 /// Options for disk and memory.
