@@ -224,6 +224,13 @@ start_with_certificate() {
 use_a_certificate_for_five_days() { start_with_certificate 5; }
 use_an_expired_certificate() { start_with_certificate 0; }
 
+use_a_ca_for_twenty_days() {
+    local certs=$DIR/certs
+    "$QUORATE_BIN" cert ca --dir "$certs" --days 20 >/dev/null
+    "$QUORATE_BIN" cert member --dir "$certs" --days 19 127.0.0.1 >/dev/null
+    start_alone --tls-cert "$certs/127.0.0.1.pem" --tls-key "$certs/127.0.0.1-key.pem" --tls-client-ca "$certs/ca.pem"
+}
+
 # The faults of the cluster.
 
 freeze_the_leader() {
@@ -258,6 +265,7 @@ check_alerts() {
     stop strace
     expect QuorateCertificateExpiresSoon quorate-alone use_a_certificate_for_five_days
     expect QuorateCertificateExpired quorate-alone use_an_expired_certificate
+    expect QuorateCaExpiresSoon quorate-alone use_a_ca_for_twenty_days
     stop "member$ALONE"
     check_silence
 

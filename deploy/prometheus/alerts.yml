@@ -48,7 +48,7 @@ groups:
           summary: "{{ $labels.instance }} keeps refusing {{ $labels.kind }}s because of its load"
           runbook: docs/runbook.md#clients-are-refused
       - alert: QuorateLimitNearlyReached
-        expr: quorate_saturation_ratio{resource=~".*_connections|.*_queue|(client|peer|watch)_memory|leases|watches"} > 0.9
+        expr: quorate_saturation_ratio{resource=~".*_connections|.*_queue|(client|peer|watch)_memory|leases|sessions|watches"} > 0.9
         for: 5m
         labels: { severity: warning }
         annotations:
@@ -88,6 +88,13 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} expires within 14 days"
+          runbook: docs/runbook.md#replace-certificates
+      - alert: QuorateCaExpiresSoon
+        expr: quorate_ca_expiry_time_seconds - time() < 30 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "A CA that the {{ $labels.port }} port of {{ $labels.instance }} trusts expires within 30 days"
           runbook: docs/runbook.md#replace-certificates
       - alert: QuorateCertificateExpired
         expr: quorate_certificate_expiry_time_seconds < time()

@@ -14,7 +14,7 @@ use futures::future::join_all;
 use quorate_types::{Error, Evidence, Level, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::{Inner, Node, call::Call};
+use super::{Inner, Node, QueueLoad, call::Call};
 use crate::{
     raft::traffic::PeerTraffic, stages::Histogram, trace::Tracer, transport::Connections,
     watch::WATCHES_BYTES_MAX,
@@ -72,7 +72,8 @@ impl Node {
         let (node, limits) = (&self.inner, self.limits());
         let share = |used: usize, max: usize| used as f64 / max.max(1) as f64;
         let [reads, writes] = self.load().map(|load| share(load.in_progress, load.limit));
-        vec![
+        let queues = self.queues().into_iter().map(|queue| (queue.name, share(queue.used, queue.max)));
+        let others = [
             ("reads", reads),
             ("writes", writes),
             ("log_queue", share(node.log.queued_bytes(), quorate_store::log::QUEUE_BYTES_MAX)),
@@ -80,8 +81,16 @@ impl Node {
             ("leases", share(node.state.lease_count(), limits.leases_max)),
             ("watches", share(node.watches.count(), limits.watches_max)),
             ("watch_memory", share(node.watches.buffered_bytes(), WATCHES_BYTES_MAX)),
+            ("sessions", share(node.state.session_count() as usize, limits.sessions_max)),
+            ("state_queue", node.state.buffer_fill()),
             ("span_queue", node.tracer.queue_fill()),
-        ]
+        ];
+        queues.chain(others).collect()
+    }
+
+    /// Returns the load of each queue in which large requests take turns.
+    pub(crate) fn queues(&self) -> Vec<QueueLoad> {
+        self.inner.admission.queues()
     }
 }
 

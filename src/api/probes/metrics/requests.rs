@@ -44,6 +44,9 @@ fn add_times(samples: &mut Samples, node: &Node) {
 }
 
 fn add_saturation(samples: &mut Samples, node: &Node, port: Option<&ClientPort>) {
+    let waiting =
+        node.queues().into_iter().map(|queue| (label("resource", queue.name), queue.waiting as f64));
+    samples.gauges("quorate_requests_waiting", "The number of requests that wait for their turn", waiting);
     let mut shares = node.saturation();
     shares.extend(["peer_connections", "peer_memory"].into_iter().zip(port_shares(node.peer_connections())));
     if let Some(port) = port {
