@@ -123,6 +123,8 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::Cluster(args) => cluster::run(args, global, out).await,
         Command::Client(command) => command.run(global, out).await,
         Command::Console(args) => quorate_console::console::run(args, global, out).await,
+        #[cfg(feature = "lab")]
+        Command::Playground(args) => quorate_console::playground::run(args, global, out).await,
         Command::Backup(command) => backup::run(&mut Context::new(global, out, false)?, command).await,
         Command::Restore(args) => restore::run(*args, global.output, out).await,
         Command::Recover { data_dir, yes } => recover::run(data_dir, yes, global.output, out).await,

@@ -6,6 +6,8 @@ use clap::{Args, Parser, Subcommand};
 use quorate_commands::{ClientCommand, GlobalArgs, GuardLockedArgs, RunHealthCheckArgs, RunLockedArgs};
 use quorate_console::console::{self, ConsoleArgs};
 #[cfg(feature = "lab")]
+use quorate_console::playground::{self, PlaygroundArgs};
+#[cfg(feature = "lab")]
 use quorate_lab::cli::LabCommand;
 use quorate_types::Revision;
 
@@ -42,6 +44,10 @@ pub enum Command {
     /// Show the members, keys, locks and leases of a cluster in a browser.
     #[command(after_help = console::HELP)]
     Console(ConsoleArgs),
+    /// Break a real cluster in a browser, and watch what each consistency level returns.
+    #[cfg(feature = "lab")]
+    #[command(after_help = playground::HELP)]
+    Playground(PlaygroundArgs),
     /// Run the command of `lock` or `elect`. For internal use.
     #[command(hide = true)]
     RunLocked(RunLockedArgs),

@@ -1,0 +1,58 @@
+// Explains one read. For a stale read, it shows the acknowledged write that the read missed.
+
+import { bytes } from "../../page/lib/bytes.js";
+import { el } from "../../page/lib/dom.js";
+import { openPopup, prose, toned } from "./parts.js";
+import { LEVELS, counted, errorWords, staleTone, time } from "./words.js";
+
+/** @import {Missed, Read} from "./types.js" */
+
+/**
+ * @param {DOMRect} place
+ * @param {string} level
+ * @param {number} member
+ * @param {Read} read
+ * @param {HTMLElement} [footer]
+ */
+export function showRead(place, level, member, read, footer) {
+  const title = `\`${level}\` read at n${member}`;
+  openPopup(place, title, el("div", { class: "detail" }, explain(level, member, read)), footer);
+}
+
+/**
+ * @param {string} level
+ * @param {number} member
+ * @param {Read} read
+ */
+function explain(level, member, read) {
+  if (read.error) return [toned("failed", `Failed after ${time(read.latency_ms)}`), el("p", {}, errorWords(read.error).long)];
+  const proof = read.bound_ms === null ? "The answer proved no maximum age." : `The answer claimed an age of at most ${time(read.bound_ms)}.`;
+  if (!read.missed) {
+    const text = ["It returned ", value(read.value), ", and missed no write that was acknowledged before it began. ", proof];
+    return [toned("good", `Current, after ${time(read.latency_ms)}`), el("p", {}, text)];
+  }
+  const judgement = LEVELS[level].isNeverStale ? `\`${level}\` promises that this does not happen.` : `\`${level}\` allows this.`;
+  const clock = level.startsWith("lease") && " The promise assumes that clocks keep time.";
+  return [toned(staleTone(level), `${time(read.missed.stale_ms)} stale`), sequence(member, read, read.missed), el("p", {}, prose(judgement), clock, " ", proof)];
+}
+
+/**
+ * @param {number} member
+ * @param {Read} read
+ * @param {Missed} missed
+ */
+function sequence(member, read, missed) {
+  const others = missed.count > 1 ? `, and ${counted(missed.count - 1, "more write")}` : "";
+  return el(
+    "ol",
+    {},
+    el("li", {}, `n${missed.by} acknowledged the write of `, value(missed.value), el("small", {}, `revision ${missed.revision}`)),
+    el("li", { class: "gap" }, `${time(missed.stale_ms)} passed${others}`),
+    el("li", {}, `The read began, and n${member} returned `, value(read.value), el("small", {}, `revision ${read.revision}`)),
+  );
+}
+
+/** @param {string | null} escaped */
+function value(escaped) {
+  return el("b", {}, escaped === null ? "nothing" : bytes(escaped));
+}

@@ -1,0 +1,149 @@
+//! Guided experiments. Each step announces what it will do, does it to the real cluster, and then reports what
+//! the journal shows. If the expected effect does not appear, the story says so and stops.
+
+mod cost;
+mod cut_off;
+mod paused_holder;
+mod slow_clock;
+mod stage;
+mod worker;
+
+use std::future::pending;
+
+use futures::future::LocalBoxFuture;
+use serde::Serialize;
+use tokio::sync::watch;
+
+use self::stage::{Stage, Surprise};
+use super::Playground;
+
+pub const STORIES: [&Story; 4] = [&cost::STORY, &cut_off::STORY, &slow_clock::STORY, &paused_holder::STORY];
+
+/// A story. In all its texts, backticks mark code.
+#[derive(Serialize)]
+pub struct Story {
+    id: &'static str,
+    title: &'static str,
+    teaser: &'static str,
+    /// A level that the story needs, but that the grid does not show by default.
+    unfolds: Option<&'static str>,
+    steps: &'static [Step],
+    /// The advice that follows from the story.
+    lesson: &'static str,
+    #[serde(skip)]
+    play: for<'a> fn(Stage<'a>) -> LocalBoxFuture<'a, Result<(), Surprise>>,
+}
+
+#[derive(Serialize)]
+struct Step {
+    title: &'static str,
+    /// What the step does, without its result.
+    action: &'static str,
+}
+
+/// How far a story has come.
+#[derive(Clone, Serialize)]
+pub struct Progress {
+    id: &'static str,
+    step: usize,
+    /// `None` while the step runs.
+    observed: Option<Observed>,
+    /// Why the story stopped early.
+    surprise: Option<String>,
+}
+
+/// The result of a step.
+#[derive(Clone, Serialize)]
+struct Observed {
+    text: String,
+    facts: Vec<Fact>,
+}
+
+/// A row of the table below a step's text.
+#[derive(Clone, Serialize)]
+struct Fact {
+    label: String,
+    value: String,
+    tone: Tone,
+}
+
+#[derive(Clone, Copy, Serialize)]
+#[serde(rename_all = "lowercase")]
+enum Tone {
+    Plain,
+    Good,
+    Stale,
+    Failed,
+    Wrong,
+}
+
+impl Fact {
+    fn new(label: impl ToString, value: impl ToString, tone: Tone) -> Fact {
+        Fact { label: label.to_string(), value: value.to_string(), tone }
+    }
+}
+
+/// Plays one story at a time. All open pages see the same one, because they share the cluster.
+#[derive(Default)]
+pub struct Narrator {
+    chosen: watch::Sender<Option<&'static Story>>,
+    progress: watch::Sender<Option<Progress>>,
+}
+
+impl Narrator {
+    pub fn progress(&self) -> Option<Progress> {
+        self.progress.borrow().clone()
+    }
+
+    /// Starts a story from its beginning, or leaves the current one. Both heal the cluster.
+    pub fn choose(&self, id: Option<&str>) -> Result<(), String> {
+        let find =
+            |id| STORIES.into_iter().find(|story| story.id == id).ok_or(format!("there is no story {id:?}"));
+        self.chosen.send_replace(id.map(find).transpose()?);
+        Ok(())
+    }
+
+    /// Starts the next step, if the current one has its result.
+    pub fn go_on(&self) {
+        let steps = self.chosen.borrow().map_or(0, |story| story.steps.len());
+        self.progress.send_modify(|progress| {
+            if let Some(progress) =
+                progress.as_mut().filter(|now| now.observed.is_some() && now.step + 1 < steps)
+            {
+                (progress.step, progress.observed) = (progress.step + 1, None);
+            }
+        });
+    }
+
+    /// Plays the chosen stories, forever.
+    pub async fn run(&self, playground: &Playground) {
+        let mut chosen = self.chosen.subscribe();
+        let _ = chosen.changed().await;
+        loop {
+            let story = *chosen.borrow_and_update();
+            tokio::select! {
+                () = self.play(story, playground) => {}
+                _ = chosen.changed() => {}
+            }
+        }
+    }
+
+    /// Plays a story, and then leaves its end on the page until it is cancelled.
+    async fn play(&self, story: Option<&'static Story>, playground: &Playground) {
+        let start = |story: &Story| Progress { id: story.id, step: 0, observed: None, surprise: None };
+        self.progress.send_replace(story.map(start));
+        let stage = Stage::new(playground, &self.progress);
+        let played = async {
+            stage.heal().await?;
+            match story {
+                Some(story) => (story.play)(stage).await,
+                None => Ok(()),
+            }
+        };
+        if let Err(Surprise(why)) = played.await {
+            self.progress
+                .send_modify(|progress| progress.iter_mut().for_each(|now| now.surprise = Some(why.clone())));
+        }
+        pending().await
+    }
+}

@@ -1,0 +1,227 @@
+//! What a story can do: inject faults, wait for effects, and report them.
+
+use std::{fmt::Display, time::Duration};
+
+use quorate_check::history::{Nanos, Outcome};
+use quorate_types::{Level, NodeId};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
+
+use super::{Fact, Observed, Progress, Tone};
+use crate::playground::{
+    Playground,
+    cluster::Fault,
+    journal::{Journal, Read},
+};
+
+/// How long a story waits for an effect. Only a very busy machine needs more than a few seconds.
+pub const PATIENCE: Duration = Duration::from_secs(60);
+
+/// How long one attempt of [`Stage::cut_off_leader`] waits.
+const ATTEMPT_TIME: Duration = Duration::from_secs(15);
+const ATTEMPTS: usize = 4;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Why a story cannot continue.
+pub struct Surprise(pub String);
+
+impl<E: Display> From<E> for Surprise {
+    fn from(error: E) -> Surprise {
+        Surprise(format!("A call failed: {error}."))
+    }
+}
+
+/// A leader that was cut off, and has answered with stale data.
+pub struct Deposed {
+    pub member: NodeId,
+    /// When it was cut off.
+    pub since: Nanos,
+    pub stale_read: Read,
+}
+
+#[derive(Clone, Copy)]
+pub struct Stage<'a> {
+    pub playground: &'a Playground,
+    progress: &'a watch::Sender<Option<Progress>>,
+}
+
+impl<'a> Stage<'a> {
+    pub fn new(playground: &'a Playground, progress: &'a watch::Sender<Option<Progress>>) -> Stage<'a> {
+        Stage { playground, progress }
+    }
+
+    pub fn now(self) -> Nanos {
+        self.playground.journal.lock().now()
+    }
+
+    pub async fn inject(self, fault: Fault) -> Result<(), Surprise> {
+        Ok(self.playground.cluster.inject(fault).await?)
+    }
+
+    pub async fn heal(self) -> Result<(), Surprise> {
+        Ok(self.playground.cluster.heal().await?)
+    }
+
+    /// Shows the result of the current step, and waits until the user asks for the next.
+    pub async fn tell(self, text: String, facts: Vec<Fact>) {
+        let mut observed = Some(Observed { text, facts });
+        self.progress
+            .send_modify(|progress| progress.iter_mut().for_each(|now| now.observed = observed.take()));
+        let is_running =
+            |progress: &Option<Progress>| progress.as_ref().is_some_and(|now| now.observed.is_none());
+        let _ = self.progress.subscribe().wait_for(is_running).await;
+    }
+
+    /// Waits until `look` finds something in the journal. `what` completes "The story waited for …".
+    pub async fn until<T>(self, what: &str, look: impl Fn(&Journal) -> Option<T>) -> Result<T, Surprise> {
+        let found = self.poll(PATIENCE, look).await;
+        found.ok_or_else(|| Surprise(format!("The story waited a minute for {what}, and saw none.")))
+    }
+
+    async fn poll<T>(self, limit: Duration, look: impl Fn(&Journal) -> Option<T>) -> Option<T> {
+        let polling = async {
+            loop {
+                if let Some(found) = look(&self.playground.journal.lock()) {
+                    return found;
+                }
+                sleep(POLL_INTERVAL).await;
+            }
+        };
+        timeout(limit, polling).await.ok()
+    }
+
+    /// Waits until writes succeed and every member answers. Returns the leader.
+    pub async fn settle(self) -> Result<NodeId, Surprise> {
+        let (cluster, since) = (&self.playground.cluster, self.now());
+        self.until("a healthy cluster", |journal| {
+            let answers = |member| journal.reads_in((Level::Lease.name(), member), since).any(is_current);
+            let is_written = journal.acknowledged().is_some_and(|write| write.at > since);
+            let (leader, _) = cluster.leader()?;
+            (is_written && cluster.ids().into_iter().all(answers)).then_some(leader)
+        })
+        .await
+    }
+
+    /// Waits for a read of `level` at `member` that began at `since` or later and is `wanted`.
+    pub async fn read(
+        self,
+        level: Level,
+        member: NodeId,
+        since: Nanos,
+        wanted: fn(&Read) -> bool,
+    ) -> Result<Read, Surprise> {
+        let what = format!("the expected `{}` read at n{member}", level.name());
+        self.until(&what, |journal| find(journal, level, member, since, wanted)).await
+    }
+
+    /// Cuts off the leader, and waits until it gives a stale answer at `level`. `prepare` may add a fault first.
+    /// It tries again if the leader has changed just before the cut, or the election was too slow.
+    pub async fn cut_off_leader(
+        self,
+        level: Level,
+        prepare: fn(NodeId) -> Option<Fault>,
+    ) -> Result<Deposed, Surprise> {
+        for _ in 0..ATTEMPTS {
+            let member = self.settle().await?;
+            let since = self.now();
+            for fault in prepare(member).into_iter().chain([Fault::Isolate { member }]) {
+                self.inject(fault).await?;
+            }
+            let stale =
+                self.poll(ATTEMPT_TIME, |journal| find(journal, level, member, since, is_stale)).await;
+            if let Some(stale_read) = stale {
+                return Ok(Deposed { member, since, stale_read });
+            }
+            self.heal().await?;
+        }
+        Err(Surprise(format!(
+            "The leader was cut off {ATTEMPTS} times, but no `{}` read was stale.",
+            level.name()
+        )))
+    }
+
+    /// Counts the answered reads of `level` at all members that began at `since` or later.
+    pub fn tally(self, level: Level, since: Nanos) -> Tally {
+        let journal = self.playground.journal.lock();
+        let members = self.playground.cluster.ids().into_iter();
+        let reads = members.flat_map(|member| journal.reads_in((level.name(), member), since));
+        reads.filter(|read| read.operation.is_ok()).fold(
+            Tally::default(),
+            |Tally { answered, stale }, read| Tally {
+                answered: answered + 1,
+                stale: stale + u64::from(is_stale(read)),
+            },
+        )
+    }
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Tally {
+    pub answered: u64,
+    pub stale: u64,
+}
+
+impl Tally {
+    pub fn fact(self, level: Level) -> Fact {
+        let tone = if self.stale == 0 { Tone::Good } else { stale_tone(level) };
+        Fact::new(code(level), format!("{} of {} stale", self.stale, self.answered), tone)
+    }
+}
+
+fn find(
+    journal: &Journal,
+    level: Level,
+    member: NodeId,
+    since: Nanos,
+    wanted: fn(&Read) -> bool,
+) -> Option<Read> {
+    journal.reads_in((level.name(), member), since).rfind(|read| wanted(read)).cloned()
+}
+
+pub fn is_stale(read: &Read) -> bool {
+    read.missed.is_some()
+}
+
+pub fn is_current(read: &Read) -> bool {
+    read.operation.is_ok() && !is_stale(read)
+}
+
+pub fn has_failed(read: &Read) -> bool {
+    !read.operation.is_ok()
+}
+
+/// Describes the result of a read.
+pub fn fact(read: &Read) -> Fact {
+    let (level, value) =
+        (read.operation.level.unwrap_or_default(), read.value().map_or("nothing", |value| value));
+    let (result, tone) = match (&read.operation.outcome, read.staleness()) {
+        (Outcome::Ok, None) => (format!("{value}, current"), Tone::Good),
+        (Outcome::Ok, Some(staleness)) => {
+            (format!("{value}, stale by {}", time(staleness)), stale_tone(level))
+        }
+        (Outcome::Fail(reason) | Outcome::Unknown(reason), _) => {
+            (format!("error: {}", reason.replace('_', " ")), Tone::Failed)
+        }
+    };
+    Fact::new(code(level), result, tone)
+}
+
+fn stale_tone(level: Level) -> Tone {
+    if matches!(level, Level::Linearizable | Level::Lease) { Tone::Wrong } else { Tone::Stale }
+}
+
+pub fn code(level: Level) -> String {
+    format!("`{}`", level.name())
+}
+
+/// Formats a time with two or three digits.
+pub fn time(time: Nanos) -> String {
+    match time as f64 / 1e6 {
+        ms if ms < 10.0 => format!("{ms:.1} ms"),
+        ms if ms < 1000.0 => format!("{ms:.0} ms"),
+        ms => format!("{:.1} s", ms / 1000.0),
+    }
+}
