@@ -1,0 +1,108 @@
+// The playground's controls, and what it leaves behind.
+
+import { existsSync, readFileSync, readdirSync } from "node:fs";
+import { dirname } from "node:path";
+
+import { checkSavedHistory, open } from "./support/playground.js";
+import { run } from "./support/program.js";
+import { expect, test } from "./support/test.js";
+
+test("faults by click and by keyboard show in the grid, and healing ends them", async ({ page, start }) => {
+  const { cell } = await open(page, start("playground"));
+  const press = (/** @type {RegExp} */ name) => page.getByRole("button", { name }).press("Enter");
+  const click = (/** @type {RegExp} */ name) => page.getByRole("button", { name }).click();
+
+  await press(/^n2, /);
+  await page.keyboard.press("ArrowUp");
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("button", { name: "n2, killed" })).toBeFocused();
+  await expect(cell("eventual", 2)).toContainText("member down");
+
+  await click(/^n3, /);
+  await click(/^Pause/);
+  await expect(cell("eventual", 3)).toContainText("timed out");
+  await expect(page.getByText(/writes fail/)).toBeVisible();
+
+  await click(/^Link n1–n2/);
+  await click(/^Cut n2 → n1/);
+  await expect(page.getByRole("button", { name: "Link n1–n2, cut one way n2→n1" })).toBeVisible();
+
+  await click(/^Heal all/);
+  for (const member of [1, 2, 3]) await expect(cell("linearizable", member)).toContainText("current");
+  await expect(page.getByRole("status")).toContainText("Every level kept its promise");
+});
+
+test("a hostile value appears as text, and the checker notices that the playground never wrote it", async ({ page, start }) => {
+  const { cell, endpoints } = await open(page, start("playground"));
+  const hostile = Buffer.concat([Buffer.from(`<img src=x>"'\x07`), Buffer.from([0xff])]);
+  // The playground overwrites the value within a quarter of a second, so a reader may miss it.
+  await expect(async () => {
+    await run(["--endpoints", endpoints, "put", "playground/counter", "-"], hostile);
+    await expect(page.getByRole("status")).toContainText("<img src=x>", { timeout: 100 });
+  }).toPass({ intervals: [0] });
+  await expect(page.getByRole("status")).toContainText(/A promise was broken.*x07.*xff.*never written/);
+  await expect(page.locator("img")).toHaveCount(0);
+  expect((await checkSavedHistory(page)).verdict).toBe("violated");
+
+  await expect(cell("linearizable", 1).locator("b")).toHaveText(/^\d+$/);
+  await expect(async () => {
+    await page.getByRole("button", { name: "Start over" }).click();
+    await expect(page.getByRole("status")).toContainText("Every level kept its promise", { timeout: 3000 });
+  }).toPass();
+});
+
+test("unknown members and stories are refused, and so are requests without the token", async ({ request, start }) => {
+  const url = new URL(await start("playground").url());
+  const post = (/** @type {string} */ route, /** @type {object} */ data, query = url.search) =>
+    request.post(`${url.origin}/api/playground/${route}${query}`, { data, headers: { origin: url.origin } });
+  const refusal = async (/** @type {string} */ route, /** @type {object} */ data) => (await (await post(route, data)).json()).message;
+
+  expect(await refusal("inject", { kind: "kill", member: 0 })).toBe("there is no member 0; the members are 1 to 3");
+  expect(await refusal("inject", { kind: "cut", a: 2, b: 2 })).toBe("a link needs two different members");
+  expect(await refusal("story", { id: "none" })).toBe('there is no story "none"');
+  expect((await post("inject", { kind: "kill", member: 1 }, "")).status()).toBe(401);
+  expect((await request.get(`${url.origin}/api/playground/history`)).status()).toBe(401);
+});
+
+for (const signal of /** @type {const} */ (["SIGINT", "SIGKILL"])) {
+  test(`${signal} leaves no process and no file, even if a member is paused`, async ({ request, start }) => {
+    test.skip(!existsSync("/proc/self"), "the test finds processes in /proc");
+    const playground = start("playground");
+    const url = new URL(await playground.url());
+    const pause = { data: { kind: "pause", member: 2 }, headers: { origin: url.origin } };
+    await expect(await request.post(`${url.origin}/api/playground/inject${url.search}`, pause)).toBeOK();
+    const children = childrenOf(playground.child.pid);
+    const members = children.map(commandOf).filter((command) => command.includes("serve"));
+    const dir = dirname(dirname(members[0][members[0].indexOf("--data-dir") + 1]));
+    expect([members.length, existsSync(dir)]).toEqual([3, true]);
+
+    expect(await playground.stop(signal)).toBe(signal === "SIGINT" ? 0 : null);
+    await expect.poll(() => children.flatMap(commandOf)).toEqual([]);
+    expect(existsSync(dir)).toBe(false);
+  });
+}
+
+/** @param {number | undefined} parent */
+function childrenOf(parent) {
+  return readdirSync("/proc").filter((pid) => /^\d+$/.test(pid) && readProc(pid, "status").includes(`\nPPid:\t${parent}\n`));
+}
+
+/**
+ * Returns the arguments of a process. One that has exited has none.
+ * @param {string} pid
+ */
+function commandOf(pid) {
+  return readProc(pid, "cmdline").split("\0").filter(Boolean);
+}
+
+/**
+ * @param {string} pid
+ * @param {string} file
+ */
+function readProc(pid, file) {
+  try {
+    return readFileSync(`/proc/${pid}/${file}`, "utf8");
+  } catch {
+    return "";
+  }
+}
