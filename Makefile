@@ -15,7 +15,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test test-all sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
 	million large bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release \
-	package install-test check-macos haproxy prometheus
+	playground playground-picture package install-test check-macos haproxy prometheus
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -124,6 +124,16 @@ contrast: build ## Compare the consistency levels while the leader is isolated, 
 
 demo: compiler ## Start three members, read at every consistency level, and kill the leader
 	@scripts/demo.sh
+
+QUICK_BIN := $(or $(CARGO_TARGET_DIR),target)/quick/quorate
+
+playground: compiler ## Break a real cluster in a browser, and watch each consistency level: make playground [NODES=5]
+	$(CARGO) build --locked --profile quick --bin quorate
+	@$(QUICK_BIN) playground --nodes $(NODES) $(ARGS)
+
+playground-picture: deps $(if $(QUORATE_BIN),,build) ## Take the picture of the playground in the README again
+	QUORATE_BIN=$(abspath $(or $(QUORATE_BIN),target/release/quorate)) CHROMIUM=$$(command -v $(or $(CHROMIUM),chromium)) \
+		node tests/browser/support/picture.js
 
 examples: compiler ## Run the examples of locks and elections
 	$(CARGO) run --release --locked --example paused_holder

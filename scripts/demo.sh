@@ -238,3 +238,4 @@ lose_quorum
 recover
 cluster stop >/dev/null || fail "the cluster did not stop"
 step "Every expectation held. \`make cluster\` starts a local cluster; \`quorate help\` lists the commands."
+step "Next, break a cluster yourself and watch each level in your browser: make playground"
