@@ -15,6 +15,8 @@ const STEP_MS = 100_000;
  * @param {import("./program.js").Process} playground
  */
 export async function open(page, playground) {
+  // Without a graphics card, animations would take processor time from the members.
+  await page.emulateMedia({ reducedMotion: "reduce" });
   await page.goto(await playground.url());
   const endpoints = await playground.printed(/(?<=--endpoints )\S+(?= )/);
   const cell = (/** @type {string} */ level, /** @type {number} */ member) =>

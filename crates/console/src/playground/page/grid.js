@@ -24,7 +24,7 @@ export function gridPanel(setup, unfold) {
   const heads = setup.members.map((id, i) => el("th", { scope: "col" }, `n${id} `, roles[i]));
   const rows = Object.keys(LEVELS).map((level) => rowView(level, setup.members));
   const head = el("thead", {}, el("tr", {}, el("th", { scope: "col" }, el("small", {}, "Consistency level")), heads));
-  const table = el("table", { style: { "--members": String(heads.length) } }, head, el("tbody", {}, rows.map((row) => row.element)));
+  const table = el("table", { class: `of-${heads.length}`, style: { "--members": String(heads.length) } }, head, el("tbody", {}, rows.map((row) => row.element)));
 
   const more = el("button", { class: "link", "aria-expanded": "false" }, "Show all eight levels");
   more.addEventListener("click", () => {
@@ -47,7 +47,7 @@ export function gridPanel(setup, unfold) {
 
 /** @param {Omit<Grid, "cells">} grid */
 function lastWrite({ written, write_error }) {
-  return [write_error && toned("failed", `writes fail: ${errorWords(write_error).short}`), "Last write", el("b", {}, written ?? "–")];
+  return [write_error && toned("failed", `writes fail: ${errorWords(write_error).short}`), "Last acknowledged write", el("b", {}, written ?? "–")];
 }
 
 /**
