@@ -126,14 +126,16 @@ start_alone() {
     wait_for "the single member is ready" is_ready "$ALONE"
 }
 
-has_one_leader() { has_data 'sum(quorate_is_leader{job="quorate"}) == 1 and sum(quorate_ready{job="quorate"}) == 3'; }
+is_leader() { get "http://$(probes_address "$1")/metrics" | grep '^quorate_is_leader 1' >/dev/null; }
 
-leader() { query 'quorate_is_leader{job="quorate"} == 1' | jq --raw-output '.metric.instance' | head -n 1; }
-
-# Prints the id of the leader, or with `-v` those of the followers.
-find_members() {
+# Sets LEADER and FOLLOWERS. It asks the members, because Prometheus may remember a former leader.
+find_roles() {
     local id
-    for id in 1 2 3; do echo "$id $(probes_address "$id")"; done | grep "$@" -F "$(leader)" | cut -d ' ' -f 1
+    FOLLOWERS=()
+    for id in 1 2 3; do
+        if is_leader "$id"; then LEADER=$id; else FOLLOWERS+=("$id"); fi
+    done
+    [ "${#FOLLOWERS[@]}" -eq 2 ]
 }
 
 # Sends a write, a read, and a read that the client is to blame for.
@@ -234,24 +236,20 @@ use_a_ca_for_twenty_days() {
 # The faults of the cluster.
 
 freeze_the_leader() {
-    local pid
-    wait_for "the cluster has one leader" has_one_leader
-    pid=${PIDS[member$(find_members)]}
-    kill -STOP "$pid"
+    wait_for "the cluster has one leader" find_roles
+    kill -STOP "${PIDS[member$LEADER]}"
     sleep 4
-    kill -CONT "$pid"
+    kill -CONT "${PIDS[member$LEADER]}"
     sleep 3
 }
 
 kill_a_follower() {
-    wait_for "the cluster has one leader" has_one_leader
-    LEADER=$(find_members)
-    read -r -d '' FIRST SECOND < <(find_members -v) || true
-    stop "member$FIRST"
+    wait_for "the cluster has one leader" find_roles
+    stop "member${FOLLOWERS[0]}"
 }
 
-write_without_it() { at "$LEADER" bench pipeline --value-size 8 --keys 100 --warmup 0s --duration 2s; }
-kill_the_other_follower() { stop "member$SECOND"; }
+write_without_it() { at "$LEADER" bench pipeline --clients 256 --value-size 8 --warmup 0s --duration 5s; }
+kill_the_other_follower() { stop "member${FOLLOWERS[1]}"; }
 write_without_a_quorum() { at "$LEADER" put greeting hello --timeout 1s || true; }
 
 check_alerts() {
