@@ -1,9 +1,9 @@
 //! Requests that only clients of the etcd API send, and the import of their data.
 
-use quorate_store::state::{GENERATED_IDS_V1, Import, Operation, Outcome, SetAlarm};
+use quorate_store::state::{Import, Operation, Outcome, SetAlarm};
 use quorate_types::{Alarm, CallOptions, Error, Grant, Granted, NodeId, Revision, WriteAnswer};
 
-use super::Node;
+use super::{Node, leases::Requester};
 
 impl Node {
     /// Grants a lease. Unlike native clients, etcd clients expect ids with 16 hexadecimal digits.
@@ -12,7 +12,7 @@ impl Node {
         grant: Grant,
         options: CallOptions,
     ) -> Result<WriteAnswer<Granted>, Error> {
-        self.grant_from(GENERATED_IDS_V1.start, grant, options).await
+        self.grant_for(Requester::Etcd, grant, options).await
     }
 
     /// Writes pairs from another store with their own revisions and versions.

@@ -3,12 +3,13 @@
 
 pub mod deadlines;
 pub mod expirer;
+mod ids;
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::api::LeaseApi;
-use quorate_store::state::{GENERATED_IDS, GENERATED_IDS_V1, GrantLease, LeaseRecord, Operation, Outcome};
+use quorate_store::state::{GrantLease, LeaseRecord, Operation, Outcome};
 use quorate_types::{
     CallOptions, Error, Grant, Granted, Header, KeptAlive, LeaseId, LeaseInfo, LeaseList, LeaseSummary,
     Level, Revoked, WriteAnswer, mutant::Mutant,
@@ -16,6 +17,7 @@ use quorate_types::{
 use tokio::time::sleep;
 use tracing::debug;
 
+pub(super) use self::ids::Requester;
 use super::{
     Inner, Node,
     call::{Call, cooperate},
@@ -34,7 +36,7 @@ const PENDING_POLL: Duration = Duration::from_millis(10);
 
 impl LeaseApi for Node {
     async fn grant(&self, grant: Grant, options: CallOptions) -> Result<WriteAnswer<Granted>, Error> {
-        self.grant_from(GENERATED_IDS.start, grant, options).await
+        self.grant_for(Requester::Native, grant, options).await
     }
 
     async fn revoke(&self, lease: LeaseId, options: CallOptions) -> Result<WriteAnswer<Revoked>, Error> {
@@ -102,10 +104,10 @@ impl LeaseApi for Node {
 }
 
 impl Node {
-    /// Grants a lease. If the cluster chooses the id, it is at least `generated_id_min`.
-    pub(super) async fn grant_from(
+    /// Grants a lease, by the rules for ids of the requester's API.
+    pub(super) async fn grant_for(
         &self,
-        generated_id_min: LeaseId,
+        requester: Requester,
         grant: Grant,
         options: CallOptions,
     ) -> Result<WriteAnswer<Granted>, Error> {
@@ -116,17 +118,11 @@ impl Node {
                 grant.id
             )));
         }
-        if let Some(reserved) = [GENERATED_IDS, GENERATED_IDS_V1].iter().find(|ids| ids.contains(&grant.id)) {
-            return Err(Error::Invalid(format!(
-                "id is {}: ids from {} to {} are reserved for the cluster; use another id, or 0",
-                grant.id,
-                reserved.start,
-                reserved.end - 1,
-            )));
-        }
+        let log_format = self.inner.members.log_format();
+        requester.check_id(grant.id, log_format)?;
         let limits = &self.inner.config.limits;
         // A member of the first release ignores the lowest id, and would generate another id than the others.
-        let generated_id_min = if self.inner.members.log_format() == 1 { 0 } else { generated_id_min };
+        let generated_id_min = if log_format == 1 { 0 } else { requester.generated_id_min() };
         let share_of = self.inner.admission.grants.count(self.origin);
         let grant = GrantLease {
             lease: grant.id,

@@ -19,6 +19,11 @@ impl Execution<'_> {
         };
         let GrantLease { ttl_ms, session, .. } = *grant;
         self.batch.leases.check_grant(&GrantLease { lease, ..*grant }).map_err(Abort::Refused)?;
+        if self.batch.rules >= Rules::V3
+            && let Some(skip) = self.batch.leases.skip_past(grant.lease, at.index)
+        {
+            self.batch.push_lease_op(skip);
+        }
         let granted = LeaseRecord { lease, ttl_ms, session, granted_at: at.index };
         self.batch.push_lease_op(LeaseOp::Grant(granted));
         Ok(Outcome::Grant(Granted { id: lease, ttl: Duration::from_millis(ttl_ms) }))

@@ -58,12 +58,21 @@ const RESPONSE_OVERHEAD_BYTES: u64 = 128;
 const ALARMS_MAX: u64 = 256;
 
 /// The ids that the state machine generates. They are small enough for JavaScript and other JSON parsers to
-/// represent exactly. A client must not choose any of them; the proposer checks that.
+/// represent exactly. If a client chooses one of them, the generator skips it.
 pub const GENERATED_IDS: Range<LeaseId> = 1 << 52..1 << 53;
 /// The lowest id that older versions generated.
 const GENERATED_ID_MIN_V1: LeaseId = GENERATED_IDS_V1.start;
-/// The ids that older versions generated. A client must not choose any of them, either.
+/// The ids that are generated for etcd's clients, and that older versions generated for all.
 pub const GENERATED_IDS_V1: Range<LeaseId> = 1 << 62..(1 << 62) + (1 << 52);
+
+/// The generator does not skip ahead to a chosen id that is further away than this. At 10,000 log entries per
+/// second, it would need 14 years to get there.
+const SKIP_DISTANCE_MAX: u64 = 1 << 42;
+/// How far the generator skips beyond a chosen id, because more ids tend to follow it.
+const SKIP_MARGIN: u64 = 1 << 32;
+/// The limit on all skips together, which keeps generated ids in their ranges. Beyond it, the generator only avoids
+/// leases that exist.
+const SKIPPED_IDS_MAX: u64 = 1 << 50;
 
 /// A lease as the replicated state stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -118,6 +127,8 @@ pub(crate) struct Leases {
     clock_ms: u64,
     /// The log index at which this cluster was restored; 0 if it was not.
     restored_at: u64,
+    /// The number of ids that the generator has skipped, to avoid those that clients chose.
+    skipped_ids: u64,
 }
 
 #[derive(Clone)]
@@ -215,11 +226,20 @@ impl Leases {
     /// never reused, so a late request from a closed session cannot affect a new session.
     pub fn generate_id(&self, min: LeaseId, index: u64) -> LeaseId {
         let min = if min == 0 { GENERATED_ID_MIN_V1 } else { min };
-        let mut id = min.saturating_add(index);
+        let mut id = min.saturating_add(index).saturating_add(self.skipped_ids);
         while self.by_id.contains_key(&id) {
             id = id.saturating_add(1);
         }
         id
+    }
+
+    /// Returns the operation that keeps the generator from reaching `chosen`, even after that lease has ended.
+    /// Returns `None` if the generator, at log entry `index`, is not heading for it.
+    pub fn skip_past(&self, chosen: LeaseId, index: u64) -> Option<LeaseOp> {
+        let ids = [GENERATED_IDS, GENERATED_IDS_V1].into_iter().find(|ids| ids.contains(&chosen))?;
+        let distance = (chosen - ids.start).checked_sub(index.saturating_add(self.skipped_ids))?;
+        let total = self.skipped_ids + distance + SKIP_MARGIN;
+        (distance <= SKIP_DISTANCE_MAX && total <= SKIPPED_IDS_MAX).then_some(LeaseOp::SkipIds { total })
     }
 
     /// The raised alarms, in order.
@@ -340,6 +360,7 @@ impl Leases {
             LeaseOp::Idle { lease, since_ms } => self.set_idle(*lease, Some(*since_ms)),
             LeaseOp::Resume { lease } => self.set_idle(*lease, None),
             LeaseOp::Restored { index } => self.restored_at = *index,
+            LeaseOp::SkipIds { total } => self.skipped_ids = *total,
             LeaseOp::Claims { key, claimants } => self.claims.set(key, claimants),
         }
     }
@@ -373,7 +394,9 @@ impl Leases {
         let raise = |(alarm, member)| LeaseOp::SetAlarm(SetAlarm { member, alarm, raised: true });
         let clock = (self.clock_ms > 0).then_some(LeaseOp::Clock { now_ms: self.clock_ms });
         let restored = (self.restored_at > 0).then_some(LeaseOp::Restored { index: self.restored_at });
-        self.alarms().map(raise).chain(clock).chain(restored).chain(self.lease_ops()).chain(self.claims.ops())
+        let skipped = (self.skipped_ids > 0).then_some(LeaseOp::SkipIds { total: self.skipped_ids });
+        let counters = [clock, restored, skipped].into_iter().flatten();
+        self.alarms().map(raise).chain(counters).chain(self.lease_ops()).chain(self.claims.ops())
     }
 
     fn lease_ops(&self) -> impl Iterator<Item = LeaseOp> {

@@ -22,6 +22,7 @@ const KIND_IDLE: u8 = 8;
 const KIND_RESUME: u8 = 9;
 const KIND_RESTORED: u8 = 10;
 const KIND_CLAIMS: u8 = 11;
+const KIND_SKIP_IDS: u8 = 12;
 
 /// An operation on the lease table. The table is persisted as a list of operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,6 +68,10 @@ pub(crate) enum LeaseOp {
         key: Bytes,
         claimants: Vec<Claimant>,
     },
+    /// Sets the number of ids that the generator has skipped in all.
+    SkipIds {
+        total: u64,
+    },
 }
 
 impl LeaseOp {
@@ -103,6 +108,7 @@ impl LeaseOp {
             }
             LeaseOp::Resume { lease } => kind_and_id(KIND_RESUME, *lease),
             LeaseOp::Restored { index } => kind_and_id(KIND_RESTORED, *index),
+            LeaseOp::SkipIds { total } => kind_and_id(KIND_SKIP_IDS, *total),
             LeaseOp::Claims { key, claimants } => {
                 kind_and_id(KIND_CLAIMS, claimants.len() as u64);
                 put_bytes(out, key);
@@ -134,6 +140,7 @@ impl LeaseOp {
             KIND_IDLE => LeaseOp::Idle { lease: id, since_ms: input.varint()? },
             KIND_RESUME => LeaseOp::Resume { lease: id },
             KIND_RESTORED => LeaseOp::Restored { index: id },
+            KIND_SKIP_IDS => LeaseOp::SkipIds { total: id },
             KIND_CLAIMS => {
                 let key = input.bytes()?;
                 let claimants = (0..id).map(|_| Claimant::decode(input)).collect::<Result<_, _>>()?;
@@ -155,7 +162,7 @@ mod tests {
         let grant =
             |session, granted_at| LeaseOp::Grant(LeaseRecord { lease: 7, ttl_ms: 5, session, granted_at });
         let claimants = vec![Claimant { member: 2, number: 5, is_granted: true }];
-        let frozen: [(&'static [u8], LeaseOp); 10] = [
+        let frozen: [(&'static [u8], LeaseOp); 11] = [
             (&[1, 7, 5, 1], grant(true, 0)),
             (&[5, 7, 5, 0, 9], grant(false, 9)),
             (&[2, 7], LeaseOp::End { lease: 7 }),
@@ -166,6 +173,7 @@ mod tests {
             (&[9, 7], LeaseOp::Resume { lease: 7 }),
             (&[10, 9], LeaseOp::Restored { index: 9 }),
             (&[11, 1, 1, b'k', 2, 5, 1], LeaseOp::Claims { key: "k".into(), claimants }),
+            (&[12, 9], LeaseOp::SkipIds { total: 9 }),
         ];
         for (bytes, op) in frozen {
             assert_eq!(LeaseOp::decode(&mut Input::new(&Bytes::from_static(bytes))).expect("readable"), op);

@@ -2,7 +2,7 @@ use quorate_types::{Compare, CompareTarget, Operator, Txn};
 
 use super::*;
 use crate::state::{
-    Operation,
+    GENERATED_IDS, GENERATED_IDS_V1, GrantLease, Operation, StateMachine,
     testing::{self, get, run, through_snapshot, with_lease},
 };
 
@@ -42,6 +42,39 @@ fn the_revision_jumps_whenever_the_source_could_reach_the_history() {
     for (source, compacted) in [(50, 50 + JUMP), (51, 50 + JUMP), (49 + JUMP, 49 + 2 * JUMP)] {
         run(&mut machine, Operation::Import(import(source, pair(2, 2, 1))));
         assert_eq!(machine.reader().view().compact_revision, compacted);
+    }
+}
+
+/// Grants a lease with a generated id, revokes it, and returns the id.
+fn generate(machine: &mut StateMachine, generated_id_min: u64) -> u64 {
+    let grant = GrantLease {
+        lease: 0,
+        ttl_ms: 9000,
+        session: true,
+        leases_max: 9,
+        sessions_max: 9,
+        generated_id_min,
+    };
+    let Outcome::Grant(granted) = run(machine, Operation::Grant(grant)) else { panic!("no grant") };
+    run(machine, Operation::Revoke(granted.id));
+    granted.id
+}
+
+#[test]
+fn the_id_of_an_imported_lease_is_never_generated() {
+    for ids in [GENERATED_IDS, GENERATED_IDS_V1] {
+        let mut machine = with_lease(ids.end - 1);
+        let mut used = BTreeSet::from([generate(&mut machine, ids.start)]);
+        for imported in ids.start + 20..ids.start + 24 {
+            testing::grant(&mut machine, imported);
+            run(&mut machine, Operation::Revoke(imported));
+            used.insert(imported);
+        }
+        let mut machine = through_snapshot(&machine);
+        for _ in 0..20 {
+            let id = generate(&mut machine, ids.start);
+            assert!(ids.contains(&id) && used.insert(id), "{id:x} after {used:x?}");
+        }
     }
 }
 
