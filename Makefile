@@ -14,7 +14,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test test-all sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million large bench bench-etcd bench-check failover growth soak patroni etcd-failover upgrade-test record-release \
+	million large bench bench-etcd bench-check failover growth soak patroni import-etcd etcd-failover upgrade-test record-release \
 	playground playground-picture package install-test check-macos haproxy prometheus
 
 help: ## Show the tasks
@@ -142,6 +142,9 @@ examples: compiler ## Run the examples of locks and elections
 
 patroni: build ## Run PostgreSQL under Patroni on three members, and kill the primary: make patroni [ARGS=--keep]
 	@scripts/patroni.sh $(ARGS)
+
+import-etcd: build ## Import a real etcd over TLS while it compacts, at two sizes: make import-etcd [ARGS="100000 400000"]
+	@scripts/import-etcd.sh $(ARGS)
 
 haproxy: build ## Route a web service's traffic to its leader with HAProxy, then kill and pause the leader
 	@scripts/haproxy.sh $(ARGS)

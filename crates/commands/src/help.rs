@@ -39,7 +39,7 @@ Examples:
   quorate put -- -5 minus-five";
 
 pub(super) const DEL: &str = "\
-Exit code 1 if no key was deleted. A range of more than 10,000 keys is deleted in several revisions, with a \
+Exit code 1 if no key was deleted. A range of more than 4,000,000 keys is deleted in several revisions, with a \
 warning; other clients can see and change the remaining keys in the meantime.
 
 Examples:
@@ -173,13 +173,18 @@ Examples:
   quorate compact 1000";
 
 pub(super) const IMPORT: &str = "\
-Copies all keys at one revision, and then every later change. Leases keep their ids, and are renewed \
-while etcd has them. Run the command again to continue after an interruption. To switch over, stop \
-the etcd clients, wait until the import has caught up, stop it, and point the clients at Quorate. \
-Revisions differ from those of etcd, so clients must restart their watches.
+Copies all keys with their revisions, and follows every later change. Leases keep their ids, and are \
+renewed while etcd has them. Run the command again to continue after an interruption. If etcd has \
+compacted the changes since then, the import compares all keys again, and deletes those that it had \
+imported and etcd no longer has. To switch over, stop the etcd clients, wait until the import has \
+caught up, stop it, and point the clients at Quorate, where they must restart their watches.
+
+The --etcd options are for the connection to etcd, and the --tls options for that to Quorate.
 
 Examples:
-  quorate import --from-etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379";
+  quorate import --from-etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
+  cd /etc/kubernetes/pki && quorate import --from-etcd https://127.0.0.1:2379 --etcd-ca etcd/ca.crt \\
+      --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key";
 
 pub(super) const STATUS: &str = "\
 Queries every endpoint; an endpoint that does not answer is listed with its error. LAG is the \

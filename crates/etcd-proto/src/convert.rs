@@ -1,4 +1,4 @@
-//! Converts Quorate's pairs and events to etcd's.
+//! Converts between Quorate's pairs and events and etcd's.
 
 use quorate_types::{KeyValue, WatchEvent};
 
@@ -13,6 +13,30 @@ impl From<KeyValue> for mvccpb::KeyValue {
             version: pair.version as i64,
             value: pair.value,
             lease: pair.lease as i64,
+        }
+    }
+}
+
+impl From<mvccpb::KeyValue> for KeyValue {
+    fn from(pair: mvccpb::KeyValue) -> Self {
+        KeyValue {
+            key: pair.key,
+            create_revision: pair.create_revision as u64,
+            mod_revision: pair.mod_revision as u64,
+            version: pair.version as u64,
+            value: pair.value,
+            lease: pair.lease as u64,
+        }
+    }
+}
+
+impl From<Event> for WatchEvent {
+    fn from(event: Event) -> WatchEvent {
+        let deleted = event.r#type() == EventType::Delete;
+        WatchEvent {
+            deleted,
+            kv: event.kv.unwrap_or_default().into(),
+            prev_kv: event.prev_kv.map(Into::into),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The arguments of the client commands, as clap parses them. Their examples are in `help`.
 
 mod global;
+mod import;
 mod kv;
 mod lease;
 mod lock;
@@ -9,10 +10,10 @@ pub mod parsers;
 
 use std::ffi::OsString;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 use quorate_types::Revision;
 
-pub use self::{global::*, kv::*, lease::*, lock::*, member::*};
+pub use self::{global::*, import::*, kv::*, lease::*, lock::*, member::*};
 use crate::help;
 
 /// The commands that only call a cluster.
@@ -94,12 +95,4 @@ pub enum ClientCommand {
         #[arg(long, default_value_t = 0, value_name = "REVISION")]
         revision: Revision,
     },
-}
-
-/// Arguments of `import`.
-#[derive(Debug, Args)]
-pub struct ImportArgs {
-    /// Members of the etcd cluster.
-    #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT")]
-    pub from_etcd: Vec<String>,
 }

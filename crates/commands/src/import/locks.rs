@@ -7,36 +7,38 @@ use std::collections::HashSet;
 
 use bytes::Bytes;
 use quorate_client::{Client, recipes::election};
-use quorate_types::{CallOptions, Error, KeyValue, LockKey, Revision, error::printable};
+use quorate_types::{CallOptions, Error, KeyValue, LockKey, error::printable};
 
-use super::source::Source;
+use super::{Stop, source::Source};
 
 /// The entries of locks and elections that this run has imported.
 pub struct Locks<'a> {
     source: &'a Source,
     target: &'a Client,
-    /// Whether this run began the import. Otherwise, older entries may come from an earlier run.
-    is_first_run: bool,
     imported: HashSet<Bytes>,
 }
 
 impl<'a> Locks<'a> {
-    pub fn new(source: &'a Source, target: &'a Client, is_first_run: bool) -> Self {
-        Locks { source, target, is_first_run, imported: HashSet::new() }
+    pub fn new(source: &'a Source, target: &'a Client) -> Self {
+        Locks { source, target, imported: HashSet::new() }
     }
 
-    /// Fails if `pair` is an entry of a lock that a client of Quorate holds.
-    pub async fn admit(&mut self, pair: &KeyValue, source_revision: Revision) -> Result<(), Error> {
+    /// Fails if `pair` is an entry of a lock that a client of Quorate holds. `is_imported` recognizes the
+    /// entries of earlier runs.
+    pub async fn admit(
+        &mut self,
+        pair: &KeyValue,
+        is_imported: impl Fn(&KeyValue) -> bool,
+    ) -> Result<(), Stop> {
         let Some(LockKey { name, .. }) = LockKey::of_entry(pair).filter(|key| !key.name.is_empty()) else {
             return Ok(());
         };
-        if !self.imported.insert(Bytes::copy_from_slice(&pair.key)) {
+        if self.imported.contains(&pair.key) {
             return Ok(());
         }
         let holder = election::leader(self.target, &name, CallOptions::default()).await?.leader;
         let is_unexplained = |holder: &KeyValue| {
-            !self.imported.contains(&holder.key)
-                && (self.is_first_run || holder.create_revision > source_revision)
+            holder.key != pair.key && !self.imported.contains(&holder.key) && !is_imported(holder)
         };
         match holder.filter(is_unexplained) {
             Some(holder) if self.source.lease_ttl(holder.lease).await?.is_none() => {
@@ -45,9 +47,12 @@ impl<'a> Locks<'a> {
                  import again",
                     printable(&name),
                     printable(&holder.key)
-                )))
+                )).into())
             }
-            _ => Ok(()),
+            _ => {
+                self.imported.insert(Bytes::copy_from_slice(&pair.key));
+                Ok(())
+            }
         }
     }
 

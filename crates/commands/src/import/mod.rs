@@ -1,222 +1,161 @@
-//! `import --from-etcd`: copies a running etcd cluster, then follows its changes until interrupted.
+//! `import --from-etcd`: copies a running etcd cluster, and follows its changes until interrupted.
 //!
-//! 1. *Copy.* All keys are read at one revision, page by page. Each page is written together with a
-//!    checkpoint ([`position`]), so a later run resumes exactly there.
-//! 2. *Follow.* A watch starting at the next revision delivers every change. Each revision is written as one
-//!    transaction, or as several if it is large. The last transaction of a revision advances the position.
+//! One invariant holds throughout: the keys that have been copied are as etcd had them at one revision. Each write
+//! includes that [`position`], so a later run resumes exactly there. Two steps alternate:
+//!
+//! - [`follow`] applies the changes that a watch delivers, which advances the revision.
+//! - [`copy`] reads the next page at that revision, which extends the copied keys. The revision stays recent, so
+//!   etcd can compact during a copy of any length.
+//!
+//! If etcd has compacted changes that the watch still needs, the copy starts over. It writes only what differs, and
+//! deletes the keys that it had imported and etcd no longer has ([`origin`]).
 //!
 //! Each key keeps its create revision, mod revision and version, so locks keep their holders. Quorate's own
-//! revision continues far above etcd's (`Maintenance.Import`).
-//!
-//! Leases keep their ids. While the import runs, it renews those that etcd still has ([`leases`]).
-//! They may expire between runs, so a resumed import starts by copying the leased keys again.
+//! revision continues far above etcd's (`Maintenance.Import`). Leases keep their ids ([`leases`]).
 
+mod connection;
+mod copy;
+mod follow;
 mod leases;
 mod locks;
+mod origin;
+mod pages;
 mod position;
+mod report;
 mod source;
+mod start;
+mod write;
 
-use std::{process::ExitCode, time::Duration};
+use std::{convert::Infallible, process::ExitCode, time::Duration};
 
-use bytes::Bytes;
-use futures::TryStreamExt;
-use quorate_client::{Client, pb::v1::ImportRequest};
-use quorate_types::{Error, KeyValue};
-use tokio::time::sleep;
+use futures::StreamExt;
+use quorate_client::Client;
+use quorate_types::Error;
+use tokio::time::{sleep, timeout};
 
 use self::{
-    leases::Leases,
-    locks::Locks,
-    position::Position,
-    source::{Change, Page, Source},
+    leases::Leases, locks::Locks, origin::Origin, pages::Pages, position::Position, report::Report,
+    source::Source, start::Start,
 };
-use super::{Context, Failure, args::ImportArgs, note, progress::Progress, signals::Signals};
-
-/// The interval between progress lines when standard error is not a terminal.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+use super::{
+    Context, Failure,
+    args::{ExtraKeys, ImportArgs},
+    signals::Signals,
+};
 
 /// The delay before retrying after an etcd error.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
-/// The maximum number of operations per transaction, excluding the position update. By default, members
-/// accept up to 128.
-const OPS_MAX: usize = 100;
+/// How long to wait for changes before attending to leases and to the progress line.
+const IDLE_TIME: Duration = Duration::from_millis(200);
 
-/// The maximum size of the keys and values in a transaction. A single pair can exceed it.
-const TXN_BYTES_MAX: usize = 512 << 10;
+/// The maximum number of revisions that are applied between two pages.
+const REVISIONS_MAX: usize = 1024;
+
+/// Why a step of the import did not complete.
+#[derive(Debug)]
+enum Stop {
+    /// etcd did not answer. The step can be repeated.
+    Unreachable(String),
+    /// etcd has compacted the revision that the step needs.
+    Compacted,
+    /// The import cannot continue.
+    Failed(Failure),
+}
+
+impl From<Error> for Stop {
+    fn from(error: Error) -> Stop {
+        Stop::Failed(error.into())
+    }
+}
+
+impl From<Stop> for Failure {
+    fn from(stop: Stop) -> Failure {
+        match stop {
+            Stop::Unreachable(why) => Failure::new(3, why),
+            Stop::Compacted => Failure::new(3, "etcd has compacted the requested revision"),
+            Stop::Failed(failure) => failure,
+        }
+    }
+}
 
 pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<ExitCode, Failure> {
     let mut signals = Signals::new()?;
-    let source = Source::connect(&args.from_etcd)?;
-    let cluster = source.cluster_id().await?;
-    let leases = Leases::new(&source, &context.client);
-    let position = Position::load(&context.client, cluster).await?;
-    let mut import = Import {
-        locks: Locks::new(&source, &context.client, position.revision == 0),
-        position,
-        leases: &leases,
-        target: &context.client,
-        source: &source,
-        progress: Progress::new(PROGRESS_INTERVAL),
-        written: 0,
+    let (source, target) = (Source::connect(&args)?, &context.client);
+    let (position, start) = tokio::select! {
+        found = start::find(&source, target, args.extra_keys) => found?,
+        _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
-    let importing = async {
-        import.copy().await?;
-        import.follow().await
+    let adopts = !position.has_records || args.extra_keys.is_some();
+    let leases = Leases::load(&source, &context.global, position.cluster, adopts).await?;
+    let mut import = Import {
+        source: &source,
+        target,
+        origin: Origin::load(target, position.cluster).await?,
+        position,
+        start: Some(start),
+        pages: Pages::default(),
+        leases: &leases,
+        locks: Locks::new(&source, target),
+        deletes_extra_keys: args.extra_keys == Some(ExtraKeys::Delete),
+        report: Report::new(),
     };
     let ended = tokio::select! {
-        ended = importing => ended,
+        failure = import.run() => Err(failure),
         failure = leases.renew() => Err(failure),
         never = leases.follow() => match never {},
-        _ = signals.next() => Ok(()),
+        _ = signals.next() => Ok(ExitCode::SUCCESS),
     };
-    import.progress.clear();
-    let (revision, key) = (import.position.revision, position::key(cluster));
-    note(format!("stopped at etcd revision {revision}; run the command again to continue from there"));
-    note(format!("once all clients use Quorate, delete the import position: quorate del {key}"));
-    ended.map(|()| ExitCode::SUCCESS)
+    import.report.stopped(&import.position, ended.is_ok());
+    ended
 }
 
 struct Import<'a> {
     source: &'a Source,
     target: &'a Client,
+    /// The position that Quorate has stored.
     position: Position,
+    /// What must be done before the next watch is opened.
+    start: Option<Start>,
+    pages: Pages,
+    origin: Origin<'a>,
     leases: &'a Leases<'a>,
     locks: Locks<'a>,
-    progress: Progress,
-    /// The number of changes written in this run.
-    written: u64,
+    deletes_extra_keys: bool,
+    report: Report,
 }
 
 impl Import<'_> {
-    /// Copies the keys that exist at one revision, or resumes an interrupted copy.
-    async fn copy(&mut self) -> Result<(), Failure> {
-        match self.position.revision {
-            0 => self.position.revision = self.source.revision().await?,
-            _ => self.restore_leased_keys().await?,
-        }
-        while !self.position.is_copied {
-            let Page { pairs, more } =
-                self.source.page(self.position.revision, &self.position.copied_until).await?;
-            self.copy_page(pairs).await?;
-            self.position.is_copied = !more;
-        }
-        self.write(self.position.revision, Vec::new(), "copied").await
-    }
-
-    /// Copies the leased keys again. The watch delivers any later changes to them.
-    async fn restore_leased_keys(&mut self) -> Result<(), Failure> {
-        for lease in self.source.leases().await? {
-            let mut pairs = self.source.leased_pairs(lease, self.position.revision).await?;
-            pairs.retain(|pair| self.position.has_copied(&pair.key));
-            self.copy_page(pairs).await?;
-        }
-        Ok(())
-    }
-
-    async fn copy_page(&mut self, pairs: Vec<KeyValue>) -> Result<(), Failure> {
-        let (revision, mut pairs) = (self.position.revision, pairs.into_iter().peekable());
-        while pairs.peek().is_some() {
-            let (mut changes, mut bytes) = (Vec::new(), 0);
-            while let Some(pair) = pairs.next_if(|pair| {
-                changes.is_empty() || (changes.len() < OPS_MAX && bytes + pair.value.len() <= TXN_BYTES_MAX)
-            }) {
-                bytes += pair.key.len() + pair.value.len();
-                if !self.position.has_copied(&pair.key) {
-                    self.position.copied_until = pair.key.to_vec();
-                }
-                changes.push(Change::Put(pair));
-            }
-            self.write(revision, changes, &format!("copying revision {revision}")).await?;
-        }
-        Ok(())
-    }
-
-    /// Follows the changes after the copied revision. Retries after etcd errors.
-    async fn follow(&mut self) -> Result<(), Failure> {
+    /// Imports until Quorate refuses something. Outlasts etcd's outages and compactions.
+    async fn run(&mut self) -> Failure {
         loop {
-            let failure = match self.source.changes(self.position.revision + 1).await {
-                Ok(mut revisions) => loop {
-                    match revisions.try_next().await {
-                        Ok(Some((revision, changes))) => self.apply(revision, changes).await?,
-                        Ok(None) => break Error::NotReady("etcd closed the watch".to_owned()),
-                        Err(error @ Error::Compacted { .. }) => return Err(error.into()),
-                        Err(error) => break error,
-                    }
-                },
-                Err(error) => error,
-            };
-            note(format!("{failure}; trying again"));
-            sleep(RETRY_PAUSE).await;
-        }
-    }
-
-    /// Writes the changes of one revision. Only the last transaction advances the position.
-    async fn apply(&mut self, revision: u64, mut changes: Vec<Change>) -> Result<(), Failure> {
-        let line = format!("following etcd at revision {revision}");
-        while let Some(at) = split_point(&changes) {
-            let rest = changes.split_off(at);
-            self.write(revision, changes, &line).await?;
-            changes = rest;
-        }
-        self.position.revision = revision;
-        self.write(revision, changes, &line).await
-    }
-
-    /// Writes changes up to etcd's `source_revision`, together with the position.
-    async fn write(&mut self, source_revision: u64, changes: Vec<Change>, line: &str) -> Result<(), Failure> {
-        self.written += changes.len() as u64;
-        let position = plain_pair(position::key(self.position.cluster).into(), self.position.encode());
-        let mut import = ImportRequest { source_revision, ..ImportRequest::default() };
-        for change in changes {
-            match change {
-                Change::Delete(key) => import.deletions.push(key),
-                Change::Put(pair) => {
-                    self.locks.admit(&pair, source_revision).await?;
-                    self.leases.copy(pair.lease).await?;
-                    import.pairs.push(pair.into());
+            let Err(stop) = self.copy_and_follow().await;
+            match stop {
+                Stop::Failed(failure) => return failure,
+                Stop::Compacted => {
+                    let revision = self.position.revision;
+                    let why = format!("etcd has compacted its changes since revision {revision}");
+                    self.start = Some(Start::Over(why));
+                }
+                Stop::Unreachable(why) => {
+                    self.report.note(format!("{why}; trying again"));
+                    sleep(RETRY_PAUSE).await;
                 }
             }
         }
-        import.pairs.push(position.into());
-        let deleted = import.deletions.clone();
-        self.target.import(import).await?;
-        deleted.iter().for_each(|key| self.locks.forget(key));
-        self.progress.print(&format!("{line}: {} changes written", self.written), false);
-        Ok(())
     }
-}
 
-/// Returns a pair that is imported like an ordinary put.
-fn plain_pair(key: Bytes, value: Bytes) -> KeyValue {
-    KeyValue { key, value, create_revision: 0, mod_revision: 0, version: 0, lease: 0 }
-}
-
-/// Returns the index at which `changes` must be split to fit into a transaction, or `None` if they all fit. A
-/// transaction always takes at least one change.
-fn split_point(changes: &[Change]) -> Option<usize> {
-    let mut bytes = 0;
-    changes.iter().enumerate().position(|(index, change)| {
-        bytes += match change {
-            Change::Put(pair) => pair.key.len() + pair.value.len(),
-            Change::Delete(key) => key.len(),
-        };
-        index == OPS_MAX || (index > 0 && bytes > TXN_BYTES_MAX)
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_revision_is_split_by_operations_and_by_bytes() {
-        let split = |count: usize, bytes: usize| {
-            let put = |_| Change::Put(plain_pair(Bytes::new(), vec![0_u8; bytes].into()));
-            split_point(&(0..count).map(put).collect::<Vec<_>>())
-        };
-        assert_eq!((split(OPS_MAX, 1), split(OPS_MAX + 1, 1)), (None, Some(OPS_MAX)));
-        assert_eq!(split(3, TXN_BYTES_MAX / 2), Some(2));
-        assert_eq!((split(1, TXN_BYTES_MAX + 1), split(2, TXN_BYTES_MAX + 1)), (None, Some(1)));
+    async fn copy_and_follow(&mut self) -> Result<Infallible, Stop> {
+        self.prepare().await?;
+        let mut watch = self.source.changes_after(self.position.revision).await?.ready_chunks(REVISIONS_MAX);
+        loop {
+            let has_copied = !self.position.is_copied && self.copy_page().await?;
+            let patience = if has_copied { Duration::ZERO } else { IDLE_TIME };
+            if let Ok(Some(revisions)) = timeout(patience, watch.next()).await {
+                self.follow(revisions).await?;
+            }
+            self.leases.revoke_ended(self.position.revision).await?;
+            self.report.show(&self.position, self.pages.keys_left(), self.source.latest_revision());
+        }
     }
 }

@@ -1,13 +1,19 @@
 //! An import's checkpoint, stored as a key in the target and written atomically with the data that it covers.
 
 use bytes::Bytes;
-use quorate_client::{Client, api::KvApi};
-use quorate_types::{CallOptions, ClusterId, Error, KeyRange, Level, Range};
+use quorate_client::Client;
+use quorate_types::{ClusterId, Error, Revision};
 use serde::{Deserialize, Serialize};
 
-/// Returns the position's key. It includes the etcd cluster id, so several clusters can be imported.
+use super::source::Change;
+
+/// The prefix of the keys in which imports keep their records.
+pub const PREFIX: &str = "quorate/import/";
+
+/// Returns the position's key, which is also the prefix of the import's other records. It includes the etcd cluster
+/// id, so several clusters can be imported.
 pub fn key(cluster: ClusterId) -> String {
-    format!("quorate/import/{cluster:016x}")
+    format!("{PREFIX}{cluster:016x}")
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -15,9 +21,8 @@ pub struct Position {
     /// The etcd cluster.
     #[serde(skip)]
     pub cluster: ClusterId,
-    /// The etcd revision being copied, or the last one whose changes were written. 0 before the
-    /// import starts.
-    pub revision: u64,
+    /// The etcd revision that the copied keys are at. 0 before the import starts.
+    pub revision: Revision,
     /// The last key that was copied.
     pub copied_until: Vec<u8>,
     /// Whether all keys have been copied.
@@ -25,27 +30,73 @@ pub struct Position {
     /// Whether the keys were copied with their revisions and versions, which older versions dropped.
     #[serde(default)]
     pub keeps_revisions: bool,
+    /// Whether the import has recorded from its start which keys and leases it wrote. Older versions did not.
+    #[serde(default)]
+    pub has_records: bool,
+    /// No imported key has a higher mod revision.
+    #[serde(default)]
+    pub newest: Revision,
+    /// The highest `copied_until` so far, which starting over does not reset.
+    #[serde(default)]
+    pub surveyed_until: Vec<u8>,
+    /// Whether a copy has ever been completed.
+    #[serde(default)]
+    pub is_surveyed: bool,
 }
 
 impl Position {
+    pub fn new(cluster: ClusterId) -> Position {
+        Position { cluster, keeps_revisions: true, has_records: true, ..Position::default() }
+    }
+
     /// Reads the position saved by an earlier run. If that run dropped the revisions of the keys, they are
     /// copied again.
-    pub async fn load(target: &Client, cluster: ClusterId) -> Result<Position, Error> {
-        let range = Range::new(KeyRange::key(key(cluster)));
-        let answer = target.range_with(range, Level::Linearizable.into(), CallOptions::default()).await?;
-        let start = Position { cluster, keeps_revisions: true, ..Position::default() };
-        let Some(found) = answer.result.kvs.first() else { return Ok(start) };
-        let position = serde_json::from_slice::<Position>(&found.value);
-        let position =
-            position.map_err(|why| Error::Invalid(format!("{} is damaged: {why}", key(cluster))))?;
-        Ok(match position.keeps_revisions {
+    pub async fn load(target: &Client, cluster: ClusterId) -> Result<Option<Position>, Error> {
+        let answer = target.get(key(cluster)).await?;
+        let Some(found) = answer.value() else { return Ok(None) };
+        let position: Position = serde_json::from_slice(found).map_err(|why| {
+            Error::Invalid(format!(
+                "{0} is damaged ({why}): start over with `quorate del --prefix {0}`",
+                key(cluster)
+            ))
+        })?;
+        Ok(Some(match position.keeps_revisions {
             true => Position { cluster, ..position },
-            false => Position { revision: position.revision, ..start },
-        })
+            false => Position { has_records: false, ..Position::new(cluster).at(position.revision) },
+        }))
+    }
+
+    /// Returns this position at another revision.
+    pub fn at(&self, revision: Revision) -> Position {
+        Position { revision, newest: self.newest.max(revision), ..self.clone() }
+    }
+
+    /// Returns this position with the keys up to `until` copied, or with all of them.
+    pub fn copied(&self, until: Option<Bytes>) -> Position {
+        let next = self.at(self.revision);
+        match until.map(Vec::from) {
+            Some(key) => {
+                Position { surveyed_until: key.clone().max(next.surveyed_until), copied_until: key, ..next }
+            }
+            None => Position { is_copied: true, is_surveyed: true, ..next },
+        }
     }
 
     pub fn has_copied(&self, key: &[u8]) -> bool {
         self.is_copied || key <= &self.copied_until[..]
+    }
+
+    pub fn has_surveyed(&self, key: &[u8]) -> bool {
+        self.is_surveyed || key <= &self.surveyed_until[..]
+    }
+
+    /// Whether a change must be written. A key that is yet to be copied gets its change from its page.
+    pub fn needs(&self, change: &Change) -> bool {
+        match change {
+            Change::Put(pair) => self.has_copied(&pair.key),
+            // Without records, the copy cannot tell that the key was imported.
+            Change::Delete(key) => self.has_copied(key) || !self.has_records,
+        }
     }
 
     pub fn encode(&self) -> Bytes {

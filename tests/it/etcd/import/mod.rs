@@ -1,9 +1,20 @@
 //! Tests `quorate import`. The source is another Quorate cluster, accessed through its etcd API.
 
-use std::{process::Child, time::Duration};
+mod compaction;
+mod leases;
+mod tls;
+
+use std::{
+    fs,
+    process::{Child, Command},
+    time::Duration,
+};
 
 use futures::TryStreamExt;
-use quorate::{CallOptions, Client, Error, Grant, KeyRange, LeaseApi, Watch, WatchApi, recipes::election};
+use quorate::{
+    CallOptions, Client, ClientBuilder, Error, Grant, KeyRange, LeaseApi, Watch, WatchApi, recipes::election,
+};
+use tempfile::NamedTempFile;
 
 use crate::{
     api::server::{self, Member},
@@ -13,21 +24,83 @@ use crate::{
 const TTL: Duration = Duration::from_secs(4);
 
 /// A running import. Dropping it kills the process.
-struct Import(Child);
+struct Import {
+    process: Child,
+    log: NamedTempFile,
+}
 
 impl Import {
     fn start(from: &Member, to: &Member) -> Import {
         // Nothing listens on the first endpoint, so the import must fall back to the second.
         let sources = format!("127.0.0.1:1,{}", from.address);
         let arguments = ["import", "--from-etcd", &sources, "--endpoints", &to.address];
-        Import(cli::command().args(arguments).spawn().expect("the program starts"))
+        let mut command = cli::command();
+        command.args(arguments);
+        Import::spawn(command)
+    }
+
+    fn spawn(mut command: Command) -> Import {
+        let log = NamedTempFile::new().expect("a file");
+        let process = command.stderr(log.reopen().expect("the file")).spawn().expect("the program starts");
+        Import { process, log }
+    }
+
+    /// Waits until the import has printed `text`.
+    async fn wait_for(&self, text: &str) {
+        eventually(text, SOON, async || {
+            let log = fs::read_to_string(self.log.path()).expect("the log");
+            if log.contains(text) { Ok(()) } else { Err(log) }
+        })
+        .await;
     }
 }
 
 impl Drop for Import {
     fn drop(&mut self) {
-        let _ = self.0.kill().and_then(|()| self.0.wait());
+        let _ = self.process.kill().and_then(|()| self.process.wait());
     }
+}
+
+/// A source and a target, each with a client.
+struct Stores {
+    from: Member,
+    to: Member,
+    source: Client,
+    target: Client,
+}
+
+impl Stores {
+    async fn start() -> Stores {
+        let (from, to) = (server::start().await, server::start().await);
+        let connect =
+            |member: &Member| ClientBuilder::new([&member.address]).timeout(SOON).sessions(false).build();
+        let [source, target] = [&from, &to].map(|member| connect(member).expect("an endpoint"));
+        Stores { from, to, source, target }
+    }
+
+    fn command(&self) -> Command {
+        let mut command = cli::command();
+        command.args([
+            "import",
+            "--timeout",
+            "30s",
+            "--from-etcd",
+            &self.from.address,
+            "--endpoints",
+            &self.to.address,
+        ]);
+        command
+    }
+
+    fn import(&self, options: &[&str]) -> Import {
+        let mut command = self.command();
+        command.args(options);
+        Import::spawn(command)
+    }
+}
+
+async fn has(store: &Client, key: &str) -> bool {
+    store.get(key.to_owned()).await.expect("a read").value().is_some()
 }
 
 /// Waits until both sides have the same pairs, with the same leases, revisions and versions.
@@ -121,6 +194,7 @@ async fn an_import_does_not_take_a_lock_from_a_client_of_the_target() {
     let arguments = ["import", "--from-etcd", &from.address, "--endpoints", &to.address];
     let refused = tokio::task::block_in_place(|| cli::run(&arguments)).expect(2);
     assert!(refused.stderr.contains("is held in Quorate"), "{refused:?}");
+    tokio::task::block_in_place(|| cli::run(&arguments)).expect(2);
     held.release().await.expect("the lock is still held");
     let _import = Import::start(&from, &to);
     wait_until_equal(&source, &target).await;

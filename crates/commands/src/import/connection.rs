@@ -1,0 +1,118 @@
+//! A connection to etcd's API that fails over between endpoints.
+
+use std::{cell::Cell, error::Error as _, iter, sync::Arc, time::Duration};
+
+use hyper_util::rt::TokioIo;
+use prost::Message;
+use quorate_client::{
+    TlsFiles,
+    env::{Net, Tcp},
+    tls::TlsNet,
+};
+use quorate_types::input::Address;
+use tokio::time::sleep;
+use tonic::{
+    Code, Request, Response, Status,
+    client::Grpc,
+    codegen::http::uri::PathAndQuery,
+    transport::{Channel, Endpoint, Uri},
+};
+use tonic_prost::ProstCodec;
+
+/// The timeout for a request. It allows for a listing of many keys.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The connect timeout, ping interval and ping timeout. Without pings, a partitioned member would look like an idle
+/// cluster. etcd hangs up on a client that pings more often than every 5 s.
+const SILENCE_MAX: Duration = Duration::from_secs(6);
+
+/// The number of attempts per endpoint. The attempts and the pauses between them take longer than an
+/// election.
+const ROUNDS: usize = 5;
+const RETRY_PAUSE: Duration = Duration::from_millis(300);
+
+/// The largest answer that is accepted.
+const ANSWER_BYTES_MAX: usize = 512 << 20;
+
+pub struct Connection {
+    channels: Vec<Channel>,
+    /// The index of the channel in use.
+    current: Cell<usize>,
+}
+
+impl Connection {
+    /// Fails if there is no address, or a TLS file cannot be used.
+    pub fn new(addresses: &[Address], tls: Option<TlsFiles>) -> Result<Connection, String> {
+        if addresses.is_empty() {
+            return Err("no address is given: write HOST:PORT".to_owned());
+        }
+        let net: Arc<dyn Net> = match tls {
+            Some(files) => Arc::new(TlsNet::new(Arc::new(Tcp), files)?),
+            None => Arc::new(Tcp),
+        };
+        let channels = addresses.iter().map(|address| channel(net.clone(), address.to_string()));
+        Ok(Connection { channels: channels.collect::<Result<_, _>>()?, current: Cell::new(0) })
+    }
+
+    /// Sends a request that is safe to repeat. Tries the next endpoint after a failure.
+    pub async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Status>
+    where
+        Q: Message + Clone + Send + Sync + 'static,
+        A: Message + Default + Send + Sync + 'static,
+    {
+        let mut attempts_left = ROUNDS * self.channels.len();
+        loop {
+            let used = self.current.get();
+            attempts_left -= 1;
+            let mut request = Request::new(request.clone());
+            request.set_timeout(TIMEOUT);
+            let path = PathAndQuery::from_static(path);
+            let attempt =
+                async { self.grpc().await?.unary(request, path, ProstCodec::<Q, A>::default()).await };
+            match attempt.await {
+                Err(status) if !is_refusal(&status) && attempts_left > 0 => {
+                    self.current.set((used + 1) % self.channels.len());
+                    sleep(RETRY_PAUSE).await;
+                }
+                answer => return answer.map(Response::into_inner),
+            }
+        }
+    }
+
+    /// Returns a client for the endpoint in use.
+    pub async fn grpc(&self) -> Result<Grpc<Channel>, Status> {
+        let mut grpc =
+            Grpc::new(self.channels[self.current.get()].clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
+        grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+        Ok(grpc)
+    }
+}
+
+fn channel(net: Arc<dyn Net>, address: String) -> Result<Channel, String> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"));
+    let endpoint = endpoint.map_err(|_| format!("{address:?} is not an address: write HOST:PORT"))?;
+    let endpoint = endpoint
+        .connect_timeout(SILENCE_MAX)
+        .http2_keep_alive_interval(SILENCE_MAX)
+        .keep_alive_timeout(SILENCE_MAX);
+    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+        let (net, address) = (net.clone(), address.clone());
+        async move { net.dial_any(&net.resolve(address).await?).await.map(|(_, io)| TokioIo::new(io)) }
+    })))
+}
+
+/// Whether the server has refused the request, as every other member would.
+pub fn is_refusal(status: &Status) -> bool {
+    use Code::{
+        FailedPrecondition, InvalidArgument, OutOfRange, PermissionDenied, Unauthenticated, Unimplemented,
+    };
+    let codes =
+        [FailedPrecondition, InvalidArgument, OutOfRange, PermissionDenied, Unauthenticated, Unimplemented];
+    codes.contains(&status.code()) && status.source().is_none()
+}
+
+/// Returns the innermost cause of a failure. The outer ones only say "transport error".
+pub fn cause(status: &Status) -> String {
+    let innermost = iter::successors(status.source(), |cause| (*cause).source()).last();
+    innermost.map_or_else(|| status.message().to_owned(), ToString::to_string)
+}
