@@ -127,6 +127,52 @@ async fn torture_can_use_a_running_cluster_and_leaves_it_running() {
     cluster.wait_all_ready().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_workloads_for_etcd_hold_on_quorates_etcd_api() {
+    let cluster = Cluster::three().await;
+    let endpoints = cluster.endpoints().join(",");
+    let run =
+        move || torture(&["--store", "etcd", "--endpoints", &endpoints, "--duration", "5s", "--rate", "200"]);
+    let (done, answer, dir) = tokio::task::spawn_blocking(run).await.expect("no panic");
+    done.expect(0);
+    assert_eq!(answer["reasons"][0], "skipped as not applicable to etcd: counter");
+    let levels: Vec<_> = answer["levels"].as_object().expect("the levels").keys().collect();
+    assert_eq!(levels, ["eventual", "linearizable"]);
+    let history = history(dir.path());
+    assert!(history.deliveries.len() > 10 && history.finals.len() == 3, "{answer:#}");
+}
+
+/// Runs only if `ETCD_BIN` is set or `etcd` is on the `PATH`.
+#[test]
+fn an_isolated_member_of_etcd_serves_stale_serializable_reads() {
+    let program = std::env::var("ETCD_BIN").unwrap_or("etcd".to_owned());
+    if std::process::Command::new(&program).arg("--version").output().is_err() {
+        return eprintln!("skipped: {program} is not installed");
+    }
+    let arguments = ["--nemesis", "partition", "--workload", "register", "--duration", "12s", "--seed", "4"];
+    let (done, answer, _) =
+        torture(&[&["--store", "etcd", "--program", &program, "--rate", "200"], &arguments[..]].concat());
+    done.expect(0);
+    assert!(answer["levels"]["eventual"]["stale"].as_u64() > Some(0), "{answer:#}");
+    assert_eq!(answer["levels"]["linearizable"]["stale"], 0, "{answer:#}");
+}
+
+#[test]
+fn what_does_not_apply_to_etcd_is_refused_by_name() {
+    for (argument, why) in [
+        ("--nemesis=all,corrupt", "corrupt does not apply to etcd"),
+        ("--nemesis=wipe", "wipe does not apply to etcd"),
+        ("--workload=counter", "counter does not apply to etcd"),
+        ("--script=clock", "--script clock does not apply to etcd"),
+        ("--tls", "--tls does not apply to etcd"),
+        ("--program=true", "true is not etcd"),
+        ("--program=./missing", "./missing cannot be run"),
+    ] {
+        let refused = cli::run(&["torture", "--store", "etcd", "--out", "x", argument]).expect(2);
+        assert!(refused.stderr.contains(why), "{argument}: {}", refused.stderr);
+    }
+}
+
 #[test]
 fn a_signal_also_stops_the_members() {
     let dir = tempfile::tempdir().expect("a temporary directory");

@@ -56,10 +56,10 @@ impl LabCommand {
 
 /// Returns a parser for the duration of a run: at least `min`, and at most a day.
 fn duration_from(min: Duration) -> impl Fn(&str) -> Result<Duration, String> + Clone {
-    move |text| match humantime::parse_duration(text) {
+    move |text| match quorate_types::input::duration::parse(text) {
         Ok(time) if (min..=Duration::from_hours(24)).contains(&time) => Ok(time),
         Ok(_) => Err(format!("must be between {min:?} and 1day")),
-        Err(error) => Err(error.to_string()),
+        Err(why) => Err(why),
     }
 }
 
@@ -80,12 +80,16 @@ Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyon
 Workloads (--workload, comma-separated, or `all`):
   register cas txn append set counter lock lease watch election
 
+With --store etcd, the members are etcd's and the clients use its API. `all` then skips counter, \
+clock, disk-full, corrupt, hostile, members, bandwidth and wipe, and says so.
+
 Examples:
   quorate torture --duration 60s --seed 7 --out run7
   quorate torture --nemesis all --tls --out encrypted
   quorate torture --nodes 5 --nemesis kill,partition --workload register,lock --out run8
   quorate torture --script contrast --workload register --out contrast
   quorate torture --script clock --workload register --out clocks
+  quorate torture --store etcd --program /usr/bin/etcd --out etcd
   quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 --duration 5m --out theirs";
 
 const BENCH: &str = "\

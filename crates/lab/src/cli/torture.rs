@@ -13,13 +13,23 @@ use std::{
 
 use clap::Args;
 use quorate_client::env::random;
-use quorate_commands::{Failure, GlobalArgs, OutputForm, output, progress::Progress, signals::Signals};
+use quorate_commands::{Failure, GlobalArgs, OutputForm, note, output, progress::Progress, signals::Signals};
+use quorate_types::Level;
 
 use super::duration_from;
-use crate::torture::{self, Drill, LiveStats, Nemesis, Options, Part, Phase, Script, Summary, TortureError};
+use crate::torture::{
+    self, Drill, LiveStats, Nemesis, Options, Part, Phase, Script, Store, Subject, Summary, TortureError,
+    etcd,
+};
 
 #[derive(Debug, Args)]
 pub struct TortureArgs {
+    /// The store to test.
+    #[arg(long, value_enum, default_value = "quorate", value_name = "STORE")]
+    store: Store,
+    /// The program that runs a member [default: this one, or etcd from the PATH]
+    #[arg(long, value_name = "PATH")]
+    program: Option<PathBuf>,
     /// Number of members to start: 3 or 5 [default: 3]
     #[arg(long, value_parser = parse_nodes, value_name = "N")]
     pub nodes: Option<u64>,
@@ -82,8 +92,17 @@ fn parse_names<T: Copy + Ord + FromStr<Err = String>>(
 const OPERATIONS_MAX: u64 = 20_000_000;
 
 impl TortureArgs {
-    fn options(&self, global: &GlobalArgs) -> Result<(Options, Vec<Drill>), Failure> {
-        let program = env::current_exe().map_err(Failure::usage)?;
+    fn options(&self, global: &GlobalArgs) -> Result<(Options, Subject), Failure> {
+        let program = match (&self.program, self.store) {
+            (Some(_), _) if global.endpoints_explicit => {
+                return Err(Failure::usage(
+                    "--program cannot be combined with --endpoints: no member is started",
+                ));
+            }
+            (Some(program), _) => program.clone(),
+            (None, Store::Quorate) => env::current_exe().map_err(Failure::usage)?,
+            (None, Store::Etcd) => "etcd".into(),
+        };
         let endpoints = if global.endpoints_explicit { global.endpoints.clone() } else { Vec::new() };
         let parts = parse_names(&self.workload, &Part::ALL)?;
         if parts.is_empty() {
@@ -97,7 +116,7 @@ impl TortureArgs {
             )));
         }
         let command = env::args().skip(1).collect::<Vec<_>>().join(" ");
-        let options = Options {
+        let mut options = Options {
             program,
             nodes: self.nodes.unwrap_or(3),
             endpoints,
@@ -112,7 +131,12 @@ impl TortureArgs {
             out: self.out.clone(),
             command: format!("quorate {command}"),
         };
-        Ok((options, drills))
+        let mut subject = Subject { store: self.store, drills, skipped: None };
+        if self.store == Store::Etcd {
+            let named = [&self.nemesis[..], &self.workload[..]].concat();
+            etcd::restrict(&mut options, &mut subject, &named).map_err(Failure::usage)?;
+        }
+        Ok((options, subject))
     }
 
     /// Returns the faults to inject. Faults require a cluster that this command has started itself.
@@ -138,17 +162,19 @@ pub(super) async fn torture(
     global: &GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    let (options, drills) = args.options(global)?;
+    let (options, subject) = args.options(global)?;
     let (seed, duration, dir) = (options.seed, options.duration, options.out.display());
     let _ = writeln!(io::stderr(), "seed {seed}, {duration:?}, output in {dir}");
+    subject.skipped.iter().for_each(note);
     let progress = &Progress::new(PROGRESS_INTERVAL);
     let (started, last_phase) = (Instant::now(), Cell::new(None));
     let mut signals = Signals::new()?;
-    let run = torture::run_with_drills(&options, &drills, move |phase, live| {
+    let on_progress = move |phase, live: &LiveStats| {
         let elapsed = format!("{:3.0}/{:.0}s", started.elapsed().as_secs_f64(), duration.as_secs_f64());
         let is_new = last_phase.replace(Some(phase)) != Some(phase);
         progress.print(&progress_line(phase, &elapsed, live), is_new);
-    });
+    };
+    let run = torture::run_boxed(&options, &subject, &on_progress);
     let summary = tokio::select! {
         summary = run => summary.map_err(torture_failed),
         // Dropping the run kills its members.
@@ -158,7 +184,7 @@ pub(super) async fn torture(
     let summary = summary?;
     match global.output {
         OutputForm::Json => output::json(out, &summary)?,
-        _ => print(&summary, out)?,
+        _ => print(&summary, subject.store, out)?,
     }
     Ok(match summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
@@ -194,7 +220,7 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats) -> String {
     )
 }
 
-fn print(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
+fn print(summary: &Summary, store: Store, out: &mut dyn Write) -> io::Result<()> {
     let verdict = match summary.verdict {
         torture::Outcome::Ok => "every guarantee held",
         torture::Outcome::Violated => "VIOLATED",
@@ -217,6 +243,10 @@ fn print(summary: &Summary, out: &mut dyn Write) -> io::Result<()> {
     });
     let head = ["LEVEL", "OK", "FAILED", "STALE", "VIOLATIONS", "EXCUSED"];
     writeln!(out, "{}", output::table(&head, rows))?;
+    if let Some(reads) = summary.levels.get(Level::Eventual.name()).filter(|_| store == Store::Etcd) {
+        let torture::LevelCounts { ok, stale, .. } = reads;
+        writeln!(out, "{stale} of {ok} serializable reads (`eventual`) were stale, which etcd allows")?;
+    }
     for assumption in &summary.assumptions {
         writeln!(out, "violations excused while this assumption did not hold: {assumption}")?;
     }

@@ -11,6 +11,7 @@
 //! The modules:
 //!
 //! - `cluster`: the processes, the network between them, and their disks.
+//! - `etcd`: the client for runs against etcd, and which parts of a run apply to it.
 //! - `nemesis`: the faults and drills, and when they happen.
 //! - `hostile`: clients that try to exhaust a member's resources.
 //! - `workload`: the clients.
@@ -25,6 +26,7 @@
 //! never as failed. Such a write is retried only within an exactly-once session.
 
 pub mod cluster;
+pub(crate) mod etcd;
 pub mod hostile;
 pub mod locker;
 mod monitor;
@@ -34,8 +36,9 @@ mod run;
 mod summary;
 mod workload;
 
-use std::{io, path::PathBuf, time::Duration};
+use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
+pub(crate) use self::run::{Subject, run_boxed};
 pub use self::{
     nemesis::{Drill, Nemesis, Script},
     recorder::LiveStats,
@@ -43,11 +46,43 @@ pub use self::{
     summary::{HostileImpact, LevelCounts, Outcome, Summary},
     workload::Part,
 };
-use quorate_client::TlsFiles;
-use quorate_types::Error;
+use quorate_client::{
+    TlsFiles,
+    env::{Net, Tcp},
+    tls::TlsNet,
+};
+use quorate_types::{Error, Level};
 
 /// The largest difference in clock rates that the members' leases tolerate. This matches the `serve` default.
 const CLOCK_BOUND: f64 = 0.05;
+
+/// The timeout for a call of a workload.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The store that a run tests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Store {
+    #[default]
+    Quorate,
+    Etcd,
+}
+
+impl Store {
+    /// The consistency levels that the store has. Like `eventual`, etcd's serializable reads promise some state that
+    /// was committed, of any age.
+    fn levels(self) -> &'static [Level] {
+        match self {
+            Store::Quorate => &Level::ALL,
+            Store::Etcd => &[Level::Linearizable, Level::Eventual],
+        }
+    }
+}
+
+/// Returns the network for calls that do not use the Rust client.
+fn net(tls: Option<TlsFiles>) -> Result<Arc<dyn Net>, Error> {
+    let Some(files) = tls else { return Ok(Arc::new(Tcp)) };
+    Ok(Arc::new(TlsNet::new(Arc::new(Tcp), files).map_err(Error::Invalid)?))
+}
 
 /// The options for a run.
 #[derive(Clone, Debug)]

@@ -6,9 +6,11 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_check::history::FinalState;
-use quorate_client::{Client, ClientBuilder, TlsFiles, pb::v1::StatusResponse};
+use quorate_client::{Client, ClientBuilder, TlsFiles, api::KvApi, pb::v1::StatusResponse};
 use quorate_types::{CallOptions, Error, NodeId, Revision};
 use tokio::time::{Instant, sleep};
+
+use super::etcd::EtcdClient;
 
 /// Timeout for a status request to a member of an existing cluster.
 const DISCOVERY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -22,6 +24,8 @@ const HASH_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone)]
 pub struct Monitor {
     client: Client,
+    /// Replaces `client` if the members are etcd's.
+    etcd: Option<EtcdClient>,
     tls: Option<TlsFiles>,
     members: BTreeMap<NodeId, String>,
     /// The latest replacement of each member that was replaced.
@@ -36,7 +40,7 @@ impl Monitor {
     pub fn new(members: BTreeMap<NodeId, String>, tls: Option<TlsFiles>) -> Result<Monitor, Error> {
         let client =
             ClientBuilder::new(members.values().cloned()).tls(tls.clone()).sessions(false).build()?;
-        Ok(Monitor { client, tls, members, replacements: Arc::default() })
+        Ok(Monitor { client, etcd: None, tls, members, replacements: Arc::default() })
     }
 
     /// Creates a monitor for an existing cluster by querying the members for their ids.
@@ -50,7 +54,25 @@ impl Monitor {
             let status = client.status(endpoint, timeout(DISCOVERY_TIMEOUT)).await?;
             members.insert(status.id, endpoint.clone());
         }
-        Ok(Monitor { client, tls, members, replacements: Arc::default() })
+        Ok(Monitor { client, etcd: None, tls, members, replacements: Arc::default() })
+    }
+
+    /// Creates a monitor for etcd's members. Their ids must be 1, 2, ….
+    pub(crate) fn of_etcd(
+        members: BTreeMap<NodeId, String>,
+        tls: Option<TlsFiles>,
+    ) -> Result<Monitor, Error> {
+        let etcd = EtcdClient::new(&members.values().cloned().collect::<Vec<_>>(), tls.clone(), 0)?;
+        Ok(Monitor { etcd: Some(etcd), ..Monitor::new(members, tls)? })
+    }
+
+    /// Creates a monitor for an existing etcd cluster. Fails if a member does not answer.
+    pub(crate) async fn discover_etcd(endpoints: &[String], tls: Option<TlsFiles>) -> Result<Monitor, Error> {
+        let monitor = Monitor::of_etcd((1..).zip(endpoints.iter().cloned()).collect(), tls)?;
+        for id in monitor.ids() {
+            monitor.status_within(id, DISCOVERY_TIMEOUT).await?;
+        }
+        Ok(monitor)
     }
 
     /// The ids of all members.
@@ -87,7 +109,23 @@ impl Monitor {
     /// # Errors
     /// Fails if the member does not answer within half a second.
     pub async fn status(&self, id: NodeId) -> Result<StatusResponse, Error> {
-        self.client.status(self.addr(id)?, timeout(STATUS_TIMEOUT)).await
+        self.status_within(id, STATUS_TIMEOUT).await
+    }
+
+    async fn status_within(&self, id: NodeId, limit: Duration) -> Result<StatusResponse, Error> {
+        let addr = self.addr(id)?;
+        match &self.etcd {
+            Some(etcd) => etcd.status(id, limit).await,
+            None => self.client.status(addr, timeout(limit)).await,
+        }
+    }
+
+    /// Discards the history before `revision`.
+    pub(crate) async fn compact(&self, revision: Revision, options: CallOptions) -> Result<(), Error> {
+        match &self.etcd {
+            Some(etcd) => etcd.compact(revision).await,
+            None => self.client.compact(revision, options).await.map(drop),
+        }
     }
 
     /// Returns the current leader and its term. If several members claim leadership, the one with the
@@ -145,6 +183,9 @@ impl Monitor {
     /// # Errors
     /// Fails if a member does not answer.
     pub async fn final_states(&self, revision: Revision) -> Result<Vec<FinalState>, Error> {
+        if let Some(etcd) = &self.etcd {
+            return etcd.final_states(revision, HASH_TIMEOUT).await;
+        }
         let mut states = Vec::new();
         for (id, addr) in &self.members {
             let hash = self.client.state_hash(addr, revision, timeout(HASH_TIMEOUT)).await?.hash;

@@ -18,8 +18,9 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CLOCK_BOUND, Options, TortureError,
+    CLOCK_BOUND, Options, Store, TortureError,
     cluster::{Certificates, Cluster, Spec},
+    etcd,
     monitor::Monitor,
     nemesis::{Drill, FaultInjector, Nemesis, Plan, SharedCluster},
     recorder::{LiveStats, Recorder},
@@ -40,6 +41,15 @@ pub enum Phase {
     Converging,
     /// The history is being checked.
     Checking,
+}
+
+/// What a run tests, beyond its [`Options`].
+#[derive(Default)]
+pub(crate) struct Subject {
+    pub store: Store,
+    pub drills: Vec<Drill>,
+    /// Says which faults and workloads were left out because they do not apply to the store.
+    pub skipped: Option<String>,
 }
 
 /// How often the leader is recorded and progress is reported.
@@ -68,6 +78,9 @@ const SERVE_FLAGS: [&str; 8] = [
     "64MiB",
 ];
 
+/// Extra flags for etcd. They make snapshots frequent, and let clients ping as often as those of Quorate.
+const ETCD_FLAGS: [&str; 4] = ["--snapshot-count", "1000", "--grpc-keepalive-min-time", "1s"];
+
 /// Executes a run and calls `on_progress` several times per second. Writes `history.jsonl`,
 /// `report.html`, `summary.json` and the log of each member (`node-N/log`) to the output directory.
 ///
@@ -91,29 +104,32 @@ pub async fn run_with_drills(
     drills: &[Drill],
     on_progress: impl Fn(Phase, &LiveStats) + Send,
 ) -> Result<Summary, TortureError> {
-    run_boxed(options, if options.script.is_none() { drills } else { &[] }, &on_progress).await
+    run_boxed(options, &Subject { drills: drills.to_vec(), ..Subject::default() }, &on_progress).await
 }
 
 /// Boxes the run, so that its code is compiled once, in this crate, rather than in each caller.
-fn run_boxed<'a>(
+pub(crate) fn run_boxed<'a>(
     options: &'a Options,
-    drills: &'a [Drill],
+    subject: &'a Subject,
     on_progress: &'a dyn Fn(Phase, &LiveStats),
 ) -> LocalBoxFuture<'a, Result<Summary, TortureError>> {
-    Box::pin(run_phases(options, drills, on_progress))
+    Box::pin(run_phases(options, subject, on_progress))
 }
 
 async fn run_phases(
     options: &Options,
-    drills: &[Drill],
+    subject: &Subject,
     on_progress: &dyn Fn(Phase, &LiveStats),
 ) -> Result<Summary, TortureError> {
+    let drills = if options.script.is_none() { &subject.drills[..] } else { &[] };
+    let title = title(options, subject.store)?;
     create_out_dir(&options.out)?;
     on_progress(Phase::Starting, &LiveStats::default());
-    let testbed = Testbed::prepare(options, drills).await?;
-    let about = about(options, testbed.monitor.ids().len());
+    let testbed = Testbed::prepare(options, subject.store, drills).await?;
+    let about = about(options, &title, testbed.monitor.ids().len());
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
     let recorder = Arc::new(recorder.map_err(TortureError::io("cannot create the history file"))?);
+    subject.skipped.iter().for_each(|skipped| recorder.warn(skipped.clone()));
     testbed.inject_faults(options, drills, &recorder, on_progress).await?;
     on_progress(Phase::Converging, &recorder.live());
     let convergence = testbed.converge(options, &recorder).await;
@@ -134,6 +150,7 @@ async fn run_phases(
 
 /// The cluster under test.
 struct Testbed {
+    store: Store,
     /// `None` for an existing cluster, where no faults are injected.
     cluster: Option<SharedCluster>,
     monitor: Monitor,
@@ -147,12 +164,15 @@ struct Testbed {
 
 impl Testbed {
     /// Starts a cluster, or connects to the existing one.
-    async fn prepare(options: &Options, drills: &[Drill]) -> Result<Testbed, TortureError> {
+    async fn prepare(options: &Options, store: Store, drills: &[Drill]) -> Result<Testbed, TortureError> {
         let tag = format!("{:08x}", random() as u32);
         if !options.endpoints.is_empty() {
             let (endpoints, tls) = (options.endpoints.clone(), options.client_tls.clone());
-            let monitor = Monitor::discover(&endpoints, tls.clone()).await?;
-            return Ok(Testbed { cluster: None, monitor, endpoints, tls, tag });
+            let monitor = match store {
+                Store::Quorate => Monitor::discover(&endpoints, tls.clone()).await?,
+                Store::Etcd => Monitor::discover_etcd(&endpoints, tls.clone()).await?,
+            };
+            return Ok(Testbed { store, cluster: None, monitor, endpoints, tls, tag });
         }
         let certificates = match options.with_tls {
             true => Some(Certificates::create(&options.program, options.out.join("certs"))?),
@@ -164,18 +184,22 @@ impl Testbed {
             nodes: options.nodes,
             replicas: if options.may_draw(Nemesis::Members) { REPLICAS } else { 0 },
             dir: options.out.clone(),
-            flags: SERVE_FLAGS.map(str::to_owned).to_vec(),
+            flags: match store {
+                Store::Quorate => SERVE_FLAGS.map(str::to_owned).to_vec(),
+                Store::Etcd => ETCD_FLAGS.map(str::to_owned).to_vec(),
+            },
             certificates,
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
         let founders = if drills.contains(&Drill::Wipe) { 1 } else { options.nodes };
-        let cluster = Cluster::found(spec, founders).await?;
+        let cluster = Cluster::found(spec, store, founders).await?;
         let (monitor, endpoints) = (cluster.monitor().clone(), cluster.endpoints());
-        Ok(Testbed { cluster: Some(Arc::new(Mutex::new(cluster))), monitor, endpoints, tls, tag })
+        Ok(Testbed { store, cluster: Some(Arc::new(Mutex::new(cluster))), monitor, endpoints, tls, tag })
     }
 
     fn workload(&self, options: &Options) -> Workload {
         Workload {
+            store: self.store,
             parts: options.parts.clone(),
             rate: options.rate,
             seed: options.seed,
@@ -276,10 +300,21 @@ fn create_out_dir(out: &Path) -> Result<(), TortureError> {
     }
 }
 
-fn about(options: &Options, nodes: usize) -> About {
+/// Returns the start of the report's title. Fails if the program is not the store's.
+fn title(options: &Options, store: Store) -> Result<String, TortureError> {
+    Ok(match store {
+        Store::Quorate => "torture".to_owned(),
+        Store::Etcd if options.endpoints.is_empty() => {
+            format!("torture of etcd {}", etcd::version(&options.program)?)
+        }
+        Store::Etcd => "torture of etcd's API".to_owned(),
+    })
+}
+
+fn about(options: &Options, title: &str, nodes: usize) -> About {
     About {
         quorate_history: 1,
-        title: format!("torture, {nodes} members, {:?}", options.duration),
+        title: format!("{title}, {nodes} members, {:?}", options.duration),
         command: options.command.clone(),
         started: humantime::format_rfc3339_seconds(SystemTime::now()).to_string(),
         seed: Some(options.seed),

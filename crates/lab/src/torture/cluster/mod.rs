@@ -4,8 +4,10 @@
 mod certificates;
 mod command;
 mod disk;
+mod etcd;
 pub mod ports;
 pub mod proxy;
+mod socks;
 
 use std::{
     collections::BTreeMap,
@@ -18,9 +20,9 @@ use quorate_commands::launcher::{self, MemberDir};
 pub use quorate_commands::launcher::{Process, peak_mib};
 
 pub(crate) use self::command::Admission;
-use self::proxy::Network;
 pub use self::{certificates::Certificates, disk::SmallDisk};
-use super::{TortureError, monitor::Monitor};
+use self::{proxy::Network, socks::Routers};
+use super::{Store, TortureError, monitor::Monitor};
 use quorate_client::pb::v1::MemberRole;
 use quorate_types::NodeId;
 
@@ -73,6 +75,8 @@ pub struct Cluster {
     spec: Spec,
     members: BTreeMap<NodeId, Member>,
     network: Network,
+    /// How the members reach their proxies, if they are etcd's.
+    etcd_routers: Option<Routers>,
     monitor: Monitor,
     /// How often [`REPLACEABLE`] has been replaced.
     replacements: usize,
@@ -88,7 +92,7 @@ impl Cluster {
     /// minute.
     pub async fn start(spec: Spec) -> Result<Cluster, TortureError> {
         let founders = spec.nodes;
-        Cluster::found(spec, founders).await
+        Cluster::found(spec, Store::Quorate, founders).await
     }
 
     /// Like [`Cluster::start`], but every member joins an existing process group, so that one signal ends them all.
@@ -97,16 +101,21 @@ impl Cluster {
     /// The same as for [`Cluster::start`].
     pub async fn start_in_group(spec: Spec, group: u32) -> Result<Cluster, TortureError> {
         let founders = spec.nodes;
-        Cluster::found_in_group(spec, founders, Some(group)).await
+        Cluster::found_in_group(spec, Store::Quorate, founders, Some(group)).await
     }
 
     /// Like [`Cluster::start`], but only the first `founders` members found the cluster. The other voters join
     /// it.
-    pub(crate) async fn found(spec: Spec, founders: u64) -> Result<Cluster, TortureError> {
-        Cluster::found_in_group(spec, founders, None).await
+    pub(crate) async fn found(spec: Spec, store: Store, founders: u64) -> Result<Cluster, TortureError> {
+        Cluster::found_in_group(spec, store, founders, None).await
     }
 
-    async fn found_in_group(spec: Spec, founders: u64, group: Option<u32>) -> Result<Cluster, TortureError> {
+    async fn found_in_group(
+        spec: Spec,
+        store: Store,
+        founders: u64,
+        group: Option<u32>,
+    ) -> Result<Cluster, TortureError> {
         let mut members = BTreeMap::new();
         for id in 1..=spec.nodes + spec.replicas {
             let admission = match id {
@@ -120,8 +129,16 @@ impl Cluster {
         let client_addrs = members.iter().map(|(id, member)| (*id, member.client_addr.clone())).collect();
         let network = Network::start(&peer_addrs, &client_addrs).await;
         let network = network.map_err(TortureError::io("cannot start the proxies"))?;
-        let monitor = Monitor::new(client_addrs, spec.certificates.as_ref().map(Certificates::for_clients))?;
-        let mut cluster = Cluster { spec, members, network, monitor, replacements: 0, group };
+        let tls = spec.certificates.as_ref().map(Certificates::for_clients);
+        let (monitor, etcd_routers) = match store {
+            Store::Quorate => (Monitor::new(client_addrs, tls)?, None),
+            Store::Etcd => {
+                let routers = Routers::start(&network, &peer_addrs).await;
+                let routers = routers.map_err(TortureError::io("cannot start the proxies"))?;
+                (Monitor::of_etcd(client_addrs, tls)?, Some(routers))
+            }
+        };
+        let mut cluster = Cluster { spec, members, network, etcd_routers, monitor, replacements: 0, group };
         for id in 1..=founders {
             cluster.launch(id)?;
         }
@@ -220,7 +237,10 @@ impl Cluster {
         if self.is_alive(id) {
             return Ok(());
         }
-        let command = self.command(id)?;
+        let command = match &self.etcd_routers {
+            Some(routers) => self.etcd_command(id, routers),
+            None => self.command(id)?,
+        };
         let member = self.member(id)?;
         let started = Process::start(command, member.dir.path());
         member.process = Some(started.map_err(TortureError::io(&format!("cannot start member {id}")))?);

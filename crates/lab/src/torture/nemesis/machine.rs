@@ -8,7 +8,6 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::api::KvApi;
 use quorate_types::NodeId;
 use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
 
@@ -132,7 +131,7 @@ impl FaultInjector {
             None => None,
         };
         let is_new = status.is_some_and(|status| status.compact_revision < revision);
-        let compacted = monitor.client().compact(revision, options()).await;
+        let compacted = monitor.compact(revision, options()).await;
         Injected::new(format!("compaction at revision {revision}"), &[], is_new && compacted.is_ok())
     }
 }

@@ -1,11 +1,13 @@
 //! Process faults: killing, terminating and pausing members.
 
-use std::time::Duration;
+use std::{os::unix::process::ExitStatusExt, time::Duration};
 
 use quorate_types::NodeId;
+use rustix::process::Signal;
 use tokio::time::{Instant, sleep};
 
 use super::{FaultInjector, Injected, PlannedFault};
+use crate::torture::cluster::Process;
 
 /// How long a member has to exit after SIGTERM. This exceeds the member's own shutdown timeout.
 const STOP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -33,7 +35,7 @@ impl FaultInjector {
         for id in nodes {
             let process = self.cluster.lock().await.take_process(*id);
             landed &= match process {
-                Some(mut process) => process.stop(STOP_TIMEOUT).await.unwrap_or(false),
+                Some(mut process) => stop(&mut process).await,
                 None => false,
             };
             self.start(&[*id]).await;
@@ -85,6 +87,12 @@ impl FaultInjector {
         }
         false
     }
+}
+
+/// Terminates a process. Returns whether it ended in time. After its shutdown, etcd raises the signal again.
+async fn stop(process: &mut Process) -> bool {
+    process.stop(STOP_TIMEOUT).await.unwrap_or(false)
+        || process.ended().is_some_and(|status| status.signal() == Some(Signal::TERM.as_raw()))
 }
 
 /// Formats ids for the report: `n1 n2`.

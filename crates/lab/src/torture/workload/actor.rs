@@ -6,7 +6,6 @@ use bytes::Bytes;
 use quorate_check::history::{
     Action, Condition, Expected, Found, Operation, Outcome, Seen, Step, Text, text,
 };
-use quorate_client::{Client, api::KvApi};
 use quorate_types::{
     CallOptions, Compare, CompareTarget, Consistency, Delete, Error, Guard, KeyRange, LeaseId, Level, NodeId,
     Op, OpResult, Operator, Put, Range, Revision, Route, Txn, TxnResult, WriteAnswer,
@@ -15,10 +14,8 @@ use rand::{RngExt, rngs::SmallRng};
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::Part;
-use crate::torture::recorder::Recorder;
-
-const TIMEOUT: Duration = Duration::from_secs(2);
+use super::{Part, client::StoreClient};
+use crate::torture::{CALL_TIMEOUT, recorder::Recorder};
 
 /// The staleness that bounded reads tolerate.
 const MAX_AGE: Duration = Duration::from_millis(300);
@@ -32,7 +29,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(50);
 /// A client that records its operations. Methods return `None` if an operation fails or its outcome
 /// is unknown.
 pub struct Actor {
-    pub client: Client,
+    pub client: StoreClient,
     pub recorder: Arc<Recorder>,
     pub rng: SmallRng,
     part: Text,
@@ -51,7 +48,7 @@ pub struct Actor {
 
 /// What an actor needs from the run.
 pub struct Context {
-    pub client: Client,
+    pub client: StoreClient,
     pub recorder: Arc<Recorder>,
     pub rng: SmallRng,
     /// The interval between the starts of consecutive operations.
@@ -194,19 +191,18 @@ impl Actor {
 
     async fn put(&mut self, action: Action, put: Put) -> Option<Revision> {
         let client = self.client.clone();
-        let answer = self.record(action, None, client.put_with(put, options()), |answer, _| answer.into());
+        let answer = self.record(action, None, client.put(put), |answer, _| answer.into());
         Some(answer.await?.header.revision)
     }
 
     /// Sets a key if the lock is still held. Returns false if the lock was lost.
     pub async fn write_guarded(&mut self, lock: &str, guard: &Guard, key: &str, value: Text) -> Option<bool> {
         let put = Put { key: bytes(key), value: bytes(&value), ..Put::default() };
-        let options = CallOptions { guards: vec![guard.clone()], ..options() };
         let token = guard.fencing_token;
         let action = Action::Guarded { lock: lock.into(), token, key: key.into(), value, done: None };
         let client = self.client.clone();
         let call = async move {
-            match client.put_with(put, options).await {
+            match client.put_guarded(put, guard).await {
                 Ok(answer) => Ok(Some(answer)),
                 Err(Error::LockLost { .. }) => Ok(None),
                 Err(error) => Err(error),
@@ -226,7 +222,7 @@ impl Actor {
         let delete = Delete { keys: KeyRange::key(bytes(key)), prev_kv: false };
         let client = self.client.clone();
         let action = Action::Delete { key: key.into(), existed: None };
-        let answer = self.record(action, None, client.delete_with(delete, options()), |answer, action| {
+        let answer = self.record(action, None, client.delete(delete), |answer, action| {
             if let Action::Delete { existed, .. } = action {
                 *existed = Some(answer.result.deleted > 0);
             }
@@ -240,12 +236,12 @@ impl Actor {
         let range = Range::new(KeyRange::key(bytes(key)));
         let (action, level) = (Action::Read { key: key.into(), found: None }, Some(consistency.level));
         let client = self.client.clone();
-        let call = client.range_with(range, consistency, options());
+        let call = client.range(range, consistency);
         let answer = self.record(action, level, call, |answer, action| {
             if let Action::Read { found, .. } = action {
                 *found = Some(answer.result.kvs.first().map(Found::from));
             }
-            answer.into()
+            answer.seen
         });
         answer.await.map(|answer| answer.result.kvs.first().map(Found::from))
     }
@@ -255,12 +251,12 @@ impl Actor {
         let range = Range::new(KeyRange::prefix(bytes(prefix)));
         let (action, level) = (Action::Range { prefix: prefix.into(), found: None }, Some(consistency.level));
         let client = self.client.clone();
-        let call = client.range_with(range, consistency, options());
+        let call = client.range(range, consistency);
         let answer = self.record(action, level, call, |answer, action| {
             if let Action::Range { found, .. } = action {
                 *found = Some(answer.result.kvs.iter().map(|kv| (text(&kv.key), kv.into())).collect());
             }
-            answer.into()
+            answer.seen
         });
         answer.await.is_some()
     }
@@ -287,7 +283,7 @@ impl Actor {
         let txn = Txn { compares: vec![compare(&condition)], then_ops: vec![put], ..Txn::default() };
         let client = self.client.clone();
         let action = Action::Cas { key: key.into(), old, new, swapped: None };
-        let answer = self.record(action, None, client.txn_with(txn, options()), |answer, action| {
+        let answer = self.record(action, None, client.txn(txn), |answer, action| {
             if let Action::Cas { swapped, .. } = action {
                 *swapped = Some(answer.result.succeeded);
             }
@@ -304,7 +300,7 @@ impl Actor {
         let txn = Txn { compares, then_ops, ..Txn::default() };
         let client = self.client.clone();
         let action = Action::Txn { when, steps, applied: None };
-        let answer = self.record(action, None, client.txn_with(txn, options()), |answer, action| {
+        let answer = self.record(action, None, client.txn(txn), |answer, action| {
             if let Action::Txn { steps, applied, .. } = action {
                 *applied = Some(answer.result.succeeded);
                 if answer.result.succeeded {
@@ -347,5 +343,5 @@ pub fn bytes(text: &str) -> Bytes {
 
 /// Returns the options used for every call.
 pub fn options() -> CallOptions {
-    CallOptions { timeout: Some(TIMEOUT), ..CallOptions::default() }
+    CallOptions { timeout: Some(CALL_TIMEOUT), ..CallOptions::default() }
 }

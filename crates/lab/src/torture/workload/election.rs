@@ -4,14 +4,16 @@ use std::time::Duration;
 
 use quorate_check::history::{Action, Seen, nanos};
 use quorate_client::{Client, recipes::Leadership};
-use quorate_types::Error;
+use quorate_types::{Error, Guard, LeaseId};
 use rand::RngExt;
 
 use super::{
     ActorList,
     actor::{Actor, bytes},
-    locks::record_renewal,
+    client::StoreClient,
+    locks::{grant, keep_alive, lease_end, record_renewal, revoke},
 };
+use crate::torture::etcd::EtcdClient;
 
 /// The time to live of a leader's lease.
 const TTL: Duration = Duration::from_secs(2);
@@ -21,14 +23,19 @@ const CAMPAIGN_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub fn add_actors(actors: &mut ActorList) {
     for _ in 0..3 {
-        actors.add(lead);
+        actors.add(|actor| async move {
+            match actor.client.clone() {
+                StoreClient::Quorate(client) => lead(actor, client).await,
+                StoreClient::Etcd(etcd) => lead_on_etcd(actor, etcd).await,
+            }
+        });
     }
 }
 
-async fn lead(mut actor: Actor) {
+async fn lead(mut actor: Actor, client: Client) {
     let (name, key) = (actor.key("chair"), actor.key("decision"));
     while actor.next_turn().await {
-        let Some(leadership) = campaign(&mut actor, &name).await else { continue };
+        let Some(leadership) = campaign(&mut actor, client.clone(), &name).await else { continue };
         let guard = leadership.guard();
         for _ in 0..actor.rng.random_range(1..6) {
             if !actor.sleep(Duration::from_millis(150)).await || !leadership.is_held() {
@@ -44,9 +51,9 @@ async fn lead(mut actor: Actor) {
     }
 }
 
-async fn campaign(actor: &mut Actor, name: &str) -> Option<Leadership<Client>> {
+async fn campaign(actor: &mut Actor, client: Client, name: &str) -> Option<Leadership<Client>> {
     let value = actor.session().to_string();
-    let (client, recorder) = (actor.client.clone(), actor.recorder.clone());
+    let recorder = actor.recorder.clone();
     let action = Action::Acquire { lock: name.into(), token: None, sure_until: None };
     let elected = async move {
         let campaign = client.elect(bytes(name)).ttl(TTL).wait(CAMPAIGN_TIMEOUT).value(value);
@@ -62,4 +69,39 @@ async fn campaign(actor: &mut Actor, name: &str) -> Option<Leadership<Client>> {
             Seen::default()
         })
         .await
+}
+
+/// Like [`lead`], with etcd's `Election` service. The actor renews the lease itself.
+async fn lead_on_etcd(mut actor: Actor, etcd: EtcdClient) {
+    let name = actor.key("chair");
+    while actor.next_turn().await {
+        let end = lease_end(actor.recorder.now(), TTL);
+        let Some(lease) = grant(&mut actor, TTL).await else { continue };
+        let action = Action::Acquire { lock: name.as_str().into(), token: None, sure_until: None };
+        let elected = actor.record(action, None, etcd.campaign(&name, lease), |guard, action| {
+            if let Action::Acquire { token, sure_until, .. } = action {
+                (*token, *sure_until) = (Some(guard.fencing_token), Some(end));
+            }
+            Seen::default()
+        });
+        if let Some(guard) = elected.await {
+            decide(&mut actor, &name, lease, &guard).await;
+            let action = Action::Release { lock: name.as_str().into(), token: guard.fencing_token };
+            actor.record(action, None, etcd.resign(&name, lease, guard), |(), _| Seen::default()).await;
+        }
+        revoke(&mut actor, lease).await;
+    }
+}
+
+/// Makes a few guarded writes, for as long as the lease can be renewed.
+async fn decide(actor: &mut Actor, name: &str, lease: LeaseId, guard: &Guard) {
+    for _ in 0..actor.rng.random_range(1..6) {
+        let end = lease_end(actor.recorder.now(), TTL);
+        if !actor.sleep(Duration::from_millis(150)).await || !keep_alive(actor, lease).await {
+            break;
+        }
+        record_renewal(actor, name, guard, end).await;
+        let (key, value) = (actor.key("decision"), actor.unique_value());
+        actor.write_guarded(name, guard, &key, value).await;
+    }
 }

@@ -18,7 +18,8 @@ const TXN_KEYS: u32 = 4;
 
 /// Picks a random level. Any member may answer.
 fn any_level(actor: &mut Actor) -> Consistency {
-    let level = Level::ALL[actor.rng.random_range(0..Level::ALL.len())];
+    let levels = actor.client.store().levels();
+    let level = levels[actor.rng.random_range(0..levels.len())];
     actor.with_parameter(level).into()
 }
 

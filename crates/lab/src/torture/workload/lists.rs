@@ -6,14 +6,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_check::history::{Action, Condition, Expected, Seen, Step, Text, text};
-use quorate_client::api::KvApi;
 use quorate_types::{Error, KeyRange, KeyValue, Level, Op, Range, Revision, Txn};
 use rand::RngExt;
 
 use super::{
     ActorList,
     actor::{Actor, bytes, compare},
-    options,
+    client::StoreClient,
 };
 
 /// The number of lists that transactions choose from.
@@ -81,19 +80,19 @@ struct List {
 
 type Lists = BTreeMap<Text, List>;
 
-async fn transact(client: &impl KvApi, prefix: &str, steps: Vec<Step>) -> Result<Transacted, Error> {
+async fn transact(client: &StoreClient, prefix: &str, steps: Vec<Step>) -> Result<Transacted, Error> {
     let range = Range::new(KeyRange::prefix(bytes(prefix)));
-    let answer = client.range_with(range, Level::Linearizable.into(), options()).await?;
+    let answer = client.range(range, Level::Linearizable.into()).await?;
     let before: Lists = answer.result.kvs.iter().map(|kv| (text(&kv.key), parse(kv))).collect();
     let mut after = before.clone();
     let steps: Vec<Step> = steps.into_iter().map(|step| apply(&mut after, step)).collect();
     if after == before {
-        return Ok(Transacted { seen: Seen::from(&answer.header), when: Vec::new(), steps: Some(steps) });
+        return Ok(Transacted { seen: answer.seen, when: Vec::new(), steps: Some(steps) });
     }
     let when = unchanged(&before, &steps);
     let compares = when.iter().map(compare).collect();
     let txn = Txn { compares, then_ops: changes(&before, &after), ..Txn::default() };
-    let answer = client.txn_with(txn, options()).await?;
+    let answer = client.txn(txn).await?;
     let steps = answer.result.succeeded.then_some(steps);
     Ok(Transacted { seen: Seen::from(&answer.header), when, steps })
 }

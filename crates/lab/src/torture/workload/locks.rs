@@ -4,19 +4,23 @@
 //! Each acquisition uses one of the APIs for locks, all on the same names. Some calls are abandoned, and
 //! retried on another member with the same lease.
 //!
+//! On etcd, each lease makes one call to `Lock`. etcd withdraws the lease's entry when a call is abandoned, even if a
+//! retry has been granted the lock since.
+//!
 //! One counter is written with a guard, the other without. The unguarded counter is expected to lose
 //! increments. That is not a violation, but the summary shows how many were lost.
 
 use std::{sync::Arc, time::Duration};
 
 use quorate_check::history::{Action, Nanos, Seen, Text, nanos};
-use quorate_client::{api::LeaseApi, env::Net};
-use quorate_types::{Error, Grant, Guard, Held, LeaseId, Level};
+use quorate_client::env::Net;
+use quorate_types::{Error, Guard, Held, LeaseId, Level};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
-use super::{ActorList, actor::Actor, options};
+use super::{ActorList, actor::Actor, client::StoreClient};
 use crate::torture::{
     CLOCK_BOUND,
+    etcd::EtcdClient,
     locker::{LockApi, Locker},
 };
 
@@ -42,8 +46,13 @@ pub fn add_actors(actors: &mut ActorList) {
 async fn use_lock(mut actor: Actor, net: Arc<dyn Net>, endpoints: Vec<String>, is_fenced: bool) {
     let name = actor.key(if is_fenced { "fenced" } else { "unfenced" });
     while actor.next_turn().await {
-        let locker = Locker::new(actor.client.clone(), net.clone(), LockApi::draw(&mut actor.rng), &name);
-        let lock = Lock { name: &name, locker, endpoints: &endpoints };
+        let way = match actor.client.clone() {
+            StoreClient::Quorate(client) => {
+                Way::Locker(Locker::new(client, net.clone(), LockApi::draw(&mut actor.rng), &name))
+            }
+            StoreClient::Etcd(etcd) => Way::Etcd(etcd),
+        };
+        let lock = Lock { name: &name, way, endpoints: &endpoints };
         let start = actor.recorder.now();
         let Some(lease) = grant(&mut actor, TTL).await else { continue };
         if let Some(guard) = lock.acquire(&mut actor, lease, lease_end(start, TTL)).await {
@@ -57,8 +66,13 @@ async fn use_lock(mut actor: Actor, net: Arc<dyn Net>, endpoints: Vec<String>, i
 /// A lock, and the API through which an actor uses it this time.
 struct Lock<'a> {
     name: &'a str,
-    locker: Locker,
+    way: Way,
     endpoints: &'a [String],
+}
+
+enum Way {
+    Locker(Locker),
+    Etcd(EtcdClient),
 }
 
 impl Lock<'_> {
@@ -66,7 +80,14 @@ impl Lock<'_> {
     /// operation for all attempts.
     async fn acquire(&self, actor: &mut Actor, lease: LeaseId, lease_end: Nanos) -> Option<Guard> {
         let mut rng = SmallRng::from_rng(&mut actor.rng);
-        let granted = self.locker.acquire_anywhere(self.endpoints, lease, PATIENCE, &mut rng);
+        let granted = async {
+            match &self.way {
+                Way::Locker(locker) => {
+                    locker.acquire_anywhere(self.endpoints, lease, PATIENCE, &mut rng).await
+                }
+                Way::Etcd(etcd) => etcd.lock(self.name, lease).await,
+            }
+        };
         let action = Action::Acquire { lock: self.name.into(), token: None, sure_until: None };
         let held = actor.record(action, None, granted, |held: &Held, action| {
             if let Action::Acquire { token, sure_until, .. } = action {
@@ -80,7 +101,12 @@ impl Lock<'_> {
     async fn release(&self, actor: &mut Actor, guard: Guard) {
         let endpoint = &self.endpoints[actor.rng.random_range(0..self.endpoints.len())];
         let action = Action::Release { lock: self.name.into(), token: guard.fencing_token };
-        let call = self.locker.release(endpoint, guard, RELEASE_TIMEOUT);
+        let call = async {
+            match &self.way {
+                Way::Locker(locker) => locker.release(endpoint, guard, RELEASE_TIMEOUT).await,
+                Way::Etcd(etcd) => etcd.unlock(guard).await.map(|()| None),
+            }
+        };
         actor
             .record(action, None, call, |header, _| header.as_ref().map(Seen::from).unwrap_or_default())
             .await;
@@ -90,34 +116,34 @@ impl Lock<'_> {
 /// Returns the time until which a lease is guaranteed to be valid, if the client sent the grant or
 /// keep-alive at `sent`. The leader's clock may run faster than the client's, by at most
 /// [`CLOCK_BOUND`].
-fn lease_end(sent: Nanos, ttl: Duration) -> Nanos {
+pub fn lease_end(sent: Nanos, ttl: Duration) -> Nanos {
     sent + nanos(ttl.mul_f64(1.0 - CLOCK_BOUND))
 }
 
 /// Grants a lease and records the operation.
 pub async fn grant(actor: &mut Actor, ttl: Duration) -> Option<LeaseId> {
-    let grant = Grant { id: 0, ttl, session: false };
     let (client, action) = (actor.client.clone(), Action::Grant { ttl: nanos(ttl), lease: None });
-    let granted = actor.record(action, None, client.grant(grant, options()), |answer, action| {
-        if let Action::Grant { lease, .. } = action {
-            *lease = Some(answer.result.id);
+    let granted = actor.record(action, None, client.grant(ttl), |answer, action| {
+        if let Action::Grant { lease, ttl } = action {
+            // etcd grants whole seconds, and has a minimum.
+            (*lease, *ttl) = (Some(answer.result.id), nanos(answer.result.ttl));
         }
         Seen::from(&answer.header)
     });
     granted.await.map(|answer| answer.result.id)
 }
 
-async fn revoke(actor: &mut Actor, lease: LeaseId) {
+pub async fn revoke(actor: &mut Actor, lease: LeaseId) {
     let client = actor.client.clone();
-    let call = client.revoke(lease, options());
-    actor.record(Action::Revoke { lease }, None, call, |answer, _| Seen::from(&answer.header)).await;
+    let call = client.revoke(lease);
+    actor.record(Action::Revoke { lease }, None, call, |header, _| Seen::from(header)).await;
 }
 
 /// Renews a lease. Returns whether it succeeded.
 pub async fn keep_alive(actor: &mut Actor, lease: LeaseId) -> bool {
     let client = actor.client.clone();
     let call = async move {
-        match client.keep_alive(lease, options()).await {
+        match client.keep_alive(lease).await {
             Ok(kept) => Ok(Some(kept)),
             Err(Error::LeaseNotFound(_)) => Ok(None),
             Err(error) => Err(error),

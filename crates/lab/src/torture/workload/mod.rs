@@ -5,6 +5,7 @@
 //! write them.
 
 mod actor;
+mod client;
 mod election;
 mod keys;
 mod leases;
@@ -15,21 +16,20 @@ mod watches;
 
 use std::{collections::BTreeSet, fmt, str::FromStr, sync::Arc, time::Duration};
 
-use futures::{StreamExt, future::BoxFuture};
+use futures::future::BoxFuture;
 use rand::{SeedableRng, rngs::SmallRng};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use self::actor::{Actor, Context};
 pub use self::{actor::options, locks::count_in};
-use super::{monitor::Monitor, recorder::Recorder};
-use quorate_check::history::{Text, text};
-use quorate_client::{
-    Client, ClientBuilder, TlsFiles,
-    env::{Net, Tcp},
-    tls::TlsNet,
+use self::{
+    actor::{Actor, Context},
+    client::StoreClient,
 };
-use quorate_types::{Error, KeyRange, Level, Scan};
+use super::{Store, etcd::EtcdClient, monitor::Monitor, recorder::Recorder};
+use quorate_check::history::{Text, text};
+use quorate_client::{ClientBuilder, TlsFiles, env::Net};
+use quorate_types::{Error, KeyRange, Level};
 
 /// A part of the workload, as chosen with `--workload`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -128,6 +128,8 @@ impl FromStr for Part {
 /// The workload of a run.
 #[derive(Clone)]
 pub struct Workload {
+    /// The store whose API the clients use.
+    pub store: Store,
     /// The active parts.
     pub parts: Vec<Part>,
     /// The target rate across all actors, in operations per second.
@@ -149,6 +151,8 @@ type Role = Box<dyn FnOnce(Actor) -> BoxFuture<'static, ()> + Send>;
 
 /// Collects the actors of a run before it starts.
 struct ActorList {
+    /// The consistency levels that the store has.
+    levels: &'static [Level],
     monitor: Monitor,
     /// The client addresses of the members.
     endpoints: Vec<String>,
@@ -201,9 +205,10 @@ impl Workload {
     /// `Invalid` if an endpoint is malformed.
     pub fn start(&self, recorder: &Arc<Recorder>, stop: &CancellationToken) -> Result<JoinSet<()>, Error> {
         let mut actors = ActorList {
+            levels: self.store.levels(),
             monitor: self.monitor.clone(),
             endpoints: self.endpoints.clone(),
-            net: self.net()?,
+            net: super::net(self.tls.clone())?,
             part: Part::Register,
             specs: Vec::new(),
         };
@@ -215,7 +220,7 @@ impl Workload {
         let mut tasks = JoinSet::new();
         for (number, ActorSpec { part, has_session, role }) in (0u64..).zip(actors.specs) {
             let context = Context {
-                client: self.client(has_session)?,
+                client: self.client(has_session, number as usize)?,
                 recorder: recorder.clone(),
                 rng: SmallRng::seed_from_u64(self.seed ^ number.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
                 interval,
@@ -233,7 +238,7 @@ impl Workload {
     /// Fails if the keys cannot be listed, or if a read still fails after several attempts.
     pub async fn final_reads(&self, recorder: &Arc<Recorder>) -> Result<(), Error> {
         let context = Context {
-            client: self.client(false)?,
+            client: self.client(false, 0)?,
             recorder: recorder.clone(),
             rng: SmallRng::seed_from_u64(self.seed),
             interval: Duration::ZERO,
@@ -243,12 +248,8 @@ impl Workload {
         let mut prefixes = BTreeSet::new();
         for part in &self.parts {
             let keys = KeyRange::prefix(format!("{part}/{}/", self.tag));
-            let scan = Scan { keys, revision: 0, keys_only: true };
-            let mut chunks = context.client.scan(scan, Level::Linearizable.into(), options()).await?.chunks;
-            while let Some(pairs) = chunks.next().await {
-                let keys = pairs?.into_iter().map(|kv| text(&kv.key));
-                prefixes.extend(keys.filter_map(|key| Some(Text::from(&key[..=key.rfind('/')?]))));
-            }
+            let keys = context.client.list(keys).await?.into_iter().map(|kv| text(&kv.key));
+            prefixes.extend(keys.filter_map(|key| Some(Text::from(&key[..=key.rfind('/')?]))));
         }
         let mut actor = Actor::new("last", context);
         for prefix in prefixes {
@@ -257,13 +258,15 @@ impl Workload {
         Ok(())
     }
 
-    fn net(&self) -> Result<Arc<dyn Net>, Error> {
-        let Some(files) = self.tls.clone() else { return Ok(Arc::new(Tcp)) };
-        Ok(Arc::new(TlsNet::new(Arc::new(Tcp), files).map_err(Error::Invalid)?))
-    }
-
-    fn client(&self, sessions: bool) -> Result<Client, Error> {
-        let builder = ClientBuilder::new(self.endpoints.clone()).tls(self.tls.clone());
-        builder.sessions(sessions).retry_budget(20).build()
+    /// Creates the client of actor `number`. etcd has no sessions.
+    fn client(&self, sessions: bool, number: usize) -> Result<StoreClient, Error> {
+        let tls = self.tls.clone();
+        Ok(match self.store {
+            Store::Quorate => {
+                let builder = ClientBuilder::new(self.endpoints.clone()).tls(tls);
+                StoreClient::Quorate(builder.sessions(sessions).retry_budget(20).build()?)
+            }
+            Store::Etcd => StoreClient::Etcd(EtcdClient::new(&self.endpoints, tls, number)?),
+        })
     }
 }

@@ -24,7 +24,7 @@ const OPERATIONS_PER_OWN_WRITE: u32 = 8;
 pub fn add_actors(actors: &mut ActorList) {
     actors.add(write);
     actors.add_without_session(write);
-    for level in Level::ALL {
+    for level in actors.levels.iter().copied() {
         // A write to an isolated leader blocks until it times out. One reader per level never writes, so that
         // it keeps reading while stale answers are possible.
         for also_writes in [true, false] {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use quorate_check::history::{Delivery, DeliveryKind, Event, Text, text};
-use quorate_client::api::WatchApi;
 use quorate_types::{Error, KeyRange, Revision, Watch, WatchEvent, WatchUpdate};
 use rand::RngExt;
 
@@ -57,7 +56,7 @@ async fn follow(actor: &Actor, watch: &mut RecordedWatch) -> Result<(), Error> {
         progress_interval: Some(Duration::from_secs(1)),
         ..Watch::new(KeyRange::prefix(bytes(&watch.prefix)))
     };
-    let mut updates = actor.client.watch_with(request).await?;
+    let mut updates = actor.client.watch(request).await?;
     while !actor.is_stopped() {
         match updates.next().await {
             Some(update) => watch.receive(actor, update?),
