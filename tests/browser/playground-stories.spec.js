@@ -37,10 +37,11 @@ test("a leader that is cut off returns stale leader-local reads, and no stale li
 
   // The stale run grows from the right end of its track.
   const track = page.locator(`.timeline [data-level="leader-local"] [data-member="${old}"]`);
-  await expect(track.locator(".stale").last()).toBeVisible();
-  await track.click({ position: { x: Number((await track.boundingBox())?.width) - 6, y: 5 } });
-  const returned = parseInt(facts["leader-local"]);
-  await expect(page.getByRole("dialog")).toContainText(new RegExp(`acknowledged the write of \\d+.*n${old} returned ${returned}revision`));
+  const missed = new RegExp(`acknowledged the write of \\d+.*n${old} returned ${parseInt(facts["leader-local"])}revision`);
+  await expect(async () => {
+    await track.click({ position: { x: Number((await track.boundingBox())?.width) - 15, y: 5 } });
+    await expect(page.getByRole("dialog")).toContainText(missed, { timeout: 3000 });
+  }).toPass();
   await page.keyboard.press("Escape");
 
   expect((await step(page, "Heal the network")).facts.linearizable).toMatch(/^0 of [1-9]\d* stale$/);

@@ -104,7 +104,7 @@ function drawBands(track, bands, now) {
     const free = ends.findIndex((end) => end <= from);
     const row = Math.min(free < 0 ? ends.length : free, ROWS_MAX - 1);
     ends[row] = to ?? Infinity;
-    return el("span", { class: "band", title: label, style: { ...span(from, to ?? now, now), "--row": String(row) } }, label);
+    return el("span", { class: "band", title: label, style: { ...span(from, to ?? now, now), "--row": String(row) } }, el("span", {}, label));
   });
   fill(track, elements).style.setProperty("--rows", String(Math.max(1, ends.length)));
 }

@@ -6,10 +6,10 @@ export const LEVELS = {
   lease: { promise: "Never stale, if clocks keep time. The leader answers alone.", use: "fast reads at the leader", isNeverStale: true },
   eventual: { promise: "Any member answers at once, maybe with old data.", use: "caches, dashboards" },
   "leader-local": { promise: "Whoever believes it leads answers, unchecked." },
-  bounded: { promise: "At most 500 ms old, or an error." },
-  session: { promise: "Waits for the client's own last write." },
-  "lease-or-index": { promise: "Asks a majority if the lease has run out.", isNeverStale: true },
-  log: { promise: "Never stale. Costs as much as a write.", isNeverStale: true },
+  bounded: { promise: "At most 500 ms old, or an error. Read once a second." },
+  session: { promise: "Waits for the client's own last write. Read once a second." },
+  "lease-or-index": { promise: "Asks a majority if the lease has run out. Read once a second.", isNeverStale: true },
+  log: { promise: "Never stale. Costs as much as a write. Read once a second.", isNeverStale: true },
 };
 
 /** The levels that cover most needs. */

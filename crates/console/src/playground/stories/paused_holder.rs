@@ -32,7 +32,8 @@ pub const STORY: Story = Story {
             action: "The same again, but each write now carries its lock's fencing token as a guard.",
         },
     ],
-    lesson: "A lock cannot stop a holder that was paused. Guard each write, and the cluster does.",
+    lesson: "A lock cannot stop a holder that was paused. A guard can: the write carries the lock's token, and the \
+             cluster refuses it once the lock is gone.",
     play: |stage| Box::pin(play(stage)),
 };
 
