@@ -23,7 +23,7 @@ use crate::raft::{
     codec,
     envelope::{Envelope, with_request_id, with_timeout, with_trace},
     link::{Link, PacedChannel, Pacing},
-    members::{MemberStatus, Members},
+    members::Members,
     traffic::{PeerChannel, PeerTraffic, Traffic},
     types::{Peer, RaftLogId},
     wire::{self as pb, peer_client::PeerClient as GrpcClient},
@@ -121,9 +121,9 @@ impl PeerClients {
         self.traffic.all(&self.members)
     }
 
-    /// Returns the traffic with the sender of a call, if that is a member.
+    /// Returns the traffic with the sender of a call.
     pub fn traffic_from(&self, sender: NodeId) -> Option<Arc<PeerTraffic>> {
-        (self.members.status(sender) == MemberStatus::Member).then(|| self.traffic.with(sender))
+        self.traffic.with_caller(sender)
     }
 
     /// Becomes true when a peer reports that this member was removed from the cluster.

@@ -23,6 +23,9 @@ use tower::Service;
 use super::members::{MemberStatus, Members};
 use crate::stages::Histogram;
 
+/// The maximum number of ids that callers can add. The traffic of further ones is not counted.
+const CALLERS_MAX: usize = 256;
+
 /// The traffic with all other members.
 #[derive(Default)]
 pub struct Traffic(Mutex<BTreeMap<NodeId, Arc<PeerTraffic>>>);
@@ -38,16 +41,24 @@ pub struct PeerTraffic {
 }
 
 impl Traffic {
-    /// Returns the traffic with a member. The caller must know that it is one, or the map would be unbounded.
+    /// Returns the traffic with a member that this one calls.
     pub fn with(&self, member: NodeId) -> Arc<PeerTraffic> {
         self.0.lock().entry(member).or_default().clone()
+    }
+
+    /// Returns the traffic with the sender of a call. A sender that this member does not know yet is counted
+    /// too, because a leader opens its stream of appends before it sends the membership.
+    pub fn with_caller(&self, sender: NodeId) -> Option<Arc<PeerTraffic>> {
+        let mut all = self.0.lock();
+        (all.len() < CALLERS_MAX || all.contains_key(&sender)).then(|| all.entry(sender).or_default().clone())
     }
 
     /// Returns the traffic with each current member.
     pub fn all(&self, members: &Members) -> Vec<(NodeId, Arc<PeerTraffic>)> {
         let mut all = self.0.lock();
         all.retain(|id, _| members.status(*id) != MemberStatus::Removed);
-        all.iter().map(|(id, traffic)| (*id, traffic.clone())).collect()
+        let known = all.iter().filter(|(id, _)| members.status(**id) == MemberStatus::Member);
+        known.map(|(id, traffic)| (*id, traffic.clone())).collect()
     }
 }
 

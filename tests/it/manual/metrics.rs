@@ -63,7 +63,9 @@ fn check_unit(row: &Row) -> Option<String> {
 async fn all_metrics() -> Metrics {
     let backups = tempfile::tempdir().expect("a directory");
     let flags = ["--backup-every", "1s", "--backup-to", backups.path().to_str().unwrap()].map(str::to_owned);
-    let cluster = Cluster::start(Spec { flags: flags.to_vec(), ..Spec::default() }).await;
+    let mut spec = Spec::stable_leader();
+    spec.flags.extend(flags);
+    let cluster = Cluster::start(spec).await;
     eventually("a backup is taken, and every metric has a sample", SOON, async || {
         // The error is counted.
         cluster.cli(&["get", "key", "--revision", "1000"]);

@@ -8,7 +8,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("crates/store/src/storage/write_buffer/mod.rs", "the next write or flush fails"),
     ("src/api/etcd/queue.rs", "the task logs its failure, and the entry expires with its lease"),
     ("src/api/native/lease.rs", "the call waits for the task"),
-    ("src/api/probes/metrics/process.rs", "the scrape waits for the task"),
+    ("src/api/probes/metrics/mod.rs", "the scrape waits for the task"),
     ("src/api/context.rs", "the call waits for the task"),
     ("src/node/admission/mod.rs", "the read ends with an error"),
     ("src/node/backup/mod.rs", "the backup ends with an error"),

@@ -37,9 +37,7 @@ pub struct ClientPort {
 
 /// Renders the current metrics of a member, its client port and its process.
 pub async fn page(node: &Node, port: &ClientPort) -> Result<String, fmt::Error> {
-    let mut samples = take(node, Some(port));
-    process::add(&mut samples).await;
-    render(samples)
+    render_with_process(|| take(node, Some(port))).await
 }
 
 /// Renders the metrics of a process whose member has not started yet.
@@ -47,8 +45,21 @@ pub async fn page_while_starting() -> Result<String, fmt::Error> {
     let mut samples = Samples::default();
     member::add_readiness(&mut samples, None);
     etcd::add_copies(&mut samples);
-    process::add(&mut samples).await;
-    render(samples)
+    render_with_process(|| samples).await
+}
+
+/// Adds the metrics of the process, and renders the page on a blocking thread. Listing thousands of descriptors
+/// would delay heartbeats. Scrapes take turns, so they occupy one thread, and hold one set of samples.
+async fn render_with_process(sample: impl FnOnce() -> Samples) -> Result<String, fmt::Error> {
+    static TURN: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+    let turn = TURN.lock().await;
+    let mut samples = sample();
+    let rendering = tokio::task::spawn_blocking(move || {
+        let _turn = turn;
+        process::add(&mut samples);
+        render(samples)
+    });
+    rendering.await.unwrap_or(Err(fmt::Error))
 }
 
 /// Takes a sample of each metric of a member, and of its client port if it has one.
@@ -72,4 +83,26 @@ pub(super) fn render(metrics: impl Collector) -> Result<String, fmt::Error> {
     let mut page = String::new();
     prometheus_text::encode(&mut page, &registry)?;
     Ok(page)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{pin::pin, sync::mpsc::sync_channel};
+
+    use super::*;
+
+    #[test]
+    fn descriptors_are_listed_on_a_blocking_thread() {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().expect("a runtime");
+        let (release, released) = sync_channel::<()>(0);
+        let _busy = runtime.spawn_blocking(move || released.recv());
+        runtime.block_on(async {
+            let mut reading = pin!(page_while_starting());
+            assert!(futures::poll!(&mut reading).is_pending(), "the only blocking thread is busy");
+            drop(release);
+            let page = reading.await.expect("a page");
+            assert!(page.contains("\nprocess_open_fds ") && !page.contains("process_open_fds 0.0"), "{page}");
+        });
+    }
 }

@@ -6,7 +6,6 @@ use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::page::Page;
-use crate::support::cluster::{Cluster, Spec};
 
 const DASHBOARD: &str = include_str!("../../../../deploy/grafana/quorate.json");
 const ALERTS: &str = include_str!("../../../../deploy/prometheus/alerts.yml");
@@ -59,9 +58,9 @@ async fn every_metric_that_a_dashboard_or_an_alert_queries_is_exported() {
     let names: BTreeSet<_> = words.filter(is_metric).chain(ETCD_MIXIN).collect();
     assert!(names.contains("quorate_follower_lag"), "{names:?}");
 
-    let cluster = Cluster::start(Spec::stable_leader()).await;
+    let cluster = super::patient_cluster(&[]).await;
     let leader = cluster.leader().await;
-    cluster.cli_at(leader, &["get", "key", "--revision", "1000"]).expect(1);
+    cluster.cli_at(leader, &["get", "key", "--revision", "1000", "--consistency", "eventual"]).expect(1);
     let page = Page::scrape(cluster.client_addr(leader)).await;
     let missing: Vec<_> = names.iter().filter(|name| page.values(name, &[]).is_empty()).collect();
     assert!(missing.is_empty(), "{missing:?}");

@@ -1,8 +1,9 @@
 //! Checks that the metrics measure what their names say.
 
-use futures::stream;
 use quorate::{Client, Level};
 use quorate_etcd_proto::etcdserverpb::{WatchRequest, WatchResponse};
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, client::Grpc};
 use tonic_prost::ProstCodec;
 
@@ -54,16 +55,17 @@ async fn a_stream_is_handled_when_it_ends() {
     client.ready().await.unwrap();
     let (path, codec) =
         ("/etcdserverpb.Watch/Watch".parse().unwrap(), ProstCodec::<WatchRequest, WatchResponse>::default());
-    let events = client.streaming(Request::new(stream::pending()), path, codec).await.unwrap();
+    let (requests, receiver) = mpsc::channel(1);
+    let events = client.streaming(Request::new(ReceiverStream::new(receiver)), path, codec).await.unwrap();
     let page = Page::scrape(address).await;
     assert_eq!((page.sum(STARTED, &watch), page.sum(HANDLED, &watch)), (1.0, 0.0));
-    drop((events, client));
+    drop((requests, events));
     reaches(address, HANDLED, &watch, 1.0).await;
 }
 
 #[tokio::test]
 async fn the_metrics_of_peers_follow_traffic_and_failures() {
-    let mut cluster = Cluster::start(Spec::stable_leader()).await;
+    let mut cluster = super::patient_cluster(&[]).await;
     let leader = cluster.leader().await;
     let followers: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     let [at_leader, at_follower] = [leader, followers[0]].map(|id| cluster.client_addr(id).to_owned());

@@ -58,16 +58,7 @@ async fn wait_for_trace(collector: &Collector, trace_id: u128, expected: Vec<Str
 #[tokio::test(flavor = "multi_thread")]
 async fn one_trace_follows_a_forwarded_write_across_all_members() {
     let collector = Collector::start().await;
-    // The test depends on who leads, so no stall of the machine may cause an election.
-    let flags = [
-        "--election-timeout-min",
-        "3s",
-        "--election-timeout-max",
-        "4s",
-        "--otlp-endpoint",
-        &collector.address,
-    ];
-    let cluster = Cluster::start(Spec { flags: flags.map(str::to_owned).to_vec(), ..Spec::default() }).await;
+    let cluster = super::patient_cluster(&["--otlp-endpoint", &collector.address]).await;
     let leader = cluster.leader().await;
     let entry = leader % 3 + 1;
     let (mut native, channel) = (cluster.node(entry).kv(), cluster.node(entry).channel());
