@@ -26,6 +26,9 @@ use crate::{
 /// fit into the reserve.
 const UNCOUNTED_TOMBSTONE_BYTES: usize = 10 << 20;
 
+/// The ends of a command's ranges do not count as part of the request up to this size.
+const UNCOUNTED_END_BYTES: usize = 2 << 20;
+
 /// Why an attempt to propose failed.
 pub enum Attempt {
     /// Nothing was appended to the log, so another attempt is safe.
@@ -99,10 +102,7 @@ impl Inner {
     /// Proposes a command at the leader, wherever it is. Waits for a new leader if there is none.
     pub async fn propose(&self, command: Command, call: &Call) -> Result<Applied, Error> {
         let proposal = Proposal::new(command)?;
-        let bytes_max = self.config.limits.request_bytes_max;
-        if proposal.size() > bytes_max {
-            return Err(Error::too_large(Limit::RequestBytes, bytes_max, proposal.size()));
-        }
+        self.check_size(&proposal)?;
         let mut search = self.search_leader(call);
         loop {
             call.check_time("the write to be proposed")?;
@@ -118,6 +118,18 @@ impl Inner {
                 Err(Attempt::NotAppended(error)) => search.retry(error).await?,
             }
         }
+    }
+
+    /// Refuses a command above `limits.request_bytes_max`. The log stores a single key or a prefix as a range, whose
+    /// end repeats it. Those ends do not count, or a long key could be put but not deleted.
+    fn check_size(&self, proposal: &Proposal) -> Result<(), Error> {
+        let (bytes, bytes_max) = (proposal.size(), self.config.limits.request_bytes_max);
+        if bytes <= bytes_max
+            || bytes - bytes_max <= proposal.command().op.end_bytes().min(UNCOUNTED_END_BYTES)
+        {
+            return Ok(());
+        }
+        Err(Error::too_large(Limit::RequestBytes, bytes_max, bytes))
     }
 
     /// Proposes an internal command if this member is the leader.

@@ -102,6 +102,11 @@ impl Operation {
         if let Operation::EtcdTxn(txn) = self { txn.copied_values() } else { 0 }
     }
 
+    /// The total size of the ends of the operation's ranges, including those that select a single key.
+    pub fn end_bytes(&self) -> usize {
+        EtcdTxn::of(self).map_or(0, |txn| txn.end_bytes())
+    }
+
     /// Whether the operation has ranges or copies values, and can therefore be slow even if it is small.
     pub fn is_expensive(&self) -> bool {
         self.has_ranges() || self.copied_values() > 0

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 
 use quorate_types::{
-    Compare, Delete, Error, KeyValue, Limit, Limits, MESSAGE_PARTS_MAX, Op, OpResult, Put, Range,
+    Compare, Delete, Error, KeyRange, KeyValue, Limit, Limits, MESSAGE_PARTS_MAX, Op, OpResult, Put, Range,
     RangeResult, Revision, SortBy, Txn, TxnResult,
 };
 
@@ -152,6 +152,18 @@ impl EtcdTxn {
             EtcdOp::Delete(_) | EtcdOp::Range(_) => 0,
         };
         self.ops().map(copied).sum()
+    }
+
+    /// Sums the sizes of the ends of all ranges, in both branches and at any depth.
+    pub(crate) fn end_bytes(&self) -> usize {
+        let of_keys = |keys: &KeyRange| keys.end.as_ref().map_or(0, |end| end.len());
+        let of_op = |op: &EtcdOp| match op {
+            EtcdOp::Put(_) => 0,
+            EtcdOp::Delete(delete) => of_keys(&delete.keys),
+            EtcdOp::Range(read) => of_keys(&read.range.keys),
+            EtcdOp::Txn(nested) => nested.end_bytes(),
+        };
+        self.compares.iter().map(|compare| of_keys(&compare.keys)).chain(self.ops().map(of_op)).sum()
     }
 
     pub(crate) fn branch(&self, succeeded: bool) -> &[EtcdOp] {
