@@ -10,6 +10,8 @@ const MANY: usize = 10_001;
 
 const TXN_OPS: usize = 1000;
 
+const PATIENTLY: &str = "--timeout=60s";
+
 async fn member() -> Cluster {
     let flags = ["--txn-ops-max", &TXN_OPS.to_string()].map(str::to_owned).to_vec();
     Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await
@@ -39,13 +41,16 @@ async fn the_command_line_deletes_many_keys_in_one_revision_and_says_when_a_list
     let cluster = member().await;
     fill(&cluster, short_keys(), 0).await;
     for form in ["simple", "table"] {
-        let listed = cluster.cli(&["get", "k/", "--prefix", "-o", form]).expect(0);
+        let listed = cluster.cli(&["get", "k/", "--prefix", "-o", form, PATIENTLY]).expect(0);
         assert!(listed.stderr.contains("showing 10000 of 10001 pairs"), "{form}: {}", listed.stderr);
     }
-    assert_eq!(cluster.cli(&["get", "k/", "--prefix", "-o", "json"]).expect(0).json()["more"], true);
-    let read = cluster.cli(&["txn", "then get prefix k/"]).expect(0);
+    assert_eq!(
+        cluster.cli(&["get", "k/", "--prefix", "-o", "json", PATIENTLY]).expect(0).json()["more"],
+        true
+    );
+    let read = cluster.cli(&["txn", "then get prefix k/", PATIENTLY]).expect(0);
     assert!(read.stdout.starts_with("succeeded, revision 12\nget: 10001 found\n"), "{}", read.stderr);
-    let deleted = cluster.cli(&["del", "k/", "--prefix", "--prev-kv"]).expect(0);
+    let deleted = cluster.cli(&["del", "k/", "--prefix", "--prev-kv", PATIENTLY]).expect(0);
     assert_eq!(deleted.stdout.lines().next(), Some("10001 deleted, revision 13"));
     assert_eq!(deleted.stdout.lines().count(), 1 + MANY);
     assert_eq!(count(&cluster).await, 0);

@@ -33,11 +33,17 @@ async fn filled(members: usize) -> Cluster {
     let configure = |config: &mut quorate::Config| {
         config.limits.client_bytes_max = Some(16 << 20);
         config.default_timeout = TIMEOUT;
+        if members > 1 {
+            // The members share two threads with each other, and a loaded machine must not cause elections.
+            config.election_timeout_min = Duration::from_secs(2);
+            config.election_timeout_max = Duration::from_secs(3);
+        }
     };
     let cluster = Cluster::start_with(members, configure).await.unwrap();
+    let leader = cluster.leader().await.unwrap();
     for first in (0..KEYS).step_by(100) {
         let then_ops = (first..first + 100).map(|number| Op::put(key(number), value(number))).collect();
-        cluster.client().txn_with(Txn { then_ops, ..Txn::default() }, patiently()).await.unwrap();
+        leader.txn_with(Txn { then_ops, ..Txn::default() }, patiently()).await.unwrap();
     }
     cluster
 }
