@@ -51,7 +51,10 @@ pub struct Acceptor {
     current: Reloaded<Current>,
     /// Whether only members may connect.
     members_only: bool,
+    /// Limits the log of TLS errors, such as refused certificates.
     log: LogLimit,
+    /// Limits the log of other refusals, so that a prober that only connects does not hide the former.
+    other_log: LogLimit,
 }
 
 /// The configuration built from the current certificate files.
@@ -77,6 +80,7 @@ impl Acceptor {
             current: Reloaded::new(files, configure)?,
             members_only: false,
             log: LogLimit::default(),
+            other_log: LogLimit::default(),
         })
     }
 
@@ -88,7 +92,7 @@ impl Acceptor {
     /// Fails if a file cannot be used. The error names the file.
     pub fn for_members(files: TlsFiles) -> Result<Acceptor, String> {
         let current = Reloaded::new(files, configure)?.requiring(check_usages);
-        Ok(Acceptor { current, members_only: true, log: LogLimit::default() })
+        Ok(Acceptor { current, members_only: true, log: LogLimit::default(), other_log: LogLimit::default() })
     }
 
     /// Encrypts the connections that `net` opens to other members, with this acceptor's certificates.
@@ -145,7 +149,8 @@ impl Acceptor {
     where
         IO: AsyncRead + AsyncWrite + Unpin,
     {
-        if self.log.allows() {
+        let log = if error.kind() == io::ErrorKind::InvalidData { &self.log } else { &self.other_log };
+        if log.allows() {
             let client = io.connection.address.map(tracing::field::display);
             tracing::warn!(client, %error, "refused a connection; similar failures are temporarily suppressed");
         }

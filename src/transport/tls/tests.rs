@@ -205,6 +205,7 @@ async fn an_expired_certificate_is_replaced_by_any_other() {
     let expired = ca.issue("member", valid(member(), now - 9 * DAY, now - 2 * DAY));
     let acceptor = Acceptor::for_clients(expired).expect("usable files");
     assert!(acceptor.current.check().is_err_and(|why| why.contains("the certificate expired at")));
+    assert_eq!(acceptor.ca_expiry(), Some(authority("ours").not_after.into()));
     for expiry in [now - DAY, now + DAY] {
         ca.issue("member", valid(member(), now - 9 * DAY, expiry));
         assert_eq!(expiry_after_reload(&acceptor).await, expiry);
