@@ -49,10 +49,13 @@ async fn addresses_may_be_urls_whose_scheme_agrees_with_tls() {
 }
 
 #[test]
-fn ignored_variables_and_months_are_warned_about() {
+fn ignored_variables_months_and_an_empty_file_are_warned_about() {
+    let empty = tempfile::NamedTempFile::new().unwrap();
     let mut command = cli::command();
     command.args(["serve", "--print-config", "--backup-every", "30M"]).env("QUORATE_MEMBER", "1=a:1");
+    command.arg("--config").arg(empty.path());
     let said = cli::finish(command).expect(0).stderr;
+    assert!(said.contains("has no settings"), "{said}");
     assert!(said.contains("did you mean QUORATE_MEMBERS?") && said.contains("M means months"), "{said}");
 }
 

@@ -44,6 +44,9 @@ fn explain(error: &ParseError, text: &str) -> String {
     let lacks_keyword = error.why.starts_with("expected if, then or else");
     match input::text::lookalike(line) {
         Some(hint) => format!("{error}; {hint}"),
+        None if line.trim_start().starts_with(['/', '`']) => {
+            format!("{error}; remove this line: JSON has no comments, and other comments begin with #")
+        }
         None if lacks_keyword => format!("{error}; unlike in etcdctl, write `if value(a) = 1; then put a 2`"),
         None => error.to_string(),
     }

@@ -178,6 +178,7 @@ fn a_file_that_is_no_transaction_is_refused_with_the_cause() {
         ("", false, "empty"),
         (" \n", true, "empty"),
         ("# only a comment\r", false, "empty"),
+        ("// mine\n{}", false, "JSON has no comments"),
         ("then put a b", true, "leave out --json"),
         ("then put a b\rput c d", false, "line 2, column 1"),
         ("value(\"a\") = \"1\"", false, "unlike in etcdctl"),

@@ -409,6 +409,9 @@ impl ConfigArgs {
             }
             None => toml::Table::new(),
         };
+        // A template that has failed leaves an empty file, and the member would run alone.
+        let empty = self.file.as_ref().filter(|_| table.is_empty());
+        let empty = empty.map(|path| format!("configuration file {} has no settings", path.display()));
         let mut seen = BTreeSet::new();
         // Reject duplicates, because there is no way to tell which address was meant.
         if let Some((id, _)) =
@@ -442,7 +445,7 @@ impl ConfigArgs {
         if !join.is_empty() {
             config.join = join;
         }
-        Ok((config, file::doubts(&table)))
+        Ok((config, empty.into_iter().chain(file::doubts(&table)).collect()))
     }
 }
 
