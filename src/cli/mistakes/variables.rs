@@ -84,8 +84,11 @@ impl Variables {
     }
 
     fn suggestion(&self, rest: &str) -> Option<String> {
-        let similar = || nearest(rest, self.relevant().filter_map(|known| known.name.strip_prefix(PREFIX)));
-        self.counterpart(rest).map(str::to_owned).or_else(|| Some(format!("{PREFIX}{}", similar()?)))
+        let names = || self.relevant().filter_map(|known| known.name.strip_prefix(PREFIX));
+        // The name may lack its first word, as in `TLS_CA`.
+        let longer = names().find(|name| name.split_once('_').is_some_and(|(_, end)| end == rest));
+        let similar = nearest(rest, names()).or(longer).map(|name| format!("{PREFIX}{name}"));
+        self.counterpart(rest).map(str::to_owned).or(similar)
     }
 }
 
