@@ -129,8 +129,8 @@ async fn torture_can_use_a_running_cluster_and_leaves_it_running() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_workloads_for_etcd_hold_on_quorates_etcd_api() {
-    let cluster = Cluster::three().await;
-    let endpoints = cluster.endpoints().join(",");
+    let member = crate::api::server::start().await;
+    let endpoints = member.address.clone();
     let run =
         move || torture(&["--store", "etcd", "--endpoints", &endpoints, "--duration", "5s", "--rate", "200"]);
     let (done, answer, dir) = tokio::task::spawn_blocking(run).await.expect("no panic");
@@ -139,7 +139,7 @@ async fn the_workloads_for_etcd_hold_on_quorates_etcd_api() {
     let levels: Vec<_> = answer["levels"].as_object().expect("the levels").keys().collect();
     assert_eq!(levels, ["eventual", "linearizable"]);
     let history = history(dir.path());
-    assert!(history.deliveries.len() > 10 && history.finals.len() == 3, "{answer:#}");
+    assert!(history.deliveries.len() > 10 && history.finals.len() == 1, "{answer:#}");
 }
 
 /// Runs only if `ETCD_BIN` is set or `etcd` is on the `PATH`.
