@@ -135,6 +135,9 @@ impl BodySender {
         if self.stream.poll_reset(cx).is_ready() {
             return Poll::Ready(Err(Ended));
         }
+        if self.memory.is_paged() {
+            return Poll::Pending;
+        }
         ready!(self.idle.poll_abort(&self.memory, cx));
         Poll::Ready(Err(self.abort(&self.memory.aborted())))
     }

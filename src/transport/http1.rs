@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures::StreamExt;
+use futures::{StreamExt, stream};
 use http::{Request, Response, header::CONTENT_LENGTH};
 use http_body::Body as _;
 use http_body_util::{BodyExt, BodyStream, StreamBody};
@@ -67,7 +67,7 @@ where
             if let Some(length) = body.size_hint().exact() {
                 head.headers.insert(CONTENT_LENGTH, length.into());
             }
-            Ok::<_, Infallible>(Response::from_parts(head, charged(body, memory)))
+            Ok::<_, Infallible>(Response::from_parts(head, charged(body, memory, is_working.clone())))
         }
     });
     let mut http = http1::Builder::new();
@@ -86,9 +86,16 @@ where
 }
 
 /// Charges each frame of a response to the memory budget. A frame that does not fit closes the connection.
-fn charged(body: Body, memory: Arc<CallMemory>) -> Body {
-    let mut buffer = SendBuffer::default();
-    Body::new(StreamBody::new(BodyStream::new(body).map(move |frame| {
+/// Sets `is_working` while the member reads the next page of a large answer.
+fn charged(body: Body, memory: Arc<CallMemory>, is_working: Arc<AtomicBool>) -> Body {
+    let (mut buffer, mut frames, is_paged) =
+        (SendBuffer::default(), BodyStream::new(body), memory.is_paged());
+    let frames = stream::poll_fn(move |cx| {
+        let frame = frames.poll_next_unpin(cx);
+        is_working.store(is_paged && frame.is_pending(), Relaxed);
+        frame
+    });
+    Body::new(StreamBody::new(frames.map(move |frame| {
         let frame = frame?;
         let charge = buffer.charge(frame.data_ref().map_or(0, |data| data.len()), &memory)?;
         Ok::<_, Status>(frame.map_data(|data| counted(data, charge)))

@@ -9,7 +9,7 @@
 use std::{
     sync::{
         Arc,
-        atomic::{AtomicIsize, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -177,13 +177,15 @@ pub struct CallMemory {
     connection: Arc<Connection>,
     held: AtomicUsize,
     pub(super) buffers: Buffers,
+    is_paged: AtomicBool,
 }
 
 impl CallMemory {
     /// Charges a new call to the budget, even if the budget is exhausted. It is up to the service to check
     /// the budget and refuse the call.
     pub fn new(connection: Arc<Connection>) -> Arc<CallMemory> {
-        let memory = CallMemory { connection, held: AtomicUsize::new(0), buffers: Buffers::default() };
+        let (held, is_paged) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let memory = CallMemory { connection, held, buffers: Buffers::default(), is_paged };
         memory.hold(CALL_BYTES);
         Arc::new(memory)
     }
@@ -277,6 +279,17 @@ impl CallMemory {
     pub fn hold(&self, bytes: usize) {
         self.held.fetch_add(bytes, Relaxed);
         self.connection.share.hold(bytes);
+    }
+
+    /// Charges `bytes` for an answer that is sent page by page. While the client waits for the next page, the call
+    /// does not count as stalled or idle.
+    pub fn hold_for_pages(&self, bytes: usize) {
+        self.is_paged.store(true, Relaxed);
+        self.hold(bytes);
+    }
+
+    pub(super) fn is_paged(&self) -> bool {
+        self.is_paged.load(Relaxed)
     }
 
     /// Returns `bytes` to the budget.

@@ -69,7 +69,7 @@ impl Need {
 
     fn take(self, memory: &CallMemory) {
         if let Need::Paged(bytes) = self {
-            memory.hold(bytes);
+            memory.hold_for_pages(bytes);
         }
     }
 }
