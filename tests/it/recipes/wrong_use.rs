@@ -34,8 +34,8 @@ async fn invalid_lock_requests_are_refused_with_a_reason() {
     let many = refused(&nodes, request("l", LockMode::Permits(10_000_000))).await;
     let what = "limits.lock_permits_max".to_owned();
     assert_eq!(many, Error::TooLarge { what, limit: 100_000, actual: 10_000_000 });
-    let long = refused(&nodes, request(&"l".repeat(9000), LockMode::Exclusive)).await;
-    assert!(matches!(long, Error::TooLarge { limit: 8192, actual: 9000.., .. }), "{long:?}");
+    let long = refused(&nodes, request(&"l".repeat(1_600_000), LockMode::Exclusive)).await;
+    assert!(matches!(long, Error::TooLarge { limit: 1_572_864, actual: 1_600_000.., .. }), "{long:?}");
     assert_eq!(refused(&nodes, acquire_of("l", 4711, LockMode::Shared)).await, Error::LeaseNotFound(4711));
 
     nodes.contend_as(0, session, request("l", LockMode::Exclusive)).await.expect("free").held();

@@ -127,7 +127,7 @@ fn refused() -> Vec<(&'static str, Request)> {
     elsewhere.consistency = Some(v1::Consistency { route: Some(route), ..Default::default() });
     vec![
         ("invalid", put("", "v")),
-        ("too_large", put(&"k".repeat(8193), "v")),
+        ("too_large", put(&"k".repeat((1536 << 10) + 1), "v")),
         ("invalid", Request::Range(v1::RangeRequest::default())),
         ("invalid", Request::Txn(v1::TxnRequest::default())),
         ("invalid", Request::Delete(v1::DeleteRequest::default())),
