@@ -7,7 +7,7 @@ use std::{thread, time::Duration};
 
 use quorate_check::history::Text;
 use quorate_client::{Client, ClientBuilder, recipes::LockGuard};
-use quorate_types::{Consistency, Error, Revision};
+use quorate_types::{Consistency, Error, Guard, Revision};
 use tokio::{runtime::Builder, sync::oneshot};
 
 use super::stage::{PATIENCE, Surprise};
@@ -76,11 +76,25 @@ async fn lock(actor: &mut Actor, client: &Client, ttl: Duration) -> Result<LockG
     actor.lock(client, &name, ttl).await
 }
 
+/// Sends a worker's write on new connections, because members close those of a client that has been frozen for long.
+async fn write(
+    actor: &mut Actor,
+    client: ClientBuilder,
+    value: u64,
+    guard: Option<Guard>,
+) -> Result<bool, Error> {
+    let (client, key, value) = (client.build()?, Text::from(BALANCE), Text::from(value.to_string()));
+    match guard {
+        Some(guard) => actor.write_guarded(&client, &key, value, &LOCK.into(), guard).await,
+        None => actor.write(&client, &key, value).await.map(|()| true),
+    }
+}
+
 /// A worker that holds the lock and has read the balance.
 struct Worker {
     lock: LockGuard<Client>,
     read: u64,
-    client: Client,
+    client: ClientBuilder,
     actor: Actor,
     runtime: tokio::runtime::Runtime,
 }
@@ -88,11 +102,11 @@ struct Worker {
 impl Worker {
     fn prepare(client: ClientBuilder, mut actor: Actor, ttl: Duration) -> Result<Worker, Surprise> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (client, lock, read) = runtime.block_on(async {
-            let client = client.build()?;
+        let (lock, read) = runtime.block_on(async {
+            let client = client.clone().build()?;
             let lock = lock(&mut actor, &client, ttl).await?;
             let read = balance(&mut actor, &client).await?;
-            Ok::<_, Surprise>((client, lock, read))
+            Ok::<_, Surprise>((lock, read))
         })?;
         Ok(Worker { lock, read, client, actor, runtime })
     }
@@ -104,13 +118,10 @@ impl Worker {
         // The runtime is not running here, so nothing renews the lock.
         let is_woken = woken.blocking_recv().is_ok();
         runtime.block_on(async {
-            let (key, value) = (Text::from(BALANCE), Text::from((read + deposit.amount).to_string()));
-            let result = match (is_woken, deposit.is_guarded) {
-                (false, _) => Ok(false),
-                (true, true) => actor.write_guarded(&client, &key, value, &LOCK.into(), lock.guard()).await,
-                (true, false) => actor.write(&client, &key, value).await.map(|()| true),
-            };
-            let _ = answer.send(result);
+            if is_woken {
+                let guard = deposit.is_guarded.then(|| lock.guard());
+                let _ = answer.send(write(&mut actor, client, read + deposit.amount, guard).await);
+            }
             // The lock may have expired long ago.
             let _ = lock.release().await;
         });
