@@ -38,12 +38,33 @@ pub struct Measures {
     pub proposals_failed: AtomicU64,
 }
 
+/// A write whose outcome is awaited. If the caller gives up first, it counts as failed, as it does in etcd.
+pub(super) struct PendingProposal<'a> {
+    measures: &'a Measures,
+    has_failed: bool,
+}
+
 impl Measures {
-    /// Counts the error of a proposal, unless the write was refused because of its content or a limit.
-    pub(super) fn record_failed_proposal(&self, error: &Error) {
+    pub(super) fn begin_proposal(&self) -> PendingProposal<'_> {
+        PendingProposal { measures: self, has_failed: true }
+    }
+}
+
+impl PendingProposal<'_> {
+    /// Takes the outcome. A refusal because of the write's content or of a limit is not a failure.
+    pub fn end<T>(mut self, outcome: &Result<T, Error>) {
         use Error::{Deadline, NoLeader, NoQuorum, NotLeader, UnknownOutcome};
-        if matches!(error, NoLeader | NotLeader { .. } | NoQuorum | Deadline { .. } | UnknownOutcome(_)) {
-            self.proposals_failed.fetch_add(1, Relaxed);
+        self.has_failed = matches!(
+            outcome,
+            Err(NoLeader | NotLeader { .. } | NoQuorum | Deadline { .. } | UnknownOutcome(_))
+        );
+    }
+}
+
+impl Drop for PendingProposal<'_> {
+    fn drop(&mut self) {
+        if self.has_failed {
+            self.measures.proposals_failed.fetch_add(1, Relaxed);
         }
     }
 }

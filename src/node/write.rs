@@ -72,10 +72,10 @@ impl Node {
         state::validate_command(&command, self.limits())?;
         call.permit = Some(node.admission.write(&call)?);
         let began = Instant::now();
-        let Applied { outcome, revision, log_index, log_term, deduplicated } = node
-            .propose(command, &call)
-            .await
-            .inspect_err(|error| node.measures.record_failed_proposal(error))?;
+        let pending = node.measures.begin_proposal();
+        let proposed = node.propose(command, &call).await;
+        pending.end(&proposed);
+        let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
         if matches!(call.origin, Origin::EtcdClient(_)) && !node.applied.has(log_index) {
             // The write is committed, so it is acknowledged even if this wait times out.
             let _ = node.applied.wait_for(log_index, &call).await;

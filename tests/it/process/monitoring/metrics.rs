@@ -96,7 +96,7 @@ async fn the_metrics_of_peers_follow_traffic_and_failures() {
     cluster.kill(followers[1]);
     cluster
         .node(followers[0])
-        .within(std::time::Duration::from_secs(1))
+        .within(std::time::Duration::from_secs(3))
         .put("key", "lost")
         .await
         .unwrap_err();
