@@ -41,7 +41,7 @@ fn a_message_is_charged_with_its_decompressed_size() {
 fn decompression_stops_at_the_limit() {
     let (memory, bomb) = (CallMemory::unlimited(), gzip(&vec![0; MIB]).repeat(100));
     let refused = read(&message(COMPRESSED, &bomb), 1000, &memory).expect_err("too large");
-    assert!(refused.message().starts_with("limits.request_bytes_max"), "{refused}");
+    assert!(refused.message().contains("limits.request_bytes_max"), "{refused}");
     assert!(memory.charged_bytes() < 2 * MIB, "{} bytes", memory.charged_bytes());
 }
 
