@@ -85,7 +85,7 @@ async fn lists_of_any_size_are_served_together_in_any_order_and_form() {
     let json: serde_json::Value =
         serde_json::from_str(&text.lines().skip(1).step_by(2).collect::<String>()).unwrap();
     assert_eq!((json["kvs"].as_array().unwrap().len(), &json["count"]), (KEYS, &"1400".into()));
-    assert_eq!(json["kvs"][1399]["mod_revision"], "15");
+    assert_eq!(json["kvs"][1399]["mod_revision"], "71");
 
     let refused = etcd.txn(vec![Request::RequestRange(list()); 128]).await.unwrap_err();
     assert_eq!(refused.code(), Code::ResourceExhausted);
@@ -100,7 +100,7 @@ async fn a_transaction_reads_and_deletes_a_large_directory_and_a_watch_gets_ever
         key: "d/".into(),
         range_end: "d0".into(),
         prev_kv: true,
-        start_revision: 16,
+        start_revision: 72,
         ..Default::default()
     };
     let create =
@@ -133,7 +133,7 @@ async fn a_transaction_reads_and_deletes_a_large_directory_and_a_watch_gets_ever
         events.extend(response.events);
         assert_eq!((response.canceled, response.fragment), (false, events.len() < KEYS));
     }
-    assert!(events.iter().all(|event| event.kv.as_ref().unwrap().mod_revision == 16));
+    assert!(events.iter().all(|event| event.kv.as_ref().unwrap().mod_revision == 72));
     assert_is_directory(events.iter().map(|event| pair(event.prev_kv.as_ref().unwrap())));
 }
 
@@ -162,7 +162,9 @@ async fn only_a_serializable_transaction_is_read_without_a_quorum() {
         Cluster::start_with(3, |config| config.default_timeout = Duration::from_secs(2)).await.unwrap();
     cluster.client().put_with(quorate::Put { key: key(0), ..Default::default() }, patiently()).await.unwrap();
     let etcd = Etcd::of(&cluster, 1).await;
-    while etcd.range(list()).await.is_err() {}
+    while etcd.range(list()).await.is_err() {
+        tokio::time::sleep(Duration::from_millis(50)).await;
+    }
     cluster.isolate(1);
     let read =
         |serializable| etcd.txn(vec![Request::RequestRange(pb::RangeRequest { serializable, ..list() })]);

@@ -28,7 +28,7 @@ fn directory() -> KeyRange {
     KeyRange::prefix("d/")
 }
 
-/// Starts a cluster with the full directory. Its members have little memory for their clients.
+/// Starts a cluster with the full directory, at revision 71. Its members have little memory for their clients.
 async fn filled(members: usize) -> Cluster {
     let configure = |config: &mut quorate::Config| {
         config.limits.client_bytes_max = Some(16 << 20);
@@ -40,10 +40,10 @@ async fn filled(members: usize) -> Cluster {
         }
     };
     let cluster = Cluster::start_with(members, configure).await.unwrap();
-    let leader = cluster.leader().await.unwrap();
-    for first in (0..KEYS).step_by(100) {
-        let then_ops = (first..first + 100).map(|number| Op::put(key(number), value(number))).collect();
-        leader.txn_with(Txn { then_ops, ..Txn::default() }, patiently()).await.unwrap();
+    let client = cluster.client();
+    for first in (0..KEYS).step_by(20) {
+        let then_ops = (first..first + 20).map(|number| Op::put(key(number), value(number))).collect();
+        client.txn_with(Txn { then_ops, ..Txn::default() }, patiently()).await.unwrap();
     }
     cluster
 }
