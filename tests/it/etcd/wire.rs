@@ -57,7 +57,7 @@ impl Caller {
     /// Makes a unary call, and ignores the fields of its answer.
     async fn call(&self, path: &'static str, message: impl Message + 'static) -> Result<(), Status> {
         let (mut grpc, request) = self.prepare(message).await;
-        Ok(grpc.unary(request, PathAndQuery::from_static(path), ProstCodec::default()).await?.into_inner())
+        grpc.unary(request, PathAndQuery::from_static(path), ProstCodec::<_, ()>::default()).await.map(drop)
     }
 
     /// Opens a stream and sends `messages`. The request ends after them only if `ends` is set.
