@@ -61,6 +61,8 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     );
     stage.tell(text, facts(latencies)).await;
 
+    // The user may have ended the delays.
+    stage.inject(Fault::Regions).await?;
     let (leader, since) = (stage.settle().await?, stage.now());
     let mut members = stage.playground.cluster.ids().into_iter();
     let far = members.rfind(|member| region(*member) != region(leader)).unwrap_or(leader);

@@ -54,6 +54,7 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
     let text = format!("Alice read {} under the lock, and is frozen. Nothing renews her lock.", alice.read);
     stage.tell(text, facts.clone()).await;
 
+    stage.settle().await?;
     let bob = worker::start(playground, BOB).await?;
     facts.push(reads("Bob", &bob));
     facts.push(writes("Bob", bob, BOB).await?.0);
@@ -62,10 +63,12 @@ async fn play(stage: Stage<'_>) -> Result<(), Surprise> {
         .tell(format!("Alice's lock expired, so Bob got it. The balance is {balance}."), facts.clone())
         .await;
 
+    stage.settle().await?;
     let (fact, is_applied) = writes("Alice", alice, ALICE).await?;
     facts.push(Fact { tone: if is_applied { Tone::Wrong } else { fact.tone }, ..fact });
     stage.tell(conclusion(is_applied, worker::balance(&mut bank, &client).await?), facts).await;
 
+    stage.settle().await?;
     bank.write(&client, &key, opening()).await?;
     let alice = worker::start(playground, Deposit { is_guarded: true, ..ALICE }).await?;
     let bob = worker::start(playground, Deposit { is_guarded: true, ..BOB }).await?;

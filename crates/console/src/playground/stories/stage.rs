@@ -94,8 +94,17 @@ impl<'a> Stage<'a> {
     }
 
     /// Waits until writes succeed and every member answers. Returns the leader.
+    ///
+    /// The user may have broken the cluster since the last step, so this first ends all faults but those that a
+    /// story keeps from one step to the next.
     pub async fn settle(self) -> Result<NodeId, Surprise> {
-        let (cluster, since) = (&self.playground.cluster, self.now());
+        let cluster = &self.playground.cluster;
+        for fault in cluster.faults() {
+            if !matches!(fault, Fault::Regions | Fault::SlowClock { .. }) {
+                cluster.end(fault).await?;
+            }
+        }
+        let since = self.now();
         self.until("a healthy cluster", |journal| {
             let answers = |member| journal.reads_in((Level::Lease.name(), member), since).any(is_current);
             let is_written = journal.acknowledged().is_some_and(|write| write.at > since);
