@@ -52,11 +52,23 @@ impl<'a> Context<'a> {
         object: impl FnOnce(T) -> O,
         text: impl FnOnce(&mut Self, &WriteAnswer<T>) -> io::Result<()>,
     ) -> io::Result<()> {
+        let description = evidence::describe_write(&answer.header, &answer.write);
+        self.print_described(answer, &description, object, text)
+    }
+
+    /// Like [`Context::print_write`], with `description` as the evidence.
+    pub(crate) fn print_described<T, O: Serialize>(
+        &mut self,
+        answer: WriteAnswer<T>,
+        description: &str,
+        object: impl FnOnce(T) -> O,
+        text: impl FnOnce(&mut Self, &WriteAnswer<T>) -> io::Result<()>,
+    ) -> io::Result<()> {
         if self.global.output == OutputForm::Json {
             return output::json(self.out, &AnswerObject::write(answer, object));
         }
         text(self, &answer)?;
-        self.print_evidence(&evidence::describe_write(&answer.header, &answer.write))
+        self.print_evidence(description)
     }
 
     /// Prints the evidence, if it was requested.

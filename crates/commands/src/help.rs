@@ -104,8 +104,8 @@ Examples:
 
 pub(super) const LEASE: &str = "\
 A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one \
-revision unless there are more than 10,000. After a leader change every lease is reset to its full \
-time to live.
+revision unless there are more than 10,000. A new leader continues the countdown, so a lease never expires \
+early, and one that is not renewed ends however often the leader changes.
 
 Examples:
   lease=$(quorate lease grant --ttl 30s)

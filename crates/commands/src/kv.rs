@@ -189,9 +189,14 @@ async fn delete_in_batches(
 pub(super) async fn txn(context: &mut Context<'_>, args: TxnArgs) -> Result<ExitCode, Failure> {
     let options = context.guarded(args.guards);
     let txn = read_txn(args.text, args.json)?;
+    let is_read = txn.is_read_only() && options.guards.is_empty();
     let answer = context.client.txn_with(txn, options).await?;
     let succeeded = answer.result.succeeded;
-    context.print_write(answer, TxnObject::from, |context, answer| {
+    let description = match is_read {
+        true => evidence::describe_read_only(&answer.header, &answer.write),
+        false => evidence::describe_write(&answer.header, &answer.write),
+    };
+    context.print_described(answer, &description, TxnObject::from, |context, answer| {
         writeln!(context.out, "{}, revision {}", branch(&answer.result), answer.header.revision)?;
         print_results(context, &answer.result)
     })?;

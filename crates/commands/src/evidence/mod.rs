@@ -50,5 +50,11 @@ pub(super) fn describe_write(header: &Header, write: &WriteEvidence) -> String {
     format!("committed at log index {log_index} in term {log_term}, answered by member {member_id}{stored}")
 }
 
+/// Describes where a transaction that only reads was evaluated. It has no log entry of its own.
+pub(super) fn describe_read_only(header: &Header, at: &WriteEvidence) -> String {
+    let WriteEvidence { log_index, log_term, .. } = at;
+    format!("read at log index {log_index} in term {log_term}, answered by member {}", header.member_id)
+}
+
 #[cfg(test)]
 mod tests;

@@ -53,6 +53,7 @@ fn a_write_names_its_log_position() {
     let header = Header { member_id: 3, ..Header::default() };
     let write = WriteEvidence { log_index: 9, log_term: 2, deduplicated: false };
     assert_eq!(describe_write(&header, &write), "committed at log index 9 in term 2, answered by member 3");
+    assert_eq!(describe_read_only(&header, &write), "read at log index 9 in term 2, answered by member 3");
     let again = WriteEvidence { deduplicated: true, ..write };
     assert!(describe_write(&header, &again).ends_with("answered from an earlier attempt"));
 }

@@ -274,7 +274,7 @@ struct LimitFlags {
     /// Maximum size of a request [default: 2MiB]
     #[arg(long, env = "QUORATE_REQUEST_BYTES_MAX", value_parser = byte_size::<usize>, value_name = "SIZE")]
     request_bytes_max: Option<usize>,
-    /// Maximum number of operations in a transaction, nested ones included [default: 128]
+    /// Maximum number of compares in a transaction, and of operations in each branch [default: 128]
     #[arg(long, env = "QUORATE_TXN_OPS_MAX", value_name = "COUNT")]
     txn_ops_max: Option<usize>,
     /// Maximum nesting depth of transactions [default: 32]
