@@ -61,7 +61,11 @@ impl Import<'_> {
             return Ok(());
         }
         let is_alone = self.origin.is_only_import().await?;
-        let is_stale = |pair: &KeyValue| is_alone && self.origin.is_imported(&self.position, pair);
+        let is_stale = |pair: &KeyValue| {
+            is_alone
+                && self.origin.is_imported(&self.position, pair)
+                && !self.position.may_be_written_here(pair.mod_revision)
+        };
         let (deleted, kept): (Vec<_>, Vec<_>) =
             surplus.into_iter().partition(|pair| self.deletes_extra_keys || is_stale(pair));
         self.origin.record_kept(&self.position, &kept).await?;

@@ -5,7 +5,7 @@ use quorate_client::Client;
 use quorate_types::{ClusterId, Error, Revision};
 use serde::{Deserialize, Serialize};
 
-use super::source::Change;
+use super::{source::Change, start::DISTANCE_MIN};
 
 /// The prefix of the keys in which imports keep their records.
 pub const PREFIX: &str = "quorate/import/";
@@ -33,6 +33,9 @@ pub struct Position {
     /// Whether the import has recorded from its start which keys and leases it wrote. Older versions did not.
     #[serde(default)]
     pub has_records: bool,
+    /// The etcd revision at which the import began.
+    #[serde(default)]
+    pub first: Revision,
     /// No imported key has a higher mod revision.
     #[serde(default)]
     pub newest: Revision,
@@ -68,7 +71,14 @@ impl Position {
 
     /// Returns this position at another revision.
     pub fn at(&self, revision: Revision) -> Position {
-        Position { revision, newest: self.newest.max(revision), ..self.clone() }
+        let first = if self.first == 0 { revision } else { self.first };
+        Position { revision, first, newest: self.newest.max(revision), ..self.clone() }
+    }
+
+    /// Whether a client of Quorate may have written a key at this revision since the import began. etcd reaches
+    /// such revisions too if it is restored with `--bump-revision`.
+    pub fn may_be_written_here(&self, mod_revision: Revision) -> bool {
+        mod_revision >= self.first + DISTANCE_MIN
     }
 
     /// Returns this position with the keys up to `until` copied, or with all of them.
@@ -101,5 +111,17 @@ impl Position {
 
     pub fn encode(&self) -> Bytes {
         serde_json::to_vec(self).expect("serializing a position cannot fail").into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_jump_of_etcds_revision_does_not_claim_the_keys_written_here() {
+        let bumped = Position::new(1).at(70).at(1_000_000_090);
+        assert!(!bumped.may_be_written_here(80));
+        assert!(bumped.may_be_written_here(1_000_000_080));
     }
 }

@@ -17,7 +17,7 @@ use crate::{Failure, args::ExtraKeys};
 const JUMPED: ops::Range<Revision> = 1_000_000_000..100_000_000_000_000;
 
 /// Quorate's own revisions must be at least this far above etcd's, so that they never look imported.
-const DISTANCE_MIN: Revision = JUMPED.start / 2;
+pub const DISTANCE_MIN: Revision = JUMPED.start / 2;
 
 #[derive(Clone, Debug)]
 pub enum Start {
