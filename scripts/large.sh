@@ -6,7 +6,7 @@ set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
 BIN=${QUORATE_BIN:-target/release/quorate}
-LARGE=${QUORATE_LARGE:-target/release/examples/large}
+LARGE=${LARGE_BIN:-target/release/examples/large}
 BASE_PORT=${BASE_PORT:-}
 CGROUP=
 CONFINED=

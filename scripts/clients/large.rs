@@ -13,7 +13,10 @@ use std::{
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use quorate_etcd_proto::etcdserverpb::{self as pb, request_op::Request};
-use tokio::{sync::watch, time::sleep};
+use tokio::{
+    sync::watch,
+    time::{sleep, timeout},
+};
 use tonic::{Code, Status, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
@@ -24,6 +27,9 @@ const WRITERS: usize = 16;
 
 /// The small writes go on for this long after a request, because it may have left work behind.
 const AFTERMATH: Duration = Duration::from_secs(1);
+
+/// How long to wait for a store that has stopped answering.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -84,13 +90,25 @@ async fn list(channel: &Channel, keys: u64) -> Result<(), Status> {
     expect("listed", call::<pb::RangeResponse>(channel, "Range", request).await?.kvs.len() as u64, keys)
 }
 
+/// Deletes the keys. A store may answer with a timeout, and still go on: then this waits until they are gone.
 async fn delete(channel: &Channel, keys: u64) -> Result<(), Status> {
     let request = pb::DeleteRangeRequest { key: "large/".into(), range_end: "large0".into(), prev_kv: false };
-    expect(
-        "deleted",
-        call::<pb::DeleteRangeResponse>(channel, "DeleteRange", request).await?.deleted as u64,
-        keys,
-    )
+    match call::<pb::DeleteRangeResponse>(channel, "DeleteRange", request).await {
+        Ok(answer) => expect("deleted", answer.deleted as u64, keys),
+        Err(status) if status.code() == Code::Unavailable => {
+            eprintln!("the delete was answered with \"{}\": waiting for its effect", status.message());
+            timeout(PATIENCE, emptied(channel)).await.map_err(|_| status)
+        }
+        Err(status) => Err(status),
+    }
+}
+
+async fn emptied(channel: &Channel) {
+    let one = pb::RangeRequest { key: "large/00000000".into(), ..Default::default() };
+    while !call::<pb::RangeResponse>(channel, "Range", one.clone()).await.is_ok_and(|found| found.count == 0)
+    {
+        sleep(Duration::from_millis(20)).await;
+    }
 }
 
 /// Sends a write that compares all keys 128 times, which Quorate must refuse if there are more than 31,250.
@@ -130,7 +148,7 @@ async fn measure(
     let took = began.elapsed();
     sleep(AFTERMATH).await;
     stop.send_replace(true);
-    let longest = writes.await?;
+    let longest = timeout(PATIENCE, writes).await??;
     println!("{} {} {}", took.as_millis(), longest.as_millis(), write_small(channel).await? - first_term);
     Ok(())
 }
@@ -138,15 +156,17 @@ async fn measure(
 /// Writes one key again and again. Returns the longest time until a write succeeded.
 async fn longest_write(channel: Channel, stopped: watch::Receiver<bool>) -> Duration {
     let (mut longest, mut began) = (Duration::ZERO, Instant::now());
-    while !*stopped.borrow() {
+    loop {
         let is_written = write_small(&channel).await.is_ok();
         longest = longest.max(began.elapsed());
         sleep(Duration::from_millis(2)).await;
         if is_written {
+            if *stopped.borrow() {
+                return longest;
+            }
             began = Instant::now();
         }
     }
-    longest
 }
 
 /// Returns the term in which the write was answered.
