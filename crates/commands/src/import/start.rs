@@ -34,6 +34,12 @@ pub async fn find(
     extra_keys: Option<ExtraKeys>,
 ) -> Result<(Position, Start), Failure> {
     let header = source.header().await?;
+    // Each write would be a change to follow, and each jump of the revision would compact the history.
+    if target.get(position::PREFIX).await?.header.cluster_id == header.cluster_id {
+        return Err(Failure::usage(
+            "--from-etcd and --endpoints lead to the same cluster: give etcd's addresses to --from-etcd",
+        ));
+    }
     let Some(position) = Position::load(target, header.cluster_id).await? else {
         if extra_keys.is_none() && has_lost_its_position(target).await? {
             return Err(Failure::usage(
