@@ -7,9 +7,9 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
-use http::{Method, Request, Response, StatusCode};
+use http::{Method, Request, Response, StatusCode, header::CONTENT_TYPE};
 use serde_json::json;
-use tonic::{body::Body, service::Routes};
+use tonic::{Status, body::Body, service::Routes};
 use tower::Service;
 
 use super::{
@@ -19,6 +19,7 @@ use super::{
 use crate::{api::etcd::Etcd, node::Node};
 
 const STARTING: &str = "the member is waiting for its peers or recovering its data";
+const ONLY_PAGES: &str = "this port serves only GET /livez, /readyz, /health and /metrics";
 
 /// Serves the probes and the metrics, and nothing that reads or changes data. Cheap to clone.
 #[derive(Clone, Default)]
@@ -61,13 +62,14 @@ impl Service<Request<Body>> for ProbePages {
         if let Some(member) = self.member.get().filter(|_| page.is_some()) {
             return member.clone().call(request).boxed();
         }
+        let content_type = request.headers().get(CONTENT_TYPE);
+        let is_grpc = content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"));
         Box::pin(async move {
             let response = match page {
                 Some(page) => page.while_starting().await,
-                None => {
-                    let why = "this port serves only GET /livez, /readyz, /health and /metrics\n";
-                    text(StatusCode::NOT_FOUND, why.to_owned())
-                }
+                // A gRPC client would take a text for a damaged message.
+                None if is_grpc => Status::unimplemented(ONLY_PAGES).into_http::<Body>(),
+                None => text(StatusCode::NOT_FOUND, format!("{ONLY_PAGES}\n")),
             };
             Ok(if is_head { response.map(|_| Body::empty()) } else { response })
         })
