@@ -28,7 +28,8 @@ pub const STORY: Story = Story {
             action: "The checker compares every answer with every acknowledged write.",
         },
     ],
-    lesson: "`lease` is as safe as your clocks. `linearizable` trusts no clock.",
+    lesson: "Choose `lease` to save a round trip at the leader, but only if you trust your clocks. `linearizable` \
+             trusts no clock.",
     play: |stage| Box::pin(play(stage)),
 };
 
