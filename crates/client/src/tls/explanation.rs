@@ -81,6 +81,10 @@ fn wrong_name(expected: &str, presented: &[String]) -> String {
             "is not valid for {expected}: it has no subjectAltName, and the common name does not count. Issue \
              one that has"
         ),
+        _ if names.contains(&expected) => format!(
+            "lists {expected} as a host name, which does not count for an address: issue one with \
+             subjectAltName=IP:{expected}"
+        ),
         _ => format!(
             "is not valid for {expected}, only for {}: connect by such a name, or issue a certificate for this one",
             names.join(", ")
