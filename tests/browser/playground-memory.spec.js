@@ -34,7 +34,7 @@ function recordFrames() {
   /** @type {((frame: MessageEvent) => unknown) | null} */
   let draw = null;
   window.EventSource = class extends EventSource {
-    /** @param {string} url */
+    /** @param {string | URL} url */
     constructor(url) {
       super(url);
       this.addEventListener("message", (frame) => {
