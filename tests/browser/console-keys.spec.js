@@ -86,6 +86,14 @@ test("an edit never overwrites a version that its author has not seen", async ({
   await expect(detail).toContainText("This key does not exist");
 });
 
+test("a key that is too long for a URL is listed, and says why it does not open", async ({ page, start, cluster }) => {
+  await cluster.put([`long/${"k".repeat(70_000)}`, ""]);
+  await page.goto(`${await start("console", ...cluster.options).url()}#keys?by=prefix&text=long/`);
+  const { tree, detail } = panes(page);
+  await tree.getByRole("link").click();
+  await expect(detail.getByRole("alert")).toContainText("too long for this page");
+});
+
 test("a large binary value is shown in part, downloaded whole, and survives an edit", async ({ page, start, cluster }) => {
   const value = Buffer.from(Array.from({ length: 100_000 }, (_, i) => i % 251));
   await cluster.put(["large", value]);

@@ -6,6 +6,7 @@
 const token = new URLSearchParams(location.search).get("token") ?? "";
 const RECONNECT_MS = 1000;
 const GONE = "The program that serves this page does not answer. If you restarted it, open the new URL that it printed.";
+const TOO_LONG = "the key or name is too long for this page; use the command line";
 
 /** A failed call. */
 export class Problem extends Error {
@@ -123,6 +124,7 @@ async function call(address, request) {
   const body = response.headers.get("content-type") === "application/json" ? JSON.parse(text) : null;
   showOffline(response.status === 401 ? "This URL has no valid token. Open the URL that the command printed." : "");
   if (response.ok) return body;
+  if (response.status === 414) throw new Problem(TOO_LONG, 414, false);
   throw new Problem(body?.message ?? text.replace(/^Failed to deserialize.*?: /, ""), response.status, body?.maybe_committed ?? false);
 }
 
