@@ -69,7 +69,9 @@ function playing(story, { step, observed, surprise }, following) {
  * @param {boolean} hasFailed
  */
 function onward(story, step, following, hasFailed) {
-  const button = (/** @type {string} */ name, /** @type {() => unknown} */ onclick) => el("button", { class: "primary", onclick }, name);
+  // A step can end between the clicks of a double click. The second would then skip its result.
+  const button = (/** @type {string} */ name, /** @type {() => unknown} */ run) =>
+    el("button", { class: "primary", onclick: (/** @type {MouseEvent} */ click) => click.detail < 2 && run() }, name);
   if (hasFailed) return button("Try again", () => act("story", { id: story.id }));
   if (step + 1 < story.steps.length) return button(story.steps[step + 1].title, () => act("next"));
   return button(following ? `Next: ${following.title}` : "Now break it yourself", () => act("story", { id: following?.id ?? null }));
