@@ -32,8 +32,17 @@ function explain(level, member, read) {
     return [toned("good", `Current, after ${time(read.latency_ms)}`), el("p", {}, text)];
   }
   const judgement = LEVELS[level].isNeverStale ? `\`${level}\` promises that this does not happen.` : `\`${level}\` allows this.`;
-  const clock = level.startsWith("lease") && " The promise assumes that clocks keep time.";
-  return [toned(staleTone(level), `${time(read.missed.stale_ms)} stale`), sequence(member, read, read.missed), el("p", {}, prose(judgement), clock, " ", proof)];
+  const clock = level.startsWith("lease") ? " Both assume" : isBoundWrong(read) && " Such a claim assumes";
+  const text = [...prose(judgement), " ", proof, clock && `${clock} that clocks keep time.`];
+  return [toned(staleTone(level), `${time(read.missed.stale_ms)} stale`), sequence(member, read, read.missed), el("p", {}, text)];
+}
+
+/**
+ * Whether a read was staler than its answer claimed, as it can be at a member whose clock is slow.
+ * @param {Read} read
+ */
+export function isBoundWrong({ missed, bound_ms }) {
+  return missed !== null && bound_ms !== null && missed.stale_ms > bound_ms;
 }
 
 /**

@@ -3,7 +3,7 @@
 import { bytes } from "../../page/lib/bytes.js";
 import { configure, el } from "../../page/lib/dom.js";
 import { roleOf } from "./cluster.js";
-import { showRead } from "./detail.js";
+import { isBoundWrong, showRead } from "./detail.js";
 import { card, drawer, toned } from "./parts.js";
 import { LEVELS, MAIN_LEVELS, errorWords, staleTone, time } from "./words.js";
 
@@ -32,7 +32,7 @@ export function gridPanel(setup, unfold) {
     Object.assign(more, { ariaExpanded: String(isUnfolded), textContent: isUnfolded ? "Show the main levels" : "Show all eight levels" });
     unfold(isUnfolded);
   });
-  const key = el("span", {}, "“age ≤” is the bound that the answer itself proved");
+  const key = el("span", {}, "Current: missed no earlier write. Age: as the answer proves it.");
   const element = card("reads", "What a read returns", written, table, el("footer", {}, more, key));
   return {
     element,
@@ -47,7 +47,8 @@ export function gridPanel(setup, unfold) {
 
 /** @param {Omit<Grid, "cells">} grid */
 function lastWrite({ written, write_error }) {
-  return [write_error && toned("failed", `writes fail: ${errorWords(write_error).short}`), "Last acknowledged write", el("b", {}, written ?? "–")];
+  const failure = write_error && toned("failed", `writes fail: ${errorWords(write_error).short}`);
+  return [failure, el("span", {}, "Last acknowledged write", el("b", {}, written ?? "–"))];
 }
 
 /**
@@ -108,7 +109,8 @@ function summarize(level, cell) {
   const { read, typical_ms, waiting_ms } = cell;
   if (read?.error) return { tone: "failed", state: "error", notes: [errorWords(read.error).short] };
   if (!read || (waiting_ms ?? 0) > WAITING_MS) return { tone: "plain", state: "waiting…", notes: [] };
-  const proof = read.bound_ms === null ? "age not proved" : `age ≤ ${time(read.bound_ms).replace(/\.0(?=\sms)/, "")}`;
+  const age = isBoundWrong(read) ? "claims" : "age";
+  const proof = read.bound_ms === null ? "age not proved" : `${age} ≤ ${time(read.bound_ms).replace(/\.0(?=\sms)/, "")}`;
   const answer = { value: read.value ?? "none", notes: [`took ${time(typical_ms ?? read.latency_ms)}`, proof] };
   if (!read.missed) return { tone: "good", state: "current", ...answer };
   return { tone: staleTone(level), state: `${time(read.missed.stale_ms)} stale`, ...answer };

@@ -25,7 +25,7 @@ const ERRORS = {
   wait_timeout: ["behind", "The member did not catch up with the client's last write in time."],
   not_ready: ["starting", "The member was still applying its log after a restart."],
   deadline: ["timed out", "No answer came within a second."],
-  connection: ["member down", "Nothing was listening at the member's address."],
+  connection: ["no connection", "The member was down, or had been silent for so long that the client hung up."],
   unknown_outcome: ["outcome unknown", "The write may or may not have been applied."],
 };
 
