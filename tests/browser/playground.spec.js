@@ -16,7 +16,7 @@ test("faults by click and by keyboard show in the grid, and healing ends them", 
   await page.keyboard.press("ArrowUp");
   await page.keyboard.press("Enter");
   await expect(page.getByRole("button", { name: "n2, killed" })).toBeFocused();
-  await expect(cell("eventual", 2)).toContainText("member down");
+  await expect(cell("eventual", 2)).toContainText("no connection");
 
   await click(/^n3, /);
   await click(/^Pause/);
@@ -30,6 +30,13 @@ test("faults by click and by keyboard show in the grid, and healing ends them", 
   await click(/^Heal all/);
   for (const member of [1, 2, 3]) await expect(cell("linearizable", member)).toContainText("current");
   await expect(page.getByRole("status")).toContainText("Every level kept its promise");
+
+  // A hidden page gives up its connection, and takes a new one when it is shown again.
+  const setHidden = (/** @type {boolean} */ value) =>
+    page.evaluate((value) => Object.defineProperty(document, "hidden", { value, configurable: true }).dispatchEvent(new Event("visibilitychange")), value);
+  const isStream = (/** @type {import("@playwright/test").Request} */ request) => request.url().includes("/frames");
+  await Promise.all([page.waitForEvent("requestfailed", isStream), setHidden(true)]);
+  await Promise.all([page.waitForRequest(isStream), setHidden(false)]);
 });
 
 test("a hostile value appears as text, and the checker notices that the playground never wrote it", async ({ page, start }) => {
