@@ -3,7 +3,7 @@
 import { bytes } from "../../page/lib/bytes.js";
 import { el } from "../../page/lib/dom.js";
 import { openPopup, prose, toned } from "./parts.js";
-import { LEVELS, counted, errorWords, staleTone, time } from "./words.js";
+import { counted, errorWords, staleTone, time } from "./words.js";
 
 /** @import {Missed, Read} from "./types.js" */
 
@@ -31,10 +31,11 @@ function explain(level, member, read) {
     const text = ["It returned ", value(read.value), ", and missed no write that was acknowledged before it began. ", proof];
     return [toned("good", `Current, after ${time(read.latency_ms)}`), el("p", {}, text)];
   }
-  const judgement = LEVELS[level].isNeverStale ? `\`${level}\` promises that this does not happen.` : `\`${level}\` allows this.`;
-  const clock = level.startsWith("lease") ? " Both assume" : isBoundWrong(read) && " Such a claim assumes";
-  const text = [...prose(judgement), " ", proof, clock && `${clock} that clocks keep time.`];
-  return [toned(staleTone(level), `${time(read.missed.stale_ms)} stale`), sequence(member, read, read.missed), el("p", {}, text)];
+  const tone = staleTone(level, read.missed.stale_ms);
+  const judgement = tone === "wrong" ? `\`${level}\` promises that this does not happen.` : `\`${level}\` allows this.`;
+  const clock = isBoundWrong(read) && " That holds only if clocks keep time.";
+  const text = [...prose(judgement), " ", proof, clock];
+  return [toned(tone, `${time(read.missed.stale_ms)} stale`), sequence(member, read, read.missed), el("p", {}, text)];
 }
 
 /**

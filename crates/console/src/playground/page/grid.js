@@ -113,7 +113,7 @@ function summarize(level, cell) {
   const proof = read.bound_ms === null ? "age not proved" : `${age} ≤ ${time(read.bound_ms).replace(/\.0(?=\sms)/, "")}`;
   const answer = { value: read.value ?? "none", notes: [`took ${time(typical_ms ?? read.latency_ms)}`, proof] };
   if (!read.missed) return { tone: "good", state: "current", ...answer };
-  return { tone: staleTone(level), state: `${time(read.missed.stale_ms)} stale`, ...answer };
+  return { tone: staleTone(level, read.missed.stale_ms), state: `${time(read.missed.stale_ms)} stale`, ...answer };
 }
 
 /** @param {Summary} summary */

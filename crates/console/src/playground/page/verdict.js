@@ -46,8 +46,10 @@ function judge({ verdict, why, levels }, key) {
     const caveat = `The checker knows only this page's writes. If you changed ${key} yourself, it has caught you.`;
     return { tone: "wrong", title: "A promise was broken", text: [why ?? "", caveat] };
   }
-  if (Object.values(levels).some(({ excused }) => excused > 0)) {
-    return { tone: "wrong", title: "Caught stale `lease` reads", text: ["A clock was slow. Every promise that needs no clock was kept."] };
+  // The checker's verdict is good, so it has put whatever was too stale down to a slow clock.
+  const caught = Object.keys(LEVELS).find((level) => levels[level]?.stale > 0 && staleTone(level, levels[level].worst_ms) === "wrong");
+  if (caught) {
+    return { tone: "wrong", title: `Caught stale \`${caught}\` reads`, text: ["A clock was slow. Every promise that needs no clock was kept."] };
   }
   return { tone: "good", title: "Every level kept its promise", text: [] };
 }
@@ -55,7 +57,8 @@ function judge({ verdict, why, levels }, key) {
 /** @param {[string, Counts]} entry */
 function row([level, { reads, stale, worst_ms }]) {
   const title = stale > 0 && `Up to ${time(worst_ms)} stale`;
-  const count = stale === 0 ? "0" : toned(staleTone(level), counted(stale), !LEVELS[level].isNeverStale && ", allowed");
+  const tone = staleTone(level, worst_ms);
+  const count = stale === 0 ? "0" : toned(tone, counted(stale), tone === "stale" && ", allowed");
   const cells = [el("td", {}, counted(reads)), el("td", { title, "data-stale": stale }, count)];
   return el("tr", { "data-level": level }, el("th", { scope: "row" }, el("code", {}, level)), cells);
 }

@@ -1,12 +1,12 @@
 // How the page names levels, errors and times.
 
-/** @type {Record<string, {promise: string, use?: string, isNeverStale?: boolean}>} In the order of the grid. */
+/** @type {Record<string, {promise: string, use?: string, isNeverStale?: boolean, staleMsMax?: number}>} In the order of the grid. */
 export const LEVELS = {
   linearizable: { promise: "Never stale. It checks with a majority first.", use: "locks, money, decisions", isNeverStale: true },
   lease: { promise: "Never stale, if clocks keep time. The leader answers alone.", use: "fast reads at the leader", isNeverStale: true },
   eventual: { promise: "Any member answers at once, maybe with old data.", use: "caches, dashboards" },
   "leader-local": { promise: "Whoever believes it leads answers, unchecked." },
-  bounded: { promise: "At most 500 ms old, or an error. Read once a second." },
+  bounded: { promise: "At most 500 ms old, or an error. Read once a second.", staleMsMax: 500 },
   session: { promise: "Waits for the client's own last write. Read once a second." },
   "lease-or-index": { promise: "Asks a majority if the lease has run out. Read once a second.", isNeverStale: true },
   log: { promise: "Never stale. Costs as much as a write. Read once a second.", isNeverStale: true },
@@ -54,10 +54,12 @@ export function counted(count, noun) {
 }
 
 /**
- * Returns the tone of a stale read: wrong if its level promises that it cannot be.
+ * Returns the tone of a stale read: wrong if its level promises that it cannot be that stale.
  * @param {string} level
+ * @param {number} [staleMs]
  * @returns {import("./types.js").Tone}
  */
-export function staleTone(level) {
-  return LEVELS[level].isNeverStale ? "wrong" : "stale";
+export function staleTone(level, staleMs = 0) {
+  const { isNeverStale, staleMsMax = Infinity } = LEVELS[level];
+  return isNeverStale || staleMs > staleMsMax ? "wrong" : "stale";
 }
