@@ -1836,7 +1836,8 @@ pub mod kv_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Kv", "Delete"));
             self.inner.unary(req, path, codec).await
         }
-        /// Evaluates comparisons, then executes one of two lists of operations, all at one revision.
+        /// Evaluates comparisons, then executes one of two lists of operations, all at one revision. A
+        /// transaction that only reads is a linearizable read, unless it has a guard or a session.
         pub async fn txn(
             &mut self,
             request: impl tonic::IntoRequest<super::TxnRequest>,
@@ -1891,7 +1892,7 @@ pub mod kv_client {
         /// `prev_kv`, and deletes with `prev_kv`. At any of these limits the member stops reading, so that
         /// HTTP/2 flow control applies backpressure. Admission control applies to each call: a rejected
         /// call is answered with OVERLOADED and does not affect the others. A response message holds up to
-        /// about 256 KiB, or a single larger answer.
+        /// about 256 KiB, or a single larger answer of at most 16 MiB.
         ///
         /// End of the stream: when the client closes its side, the member answers all calls and then ends
         /// the stream. Canceling the stream drops the calls in flight. A message that is malformed or too
@@ -1960,7 +1961,8 @@ pub mod kv_server {
             &self,
             request: tonic::Request<super::DeleteRequest>,
         ) -> std::result::Result<tonic::Response<super::DeleteResponse>, tonic::Status>;
-        /// Evaluates comparisons, then executes one of two lists of operations, all at one revision.
+        /// Evaluates comparisons, then executes one of two lists of operations, all at one revision. A
+        /// transaction that only reads is a linearizable read, unless it has a guard or a session.
         async fn txn(
             &self,
             request: tonic::Request<super::TxnRequest>,
@@ -1990,7 +1992,7 @@ pub mod kv_server {
         /// `prev_kv`, and deletes with `prev_kv`. At any of these limits the member stops reading, so that
         /// HTTP/2 flow control applies backpressure. Admission control applies to each call: a rejected
         /// call is answered with OVERLOADED and does not affect the others. A response message holds up to
-        /// about 256 KiB, or a single larger answer.
+        /// about 256 KiB, or a single larger answer of at most 16 MiB.
         ///
         /// End of the stream: when the client closes its side, the member answers all calls and then ends
         /// the stream. Canceling the stream drops the calls in flight. A message that is malformed or too
@@ -5597,7 +5599,7 @@ pub struct WatchCreate {
     pub progress_interval_ms: u64,
     /// Splits a revision of more than about 1 MiB into several responses, of which all but the last
     /// have `fragment` set. Without it, every revision is one response, and a revision of more than 4
-    /// MiB ends the watch with TOO_LARGE. A large deletion reaches that limit if `prev_kv` is set.
+    /// MiB ends the watch with TOO_LARGE. A large deletion can reach that limit.
     #[prost(bool, tag = "8")]
     pub fragment: bool,
 }
