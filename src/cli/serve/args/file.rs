@@ -83,6 +83,8 @@ fn respell_value(key: &str, value: &DeValue, typed: &str, default: &Value) -> Re
         (DeValue::String(number), Value::Integer(_)) => {
             number.trim().parse::<u64>().ok().map(|it| it.to_string())
         }
+        // A bare port, for which the parser of addresses has the better message.
+        (DeValue::Integer(_), _) if key.starts_with("listen_") => Some(format!("{typed:?}")),
         (DeValue::String(_), Value::Array(_)) => Some(format!("[{typed}]")),
         _ => None,
     })
