@@ -1,6 +1,6 @@
 //! The data that is embedded in the page.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
@@ -204,16 +204,7 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
             _ => {}
         }
     }
-    for (level, guarantee, counts) in all_counts(findings) {
-        if counts.excused > 0 {
-            let times = times(counts.excused);
-            let assumption = counts.assumption.as_deref().unwrap_or("not recorded");
-            remarks.push(format!(
-                "{level} violated {guarantee} {times}. This does not affect the verdict (it is excused): the \
-                 guarantee relies on a condition that an injected fault deliberately broke ({assumption})."
-            ));
-        }
-    }
+    remarks.extend(excuses(findings));
     let not_promised = all_counts(findings).filter(|(.., counts)| !counts.promised);
     let differences: u64 = not_promised.map(|(.., counts)| counts.violations).sum();
     if differences > 0 {
@@ -234,6 +225,26 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
         remarks.push(format!("Faults that were not observed to take effect: {ineffective} of {all}."));
     }
     remarks
+}
+
+/// Returns a note for each broken assumption that excuses violations.
+fn excuses(findings: &Findings) -> Vec<String> {
+    let mut by_assumption: BTreeMap<&str, (BTreeSet<&str>, u64)> = BTreeMap::new();
+    for (level, _, counts) in all_counts(findings).filter(|(.., counts)| counts.excused > 0) {
+        let assumption = counts.assumption.as_deref().unwrap_or("not recorded");
+        let (levels, excused) = by_assumption.entry(assumption).or_default();
+        levels.insert(level);
+        *excused += counts.excused;
+    }
+    let note = |(assumption, (levels, excused)): (&str, (BTreeSet<&str>, u64))| {
+        format!(
+            "Guarantees of {} were violated {}. This does not affect the verdict (it is excused): they rely on a \
+             condition that an injected fault deliberately broke ({assumption}).",
+            Vec::from_iter(levels).join(", "),
+            times(excused),
+        )
+    };
+    by_assumption.into_iter().map(note).collect()
 }
 
 fn all_counts(findings: &Findings) -> impl Iterator<Item = (&'static str, &'static str, &GuaranteeCounts)> {

@@ -48,7 +48,8 @@ pub fn figure(comparison: &Comparison) -> String {
     format!(
         "<figure class=\"tradeoff\"><svg height=\"{}\" role=\"group\" aria-label=\"Latency against staleness\">\n\
          {}{}</svg>\n<figcaption>A dot is a level's median latency and its stalest read. The line ends at the 99th \
-         percentile of its latency. Both scales are logarithmic.</figcaption></figure>",
+         percentile of its latency. Both scales are logarithmic, and dots that would overlap are \
+         moved apart.</figcaption></figure>",
         picture.floor + 2.0 * LANE,
         picture.axes(),
         picture.levels(&points),
@@ -90,24 +91,18 @@ impl Picture {
     }
 
     fn levels(&self, points: &[Point<'_>]) -> String {
+        let stale = points.iter().filter_map(|point| point.cost.stale.as_ref());
+        let exact: Vec<f64> = stale.map(|stale| self.staleness.place(stale.max_ms)).collect();
+        let mut heights = apart(&exact, LANE * 0.75, self.staleness.from).into_iter();
         let mut lanes = (0..).map(|lane| BOTTOM + LANE * (f64::from(lane) + 0.75));
-        let heights: Vec<f64> = points
-            .iter()
-            .filter_map(|point| match &point.cost.stale {
-                Some(stale) => Some(self.staleness.place(stale.max_ms)),
-                None => lanes.next(),
-            })
-            .collect();
-        let labels = apart(&heights, LANE * 0.7);
-        points
-            .iter()
-            .zip(heights)
-            .zip(labels)
-            .map(|((point, y), label)| self.level(point, y, label))
-            .collect()
+        let draw = |point: &Point<'_>| {
+            let y = if point.cost.stale.is_some() { heights.next() } else { lanes.next() };
+            Some(self.level(point, y?))
+        };
+        points.iter().filter_map(draw).collect()
     }
 
-    fn level(&self, point: &Point<'_>, y: f64, label_y: f64) -> String {
+    fn level(&self, point: &Point<'_>, y: f64) -> String {
         let Point { class, cost, p50_ms, p99_ms } = *point;
         let (name, x, end) = (CLASSES[class].0, self.latency.place(p50_ms), self.latency.place(p99_ms));
         let note = match &cost.stale {
@@ -118,7 +113,7 @@ impl Picture {
             "<g class=\"level\" style=\"color:var(--c{class})\">\
              <line x1=\"{x:.1}%\" x2=\"{end:.1}%\" y1=\"{y:.0}\" y2=\"{y:.0}\"/>\
              <circle cx=\"{x:.1}%\" cy=\"{y:.0}\" r=\"7\"/>\
-             <text x=\"{x:.1}%\" dx=\"-12\" y=\"{label_y:.0}\" text-anchor=\"end\">\
+             <text x=\"{x:.1}%\" dx=\"-12\" y=\"{y:.0}\" text-anchor=\"end\">\
              <tspan>{note}takes {}&ensp;</tspan>{name}</text></g>",
             duration(p50_ms),
         );
@@ -184,13 +179,14 @@ fn duration(millis: f64) -> String {
     format!("{} {unit}", (value * steps).round() / steps)
 }
 
-/// Moves positions down as far as necessary to leave `gap` between any two.
-fn apart(positions: &[f64], gap: f64) -> Vec<f64> {
+/// Moves positions as far as necessary to leave `gap` between any two: down, and up if they would pass `last`.
+fn apart(positions: &[f64], gap: f64, last: f64) -> Vec<f64> {
     let mut order: Vec<usize> = (0..positions.len()).collect();
     order.sort_by(|a, b| positions[*a].total_cmp(&positions[*b]));
     let (mut moved, mut free) = (positions.to_vec(), f64::MIN);
-    for at in order {
-        moved[at] = moved[at].max(free);
+    for (rank, at) in order.into_iter().enumerate() {
+        let later = (positions.len() - 1 - rank) as f64;
+        moved[at] = moved[at].max(free).min(last - gap * later);
         free = moved[at] + gap;
     }
     moved
@@ -225,7 +221,8 @@ mod tests {
     }
 
     #[test]
-    fn labels_do_not_overlap() {
-        assert_eq!(apart(&[50.0, 12.0, 10.0], 15.0), [50.0, 25.0, 10.0]);
+    fn levels_overlap_neither_each_other_nor_the_lanes() {
+        assert_eq!(apart(&[50.0, 12.0, 10.0], 15.0, 100.0), [50.0, 25.0, 10.0]);
+        assert_eq!(apart(&[100.0, 99.0], 15.0, 100.0), [100.0, 85.0]);
     }
 }
