@@ -196,6 +196,9 @@ async fn an_import_does_not_take_a_lock_from_a_client_of_the_target() {
     assert!(refused.stderr.contains("is held in Quorate"), "{refused:?}");
     tokio::task::block_in_place(|| cli::run(&arguments)).expect(2);
     held.release().await.expect("the lock is still held");
+    let into_itself = ["import", "--from-etcd", &to.address, "--endpoints", &to.address];
+    let refused = tokio::task::block_in_place(|| cli::run(&into_itself)).expect(2);
+    assert!(refused.stderr.contains("same cluster"), "{refused:?}");
     let _import = Import::start(&from, &to);
     wait_until_equal(&source, &target).await;
 }

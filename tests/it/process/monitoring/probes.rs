@@ -34,7 +34,8 @@ async fn a_member_that_waits_for_its_peers_is_live_and_not_ready() {
     wait_for_code(&probes, "/health", 200).await;
     assert_eq!(Page::scrape(&probes).await.values("quorate_keys", &[]), [0.0]);
     assert_eq!(http::gateway(&probes, "kv/range", r#"{"key":"YQ=="}"#).await.unwrap().0, 404);
-    cli::run(&["--endpoints", &probes, "--timeout", "500ms", "put", "key", "value"]);
+    let refused = cli::run(&["--endpoints", &probes, "--timeout", "5s", "put", "key", "value"]);
+    assert!(refused.stderr.contains("does not serve Quorate's client API"), "{refused:?}");
     assert_eq!(Page::scrape(&probes).await.sum("grpc_server_started_total", &["\"Put\""]), 0.0);
 }
 

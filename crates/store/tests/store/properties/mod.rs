@@ -8,7 +8,9 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 use quorate_store::{
-    state::{Applied, Command, Operation, Outcome, ReadError, RevisionHash, StateMachine, StateReader},
+    state::{
+        Applied, Command, Operation, Outcome, ReadError, RevisionHash, Rules, StateMachine, StateReader,
+    },
     storage::{Engine, MemoryEngine},
 };
 use quorate_types::{KeyRange, KeyValue, Limits, LogId, Range, Revision};
@@ -34,7 +36,12 @@ fn next(machine: &StateMachine) -> LogId {
 
 /// Applies one command in its own batch.
 fn apply(machine: &mut StateMachine, op: &Operation) -> Applied {
+    apply_by(Rules::default(), machine, op)
+}
+
+fn apply_by(rules: Rules, machine: &mut StateMachine, op: &Operation) -> Applied {
     let mut batch = machine.begin();
+    batch.set_rules(rules);
     let at = next(machine);
     let applied = batch.apply(at, &command(op.clone())).expect("applied");
     machine.commit(batch).expect("committed");
@@ -223,7 +230,8 @@ fn a_stale_batch_is_refused() {
 }
 
 #[test]
-fn a_delete_whose_answer_would_be_too_large_is_refused_and_changes_nothing() {
+fn in_format_2_a_delete_whose_answer_would_be_too_large_is_refused_and_changes_nothing() {
+    let apply = |machine: &mut StateMachine, op: &Operation| apply_by(Rules::V2, machine, op);
     let mut machine = machine();
     let value = vec![7; 1 << 20];
     for key in ["a", "b", "c", "d"] {
