@@ -54,9 +54,9 @@ export function timelinePanel(setup) {
       [timeline, now] = [frame.timeline, frame.now];
       drawBands(faults, timeline.faults, now);
       drawBands(leaders, timeline.leaders, now);
-      drawRuns(writes, timeline.writes, now, "stale");
+      drawRuns(writes, timeline.writes, now);
       for (const { level, tracks } of levels.filter(({ element }) => !element.hidden)) {
-        tracks.forEach((track, i) => drawRuns(track, timeline.reads[level]?.[setup.members[i]] ?? [], now, staleTone(level)));
+        tracks.forEach((track, i) => drawRuns(track, timeline.reads[level]?.[setup.members[i]] ?? [], now, level));
       }
       stale = staleReads(timeline, shown);
       latest.hidden = stale.length === 0;
@@ -113,11 +113,11 @@ function drawBands(track, bands, now) {
  * @param {HTMLElement} track
  * @param {Run[]} runs
  * @param {number} now
- * @param {string} staleClass
+ * @param {string} [level] the level of the reads; writes have none
  */
-function drawRuns(track, runs, now, staleClass) {
-  const draw = (/** @type {Run} */ { kind, from, last, to }) =>
-    el("i", { class: `run ${kind === "stale" ? staleClass : kind}`, "data-single": from === last, style: span(from, to, now) });
+function drawRuns(track, runs, now, level) {
+  const draw = (/** @type {Run} */ { kind, from, last, to, stale_ms }) =>
+    el("i", { class: `run ${level && kind === "stale" ? staleTone(level, stale_ms) : kind}`, "data-single": from === last, style: span(from, to, now) });
   fill(track, runs.map(draw));
 }
 

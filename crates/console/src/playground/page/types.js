@@ -19,7 +19,7 @@
  * @typedef {{written: string | null, write_error: string | null, cells: Record<string, Cell[]>}} Grid
  *
  * @typedef {{label: string, from: number, to: number | null}} Band
- * @typedef {{kind: "good" | "stale" | "failed", from: number, last: number, to: number}} Run
+ * @typedef {{kind: "good" | "stale" | "failed", from: number, last: number, to: number, stale_ms: number}} Run
  * @typedef {{faults: Band[], leaders: Band[], writes: Run[], reads: Record<string, Record<number, Run[]>>}} Timeline
  *
  * @typedef {{reads: number, stale: number, excused: number, worst_ms: number}} Counts

@@ -47,6 +47,8 @@ struct Run {
     last: f64,
     /// When the next run began, or else when the last call ended.
     to: f64,
+    /// The staleness of the stalest read.
+    stale_ms: f64,
 }
 
 #[derive(Default, Serialize)]
@@ -58,15 +60,10 @@ impl Timeline {
         let mut reads: BTreeMap<_, BTreeMap<_, Lane>> = BTreeMap::new();
         for read in journal.reads_since(since) {
             let Some((level, member)) = read.cell else { continue };
-            reads
-                .entry(level)
-                .or_default()
-                .entry(member)
-                .or_default()
-                .add(&read.operation, read.missed.is_some());
+            reads.entry(level).or_default().entry(member).or_default().add(&read.operation, read.staleness());
         }
         let mut writes = Lane::default();
-        journal.counter_writes_since(since).for_each(|write| writes.add(write, false));
+        journal.counter_writes_since(since).for_each(|write| writes.add(write, None));
         let faults = journal.faults().filter(|fault| fault.to.is_none_or(|to| to >= since));
         let faults = faults.map(|fault| Band {
             label: fault.what.clone(),
@@ -89,21 +86,21 @@ fn leaders(journal: &Journal, since: Nanos) -> Vec<Band> {
 }
 
 impl Lane {
-    fn add(&mut self, call: &Operation, is_stale: bool) {
-        let kind = match (call.is_ok(), is_stale) {
+    fn add(&mut self, call: &Operation, staleness: Option<Nanos>) {
+        let kind = match (call.is_ok(), staleness.is_some()) {
             (false, _) => Kind::Failed,
             (true, true) => Kind::Stale,
             (true, false) => Kind::Good,
         };
-        let (from, to) = (ms(call.call), ms(call.ret));
+        let (from, to, stale_ms) = (ms(call.call), ms(call.ret), ms(staleness.unwrap_or(0)));
         match self.0.last_mut().filter(|run| from - run.to < ms(GAP_MAX)) {
             Some(run) if run.kind == kind => {
-                (run.last, run.to) = (from, to);
+                (run.last, run.to, run.stale_ms) = (from, to, run.stale_ms.max(stale_ms));
                 return;
             }
             Some(run) => run.to = from,
             None => {}
         }
-        self.0.push(Run { kind, from, last: from, to });
+        self.0.push(Run { kind, from, last: from, to, stale_ms });
     }
 }
