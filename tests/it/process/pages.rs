@@ -41,7 +41,7 @@ async fn probes_report_whether_a_member_is_alive_and_ready() {
     cluster.kill(1);
     cluster.kill(2);
     let text = answer_with(&cluster, 3, "/readyz", 503).await;
-    assert!(text.contains("[-] "), "{text}");
+    assert!(text.contains("[-]"), "{text}");
     assert_eq!(request(&cluster, 3, "GET", "/livez").await.0, 200, "liveness must not need a quorum");
 }
 
