@@ -10,6 +10,8 @@ value_bytes=${2:-256}
 base=${BASE_PORT:-17400}
 bin=${QUORATE_BIN:-target/release/quorate}
 bulk=${QUORATE_BULK:-target/release/examples/bulk}
+# The program would warn about a variable that is not its own.
+unset QUORATE_BULK
 dir=$(mktemp -d)
 endpoints=127.0.0.1:$((base + 1)),127.0.0.1:$((base + 2)),127.0.0.1:$((base + 3))
 
