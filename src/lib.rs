@@ -88,7 +88,7 @@ pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
     BackupAnswer, BackupStream, Client, ClientBuilder, GetAnswer, ScanAnswer, ScanStream, TlsFiles,
-    api::{KvApi, LeaseApi, WatchApi, WatchStream},
+    api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     pb::v1::{
         ChangeMembersResponse as ChangedMembers, Member,
         status_response::{Lag, Stage},
@@ -100,12 +100,13 @@ pub use quorate_client::{
 pub use quorate_store::log::Kind as LogStoreKind;
 #[doc(inline)]
 pub use quorate_types::{
-    Acquire, Alarm, CallOptions, ClusterId, Compare, CompareTarget, Consistency, Delete, DeleteResult,
-    ElectionLeader, Error, Evidence, Grant, Granted, Guard, Header, Held, KeptAlive, KeyRange, KeyValue,
-    LeaderHint, LeaseId, LeaseInfo, LeaseList, LeaseSummary, Level, Limit, Limits, LockEntry, LockMode,
-    LockProgress, LockState, Mechanism, MemberChange, MemberRole, NewMember, NodeId, Op, OpResult, Operator,
-    Put, Range, RangeAnswer, RangeResult, Revision, Revoked, Route, Scan, SessionSeq, SortBy, Txn, TxnResult,
-    Waited, Watch, WatchEvent, WatchUpdate, WriteAnswer, WriteEvidence,
+    Access, Acquire, Alarm, AuthChange, AuthStatus, CallOptions, ClusterId, Compare, CompareTarget,
+    Consistency, Delete, DeleteResult, ElectionLeader, Error, Evidence, Grant, Granted, Guard, Header, Held,
+    KeptAlive, KeyRange, KeyValue, LeaderHint, LeaseId, LeaseInfo, LeaseList, LeaseSummary, Level, Limit,
+    Limits, LockEntry, LockMode, LockProgress, LockState, Mechanism, MemberChange, MemberRole, NewMember,
+    NodeId, Op, OpResult, Operator, Permission, Put, Range, RangeAnswer, RangeResult, Refusal, Revision,
+    Revoked, Role, Route, Scan, Secret, SessionSeq, SortBy, Txn, TxnResult, User, Waited, Watch, WatchEvent,
+    WatchUpdate, WriteAnswer, WriteEvidence,
 };
 
 #[doc(inline)]

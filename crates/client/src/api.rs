@@ -6,9 +6,9 @@ use std::{future::Future, pin::Pin, time::Duration};
 use bytes::Bytes;
 use futures::{Stream, StreamExt, stream};
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive, KeyValue, LeaseId,
-    LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Txn, TxnResult, Watch, WatchUpdate,
-    WriteAnswer,
+    AuthChange, AuthStatus, CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Granted, KeptAlive,
+    KeyValue, LeaseId, LeaseInfo, LeaseList, Put, Range, RangeAnswer, Revision, Revoked, Role, Txn,
+    TxnResult, User, Watch, WatchUpdate, WriteAnswer,
 };
 
 use crate::env::Env;
@@ -208,6 +208,47 @@ pub trait LeaseApi: Send + Sync {
     /// # Ok(()) }
     /// ```
     fn leases(&self, after: LeaseId, limit: u64, options: CallOptions) -> impl AsyncResult<LeaseList>;
+}
+
+/// The administration of users and roles. While authentication is on, a client needs the role `root`, except to
+/// ask about itself and to set its own password. An embedded node is trusted.
+///
+/// ```no_run
+/// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+/// use quorate_client::{Access, AuthChange, CallOptions, KeyRange, Permission, api::AuthApi};
+///
+/// let permission = Permission::new(Access::ReadWrite, KeyRange::prefix("shop/"));
+/// for change in [
+///     AuthChange::AddRole { role: "shop".into() },
+///     AuthChange::GrantPermission { role: "shop".into(), permission },
+///     AuthChange::AddUser { user: "checkout".into(), password: Some("open sesame".into()) },
+///     AuthChange::GrantRole { user: "checkout".into(), role: "shop".into() },
+/// ] {
+///     store.change_auth(change, CallOptions::default()).await?;
+/// }
+/// # Ok(()) }
+/// ```
+///
+/// [`Error::refusal`] tells the errors of these methods apart.
+pub trait AuthApi: Send + Sync {
+    /// Makes one change. No request that begins after the answer is judged by the earlier permissions, unless it
+    /// reads at a level that allows stale data.
+    fn change_auth(&self, change: AuthChange, options: CallOptions) -> impl AsyncResult<()>;
+
+    /// Reads whether authentication is enabled, and who the caller is.
+    fn auth_status(&self, options: CallOptions) -> impl AsyncResult<AuthStatus>;
+
+    /// Reads a user.
+    fn user(&self, name: &str, options: CallOptions) -> impl AsyncResult<User>;
+
+    /// Lists the names of the users, in order.
+    fn users(&self, options: CallOptions) -> impl AsyncResult<Vec<String>>;
+
+    /// Reads a role.
+    fn role(&self, name: &str, options: CallOptions) -> impl AsyncResult<Role>;
+
+    /// Lists the names of the roles, in order.
+    fn roles(&self, options: CallOptions) -> impl AsyncResult<Vec<String>>;
 }
 
 /// A stream of watch updates. The stream ends after the first error.

@@ -8,7 +8,7 @@ use std::{error::Error, fs, path::Path};
 use protox::prost_reflect::prost::Message;
 
 /// All protobuf files, sorted: the checksum depends on the order.
-const PROTOS: [&str; 14] = [
+const PROTOS: [&str; 15] = [
     "etcd/auth.proto",
     "etcd/kv.proto",
     "etcd/rpc.proto",
@@ -16,6 +16,7 @@ const PROTOS: [&str; 14] = [
     "etcd/v3lock.proto",
     "quorate/internal/command.proto",
     "quorate/internal/peer.proto",
+    "quorate/v1/auth.proto",
     "quorate/v1/cluster.proto",
     "quorate/v1/common.proto",
     "quorate/v1/kv.proto",
@@ -27,6 +28,10 @@ const PROTOS: [&str; 14] = [
 
 /// The prefix of the internal files, which import messages from the public ones.
 const INTERNAL: &str = "quorate/internal/";
+
+/// The messages with a password or a token. Their `Debug` is written by hand, and hides it.
+const SECRETS: [&str; 3] =
+    [".quorate.v1.LoginRequest", ".quorate.v1.LoginResponse", ".quorate.v1.UserPassword"];
 
 const PUBLIC_DIR: &str = "crates/client/src/pb/generated";
 const INTERNAL_DIR: &str = "src/raft/generated";
@@ -43,7 +48,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         let files = PROTOS.iter().copied().filter(|proto| proto.starts_with(prefix));
         let descriptors = protox::compile(files, [&protos])?;
         let settings = tonic_prost_build::configure().bytes(".").btree_map(".").codec_path(codec);
-        let settings = settings.build_client(has_client);
+        let settings = settings.build_client(has_client).skip_debug(SECRETS);
         let settings = match prefix {
             INTERNAL => settings.extern_path(".quorate.v1", "::quorate_client::pb::v1"),
             _ => settings,

@@ -4,7 +4,7 @@ use std::{any::Any, time::Duration};
 
 use bytes::Bytes;
 
-use crate::{Alarm, Limit, NodeId, Revision};
+use crate::{Alarm, Limit, NodeId, Refusal, Revision};
 
 /// The current leader, as reported by a member that refuses a request.
 ///
@@ -45,7 +45,7 @@ pub struct LeaderHint {
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
-    /// The request is invalid. Retrying cannot help.
+    /// The request is invalid, or the caller may not make it: see [`Error::refusal`]. Retrying cannot help.
     #[error("{0}")]
     Invalid(String),
     /// The request exceeds a limit.
@@ -301,7 +301,7 @@ impl Error {
         }
     }
 
-    /// A stable name for scripts and logs, such as `no_leader`.
+    /// A stable name for scripts and logs, such as `no_leader`. For a refusal, it is [`Refusal::name`].
     ///
     /// ```
     /// # use quorate_types as quorate;
@@ -312,7 +312,7 @@ impl Error {
     /// ```
     pub fn reason(&self) -> &'static str {
         match self {
-            Error::Invalid(_) => "invalid",
+            Error::Invalid(_) => self.refusal().map_or("invalid", Refusal::name),
             Error::TooLarge { .. } => "too_large",
             Error::Compacted { .. } => "compacted",
             Error::FutureRevision { .. } => "future_revision",

@@ -3,6 +3,7 @@
 //! These types validate individual values. Only [`input`] performs I/O.
 
 mod alarm;
+mod auth;
 mod call;
 pub mod error;
 pub mod input;
@@ -21,6 +22,7 @@ mod same;
 mod watch;
 
 pub use self::alarm::Alarm;
+pub use self::auth::{Access, AuthChange, AuthStatus, Permission, ROOT, Refusal, Role, Secret, User};
 pub use self::call::CallOptions;
 pub use self::error::{Error, LeaderHint};
 pub use self::kv::{

@@ -5,6 +5,12 @@ use quorate_types::{CallOptions, Error, Limit};
 /// The metadata key of the request id, in requests and responses.
 pub const REQUEST_ID: &str = "x-request-id";
 
+/// The metadata key of a token. The value is [`BEARER`] followed by the token.
+pub const AUTHORIZATION: &str = "authorization";
+
+/// What precedes a token in the metadata.
+pub const BEARER: &str = "Bearer ";
+
 /// The maximum length of a request id in bytes. Every log entry stores one.
 pub const REQUEST_ID_BYTES_MAX: usize = 64;
 

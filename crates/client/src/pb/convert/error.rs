@@ -10,7 +10,7 @@ use std::{error::Error as _, time::Duration};
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_types::{Alarm, Error, error::LeaderHint};
+use quorate_types::{Alarm, Error, Refusal, error::LeaderHint};
 use tonic::{Code, ConnectError, Status, TimeoutExpired};
 
 use super::{RequestKind, millis_ceil, millis_floor};
@@ -39,7 +39,7 @@ struct RpcStatus {
 /// Maps an error to a gRPC code, for proxies, dashboards and other generic tools.
 pub fn code(error: &Error) -> Code {
     match error {
-        Error::Invalid(_) => Code::InvalidArgument,
+        Error::Invalid(_) => error.refusal().map_or(Code::InvalidArgument, refusal_code),
         Error::LeaseNotFound(_) | Error::MemberNotFound(_) | Error::KeyNotFound(_) => Code::NotFound,
         Error::Compacted { .. } | Error::FutureRevision { .. } => Code::OutOfRange,
         Error::TooLarge { .. } | Error::Overloaded { .. } | Error::NoSpace { .. } => Code::ResourceExhausted,
@@ -63,6 +63,17 @@ pub fn code(error: &Error) -> Code {
         Error::Deadline { .. } | Error::WaitTimeout { .. } => Code::DeadlineExceeded,
         Error::UnknownOutcome(_) => Code::Unknown,
         Error::Protocol(_) => Code::Internal,
+    }
+}
+
+fn refusal_code(refusal: Refusal) -> Code {
+    match refusal {
+        Refusal::NoCredentials | Refusal::InvalidToken | Refusal::LoginFailed => Code::Unauthenticated,
+        Refusal::PermissionDenied => Code::PermissionDenied,
+        Refusal::UserNotFound | Refusal::RoleNotFound => Code::NotFound,
+        Refusal::UserExists | Refusal::RoleExists => Code::AlreadyExists,
+        Refusal::EmptyUserName | Refusal::EmptyRoleName | Refusal::EmptyPermission => Code::InvalidArgument,
+        _ => Code::FailedPrecondition,
     }
 }
 
@@ -162,8 +173,12 @@ fn from_code(status: &Status, endpoint: &str, kind: RequestKind) -> Error {
     }
 }
 
-/// Maps an error to its protobuf `Reason`, whose name is [`Error::reason`] in upper case.
+/// Maps an error to its protobuf `Reason`, whose name is [`Error::reason`] in upper case. A refusal is
+/// `INVALID`, which clients of every version know not to retry.
 fn reason(error: &Error) -> Reason {
+    if let Error::Invalid(_) = error {
+        return Reason::Invalid;
+    }
     Reason::from_str_name(&error.reason().to_ascii_uppercase()).unwrap_or_default()
 }
 
@@ -177,8 +192,11 @@ pub fn detail(error: &Error, request_id: &str) -> v1::ErrorDetail {
         ..Default::default()
     };
     match error {
-        Error::Invalid(why)
-        | Error::NotReady(why)
+        Error::Invalid(why) => {
+            let subject = error.refusal().map(Refusal::name).unwrap_or_default().into();
+            v1::ErrorDetail { subject, why: truncate(why), ..base }
+        }
+        Error::NotReady(why)
         | Error::UnknownOutcome(why)
         | Error::Stopped(why)
         | Error::Protocol(why)

@@ -11,6 +11,7 @@
 //! up. Rounding therefore never overstates a guarantee.
 
 pub mod answer;
+mod auth;
 pub mod error;
 mod kv;
 pub mod lease;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use quorate_types::Error;
 
 pub use self::answer::RequestKind;
+pub use self::auth::auth_change;
 pub use self::error::{code, from_status, root_cause, to_status};
 pub use self::member::member_change;
 pub use self::read::{consistency, evidence};
