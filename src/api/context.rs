@@ -13,6 +13,7 @@ use quorate_client::{
         v1,
     },
 };
+use quorate_store::state::Caller;
 use quorate_types::{CallOptions, Error, Limit};
 use tokio::{
     sync::mpsc,
@@ -40,6 +41,7 @@ pub struct RpcContext {
     own_deadline: Option<Instant>,
     timeouts: Timeouts,
     memory: Arc<CallMemory>,
+    caller: Caller,
 }
 
 /// The configured timeouts. The default does not exceed the maximum.
@@ -71,7 +73,14 @@ impl RpcContext {
         let timeout = requested.map_or(timeouts.default, |asked| deadline::budget(asked, timeouts.max));
         let now = Instant::now();
         let own_deadline = requested.map(|asked| now + deadline::budget(asked, Duration::MAX));
-        Ok(RpcContext { request_id, deadline: now + timeout, own_deadline, timeouts, memory })
+        Ok(RpcContext {
+            request_id,
+            deadline: now + timeout,
+            own_deadline,
+            timeouts,
+            memory,
+            caller: Caller::Nobody,
+        })
     }
 
     /// Separates a request into the context that [`RequestService`](super::RequestService) has attached, and the message.
@@ -89,6 +98,15 @@ impl RpcContext {
     /// Returns the client that sent the call. Each connection counts as one client.
     pub(super) fn origin(&self) -> Origin {
         Origin::Client(self.memory.connection().id)
+    }
+
+    /// Returns who has sent the call. A stream keeps its caller when the token expires.
+    pub(super) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    pub(super) fn set_caller(&mut self, caller: Caller) {
+        self.caller = caller;
     }
 
     pub(super) fn memory(&self) -> &CallMemory {
@@ -145,8 +163,8 @@ impl RpcContext {
         };
         let end = arrived + timeout;
         let deadline = self.own_deadline.map_or(end, |own| own.min(end));
-        let memory = self.memory.clone();
-        Ok(RpcContext { request_id, deadline, memory, ..*self })
+        let (memory, caller) = (self.memory.clone(), self.caller.clone());
+        Ok(RpcContext { request_id, deadline, memory, caller, ..*self })
     }
 
     /// Returns the options for a write: [`RpcContext::options`] plus the session and guards from the message.
@@ -216,6 +234,11 @@ impl RpcContext {
     /// Returns when the call must end.
     pub(super) fn deadline(&self) -> Instant {
         self.deadline
+    }
+
+    /// Returns the deadline for one message on a stream.
+    pub(super) fn part_deadline(&self) -> Instant {
+        Instant::now() + self.part_timeout()
     }
 
     /// Returns how long the call may wait for its turn if its API has no default timeout for that.
@@ -363,6 +386,7 @@ pub(super) mod tests {
             own_deadline: None,
             timeouts,
             memory,
+            caller: Caller::Nobody,
         }
     }
 

@@ -7,6 +7,7 @@
 //! The services keep no state between requests. The node handles queueing and admission control, and the
 //! client handles retries.
 
+mod access;
 pub mod context;
 mod deadline;
 pub mod etcd;
@@ -74,7 +75,7 @@ pub struct Handlers {
 impl Handlers {
     /// Returns a node handle that acts on behalf of the client that sent `call`.
     fn node(&self, call: &RpcContext) -> Node {
-        self.node.on_behalf_of(call.origin())
+        self.node.on_behalf_of(call.origin(), call.caller().clone())
     }
 }
 
@@ -110,7 +111,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
     let kv = KvServer::new(handlers).max_decoding_message_size(message_bytes_max(node.limits()));
     let others = add_reflection(others, bytes_max).prepare();
     let services = Services { kv, etcd: etcd.clone(), etcd_kv: etcd.kv(), others };
-    let grpc = RequestService::new(node.config(), services).counting(port.calls.clone());
+    let grpc = RequestService::new(node.config(), services).counting(port.calls.clone()).guarded_by(node);
     (Pages { grpc, node: node.clone(), port, etcd }, health)
 }
 

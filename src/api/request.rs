@@ -1,4 +1,4 @@
-//! Assigns every call an id and a deadline, and logs, counts and traces it.
+//! Assigns every call an id, a deadline and a caller, and logs, counts and traces it.
 //!
 //! [`RequestService`] reads the metadata when the headers arrive, and attaches an [`RpcContext`]
 //! for the handler. Every response carries the id in its metadata.
@@ -20,6 +20,7 @@ use tonic::{Status, body::Body};
 use tower::Service;
 
 use super::{
+    access,
     context::{REQUEST_ID_HEADER, RpcContext, Timeouts, discard_invalid_id, log_error, random_id},
     etcd, large,
     probes::calls::{Calls, RunningCall},
@@ -27,6 +28,7 @@ use super::{
 };
 use crate::{
     config::Config,
+    node::Node,
     trace::{self, Tracer},
     transport::{self, CallMemory},
 };
@@ -38,13 +40,17 @@ const BACKSTOP: Duration = Duration::from_secs(1);
 /// The timeout for a call that waits for other clients, if the caller set no deadline.
 const WAITING_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
+type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
 /// Wraps the services of a member. It attaches an [`RpcContext`] to each request.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct RequestService<S> {
     inner: S,
     timeouts: Timeouts,
     calls: Arc<Calls>,
     message_bytes_max: usize,
+    /// Identifies the callers. Without it, every call comes from nobody.
+    guard: Option<Node>,
 }
 
 impl<S> RequestService<S> {
@@ -54,12 +60,18 @@ impl<S> RequestService<S> {
             timeouts: Timeouts::new(config),
             calls: Arc::new(Calls::new(Tracer::default())),
             message_bytes_max: super::message_bytes_max(&config.limits),
+            guard: None,
         }
     }
 
     /// Makes the service count its calls in `calls`.
     pub fn counting(self, calls: Arc<Calls>) -> RequestService<S> {
         RequestService { calls, ..self }
+    }
+
+    /// Makes the service identify its callers, and refuse those whom `node` does not allow the method.
+    pub fn guarded_by(self, node: &Node) -> RequestService<S> {
+        RequestService { guard: Some(node.clone()), ..self }
     }
 
     fn begin(&self, request: &mut Request<Body>) -> Result<RpcContext, (Error, String)> {
@@ -78,23 +90,23 @@ impl<S> RequestService<S> {
 
 impl<S> Service<Request<Body>> for RequestService<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+    type Future = Answering;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(cx)
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let mut counted = self.calls.begin(request.uri().path(), request.headers());
+        let counted = self.calls.begin(request.uri().path(), request.headers());
         if let Some(counted) = &counted {
             request = request.map(|body| counted.receiving(body));
         }
-        let call = match self.begin(&mut request) {
+        let mut call = match self.begin(&mut request) {
             Ok(call) => call,
             Err((error, id)) => {
                 log_error(&id, &error);
@@ -102,6 +114,49 @@ where
                 return Box::pin(future::ready(Ok(finish(refusal, &id, counted))));
             }
         };
+        if let Some(node) = &self.guard
+            && let Err(refusal) = access::admit(node, request.uri().path(), request.headers(), &mut call)
+        {
+            return self.reconsider(node.clone(), refusal, request, call, counted);
+        }
+        self.handle(request, call, counted)
+    }
+}
+
+impl<S> RequestService<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+{
+    /// Refuses a call, unless the refusal was only due to this member being behind.
+    fn reconsider(
+        &self,
+        node: Node,
+        refusal: Error,
+        request: Request<Body>,
+        mut call: RpcContext,
+        counted: Option<RunningCall>,
+    ) -> Answering {
+        let mut service = self.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let path = head.uri.path();
+            if let Err(error) = access::confirm(&node, path, &head.headers, &mut call, refusal).await {
+                call.log(&error);
+                return Ok(finish(refusal_for(path, error, call.id()).into_http(), call.id(), counted));
+            }
+            future::poll_fn(|cx| service.inner.poll_ready(cx)).await?;
+            service.handle(Request::from_parts(head, body), call, counted).await
+        })
+    }
+
+    /// Passes an admitted call to its handler.
+    fn handle(
+        &mut self,
+        mut request: Request<Body>,
+        call: RpcContext,
+        mut counted: Option<RunningCall>,
+    ) -> Answering {
         let end = match etcd::waits(request.uri().path()) {
             true => call.own_deadline().unwrap_or(call.deadline() + WAITING_MAX),
             false => call.deadline(),

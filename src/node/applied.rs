@@ -6,7 +6,7 @@ use quorate_client::env::Env;
 use quorate_store::state::{Committed, View};
 use quorate_types::{Error, Revision, mutant::Mutant};
 use tokio::{
-    sync::watch,
+    sync::{Notify, watch},
     time::{Instant, timeout_at},
 };
 
@@ -22,18 +22,24 @@ pub struct Publisher {
     pub env: Env,
     pub deadlines: Arc<Deadlines>,
     pub watches: Hub,
+    /// Notified when the users or roles may have changed.
+    pub auth_changed: Arc<Notify>,
     pub stages: Arc<Stages>,
 }
 
 impl CommitSink for Publisher {
     fn committed(&self, committed: Committed, view: &View, began: Instant) {
         self.deadlines.update(&committed.leases, self.env.now());
+        if committed.has_auth_changes {
+            self.auth_changed.notify_one();
+        }
         self.watches.publish(committed.events, view.revision);
         self.stages.record(Stage::Apply, began.elapsed());
     }
 
     fn replaced(&self, view: &View) {
         self.deadlines.forget_last_reading();
+        self.auth_changed.notify_one();
         if !Mutant::SnapshotWithoutWatchEvent.is_on() {
             self.watches.reset(view.revision);
         }

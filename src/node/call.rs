@@ -7,7 +7,7 @@ use quorate_client::{
     env::{Env, Moment},
     pb::{metadata::check_options, v1},
 };
-use quorate_store::state::{Command, Operation};
+use quorate_store::state::{Caller, Command, Operation};
 use quorate_types::{CallOptions, Consistency, Error};
 use tokio::{
     task::coop::consume_budget,
@@ -56,6 +56,7 @@ pub struct Call {
     pub began: Moment,
     pub deadline: Instant,
     pub origin: Origin,
+    pub caller: Caller,
     /// The write permit. Raft holds it until the write is done, even if the caller stops waiting.
     pub permit: Option<Permit>,
 }
@@ -68,6 +69,7 @@ impl Call {
             began: env.now(),
             deadline: Instant::now() + timeout,
             origin,
+            caller: Caller::Trusted,
             permit: None,
         }
     }
@@ -85,7 +87,7 @@ impl Call {
         if self.left().is_zero() { Err(Error::deadline(what)) } else { Ok(()) }
     }
 
-    /// Creates an internal command, which has no session and no guards.
+    /// Creates an internal command, which is trusted and has no session and no guards.
     pub fn command(&self, op: Operation) -> Command {
         Command { request_id: self.request_id.clone(), ..op.into() }
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use quorate_client::api::KvApi;
-use quorate_store::state::{self, Operation, Outcome, ReadError, StateReader, View};
+use quorate_store::state::{self, Need, Operation, Outcome, ReadError, StateReader, View};
 use quorate_types::{
     CallOptions, Consistency, Delete, DeleteResult, Error, KeyValue, Put, Range, RangeAnswer, RangeResult,
     Revision, Txn, TxnResult, WriteAnswer,
@@ -28,10 +28,12 @@ impl KvApi for Node {
         let node = &self.inner;
         let call = self.enter(options).await?;
         state::validate_range(&range, self.limits())?;
+        self.authorize(Need::Read(&range.keys), call.deadline).await?;
         let permit = node.admission.read(&call)?;
         let proof = node.prove_level(consistency, &call).await?;
         let at_revision = range.revision != 0;
-        let (result, view) = node.read_range(range, &permit, &call).await?;
+        let (result, view) = node.read_range(&range, &permit, &call).await?;
+        self.check(Need::Read(&range.keys))?;
         let evidence = node.evidence(proof, &view, at_revision, &call);
         Ok(RangeAnswer { header: node.header(call.request_id, &view), result, evidence })
     }
@@ -69,16 +71,16 @@ impl Inner {
     /// Reads a range from the local state. Returns the pairs and the state's position at the same instant.
     async fn read_range(
         &self,
-        range: Range,
+        range: &Range,
         permit: &Permit,
         call: &Call,
     ) -> Result<(RangeResult, View), Error> {
         call.check_time("the read to start")?;
-        if self.state.is_cheap(&range) {
-            return self.state.range(&range, &self.config.limits).map_err(|error| self.unreadable(error));
+        if self.state.is_cheap(range) {
+            return self.state.range(range, &self.config.limits).map_err(|error| self.unreadable(error));
         }
         let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
-        let limits = self.config.limits.clone();
+        let (range, limits) = (range.clone(), self.config.limits.clone());
         self.read_slowly(queue, permit.clone(), call, move |state, is_cancelled| {
             state.cancellable_range(&range, &limits, is_cancelled)
         })

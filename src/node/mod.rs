@@ -10,6 +10,7 @@
 //! | membership changes | `members` |
 //! | client leases, and their expiry | `leases` |
 //! | a client that waits for a lock | `lock_calls` |
+//! | users, permissions and tokens | `auth` |
 //! | backups, and their schedule | `backup` |
 //! | compaction, snapshots and disk space | `maintenance` |
 //! | what the metrics report | `status` and `measures` |
@@ -17,6 +18,7 @@
 
 mod admission;
 mod applied;
+mod auth;
 mod backup;
 mod call;
 mod data_dir;
@@ -45,7 +47,7 @@ use std::{
 };
 
 use quorate_client::{api::Api, env::Env};
-use quorate_store::state::{ReadError, StateReader, View};
+use quorate_store::state::{Caller, ReadError, StateReader, View};
 use quorate_types::{CallOptions, ClusterId, Error, Header, Limits, NodeId};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
@@ -63,6 +65,7 @@ pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
     admission::Admission,
     applied::ApplyProgress,
+    auth::Tokens,
     backup::Backups,
     call::Call,
     data_dir::{bootstrap::Bootstrap, identity::DataDir},
@@ -108,6 +111,7 @@ pub struct Node {
     inner: Arc<Inner>,
     /// The sender of the requests that are made through this handle.
     origin: Origin,
+    caller: Caller,
 }
 
 /// The components of a member. The methods that use a component are in that component's file.
@@ -131,6 +135,7 @@ struct Inner {
     applied: ApplyProgress,
     read_index: ReadIndex,
     admission: Admission,
+    tokens: Tokens,
     /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,
     lock_calls: LockCalls,
@@ -157,12 +162,17 @@ pub(crate) struct WeakNode(Weak<Inner>);
 impl WeakNode {
     /// Returns the member, unless it has been shut down.
     pub fn running(&self) -> Option<Node> {
-        let node = Node { inner: self.0.upgrade()?, origin: Origin::Program };
+        let node = Node::trusted(self.0.upgrade()?);
         (!node.stopping().is_cancelled()).then_some(node)
     }
 }
 
 impl Node {
+    /// Returns a handle for the embedding program or the member itself.
+    fn trusted(inner: Arc<Inner>) -> Node {
+        Node { inner, origin: Origin::Program, caller: Caller::Trusted }
+    }
+
     pub(crate) fn downgrade(&self) -> WeakNode {
         WeakNode(Arc::downgrade(&self.inner))
     }
@@ -172,14 +182,13 @@ impl Node {
         self.inner.lifecycle.stopping()
     }
 
-    /// Returns a handle for the requests of one client, so that admission control can give each
-    /// client its fair share.
-    pub(crate) fn on_behalf_of(&self, origin: Origin) -> Node {
-        Node { inner: self.inner.clone(), origin }
+    /// Returns a handle for the requests of one client, which get its permissions and its fair share.
+    pub(crate) fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
+        Node { inner: self.inner.clone(), origin, caller }
     }
 
     fn begin(&self, options: CallOptions) -> Call {
-        self.inner.begin(options, self.origin)
+        Call { caller: self.caller.clone(), ..self.inner.begin(options, self.origin) }
     }
 
     /// This member's id.

@@ -6,7 +6,7 @@ use quorate_client::pb::{
     convert::member_change,
     v1::{ChangeMembersRequest, ChangeMembersResponse},
 };
-use quorate_store::state::Applied;
+use quorate_store::state::{Applied, Caller};
 use quorate_types::{CallOptions, Error, NodeId};
 use tracing::{debug, warn};
 
@@ -81,22 +81,25 @@ impl LeaderHandler for NodeHandler {
     async fn change_members(
         &self,
         from: NodeId,
+        caller: Caller,
         request: ChangeMembersRequest,
         options: CallOptions,
     ) -> Result<ChangeMembersResponse, Error> {
         let (node, call) = self.begin(Origin::Peer { member: from, client: 0 }, options)?;
-        node.change_members_here(&member_change(request.change)?, request.force, &call).await
+        node.change_members_here(&member_change(request.change)?, request.force, &Call { caller, ..call })
+            .await
     }
 
     async fn lease(
         &self,
         from: NodeId,
+        caller: Caller,
         request: LeaseRequest,
         options: CallOptions,
     ) -> Result<LeaseTime, Error> {
         let (node, call) = self.begin(Origin::Peer { member: from, client: 0 }, options)?;
         debug!(request_id = %call.request_id, ?request, "received a lease request");
         node.check_is_leader()?;
-        node.lease_time_here(request, &call).await
+        node.lease_time_here(request, &Call { caller, ..call }).await
     }
 }

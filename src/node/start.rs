@@ -19,13 +19,17 @@ use openraft::{
 };
 use quorate_client::env::{Env, blocking, is_simulated};
 use quorate_types::{ClusterId, Error, LogId, NodeId, mutant::Mutant};
-use tokio::{sync::Mutex as AsyncMutex, time::sleep};
+use tokio::{
+    sync::{Mutex as AsyncMutex, Notify},
+    time::sleep,
+};
 use tracing::{info, warn};
 
 use super::{
     Inner, Node,
-    admission::{Admission, Origin},
+    admission::Admission,
     applied::{ApplyProgress, Publisher},
+    auth::{self, Tokens},
     backup::Backups,
     data_dir::{
         bootstrap::Bootstrap,
@@ -205,7 +209,9 @@ impl Starting {
         let (state, compactor) = (recovered.machine.reader(), recovered.machine.compactor());
         let deadlines = Arc::new(Deadlines::default());
         let watches = Hub::new(state.clone(), self.config.limits.watches_max);
+        let auth_changed = Arc::new(Notify::new());
         let publisher = Publisher {
+            auth_changed: auth_changed.clone(),
             env: self.env.clone(),
             deadlines: deadlines.clone(),
             watches: watches.clone(),
@@ -250,6 +256,7 @@ impl Starting {
         let inner = Arc::new(Inner {
             admission: Admission::new(&self.config.limits),
             deadlines,
+            tokens: Tokens::default(),
             lock_calls: LockCalls::default(),
             watches,
             backups: Backups::default(),
@@ -287,9 +294,10 @@ impl Starting {
         inner.accept_peers(context, guard);
         inner.initialize().await?;
         inner.spawn_tasks(quorum_reads, lease_reads, guard);
+        inner.lifecycle.spawn("permissions", auth::upkeep::follow_changes(inner.clone(), auth_changed));
         inner.spawn_maintenance(compactor, applied_bytes);
         info!(id = inner.config.id, cluster_id, "member started");
-        Ok(Node { inner, origin: Origin::Program })
+        Ok(Node::trusted(inner))
     }
 
     /// Returns whether this member is about to found a cluster with restored data. Fails if the configured

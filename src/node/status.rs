@@ -7,7 +7,10 @@ use quorate_client::pb::v1::{
     Member,
     status_response::{Lag, Stage},
 };
-use quorate_store::{log, state::RevisionHash};
+use quorate_store::{
+    log,
+    state::{Need, RevisionHash},
+};
 use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision, input::Address};
 
 use super::{
@@ -237,6 +240,7 @@ impl Node {
         let node = &self.inner;
         let call = self.enter(CallOptions::default()).await?;
         node.require_first_catch_up(&call).await?;
+        self.check(Need::Root)?;
         let permit = node.admission.read(&call)?;
         let state = node.state.clone();
         let turn = node.admission.hash(&permit, &call).await?;
@@ -246,6 +250,7 @@ impl Node {
         };
         let hashing = node.admission.start_read(ReadQueue::Large, permit, call.deadline, hash).await?;
         let (hashed, (leases_hash, view)) = hashing.await?;
+        self.check(Need::Root)?;
         let RevisionHash { hash, revision, keys } = hashed.map_err(|e| node.unreadable(e))?;
         let header = node.header(String::new(), &view);
         Ok(StateHash { header, hash, revision, keys, leases_hash })

@@ -3,9 +3,9 @@
 //! A transaction that only reads is a read like any other, and needs no log entry. A write goes through the log.
 //! If its answer is large, this member reads it from the history afterwards, so that it delays no other write.
 
-use std::mem::discriminant;
+use std::{mem::discriminant, sync::Arc};
 
-use quorate_store::state::{self, Command, Operation, Outcome, Plan};
+use quorate_store::state::{self, Command, Need, Operation, Outcome, Plan};
 use quorate_types::{
     CallOptions, Consistency, DeleteResult, Error, Evidence, KeyValue, OpResult, RangeResult, TxnResult,
     WriteAnswer, WriteEvidence,
@@ -59,7 +59,8 @@ impl Node {
         let mut call = self.enter(options).await?;
         let command = Command::from(op);
         state::validate_command(&command, self.limits())?;
-        let plan = plan_of(&command.op)?;
+        let plan = Arc::new(plan_of(&command.op)?);
+        self.authorize(Need::Answer(&plan), call.deadline).await?;
         let permit = node.admission.read(&call)?;
         let proof = node.prove_level(consistency, &call).await?;
         if matches!(call.origin, Origin::EtcdClient(_)) {
@@ -69,14 +70,19 @@ impl Node {
         let (hold, view) = node.state.hold_history();
         let is_at_revision = plan.names_revision();
         let queue = if command.op.has_ranges() { ReadQueue::Large } else { ReadQueue::Point };
+        // The view is fixed, so this check is as new as the data.
+        self.check(Need::Answer(&plan))?;
+        let evaluated = plan.clone();
         let evaluate =
-            move |state: &_, is_cancelled: &dyn Fn() -> bool| plan.evaluate(state, &view, is_cancelled);
+            move |state: &_, is_cancelled: &dyn Fn() -> bool| evaluated.evaluate(state, &view, is_cancelled);
         let results = node.read_slowly(queue, permit, &call, evaluate).await?;
         let evidence = node.evidence(proof, &view, is_at_revision, &call);
         let header = node.header(call.request_id.clone(), &view);
         let (log_index, log_term) = view.applied.map_or((0, 0), |at| (at.index, at.term));
-        let result =
-            Fetched::new(results, PairReader { node: self.clone(), call, _hold: hold, written_at: None });
+        let result = Fetched::new(
+            results,
+            PairReader { node: self.clone(), call, plan, _hold: hold, written_at: None },
+        );
         let write = WriteEvidence { log_index, log_term, deduplicated: false };
         Ok((WriteAnswer { header, result, write }, evidence))
     }
@@ -103,16 +109,20 @@ impl Node {
         let request_id = Some(header.request_id.clone());
         let mut call = self.begin(CallOptions { timeout, request_id, ..CallOptions::default() });
         call.deadline -= began.elapsed();
-        let reader = PairReader { node: self.clone(), call, _hold: hold, written_at: Some(header.revision) };
-        let result =
-            Box::pin(self.fetch_deferred(plan, result, write.log_index, header.revision, reader)).await?;
+        let reader = PairReader {
+            node: self.clone(),
+            call,
+            plan: Arc::new(plan),
+            _hold: hold,
+            written_at: Some(header.revision),
+        };
+        let result = Box::pin(self.fetch_deferred(result, write.log_index, header.revision, reader)).await?;
         Ok(WriteAnswer { header, result, write })
     }
 
     /// Begins to read the answer to the write in the log entry `index`, once this member has applied it.
     async fn fetch_deferred(
         &self,
-        plan: Plan,
         result: TxnResult,
         index: u64,
         revision: u64,
@@ -121,11 +131,14 @@ impl Node {
         let node = &self.inner;
         let is_patient = matches!(self.origin, Origin::EtcdClient(_));
         let call = reader.call_with(if is_patient { node.config.timeout_max } else { reader.call.left() });
+        let plan = reader.plan.clone();
         let complete = move |state: &_, is_cancelled: &dyn Fn() -> bool| {
             plan.complete(state, result, revision, is_cancelled)
         };
         let results = async {
             node.applied.wait_for(index, &call).await?;
+            // The answer may be a stored one, and the request with the same seq need not be the same.
+            self.check(Need::Answer(&reader.plan))?;
             let permit = node.admission.next_read(&call).await?;
             node.read_slowly(ReadQueue::Large, permit, &call, complete).await
         };

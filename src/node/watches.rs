@@ -10,7 +10,7 @@ use std::{
 
 use futures::{Stream, StreamExt, TryStreamExt, stream};
 use quorate_client::api::{WatchApi, WatchStream, started_watch};
-use quorate_store::state;
+use quorate_store::state::{self, Need};
 use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
 use tokio::{
     task::{coop::poll_proceed, yield_now},
@@ -51,7 +51,9 @@ impl WatchApi for Node {
     /// GiB, previous pairs included.
     async fn watch_with(&self, mut watch: Watch) -> Result<WatchStream, Error> {
         cooperate().await;
-        self.inner.await_first_catch_up(&self.begin(CallOptions::default())).await;
+        let call = self.begin(CallOptions::default());
+        self.inner.await_first_catch_up(&call).await;
+        self.authorize(Need::Read(&watch.keys), call.deadline).await?;
         watch.progress_interval.take_if(|interval| interval.is_zero());
         let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
         let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes };
@@ -160,8 +162,10 @@ impl Node {
         if !node.is_recovered() {
             return Err(Error::NotReady("it has not applied its log yet".to_owned()));
         }
+        self.check(Need::Read(&watch.keys))?;
         let connection = (self.origin != Origin::Program).then_some(self.origin.client());
         let mut watcher = node.watches.watch(watch, connection)?;
+        watcher.restrict_to(self.caller.clone());
         if let Some(bytes) = whole_bytes_max {
             watcher.split_only_above(bytes);
         }

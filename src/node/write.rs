@@ -6,7 +6,7 @@ use std::{mem, sync::Arc};
 use bytes::Bytes;
 use openraft::errors::{ClientWriteError, ForwardReason};
 use quorate_client::env::blocking;
-use quorate_store::state::{self, Applied, Command, Forecast, Operation, Outcome};
+use quorate_store::state::{self, Applied, Command, Forecast, Need, Operation, Outcome};
 use quorate_types::{CallOptions, Error, Header, Limit, NodeId, WriteAnswer, WriteEvidence};
 use tokio::time::Instant;
 use tracing::debug;
@@ -14,6 +14,7 @@ use tracing::debug;
 use super::{Inner, Node, Origin, admission::Permit, call::Call, leader::Leader};
 use crate::{
     raft::{
+        codec::caller_bytes,
         space::{InFlight, Purpose},
         types::{Peer, Proposal, Responder, Response, Retained, TypeConfig},
         wire::ProposeRequest,
@@ -68,7 +69,8 @@ impl Node {
         let node = &self.inner;
         let (session, guards) = (options.session, mem::take(&mut options.guards));
         let mut call = self.enter(options).await?;
-        let command = Command { request_id: call.request_id.clone(), session, guards, op };
+        let command =
+            Command { request_id: call.request_id.clone(), session, guards, caller: self.caller.clone(), op };
         state::validate_command(&command, self.limits())?;
         call.permit = Some(node.admission.write(&call)?);
         let began = Instant::now();
@@ -121,12 +123,15 @@ impl Inner {
     }
 
     /// Refuses a command above `limits.request_bytes_max`. The log stores a single key or a prefix as a range, whose
-    /// end repeats it. Those ends do not count, or a long key could be put but not deleted.
+    /// end repeats it. Those ends do not count, or a long key could be put but not deleted. Nor does the caller,
+    /// which the client has not sent.
     fn check_size(&self, proposal: &Proposal) -> Result<(), Error> {
         let (bytes, bytes_max) = (proposal.size(), self.config.limits.request_bytes_max);
-        if bytes <= bytes_max
-            || bytes - bytes_max <= proposal.command().op.end_bytes().min(UNCOUNTED_END_BYTES)
-        {
+        if bytes <= bytes_max {
+            return Ok(());
+        }
+        let bytes = bytes - caller_bytes(&proposal.command().caller);
+        if bytes <= bytes_max + proposal.command().op.end_bytes().min(UNCOUNTED_END_BYTES) {
             return Ok(());
         }
         Err(Error::too_large(Limit::RequestBytes, bytes_max, bytes))
@@ -184,6 +189,7 @@ impl Inner {
     pub async fn propose_forwarded(&self, encoded: Bytes, mut call: Call) -> Result<Applied, Error> {
         let proposal = Proposal::decode(&encoded)?;
         state::validate_command(proposal.command(), &self.config.limits)?;
+        call.caller = proposal.command().caller.clone();
         call.permit = Some(self.admission.write(&call)?);
         self.check_is_leader()?;
         call.check_time("the write to be proposed")?;
@@ -218,8 +224,12 @@ impl Inner {
     ///
     /// The check cannot be cancelled, so it keeps `held` until it ends, even if the caller is gone.
     async fn check_work(&self, proposal: &Proposal, held: Option<Retained>) -> Result<usize, Error> {
-        let knows_all_writes = self.state.view().applied.is_some_and(|at| at.term == self.term());
-        let may_refuse = proposal.command().session.is_none() && knows_all_writes;
+        let command = proposal.command();
+        if self.state.check(&command.caller, Need::Run(command)).is_err() {
+            // Apply has the last word. A refusal from here would reveal how many keys the ranges have.
+            return Ok(0);
+        }
+        let may_refuse = command.session.is_none() && self.has_applied_earlier_terms();
         let (state, proposal, rules) =
             (self.state.clone(), proposal.clone(), self.members.rules().unwrap_or_default());
         let checking = blocking(move || {
@@ -230,6 +240,11 @@ impl Inner {
             Forecast { refusal: Some(refusal), .. } if may_refuse => Err(refusal.into()),
             Forecast { tombstone_bytes, .. } => Ok(tombstone_bytes),
         }
+    }
+
+    /// Whether this leader has applied everything that its predecessors have committed.
+    pub fn has_applied_earlier_terms(&self) -> bool {
+        self.state.view().applied.is_some_and(|at| at.term == self.term())
     }
 
     /// Refuses puts while the index exceeds its limit. The state machine cannot make this check, because the

@@ -1,21 +1,28 @@
 //! The metadata of messages between members: the cluster, the sender, the recipient, and the client's
-//! request id, remaining time and trace.
+//! identity, request id, remaining time and trace.
 
 use std::time::Duration;
 
 use http::HeaderMap;
+use prost::Message;
 use quorate_client::pb::metadata::REQUEST_ID;
+use quorate_store::state::Caller;
 use quorate_types::{ClusterId, NodeId};
 use tonic::{
     Request,
-    metadata::{AsciiMetadataKey, AsciiMetadataValue, MetadataMap},
+    metadata::{AsciiMetadataKey, AsciiMetadataValue, BinaryMetadataValue, MetadataMap},
 };
 
+use super::{
+    codec::{caller_from_pb, caller_to_pb},
+    wire,
+};
 use crate::trace::{self, TRACEPARENT, TraceContext};
 
 const CLUSTER: &str = "quorate-cluster-id";
 const FROM: &str = "quorate-from";
 const TO: &str = "quorate-to";
+const CALLER: &str = "quorate-caller-bin";
 const TIMEOUT_MS: &str = "quorate-timeout-ms";
 
 /// The sender and recipient of a message.
@@ -77,6 +84,20 @@ pub fn with_request_id<T>(mut request: Request<T>, id: &str) -> Request<T> {
         request.metadata_mut().insert(REQUEST_ID, value);
     }
     request
+}
+
+/// Attaches the client on whose behalf the request is sent. The member's own requests have none.
+pub fn with_client<T>(mut request: Request<T>, client: &Caller) -> Request<T> {
+    if let Some(client) = caller_to_pb(client) {
+        request.metadata_mut().insert_bin(CALLER, BinaryMetadataValue::from_bytes(&client.encode_to_vec()));
+    }
+    request
+}
+
+/// Reads the client on whose behalf a request was sent. One that cannot be read counts as nobody.
+pub fn client(metadata: &MetadataMap) -> Caller {
+    let decode = |value: &BinaryMetadataValue| wire::Caller::decode(value.to_bytes().ok()?).ok();
+    caller_from_pb(metadata.get_bin(CALLER).map(|value| decode(value).unwrap_or_default()))
 }
 
 /// Adds the time remaining until the client's deadline.

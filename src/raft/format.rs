@@ -39,8 +39,10 @@ pub fn first_format(operation: &Operation) -> u32 {
         | Operation::Revoke(_)
         | Operation::Expire(_) => 1,
         Operation::EtcdTxn(_) | Operation::SetAlarm(_) | Operation::Time { .. } => 2,
-        Operation::LeaseProgress(_) | Operation::Claim(_) | Operation::Withdraw(_) | Operation::Import(_) => {
-            3
-        }
+        Operation::LeaseProgress(_)
+        | Operation::Claim(_)
+        | Operation::Withdraw(_)
+        | Operation::Import(_)
+        | Operation::Auth(_) => 3,
     }
 }

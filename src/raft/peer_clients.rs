@@ -10,7 +10,7 @@ use quorate_client::{
         v1,
     },
 };
-use quorate_store::state::Applied;
+use quorate_store::state::{Applied, Caller};
 use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
 use tokio::{
     sync::{mpsc, watch},
@@ -21,7 +21,7 @@ use tonic::{Code, Request, Response, Status, Streaming};
 
 use crate::raft::{
     codec,
-    envelope::{Envelope, with_request_id, with_timeout, with_trace},
+    envelope::{Envelope, with_client, with_request_id, with_timeout, with_trace},
     link::{Link, PacedChannel, Pacing},
     members::Members,
     traffic::{PeerChannel, PeerTraffic, Traffic},
@@ -201,9 +201,14 @@ impl PeerClient {
     }
 
     /// Asks the leader for the remaining time of a client's lease, or renews it.
-    pub async fn lease(&mut self, request: pb::LeaseRequest, request_id: &str) -> Result<LeaseTime, Error> {
+    pub async fn lease(
+        &mut self,
+        request: pb::LeaseRequest,
+        client: &Caller,
+        request_id: &str,
+    ) -> Result<LeaseTime, Error> {
         let request = with_request_id(self.request(request), request_id);
-        let reply = self.grpc.lease(request).await;
+        let reply = self.grpc.lease(with_client(request, client)).await;
         let reply = self.answered(reply, RequestKind::Read)?.into_inner();
         let read_index = self.required("read_index", reply.read_index)?;
         Ok(LeaseTime { read_index, remaining: Duration::from_millis(reply.remaining_ms) })
@@ -238,11 +243,12 @@ impl PeerClient {
     pub async fn change_members(
         &mut self,
         request: v1::ChangeMembersRequest,
+        client: &Caller,
         request_id: &str,
         left: Duration,
     ) -> Result<v1::ChangeMembersResponse, Error> {
         let request = with_timeout(with_request_id(self.request(request), request_id), left.mul_f64(0.9));
-        let reply = self.grpc.change_members(request).await;
+        let reply = self.grpc.change_members(with_client(request, client)).await;
         self.answered(reply, RequestKind::Write).map(Response::into_inner)
     }
 

@@ -5,12 +5,13 @@ use std::{
     collections::{BTreeMap, HashMap},
     net::IpAddr,
     sync::{
-        Arc,
+        Arc, OnceLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 
 use parking_lot::Mutex;
+use quorate_store::state::Caller;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -60,6 +61,8 @@ pub struct Connection {
     pub id: u64,
     /// The address of the client, if the transport knows it.
     pub address: Option<IpAddr>,
+    /// The user that the client's verified certificate names.
+    pub certified: OnceLock<Caller>,
     /// The memory held by this connection's calls.
     pub share: Share,
     /// The request bodies that are still arriving.
@@ -77,6 +80,7 @@ impl Connection {
         Connection {
             id: 0,
             address,
+            certified: OnceLock::new(),
             share: Share::new(memory),
             inboxes: Inboxes::default(),
             received: AtomicU64::new(0),

@@ -165,6 +165,11 @@ impl Hub {
         })
     }
 
+    /// Wakes the idle watches, so that they check their permission.
+    pub fn wake_all(&self) {
+        self.shared.synced.lock().unsync_all();
+    }
+
     /// Ends all watches with `reason`, and rejects new ones with the same error.
     pub fn close(&self, reason: Error) {
         if self.shared.closed.set(reason).is_err() {

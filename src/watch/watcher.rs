@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, future::pending, sync::Arc, time::Duration};
 
-use quorate_store::state::{Event, PageQuery, ReadError, StateReader};
+use quorate_store::state::{Caller, Event, Need, PageQuery, ReadError, StateReader};
 use quorate_types::{Error, KeyRange, KeyValue, Revision, Watch, WatchEvent};
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -42,6 +42,7 @@ pub enum Output {
 pub struct Watcher {
     hub: Arc<Shared>,
     subscription: Arc<Subscription>,
+    caller: Caller,
     created: bool,
     /// Events found while catching up that have not been sent yet. They precede everything in the inbox.
     found: VecDeque<Group>,
@@ -86,6 +87,7 @@ impl Watcher {
         Watcher {
             hub,
             subscription,
+            caller: Caller::Trusted,
             created: false,
             found: VecDeque::new(),
             sending: None,
@@ -105,6 +107,11 @@ impl Watcher {
         self.part_bytes = bytes.saturating_add(1);
     }
 
+    /// Makes the watch end as soon as `caller` may no longer read its keys.
+    pub fn restrict_to(&mut self, caller: Caller) {
+        self.caller = caller;
+    }
+
     /// Returns a handle that requests progress reports from this watch.
     pub fn progress_request(&self) -> ProgressRequest {
         ProgressRequest { subscription: self.subscription.clone() }
@@ -115,9 +122,20 @@ impl Watcher {
     ///
     /// # Errors
     /// `Compacted` if the history no longer holds the next events, `Stopped` if the state is
-    /// damaged, or the reason why the hub was closed. The watch has no further output after an
+    /// damaged, a refusal, or the reason why the hub was closed. The watch has no further output after an
     /// error.
     pub async fn next(&mut self) -> Result<Output, Error> {
+        let output = self.next_output().await?;
+        // The state shows a revocation no later than the events after it, so none of them gets past this.
+        self.check_permission()?;
+        Ok(output)
+    }
+
+    fn check_permission(&self) -> Result<(), Error> {
+        Ok(self.hub.state.check(&self.caller, Need::Read(&self.subscription.watch.keys))?)
+    }
+
+    async fn next_output(&mut self) -> Result<Output, Error> {
         if !self.created {
             return self.create();
         }
@@ -147,7 +165,10 @@ impl Watcher {
                 Step::Send(group) => self.sending = Some(Sending { group, sent: 0 }),
                 Step::Progress => return Ok(self.output(Output::Progress(self.sent_revision))),
                 Step::CatchUp(next) => self.catch_up(next).await?,
-                Step::Wait => self.wait().await,
+                Step::Wait => {
+                    self.check_permission()?;
+                    self.wait().await;
+                }
             }
         }
     }

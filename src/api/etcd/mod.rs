@@ -23,9 +23,9 @@ mod snapshot;
 mod txn;
 mod watch;
 
-use quorate_client::api::KvApi;
 use quorate_etcd_proto::{etcdserverpb as pb, mvccpb, v3electionpb, v3lockpb};
-use quorate_types::{CallOptions, Error, Header, KeyRange, Level, NodeId, Range};
+use quorate_store::state::Need;
+use quorate_types::{CallOptions, Error, Header, NodeId};
 use tonic::service::Routes;
 
 pub use self::gate::{refusal, serves};
@@ -108,7 +108,8 @@ impl Etcd {
 
     /// Returns a node handle that acts on behalf of the client that sent `call`.
     fn node(&self, call: &Call) -> Node {
-        self.node.on_behalf_of(Origin::EtcdClient(call.context.origin().client()))
+        self.node
+            .on_behalf_of(Origin::EtcdClient(call.context.origin().client()), call.context.caller().clone())
     }
 
     /// Returns a header with this member's current revision and term.
@@ -124,8 +125,9 @@ impl Etcd {
 
     /// Waits until this member has applied everything that was committed when the call arrived.
     async fn catch_up(&self, call: &Call, options: CallOptions) -> Result<(), Error> {
-        let range = Range { count_only: true, ..Range::new(KeyRange::key("\0")) };
-        self.node(call).range_with(range, Level::Linearizable.into(), options).await.map(drop)
+        let node = self.node(call);
+        node.read_auth(options).await?;
+        node.check(Need::Identity)
     }
 }
 

@@ -161,6 +161,9 @@ where
 }
 
 fn keep_alive_error(id: u64, error: &Error, call: &RpcContext) -> v1::LeaseKeepAliveResponse {
+    if error.refusal().is_some() {
+        call.log(error);
+    }
     v1::LeaseKeepAliveResponse {
         header: None,
         id,

@@ -18,6 +18,7 @@ use quorate_client::pb::{
     convert,
     v1::{self, watch_request},
 };
+use quorate_store::state::Need;
 use quorate_types::{Error, Header, Limit, Revision, Watch};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -101,7 +102,7 @@ impl Multiplexer {
                 return Ok(None);
             }
             match self.next_event().await {
-                Event::Request(request) => self.handle(request?),
+                Event::Request(request) => self.handle(request?).await,
                 Event::Output(id, output) => self.respond(id, output),
                 Event::RequestsEnded | Event::Stopping => {}
             }
@@ -118,11 +119,11 @@ impl Multiplexer {
         }
     }
 
-    fn handle(&mut self, request: v1::WatchRequest) {
+    async fn handle(&mut self, request: v1::WatchRequest) {
         match request.request {
             Some(watch_request::Request::Create(create)) => {
                 let id = if create.watch_id == 0 { self.free_id() } else { create.watch_id };
-                if let Err(error) = self.create(id, create) {
+                if let Err(error) = self.create(id, create).await {
                     self.refuse(id, &error, true);
                 }
             }
@@ -132,7 +133,7 @@ impl Multiplexer {
         }
     }
 
-    fn create(&mut self, id: u64, create: v1::WatchCreate) -> Result<(), Error> {
+    async fn create(&mut self, id: u64, create: v1::WatchCreate) -> Result<(), Error> {
         if self.watches.contains_key(&id) {
             return Err(Error::Invalid(format!(
                 "the stream already has a watch with id {id}: choose another"
@@ -145,7 +146,9 @@ impl Multiplexer {
             return Err(Error::Overloaded { what, limit: limit as u64, retry_after });
         }
         let revision_limit = (!create.fragment).then_some(REVISION_LIMIT);
-        let (outputs, progress) = self.node.open_watch(Watch::try_from(create)?, revision_limit)?;
+        let watch = Watch::try_from(create)?;
+        self.node.authorize(Need::Read(&watch.keys), self.call.part_deadline()).await?;
+        let (outputs, progress) = self.node.open_watch(watch, revision_limit)?;
         let (outputs, abort) = abortable(outputs);
         self.outputs.push(outputs.map(move |output| (id, output)).boxed());
         self.watches.insert(id, OpenWatch { progress, abort, created: false });
@@ -207,6 +210,9 @@ impl Multiplexer {
     /// Reports the error that ended a watch or refused a request. `first` is true if this is the
     /// watch's first response.
     fn refuse(&mut self, id: u64, error: &Error, first: bool) {
+        if error.refusal().is_some() {
+            self.call.log(error);
+        }
         self.ready.push_back(v1::WatchResponse {
             created: first,
             canceled: true,

@@ -422,6 +422,7 @@ mod tests {
             began: Moment::from_origin(Duration::ZERO),
             deadline: Instant::now() + Duration::from_secs(60),
             origin: Origin::Client(client),
+            caller: quorate_store::state::Caller::Trusted,
             permit: None,
         }
     }

@@ -24,8 +24,8 @@ use futures::{
     stream,
 };
 use parking_lot::Mutex;
-use quorate_client::{BackupAnswer, BackupStream};
-use quorate_store::state::snapshot::backup;
+use quorate_client::{BackupAnswer, BackupStream, env::blocking};
+use quorate_store::state::{Need, snapshot::backup};
 use quorate_types::{CallOptions, Consistency, Error, Revision};
 use tokio::{
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
@@ -138,6 +138,7 @@ impl Node {
         let part_timeout = call.left();
         let _permit = node.admission.read(&call)?;
         let proof = node.prove_level(consistency, &call).await?;
+        self.check(Need::Root)?;
         let view = node.state.view();
         let evidence = node.evidence(proof, &view, false, &call);
         let header = node.header(call.request_id.clone(), &view);
@@ -230,7 +231,7 @@ impl Backup {
         match self.source {
             Source::Pending(mut snapshot) => {
                 let (part, source) = match timeout(KEEPALIVE, &mut snapshot).await {
-                    Ok(file) => (backup::head(self.node.inner.cluster_id).into(), Source::Ready(file?)),
+                    Ok(file) => begin(&self.node, file?).await?,
                     Err(_) => (Bytes::new(), Source::Pending(snapshot)),
                 };
                 Ok(Some((part, Backup { source, ..self })))
@@ -238,11 +239,23 @@ impl Backup {
             Source::Ready(file) => {
                 let call = Call { deadline: Instant::now() + self.part_timeout, ..self.call };
                 let (part, file) = read(&self.node, &call, file).await?;
+                self.node.check(Need::Root)?;
                 let rest = Backup { call, source: Source::Ready(file), ..self };
                 Ok((!part.is_empty()).then_some((part, rest)))
             }
         }
     }
+}
+
+/// Returns the first part of the backup of a snapshot, and the source of the others.
+async fn begin(node: &Node, mut file: File) -> Result<(Bytes, Source), Error> {
+    let cluster_id = node.inner.cluster_id;
+    let begin = move || backup::begin(cluster_id, &mut file).map(|part| (part.into(), Source::Ready(file)));
+    blocking(begin).await.map_err(|panic| Error::Stopped(panic.to_string()))?.map_err(unreadable)
+}
+
+fn unreadable(error: io::Error) -> Error {
+    Error::NotReady(format!("it cannot read its snapshot: {error}"))
 }
 
 /// Reads the next part of a file. Returns an empty part at EOF.
@@ -252,7 +265,7 @@ async fn read(node: &Node, call: &Call, file: File) -> Result<(Bytes, File), Err
     let read = move || read_part(&file).map(|part| (part, file));
     let reading = admission.start_read(ReadQueue::Large, permit, call.deadline, read).await?;
     let part = call.within("the next part of the backup", reading).await??;
-    part.map_err(|error| Error::NotReady(format!("it cannot read its snapshot: {error}")))
+    part.map_err(unreadable)
 }
 
 fn read_part(file: &File) -> io::Result<Bytes> {

@@ -23,7 +23,7 @@ use tracing::{info, warn};
 use super::{files::Files, names::BackupId, slot::TimeSlot};
 use crate::{
     backup::{Location, SaveError, Sink, StorageError, save},
-    node::{Inner, Node, Origin},
+    node::{Inner, Node},
 };
 
 /// The maximum stagger between consecutive members within a slot.
@@ -81,7 +81,7 @@ impl From<Error> for BackupError {
 /// Returns once the member stops, after removing an incomplete backup. An object store would keep the parts
 /// of an upload that is merely dropped.
 pub async fn run(node: Arc<Inner>, directory: Location) {
-    let node = Node { inner: node, origin: Origin::Program };
+    let node = Node::trusted(node);
     let mut files = Files::new(directory, node.inner.cluster_id);
     let stop = node.inner.lifecycle.stopping();
     while let Some(slot) = stop.run_until_cancelled(node.next_turn()).await {

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_client::api::LeaseApi;
-use quorate_store::state::{GrantLease, LeaseRecord, Operation, Outcome};
+use quorate_store::state::{Denial, GrantLease, LeaseKeys, LeaseRecord, Need, Operation, Outcome, View};
 use quorate_types::{
-    CallOptions, Error, Grant, Granted, Header, KeptAlive, LeaseId, LeaseInfo, LeaseList, LeaseSummary,
-    Level, Revoked, WriteAnswer, mutant::Mutant,
+    CallOptions, Error, Grant, Granted, Header, KeptAlive, KeyRange, LeaseId, LeaseInfo, LeaseList,
+    LeaseSummary, Level, Revoked, WriteAnswer, mutant::Mutant,
 };
-use tokio::time::sleep;
+use tokio::{task::yield_now, time::sleep};
 use tracing::debug;
 
 pub(super) use self::ids::Requester;
@@ -30,6 +30,9 @@ use crate::raft::{
 
 /// The maximum number of leases returned by one call to [`LeaseApi::leases`].
 const LIST_MAX: u64 = 10_000;
+
+/// A list looks at this many leases, or at as many as it still needs, before it lets other tasks run.
+const CHECKED_AT_ONCE: usize = 256;
 
 /// How often a call rechecks a lease while it waits for log entries that change the lease.
 const PENDING_POLL: Duration = Duration::from_millis(10);
@@ -69,8 +72,8 @@ impl LeaseApi for Node {
             node.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
         node.applied.wait_for(read_index.index, &call).await?;
         let record = node.state.lease(lease).ok_or(Error::LeaseNotFound(lease))?;
-        let key_count = node.state.lease_key_count(lease) as u64;
-        let page = keys_after.map(|after| node.state.keys_of_lease(lease, &after)).unwrap_or_default();
+        let key_count = self.visible_key_count(lease);
+        let page = keys_after.map(|after| self.keys_of_lease(lease, &after)).transpose()?.unwrap_or_default();
         Ok(LeaseInfo {
             header: node.header(call.request_id, &node.state.view()),
             id: lease,
@@ -89,14 +92,14 @@ impl LeaseApi for Node {
         let _permit = node.admission.read(&call)?;
         node.prove_level(Level::Linearizable.into(), &call).await?;
         let limit = if limit == 0 { LIST_MAX } else { limit.min(LIST_MAX) } as usize;
-        let (mut records, view) = node.state.leases(after, limit + 1);
+        let (mut records, view) = self.visible_leases(after, limit + 1).await?;
         let more = records.len() > limit;
         records.truncate(limit);
         let summary = |record: LeaseRecord| LeaseSummary {
             id: record.lease,
             ttl: Duration::from_millis(record.ttl_ms),
             session: record.session,
-            key_count: node.state.lease_key_count(record.lease) as u64,
+            key_count: self.visible_key_count(record.lease),
         };
         let leases = records.into_iter().map(summary).collect();
         Ok(LeaseList { header: node.header(call.request_id, &view), leases, more })
@@ -136,12 +139,55 @@ impl Node {
     }
 }
 
+/// What the caller may learn about leases.
+impl Node {
+    /// Returns the next `limit` or more leases with ids above `after` that the caller may renew or whose keys it may read.
+    async fn visible_leases(
+        &self,
+        mut after: LeaseId,
+        limit: usize,
+    ) -> Result<(Vec<LeaseRecord>, View), Error> {
+        let is_visible = |lease| {
+            self.check(Need::RenewLease(lease)).or_else(|_| self.check(Need::ReadLease(lease))).is_ok()
+        };
+        let mut visible = Vec::new();
+        loop {
+            let wanted = (limit - visible.len()).max(CHECKED_AT_ONCE);
+            let (records, view) = self.inner.state.leases(after, wanted);
+            visible.extend(records.iter().filter(|record| is_visible(record.lease)));
+            self.check(Need::Identity)?;
+            match records.last() {
+                Some(last) if records.len() == wanted && visible.len() < limit => after = last.lease,
+                _ => return Ok((visible, view)),
+            }
+            yield_now().await;
+        }
+    }
+
+    /// Returns the number of a lease's keys, or 0 if the caller may not read them.
+    fn visible_key_count(&self, lease: LeaseId) -> u64 {
+        let count = self.inner.state.lease_key_count(lease) as u64;
+        self.check(Need::ReadLease(lease)).map_or(0, |()| count)
+    }
+
+    fn keys_of_lease(&self, lease: LeaseId, after: &[u8]) -> Result<LeaseKeys, Error> {
+        let page = self.inner.state.keys_of_lease(lease, after);
+        self.check(Need::ReadLease(lease))?;
+        // A key on the page may have left the lease before that check.
+        let is_hidden = |key: &Bytes| self.check(Need::Read(&KeyRange::key(key.clone()))).is_err();
+        if self.is_auth_enabled() && page.keys.iter().any(is_hidden) {
+            return Err(Denial::Lease(lease).into());
+        }
+        Ok(page)
+    }
+}
+
 impl Inner {
     /// Asks the leader for a lease's remaining time, renewing the lease if requested.
     async fn lease_time(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let there = |leader, mut client: PeerClient| async move {
             debug!(request_id = %call.request_id, leader, ?request, "asking the leader about a lease");
-            let asked = client.lease(request, &call.request_id);
+            let asked = client.lease(request, &call.caller, &call.request_id);
             self.await_leader(leader, call.within("the leader's answer about the lease", asked)).await
         };
         self.call_leader(call, || self.lease_time_here(request, call), there).await
@@ -155,6 +201,7 @@ impl Inner {
         let confirming = self.read_index.by_quorum.join(&call.request_id);
         let read_index = call.within("a quorum to confirm the leader", confirming).await??;
         self.applied.wait_for(read_index.index, call).await?;
+        self.state.check(&call.caller, if renew { Need::RenewLease(lease) } else { Need::Identity })?;
         if !renew {
             // Clients take a missing lease to mean that its keys are gone.
             call.within("the lease's keys to be deleted", self.lease_ended(lease)).await?;

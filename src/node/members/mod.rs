@@ -88,7 +88,7 @@ impl Node {
         let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
         let there = |_, mut client: PeerClient| {
             let request = request.clone();
-            async move { client.change_members(request, &call.request_id, call.left()).await }
+            async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
         };
         let here = || node.change_members_here(&change, force, call);
         // Wait for the answer even if the leader changes, because only the answer shows whether the change
@@ -107,6 +107,7 @@ impl Inner {
         call: &Call,
     ) -> Result<ChangedMembers, Error> {
         self.check_is_leader()?;
+        self.require_root(call).await?;
         let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
         let plan = self.current(|current| current.plan(change))?;
         if let MemberChange::Lead(to) = change {

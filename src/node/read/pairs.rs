@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_store::state::{Hold, Listing, Results};
+use quorate_store::state::{Hold, Listing, Need, Plan, Results};
 use quorate_types::{Error, KeyValue, Limit, Revision, TxnResult};
 use tokio::{sync::OwnedSemaphorePermit, time::Instant};
 
@@ -25,6 +25,8 @@ pub enum Fetched {
 pub struct PairReader {
     pub(in crate::node) node: Node,
     pub(in crate::node) call: Call,
+    /// What the answer reads. The permission for it is checked with each page.
+    pub(in crate::node) plan: Arc<Plan>,
     pub(in crate::node) _hold: Hold,
     /// Set if the answer is that of a write.
     pub(in crate::node) written_at: Option<Revision>,
@@ -68,6 +70,7 @@ impl PairReader {
             Ok((convert(pairs), rest))
         });
         let (page, rest) = page.await?;
+        self.node.check(Need::Answer(&self.plan))?;
         *listing = rest;
         Ok(page)
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use quorate_client::ScanAnswer;
-use quorate_store::state::{self, Hold, Page, PageQuery};
+use quorate_store::state::{self, Hold, Need, Page, PageQuery};
 use quorate_types::{CallOptions, Consistency, Error, Header, KeyValue, Range, Scan};
 use tokio::time::Instant;
 
@@ -52,6 +52,7 @@ impl Node {
         let page_timeout = call.left();
         let permit = node.admission.read(&call)?;
         state::validate_range(&Range::new(scan.keys.clone()), &node.config.limits)?;
+        self.authorize(Need::Read(&scan.keys), call.deadline).await?;
         let proof = node.prove_level(consistency, &call).await?;
         let (hold, view) = node.state.hold(scan.revision).map_err(|error| node.unreadable(error))?;
         let revision = if scan.revision == 0 { view.revision } else { scan.revision };
@@ -109,6 +110,7 @@ impl Cursor {
         };
         let reading = node.inner.admission.start_read(ReadQueue::Large, permit, call.deadline, read).await?;
         let (page, scan) = call.within("the next page of the scan", reading).await??;
+        node.check(Need::Read(&scan.keys))?;
         let Page { kvs, next, .. } = page.map_err(|error| node.inner.unreadable(error))?;
         let rest = next.map(|after| Cursor { node, call, page_timeout, scan, hold, after: Some(after) });
         Ok((kvs, rest))

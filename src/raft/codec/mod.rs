@@ -19,7 +19,9 @@ mod tests;
 use quorate_client::pb::convert::{all, each};
 use quorate_types::Error;
 
-pub use self::command::{COMMAND, TXN_DEPTH_MAX, decode_command, encode_command};
+pub use self::command::{
+    COMMAND, TXN_DEPTH_MAX, caller_bytes, caller_from_pb, caller_to_pb, decode_command, encode_command,
+};
 pub use self::entry::{entry_from_pb, from_record, to_record};
 pub use self::membership::{
     decode_membership, encode_membership, membership_from_pb, nodes_from_pb, nodes_to_pb,

@@ -381,7 +381,7 @@ fn any_command() -> impl Strategy<Value = Command> {
     let guard =
         (bytes(), any::<u64>()).prop_map(|(owner_key, fencing_token)| Guard { owner_key, fencing_token });
     ("[a-z0-9]{0,8}", session, prop::collection::vec(guard, 0..3), op)
-        .prop_map(|(request_id, session, guards, op)| Command { request_id, session, guards, op })
+        .prop_map(|(request_id, session, guards, op)| Command { request_id, session, guards, ..op.into() })
 }
 
 proptest! {

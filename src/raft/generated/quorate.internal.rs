@@ -10,9 +10,13 @@ pub struct Command {
     /// If any guard does not hold, the command is refused.
     #[prost(message, repeated, tag = "3")]
     pub guards: ::prost::alloc::vec::Vec<Guard>,
+    /// The command is refused unless this caller may run it. Without a caller it is trusted. Versions that do not
+    /// know the field skip it, which is right, because their clusters have no users.
+    #[prost(message, optional, tag = "4")]
+    pub caller: ::core::option::Option<Caller>,
     #[prost(
         oneof = "command::Op",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 18, 19, 21, 22, 23, 24"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 20, 18, 19, 21, 22, 23, 24, 25"
     )]
     pub op: ::core::option::Option<command::Op>,
 }
@@ -50,6 +54,8 @@ pub mod command {
         Withdraw(super::Withdraw),
         #[prost(message, tag = "24")]
         Import(super::Import),
+        #[prost(message, tag = "25")]
+        Auth(super::AuthUpdate),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -368,6 +374,38 @@ pub struct ImportedPair {
     pub version: u64,
     #[prost(uint64, tag = "6")]
     pub lease: u64,
+}
+/// A client, as identified by the member that received its request. Empty for one without credentials.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Caller {
+    #[prost(string, tag = "1")]
+    pub user: ::prost::alloc::string::String,
+    /// The version of the password that the user logged in with. 0 for a certificate.
+    #[prost(uint64, tag = "2")]
+    pub password_version: u64,
+    #[prost(bool, tag = "3")]
+    pub has_bad_token: bool,
+}
+/// Changes the users, the roles or the switch. Each kind uses only the fields that it needs.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuthUpdate {
+    /// 1 enable, 2 disable, 3 add user, 4 delete user, 5 set password, 6 grant role, 7 revoke role, 8 add role,
+    /// 9 delete role, 10 grant permission, 11 revoke permission, 12 offer a signing key.
+    #[prost(uint32, tag = "1")]
+    pub kind: u32,
+    #[prost(string, tag = "2")]
+    pub user: ::prost::alloc::string::String,
+    #[prost(string, optional, tag = "3")]
+    pub password_hash: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(string, tag = "4")]
+    pub role: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "5")]
+    pub keys: ::core::option::Option<KeyRange>,
+    /// 1 read, 2 write, 3 both.
+    #[prost(uint32, tag = "6")]
+    pub access: u32,
+    #[prost(bytes = "bytes", tag = "7")]
+    pub signing_key: ::prost::bytes::Bytes,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LogId {

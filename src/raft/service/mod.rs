@@ -23,7 +23,7 @@ use quorate_client::{
     env::{Env, Incoming, Moment},
     pb::{convert::to_status, v1},
 };
-use quorate_store::state::Applied;
+use quorate_store::state::{Applied, Caller};
 use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId};
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status, Streaming};
@@ -33,7 +33,7 @@ pub use self::refusals::Refusals;
 use self::{counted::Counted, validate::Validator};
 use super::{
     codec,
-    envelope::{Envelope, request_id, timeout, trace_context},
+    envelope::{self, Envelope, request_id, timeout, trace_context},
     link::pace_response,
     log_store::LogStore,
     members::{MemberStatus, Members},
@@ -109,6 +109,7 @@ pub trait LeaderHandler: ReadIndexHandler {
     fn change_members(
         &self,
         from: NodeId,
+        client: Caller,
         request: v1::ChangeMembersRequest,
         options: CallOptions,
     ) -> impl Future<Output = Result<v1::ChangeMembersResponse, Error>> + Send;
@@ -117,6 +118,7 @@ pub trait LeaderHandler: ReadIndexHandler {
     fn lease(
         &self,
         from: NodeId,
+        client: Caller,
         request: pb::LeaseRequest,
         options: CallOptions,
     ) -> impl Future<Output = Result<LeaseTime, Error>> + Send;
@@ -435,7 +437,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     async fn lease(&self, request: Request<pb::LeaseRequest>) -> Answer<pb::LeaseReply> {
         let (context, caller) = self.admit(&request)?;
         let (id, options) = request_options(&request);
-        let answer = context.leader.lease(caller.from, request.into_inner(), options).await;
+        let answer = context
+            .leader
+            .lease(caller.from, envelope::client(request.metadata()), request.into_inner(), options)
+            .await;
         let LeaseTime { read_index, remaining } = answer.map_err(|error| to_status(&error, &id))?;
         let remaining_ms = remaining.as_millis() as u64;
         Ok(Response::new(pb::LeaseReply { read_index: Some(read_index.into()), remaining_ms }))
@@ -456,7 +461,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     ) -> Answer<v1::ChangeMembersResponse> {
         let (context, caller) = self.admit(&request)?;
         let (id, options) = request_options(&request);
-        let changed = context.leader.change_members(caller.from, request.into_inner(), options).await;
+        let changed = context
+            .leader
+            .change_members(caller.from, envelope::client(request.metadata()), request.into_inner(), options)
+            .await;
         changed.map(Response::new).map_err(|error| to_status(&error, &id))
     }
 

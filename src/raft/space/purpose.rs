@@ -18,7 +18,7 @@
 //! The last part of the reserve is for files that keep growing even after writes are refused: the log has
 //! segments of up to 16 MiB, and the state is written a few seconds later than the log.
 
-use quorate_store::state::{Command, EtcdOp, Operation, View};
+use quorate_store::state::{AuthUpdate, Command, EtcdOp, Operation, View};
 use quorate_types::{Op, Txn};
 
 use super::{MEASURE_BYTES, Unit};
@@ -67,6 +67,8 @@ impl Purpose {
                 let View { compact_revision, revision, .. } = view();
                 if compact_revision < *to && *to <= revision { Purpose::Reclaim } else { Purpose::Keep }
             }
+            // Whoever wants to compact must be able to log in.
+            Operation::Auth(update) if matches!(**update, AuthUpdate::OfferSigningKey(_)) => Purpose::Reclaim,
             Operation::Put(_) | Operation::Grant(_) | Operation::Import(_) => Purpose::Add,
             Operation::Delete(delete) if stores_answer && delete.prev_kv => Purpose::Add,
             Operation::Txn(txn) if adds(txn, stores_answer) => Purpose::Add,
@@ -78,6 +80,7 @@ impl Purpose {
             | Operation::SetAlarm(_)
             | Operation::Claim(_)
             | Operation::Withdraw(_)
+            | Operation::Auth(_)
             | Operation::Marker
             | Operation::Revoke(_)
             | Operation::Time { .. } => Purpose::Keep,

@@ -13,9 +13,10 @@ use quorate_client::{
     env::{BoxIo, Net},
     tls::{
         Certificates, LogLimit, Reloaded, TlsFiles, TlsNet, Usage, check_member, client_config, explain,
-        provider,
+        provider, user_name,
     },
 };
+use quorate_store::state::Caller;
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig, ServerConnection,
     client::verify_server_cert_signed_by_trust_anchor,
@@ -138,6 +139,9 @@ impl Acceptor {
             })
         {
             return Err(self.refuse(stream.into_inner().0, error).await);
+        }
+        if let Some(user) = session.peer_certificates().and_then(|chain| user_name(chain.first()?)) {
+            stream.get_ref().0.connection.certified.get_or_init(|| Caller::user(user, None));
         }
         let is_http2 = session.alpn_protocol() == Some(HTTP2);
         Ok((BoxIo::new(stream), is_http2))

@@ -8,6 +8,7 @@ pub mod files;
 mod identity;
 mod reloaded;
 mod self_signed;
+mod subject;
 
 use std::{
     error::Error,
@@ -34,6 +35,7 @@ pub use self::{
     certificate::{Usage, Validity},
     explanation::explain,
     reloaded::{Configure, Reloaded, Requirement},
+    subject::user_name,
 };
 use crate::env::{BoxIo, Listener, Net};
 pub use crate::log_limit::LogLimit;

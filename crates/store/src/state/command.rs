@@ -8,10 +8,13 @@ use quorate_types::{
     OpResult, Put, Revision, Revoked, SessionSeq, Txn, TxnResult,
 };
 
-use super::apply::{
-    claims::{Claim, LockCall},
-    etcd::{EtcdOp, EtcdTxn},
-    import::Import,
+use super::{
+    AuthUpdate, Caller, Denial,
+    apply::{
+        claims::{Claim, LockCall},
+        etcd::{EtcdOp, EtcdTxn},
+        import::Import,
+    },
 };
 
 /// A decoded command from the replicated log.
@@ -23,13 +26,15 @@ pub struct Command {
     pub session: Option<SessionSeq>,
     /// Fencing guards. The command is refused unless all of them hold.
     pub guards: Vec<Guard>,
+    /// The command is refused unless this caller may run it.
+    pub caller: Caller,
     pub op: Operation,
 }
 
 impl From<Operation> for Command {
-    /// Creates a command without a request id, session or guards.
+    /// Creates a trusted command without a request id, session or guards.
     fn from(op: Operation) -> Command {
-        Command { request_id: String::new(), session: None, guards: Vec::new(), op }
+        Command { request_id: String::new(), session: None, guards: Vec::new(), caller: Caller::Trusted, op }
     }
 }
 
@@ -55,6 +60,7 @@ pub enum Operation {
     /// Withdraws the claims of calls that have failed.
     Withdraw(Vec<LockCall>),
     Import(Import),
+    Auth(Box<AuthUpdate>),
 }
 
 impl Operation {
@@ -271,6 +277,7 @@ pub enum Refusal {
     KeyNotFound(Bytes),
     /// An alarm blocks the command.
     Alarm(Alarm),
+    Denied(Denial),
     TooMany {
         what: String,
         limit: u64,
@@ -312,6 +319,12 @@ pub enum Refusal {
 /// expires or is revoked.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+impl From<Denial> for Refusal {
+    fn from(denial: Denial) -> Refusal {
+        Refusal::Denied(denial)
+    }
+}
+
 impl From<Refusal> for Error {
     fn from(refusal: Refusal) -> Error {
         match refusal {
@@ -321,6 +334,7 @@ impl From<Refusal> for Error {
             Refusal::LeaseExists(lease) => Error::LeaseExists(lease),
             Refusal::KeyNotFound(key) => Error::KeyNotFound(key),
             Refusal::Alarm(alarm) => Error::Alarm(alarm),
+            Refusal::Denied(denial) => denial.into(),
             Refusal::TooMany { what, limit } => Error::Overloaded { what, limit, retry_after: RETRY_AFTER },
             Refusal::TooMuchWork { what, limit, actual } => Error::TooLarge { what, limit, actual },
             Refusal::SessionExpired(session) => Error::SessionExpired(session),

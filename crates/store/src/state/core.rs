@@ -6,14 +6,18 @@
 //! only records that are not visible at any readable revision. A reader whose revision is compacted in the
 //! meantime notices this and returns [`ReadError::Compacted`].
 
-use std::{sync::Arc, vec};
+use std::{
+    sync::{Arc, atomic::AtomicBool},
+    vec,
+};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use quorate_types::{KeyRange, LogId, Revision, mutant::Mutant};
+use quorate_types::{KeyRange, LeaseId, LogId, Revision, mutant::Mutant};
 
 use super::{
     Corruption, Membership, ReadError, View,
+    auth::rules::Facts,
     compaction::Progress,
     format::{
         block::{self, Record, RecordId, RecordMeta, RecordReader},
@@ -90,6 +94,16 @@ impl Published {
     pub fn check_readable(&self, requested: Revision) -> Result<(), ReadError> {
         let compacted = self.head.compact_revision;
         if requested < compacted { Err(ReadError::Compacted { requested, compacted }) } else { Ok(()) }
+    }
+}
+
+impl Facts for Published {
+    fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    fn next_key_of(&self, lease: LeaseId, from: &[u8]) -> Option<Bytes> {
+        self.index.leased.keys_from(lease, from).next()
     }
 }
 
@@ -340,6 +354,9 @@ impl Iterator for Walk<'_> {
 /// The current state, shared by all handles. Installing a snapshot replaces it as a whole.
 pub(crate) struct SharedCore {
     pub core: RwLock<Arc<Core>>,
+    /// Whether authentication is enabled. It spares readers the locks while it is not. It changes under the lock
+    /// that publishes the state, so whoever has seen a state finds the flag at least as new.
+    pub is_auth_enabled: AtomicBool,
 }
 
 impl SharedCore {

@@ -1,6 +1,6 @@
 //! The single writer of the state: applies log entries to a batch and commits it.
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 use parking_lot::{RwLock, RwLockWriteGuard};
 use quorate_types::{LeaseId, LogId, mutant::Mutant};
@@ -28,6 +28,8 @@ pub struct Committed {
     pub events: Option<Vec<Event>>,
     /// Lease changes, in log order.
     pub leases: Vec<LeaseChange>,
+    /// Whether the users or roles have changed.
+    pub has_auth_changes: bool,
 }
 
 /// A change that affects the countdowns of leases.
@@ -78,8 +80,9 @@ impl StateMachine {
     /// the index.
     pub fn open(engine: Arc<dyn Engine>) -> Result<StateMachine, Corruption> {
         let (core, journal) = Core::open(engine)?;
+        let is_auth_enabled = core.published.read().leases.auth.is_enabled().into();
         let core = RwLock::new(Arc::new(core));
-        Ok(StateMachine { shared: Arc::new(SharedCore { core }), journal })
+        Ok(StateMachine { shared: Arc::new(SharedCore { core, is_auth_enabled }), journal })
     }
 
     /// Returns a handle for reads. It can be used on any thread, concurrently with apply.
@@ -135,8 +138,12 @@ impl StateMachine {
         }
         batch.head.put(&mut writes, content);
         core.engine.write(&writes)?;
+        let has_auth_changes = batch.lease_ops.iter().any(|op| matches!(op, LeaseOp::Auth(_)));
         {
             let mut published = add_to_index(&core, &batch)?;
+            if has_auth_changes {
+                self.shared.is_auth_enabled.store(batch.leases.auth.is_enabled(), Ordering::Release);
+            }
             published.keys = published.index.live();
             published.head = batch.head;
             published.added = added;
@@ -149,6 +156,7 @@ impl StateMachine {
         Ok(Committed {
             events: batch.sweeps.is_empty().then(|| batch.changes.into_iter().map(Event::new).collect()),
             leases: batch.lease_ops.iter().filter_map(LeaseChange::from_op).collect(),
+            has_auth_changes,
         })
     }
 
@@ -163,6 +171,9 @@ impl StateMachine {
     pub fn replace(&mut self, new: StateMachine) -> RetiredState {
         self.journal = new.journal;
         let mut core = self.shared.core.write();
+        self.shared
+            .is_auth_enabled
+            .store(new.shared.is_auth_enabled.load(Ordering::Acquire), Ordering::Release);
         RetiredState { _core: std::mem::replace(&mut *core, new.shared.core()) }
     }
 }

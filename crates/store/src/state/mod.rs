@@ -39,6 +39,11 @@
 //! A [`Refusal`] is a normal answer: it is deterministic, and nothing was changed. A [`Corruption`] means
 //! that this member's state is unusable: the engine failed, data is damaged, or the log has a gap.
 //!
+//! # Permissions
+//!
+//! A command names its [`Caller`], and is refused unless the users and roles ([`Auth`]) allow it at that point in
+//! the log. Reads are not checked by themselves: call [`StateReader::check`].
+//!
 //! # Bounded work
 //!
 //! A command that visits, deletes or reads too much is refused, because all other writes would have
@@ -64,6 +69,7 @@
 //!   on them ([`Claim`]).
 
 mod apply;
+mod auth;
 mod command;
 mod compaction;
 mod core;
@@ -89,6 +95,7 @@ pub use self::{
         import::Import,
         validate::{validate_command, validate_range},
     },
+    auth::{Auth, AuthUpdate, Caller, Denial, Identity, Need, SigningKey, UserRecord},
     command::{
         Applied, Command, Expire, ExpiredLease, GrantLease, IdleLease, LeaseProgress, Operation, Outcome,
         Refusal, SetAlarm,

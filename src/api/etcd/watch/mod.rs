@@ -18,9 +18,10 @@ use futures::{
     stream::{self, BoxStream, FuturesUnordered, StreamFuture, abortable},
 };
 use quorate_client::pb::convert::{RequestKind, from_status};
-use quorate_types::{Error, KeyRange, Revision, Watch};
+use quorate_store::state::Need;
+use quorate_types::{Error, KeyRange, Refusal, Revision, Watch};
 use tokio::time::{Instant, sleep_until};
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Code, Request, Response, Status, Streaming};
 
 use self::{
     batch::{Item, batches},
@@ -133,7 +134,10 @@ impl Multiplexer {
                 return Ok(None);
             }
             match self.next_event().await {
-                Next::Request(request) => self.handle(request.map_err(|status| self.unreadable(status))?)?,
+                Next::Request(request) => {
+                    let request = request.map_err(|status| self.unreadable(status))?;
+                    self.handle(request).await?;
+                }
                 Next::Output(id, output) => self.respond(id, output)?,
                 Next::Ended(error) => return Err(self.failure(error)),
                 Next::AskAgain => self.ask_again(),
@@ -198,10 +202,10 @@ impl Multiplexer {
         }
     }
 
-    fn handle(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
+    async fn handle(&mut self, request: pb::WatchRequest) -> Result<(), Status> {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
-                let response = self.create(create)?;
+                let response = self.create(create).await?;
                 self.ready.push_back(response);
             }
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id),
@@ -219,13 +223,19 @@ impl Multiplexer {
     /// # Errors
     /// Ends the stream if this member is starting or stopping. Clients retry after a stream error, whereas
     /// they treat a rejected watch as final.
-    fn create(&mut self, create: WatchCreateRequest) -> Result<pb::WatchResponse, Status> {
+    async fn create(&mut self, create: WatchCreateRequest) -> Result<pb::WatchResponse, Status> {
         if create.start_revision < 0 {
             return Ok(self.rejection(&COMPACTED.text));
         }
         let keys = watched_keys(&create);
         if keys.is_empty() {
             return Ok(self.rejection(WATCH_RANGE_EMPTY));
+        }
+        let (node, deadline) = (self.etcd.node(&self.call), self.call.context.part_deadline());
+        match node.authorize(Need::Read(&keys), deadline).await {
+            Ok(()) => {}
+            Err(error) if error.refusal().is_some() => return Ok(self.rejection(&self.refusal_reason(error))),
+            Err(error) => return Err(self.resumed_after(error)),
         }
         let Some(id) = self.id_for(create.watch_id) else { return Ok(self.rejection(WATCH_ID_TAKEN)) };
         let present = self.etcd.header().revision as Revision;
@@ -239,6 +249,17 @@ impl Multiplexer {
         self.progress.created(id, present.max((create.start_revision as Revision).saturating_sub(1)));
         self.ask_later(id);
         Ok(pb::WatchResponse { created: true, ..self.response_at(id, present) })
+    }
+
+    /// Formats a refusal as Go prints a status, which is how etcd's clients recognize it.
+    fn refusal_reason(&self, error: Error) -> String {
+        let status = self.call.status(error);
+        format!("rpc error: code = {:?} desc = {}", status.code(), status.message())
+    }
+
+    /// Returns a status after which the client opens a new stream, with a new login, and resumes its watches.
+    fn resumed_after(&self, error: Error) -> Status {
+        self.call.status(EtcdError { code: Code::Unavailable, ..error.into() })
     }
 
     fn rejection(&self, reason: &str) -> pb::WatchResponse {
@@ -339,6 +360,13 @@ impl Multiplexer {
                 let response =
                     pb::WatchResponse { compact_revision: compacted as i64, ..self.response_at(id, 0) };
                 self.end(id, response);
+            }
+            Err(error) if error.refusal().is_some_and(Refusal::needs_login) => {
+                return Err(self.resumed_after(error));
+            }
+            Err(error) if error.refusal().is_some() => {
+                let cancel_reason = self.refusal_reason(error);
+                self.end(id, pb::WatchResponse { cancel_reason, ..self.response(id) });
             }
             Err(error) => return Err(self.failure(error)),
         }

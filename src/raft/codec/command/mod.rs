@@ -1,6 +1,7 @@
 //! Encoding of commands. This is the format of the replicated log, so its protobuf tags must never
 //! change (`proto/quorate/internal/command.proto`).
 
+mod auth;
 mod etcd;
 mod import;
 mod leases;
@@ -15,6 +16,7 @@ use quorate_types::{
     Txn, same_fields, same_variants,
 };
 
+pub use self::auth::{caller_bytes, caller_from_pb, caller_to_pb};
 use super::{CodecError, all, each, parse, parts};
 use crate::raft::wire::{self as pb, command::Op as PbCommand, op::Op as PbOp};
 
@@ -58,7 +60,7 @@ fn depth(txn: &Txn) -> usize {
 }
 
 impl From<Command> for pb::Command {
-    fn from(Command { request_id, session, guards, op }: Command) -> Self {
+    fn from(Command { request_id, session, guards, caller, op }: Command) -> Self {
         let op = match op {
             Operation::Put(put) => PbCommand::Put(put.into()),
             Operation::Delete(delete) => PbCommand::Delete(delete.into()),
@@ -75,8 +77,10 @@ impl From<Command> for pb::Command {
             Operation::Claim(claim) => PbCommand::Claim((*claim).into()),
             Operation::Withdraw(calls) => PbCommand::Withdraw(pb::Withdraw { calls: each(calls) }),
             Operation::Import(import) => PbCommand::Import(import.into()),
+            Operation::Auth(update) => PbCommand::Auth((*update).into()),
         };
-        pb::Command { request_id, session: session.map(Into::into), guards: each(guards), op: Some(op) }
+        let (session, caller) = (session.map(Into::into), caller_to_pb(&caller));
+        pb::Command { request_id, session, guards: each(guards), caller, op: Some(op) }
     }
 }
 
@@ -100,9 +104,10 @@ impl TryFrom<pb::Command> for Command {
             PbCommand::Claim(claim) => Operation::Claim(Box::new(claim.try_into()?)),
             PbCommand::Withdraw(withdraw) => Operation::Withdraw(each(withdraw.calls)),
             PbCommand::Import(import) => Operation::Import(import.into()),
+            PbCommand::Auth(update) => Operation::Auth(Box::new(update.try_into()?)),
         };
-        let session = command.session.map(Into::into);
-        Ok(Command { request_id: command.request_id, session, guards: each(command.guards), op })
+        let (session, caller) = (command.session.map(Into::into), caller_from_pb(command.caller));
+        Ok(Command { request_id: command.request_id, session, guards: each(command.guards), caller, op })
     }
 }
 

@@ -33,7 +33,7 @@ use quorate_client::{
 };
 use quorate_store::{
     log::{Disk, Queue},
-    state::{Applied, Operation},
+    state::{Applied, Caller, Operation},
 };
 use quorate_types::{CallOptions, Error, LogId, NodeId, Put};
 use tokio::task::JoinHandle;
@@ -174,13 +174,14 @@ impl LeaderHandler for UnusedNode {
     async fn change_members(
         &self,
         _: NodeId,
+        _: Caller,
         _: ChangeMembersRequest,
         _: CallOptions,
     ) -> Result<ChangeMembersResponse, Error> {
         Err(Error::NoLeader)
     }
 
-    async fn lease(&self, _: NodeId, _: LeaseRequest, _: CallOptions) -> Result<LeaseTime, Error> {
+    async fn lease(&self, _: NodeId, _: Caller, _: LeaseRequest, _: CallOptions) -> Result<LeaseTime, Error> {
         Err(Error::NoLeader)
     }
 }

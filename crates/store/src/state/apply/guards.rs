@@ -4,24 +4,33 @@ use bytes::Bytes;
 use quorate_types::{Guard, LockKey, Revision, mutant::Mutant};
 
 use super::batch::ApplyBatch;
-use crate::state::{Refusal, Rules, format::block::RecordMeta};
+use crate::state::{Caller, Need, Refusal, Rules, auth::rules, format::block::RecordMeta};
 
 /// The maximum number of keys scanned to find the current holder of a lost lock. The scan takes about 100 µs.
 /// The limit affects the answer, so it must be the same on all members.
 const QUEUE_KEYS_MAX: usize = 1024;
 
 /// A guard holds if its key exists, its create revision equals the fencing token, and its lease is live.
-pub(crate) fn check(batch: &ApplyBatch, guards: &[Guard]) -> Result<(), Refusal> {
+pub(crate) fn check(batch: &ApplyBatch, guards: &[Guard], caller: &Caller) -> Result<(), Refusal> {
     for Guard { owner_key, fencing_token } in guards.iter().filter(|_| !Mutant::GuardIgnored.is_on()) {
         let found = batch.find(owner_key).filter(|found| is_live(batch, &found.meta));
         let create = found.map(|found| found.meta.create);
         if create != Some(*fencing_token) {
-            let current_token = current_token(batch, owner_key).or(create).unwrap_or(0);
+            let current_token = current_token(batch, owner_key)
+                .filter(|_| may_read_queue(batch, caller, owner_key))
+                .or(create)
+                .unwrap_or(0);
             let owner_key = owner_key.clone();
             return Err(Refusal::LockLost { owner_key, token: *fencing_token, current_token });
         }
     }
     Ok(())
+}
+
+/// Whether the caller may learn about the other entries in the queue that `key` belongs to.
+fn may_read_queue(batch: &ApplyBatch, caller: &Caller, key: &Bytes) -> bool {
+    LockKey::name_in(key)
+        .is_none_or(|name| rules::check(batch, caller, Need::Read(&LockKey::queue(&name))).is_ok())
 }
 
 /// Whether a key's lease, if it has one, can still hold a lock.

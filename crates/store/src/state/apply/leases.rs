@@ -6,13 +6,13 @@ use quorate_types::{Granted, LeaseId, LogId, Revoked, mutant::Mutant};
 
 use super::{Abort, Execution};
 use crate::state::{
-    Outcome, Refusal, Rules,
+    Caller, Outcome, Refusal, Rules,
     command::{Expire, ExpiredLease, GrantLease, IdleLease, LeaseProgress},
     leases::{LeaseRecord, op::LeaseOp},
 };
 
 impl Execution<'_> {
-    pub(crate) fn grant(&mut self, at: LogId, grant: &GrantLease) -> Result<Outcome, Abort> {
+    pub(crate) fn grant(&mut self, at: LogId, grant: &GrantLease, caller: &Caller) -> Result<Outcome, Abort> {
         let lease = match grant.lease {
             0 => self.batch.leases.generate_id(grant.generated_id_min, at.index),
             chosen => chosen,
@@ -26,6 +26,9 @@ impl Execution<'_> {
         }
         let granted = LeaseRecord { lease, ttl_ms, session, granted_at: at.index };
         self.batch.push_lease_op(LeaseOp::Grant(granted));
+        if let Some(owner) = self.batch.leases.auth.owner_for(caller) {
+            self.batch.push_lease_op(LeaseOp::Owner { lease, owner });
+        }
         Ok(Outcome::Grant(Granted { id: lease, ttl: Duration::from_millis(ttl_ms) }))
     }
 

@@ -1,4 +1,4 @@
-//! Executes one command on a batch: session deduplication first, then guards, then the operation.
+//! Executes one command on a batch: session deduplication first, then permissions, guards and the operation.
 //!
 //! `answer` builds the pairs that a command returns, and `budget` bounds its work.
 
@@ -21,7 +21,8 @@ use quorate_types::{Alarm, KeyRange, KeyValue, LeaseId, LogId, Put, Revision, Se
 pub(crate) use self::answer::{ANSWER_BYTES_MAX, PAIR_OVERHEAD_BYTES};
 use self::{answer::AnswerBudget, batch::ApplyBatch, budget::Budget};
 use super::{
-    Applied, Command, Corruption, Outcome, Refusal, Rules,
+    Applied, AuthUpdate, Command, Corruption, Need, Outcome, Refusal, Rules,
+    auth::rules,
     command::{Operation, SetAlarm, is_range},
     core::FoundKey,
     format::{
@@ -55,6 +56,11 @@ impl From<Refusal> for Abort {
 /// Applies the command in log entry `at`.
 pub(crate) fn apply(batch: &mut ApplyBatch, at: LogId, command: &Command) -> Result<Applied, Corruption> {
     let Some(request) = &command.session else { return apply_new(batch, at, command) };
+    // This refusal is not stored, so the client can log in and repeat the request. A retry is not judged again:
+    // it gets the first answer even if the permission is gone, or its client would take it for a failed write.
+    if let Err(refusal) = rules::check_session(&batch.leases, &command.caller, request.id) {
+        return Ok(applied(batch, at, Outcome::Refused(refusal)));
+    }
     match batch.leases.look_up(request) {
         Ok(Some(stored)) => Ok(stored),
         Ok(None) => apply_and_store(batch, at, command, request),
@@ -136,21 +142,22 @@ pub(crate) struct Execution<'a> {
 impl Execution<'_> {
     /// Executes the command, and advances the store's revision if any key has changed.
     fn command(&mut self, at: LogId, command: &Command) -> Result<Outcome, Abort> {
-        guards::check(self.batch, &command.guards)?;
+        rules::check(self.batch, &command.caller, Need::Run(command)).map_err(Refusal::from)?;
+        guards::check(self.batch, &command.guards, &command.caller)?;
         self.check_alarms(&command.op)?;
-        let outcome = self.operation(at, &command.op)?;
+        let outcome = self.operation(at, command)?;
         self.batch.head.revision += u64::from(self.changes > 0);
         Ok(self.answer.finish(outcome))
     }
 
-    fn operation(&mut self, at: LogId, op: &Operation) -> Result<Outcome, Abort> {
-        match op {
+    fn operation(&mut self, at: LogId, command: &Command) -> Result<Outcome, Abort> {
+        match &command.op {
             Operation::Put(put) => self.put(put).map(Outcome::Put),
             Operation::Delete(delete) => self.delete(delete).map(Outcome::Delete),
             Operation::Txn(txn) => self.txn(txn).map(Outcome::Txn),
             Operation::Compact(revision) => self.compact(*revision),
             Operation::Marker => Ok(Outcome::Marker),
-            Operation::Grant(grant) => self.grant(at, grant),
+            Operation::Grant(grant) => self.grant(at, grant, &command.caller),
             Operation::Revoke(lease) => self.revoke(*lease),
             Operation::Expire(expire) => Ok(self.expire(at, expire)),
             Operation::Time { unix_ms } => Ok(self.record_time(*unix_ms)),
@@ -160,11 +167,12 @@ impl Execution<'_> {
             Operation::Claim(claim) => self.claim(claim),
             Operation::Withdraw(calls) => Ok(self.withdraw(calls)),
             Operation::Import(import) => self.import(import),
+            Operation::Auth(update) => self.update_auth(update),
         }
     }
 
     /// Refuses operations that a raised alarm blocks. Markers, recorded times, the countdown and expiry of
-    /// leases, and alarm changes are always allowed.
+    /// leases, and changes to alarms and users are always allowed: clearing an alarm may need a login.
     fn check_alarms(&self, op: &Operation) -> Result<(), Refusal> {
         let refuse = |alarm, forbidden: bool| match forbidden && self.batch.leases.is_raised(alarm) {
             true => Err(Refusal::Alarm(alarm)),
@@ -177,9 +185,17 @@ impl Execution<'_> {
                 | Operation::LeaseProgress(_)
                 | Operation::Expire(_)
                 | Operation::SetAlarm(_)
+                | Operation::Auth(_)
         );
         refuse(Alarm::Corrupt, !is_exempt)?;
         refuse(Alarm::NoSpace, op.adds_data())
+    }
+
+    fn update_auth(&mut self, update: &AuthUpdate) -> Result<Outcome, Abort> {
+        for op in self.batch.leases.auth.effects(update)? {
+            self.batch.push_lease_op(op.into());
+        }
+        Ok(Outcome::Marker)
     }
 
     fn set_alarm(&mut self, set: SetAlarm) -> Result<Outcome, Abort> {

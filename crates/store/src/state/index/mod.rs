@@ -116,17 +116,17 @@ impl LeasedKeys {
         }
     }
 
-    /// Iterates over the keys of a lease, in order.
-    pub fn keys(&self, lease: LeaseId) -> impl Iterator<Item = Bytes> {
-        self.keys_after(lease, b"")
+    /// Iterates in order over a lease's keys, beginning at `from`.
+    pub fn keys_from(&self, lease: LeaseId, from: &[u8]) -> impl Iterator<Item = Bytes> {
+        let range = (Bound::Included(from), Bound::Unbounded);
+        let keys = self.by_lease.get(&lease).into_iter();
+        keys.flat_map(move |keys| keys.range::<[u8], _>(range)).map(|key| Bytes::copy_from_slice(key))
     }
 
     /// Iterates in order over a lease's keys that sort after `after`. Keys are never empty, so an empty
     /// `after` selects them all.
     pub fn keys_after(&self, lease: LeaseId, after: &[u8]) -> impl Iterator<Item = Bytes> {
-        let range = (Bound::Excluded(after), Bound::Unbounded);
-        let keys = self.by_lease.get(&lease).into_iter();
-        keys.flat_map(move |keys| keys.range::<[u8], _>(range)).map(|key| Bytes::copy_from_slice(key))
+        self.keys_from(lease, after).skip_while(move |key| key == after)
     }
 
     /// Iterates over the leases that have keys, in order.

@@ -19,6 +19,7 @@ use super::{Leases, op::LeaseOp};
 use crate::{
     state::{
         Corruption,
+        auth::op::AuthOp,
         format::codec::{self, Malformed},
     },
     storage::{Batch, Engine, Key},
@@ -95,7 +96,8 @@ impl Journal {
         old.for_each(|number| batch.delete(Key::Leases { number }.encode()));
         let first = self.last + 1;
         *self = Journal { first, last: first, ..Journal::default() };
-        leases.ops().for_each(|op| self.push(&op, batch));
+        let signing_key = leases.auth.signing_key().map(|key| AuthOp::SigningKey(Some(*key)).into());
+        leases.ops().chain(signing_key).for_each(|op| self.push(&op, batch));
         self.put_tail(batch);
         self.table_bytes = self.bytes;
     }

@@ -14,7 +14,7 @@ pub mod journal;
 pub mod op;
 pub mod stored;
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
 use bytes::Bytes;
 use quorate_types::{Alarm, LeaseId, NodeId, SESSION_RESPONSES_MAX, SessionSeq};
@@ -22,7 +22,7 @@ use rpds::RedBlackTreeMapSync;
 
 use self::op::LeaseOp;
 use super::{
-    Applied, Corruption, Refusal,
+    Applied, Auth, Corruption, Refusal,
     apply::{Abort, claims::Claims},
     command::{GrantLease, SetAlarm},
 };
@@ -124,6 +124,7 @@ pub(crate) struct Leases {
     pub sessions: u64,
     pub response_bytes: u64,
     pub claims: Claims,
+    pub auth: Arc<Auth>,
     clock_ms: u64,
     /// The log index at which this cluster was restored; 0 if it was not.
     restored_at: u64,
@@ -136,6 +137,8 @@ struct Lease {
     ttl_ms: u64,
     granted_at: u64,
     idle_since_ms: Option<u64>,
+    /// The id of the user who granted the lease, if that is known.
+    owner: Option<u64>,
     session: Option<Session>,
 }
 
@@ -215,6 +218,11 @@ impl Leases {
     /// Returns a lease, even if it is ending.
     pub fn record(&self, lease: LeaseId) -> Option<LeaseRecord> {
         self.by_id.get(&lease).map(|found| found.record(lease))
+    }
+
+    /// Returns the id of the user who granted a lease.
+    pub fn owner(&self, lease: LeaseId) -> Option<u64> {
+        self.by_id.get(&lease)?.owner
     }
 
     /// Iterates over the leases with ids above `after`, ending ones included, in order.
@@ -340,7 +348,10 @@ impl Leases {
                 self.sessions += u64::from(*session);
                 let session = session.then(Session::default);
                 let (ttl_ms, granted_at) = (*ttl_ms, *granted_at);
-                self.by_id.insert_mut(*lease, Lease { ttl_ms, granted_at, idle_since_ms: None, session });
+                self.by_id.insert_mut(
+                    *lease,
+                    Lease { ttl_ms, granted_at, idle_since_ms: None, owner: None, session },
+                );
             }
             LeaseOp::End { lease } => self.end(*lease),
             LeaseOp::SetAlarm(SetAlarm { member, alarm, raised: true }) => {
@@ -362,6 +373,12 @@ impl Leases {
             LeaseOp::Restored { index } => self.restored_at = *index,
             LeaseOp::SkipIds { total } => self.skipped_ids = *total,
             LeaseOp::Claims { key, claimants } => self.claims.set(key, claimants),
+            LeaseOp::Owner { lease, owner } => {
+                if let Some(lease) = self.by_id.get_mut(lease) {
+                    lease.owner = Some(*owner);
+                }
+            }
+            LeaseOp::Auth(op) => Arc::make_mut(&mut self.auth).apply(op),
         }
     }
 
@@ -388,21 +405,27 @@ impl Leases {
         self.response_bytes = self.response_bytes - before + session.bytes;
     }
 
-    /// Returns the operations that build this table from an empty one. Equal tables return equal
-    /// lists.
+    /// Returns the operations that build this table from an empty one. Equal tables return equal lists. The
+    /// signing key is left out, so that it reaches no hash, backup or restored cluster.
     pub fn ops(&self) -> impl Iterator<Item = LeaseOp> {
         let raise = |(alarm, member)| LeaseOp::SetAlarm(SetAlarm { member, alarm, raised: true });
         let clock = (self.clock_ms > 0).then_some(LeaseOp::Clock { now_ms: self.clock_ms });
         let restored = (self.restored_at > 0).then_some(LeaseOp::Restored { index: self.restored_at });
         let skipped = (self.skipped_ids > 0).then_some(LeaseOp::SkipIds { total: self.skipped_ids });
         let counters = [clock, restored, skipped].into_iter().flatten();
-        self.alarms().map(raise).chain(counters).chain(self.lease_ops()).chain(self.claims.ops())
+        self.alarms()
+            .map(raise)
+            .chain(counters)
+            .chain(self.lease_ops())
+            .chain(self.claims.ops())
+            .chain(self.auth.ops().map(LeaseOp::from))
     }
 
     fn lease_ops(&self) -> impl Iterator<Item = LeaseOp> {
         self.by_id.iter().flat_map(|(id, lease)| {
             let session = *id;
             let mut ops = vec![LeaseOp::Grant(lease.record(session))];
+            ops.extend(lease.owner.map(|owner| LeaseOp::Owner { lease: *id, owner }));
             ops.extend(lease.idle_since_ms.map(|since_ms| LeaseOp::Idle { lease: *id, since_ms }));
             if let Some(Session { acknowledged_below: below, responses, .. }) = &lease.session {
                 if *below > 0 {

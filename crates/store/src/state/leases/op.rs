@@ -6,6 +6,7 @@ use quorate_types::{Alarm, LeaseId};
 use super::LeaseRecord;
 use crate::state::{
     apply::claims::Claimant,
+    auth::op::AuthOp,
     command::SetAlarm,
     format::codec::{Input, Malformed, put_bytes, put_varint},
 };
@@ -23,6 +24,8 @@ const KIND_RESUME: u8 = 9;
 const KIND_RESTORED: u8 = 10;
 const KIND_CLAIMS: u8 = 11;
 const KIND_SKIP_IDS: u8 = 12;
+const KIND_OWNER: u8 = 13;
+const KIND_AUTH: u8 = 14;
 
 /// An operation on the lease table. The table is persisted as a list of operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,6 +75,19 @@ pub(crate) enum LeaseOp {
     SkipIds {
         total: u64,
     },
+    /// Records the id of the user who granted a lease.
+    Owner {
+        lease: LeaseId,
+        owner: u64,
+    },
+    /// Changes the users or roles.
+    Auth(Box<AuthOp>),
+}
+
+impl From<AuthOp> for LeaseOp {
+    fn from(op: AuthOp) -> LeaseOp {
+        LeaseOp::Auth(Box::new(op))
+    }
 }
 
 impl LeaseOp {
@@ -109,6 +125,14 @@ impl LeaseOp {
             LeaseOp::Resume { lease } => kind_and_id(KIND_RESUME, *lease),
             LeaseOp::Restored { index } => kind_and_id(KIND_RESTORED, *index),
             LeaseOp::SkipIds { total } => kind_and_id(KIND_SKIP_IDS, *total),
+            LeaseOp::Owner { lease, owner } => {
+                kind_and_id(KIND_OWNER, *lease);
+                put_varint(out, *owner);
+            }
+            LeaseOp::Auth(op) => {
+                kind_and_id(KIND_AUTH, op.kind());
+                op.encode(out);
+            }
             LeaseOp::Claims { key, claimants } => {
                 kind_and_id(KIND_CLAIMS, claimants.len() as u64);
                 put_bytes(out, key);
@@ -141,6 +165,8 @@ impl LeaseOp {
             KIND_RESUME => LeaseOp::Resume { lease: id },
             KIND_RESTORED => LeaseOp::Restored { index: id },
             KIND_SKIP_IDS => LeaseOp::SkipIds { total: id },
+            KIND_OWNER => LeaseOp::Owner { lease: id, owner: input.varint()? },
+            KIND_AUTH => AuthOp::decode(id, input)?.into(),
             KIND_CLAIMS => {
                 let key = input.bytes()?;
                 let claimants = (0..id).map(|_| Claimant::decode(input)).collect::<Result<_, _>>()?;

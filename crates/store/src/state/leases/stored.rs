@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_types::{Alarm, DeleteResult, Granted, KeyValue, OpResult, RangeResult, Revoked, TxnResult};
 
 use crate::state::{
-    Applied, Outcome, Refusal,
+    Applied, Denial, Outcome, Refusal,
     format::codec::{Input, Malformed, put_bytes, put_varint},
 };
 
@@ -109,6 +109,10 @@ fn put_refusal(out: &mut Vec<u8>, refusal: &Refusal) {
             put_bytes(out, key);
         }
         Refusal::Alarm(alarm) => put_kind(out, 12, &[alarm.number().into()]),
+        Refusal::Denied(denial) => {
+            put_kind(out, 13, &[]);
+            denial.encode(out);
+        }
         Refusal::TooMuchWork { what, limit, actual } => {
             put_kind(out, 10, &[*limit, *actual]);
             put_bytes(out, what.as_bytes());
@@ -201,6 +205,7 @@ impl Input<'_> {
             }
             11 => Refusal::KeyNotFound(self.bytes()?),
             12 => Refusal::Alarm(Alarm::from_number(self.varint()?).ok_or(UNKNOWN)?),
+            13 => Refusal::Denied(Denial::decode(self)?),
             _ => return Err(UNKNOWN),
         })
     }

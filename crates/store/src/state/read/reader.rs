@@ -1,7 +1,10 @@
 //! Reads of the committed state. They run on any thread, concurrently with apply, and each sees
 //! exactly one revision.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{Arc, atomic::Ordering},
+};
 
 use bytes::Bytes;
 use quorate_types::{Alarm, KeyRange, KeyValue, LeaseId, Limits, NodeId, Range, RangeResult, Revision};
@@ -12,9 +15,10 @@ use super::{
     range::{self, AnswerLimits},
 };
 use crate::state::{
-    Corruption, Forecast, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, Hold, LockCall, Operation,
-    ReadError, Rules, View,
+    Auth, Caller, Corruption, Denial, Forecast, HistoryBounds, HistoryPage, HistoryPart, HistoryQuery, Hold,
+    LockCall, Need, Operation, ReadError, Rules, View,
     apply::{budget::forecast, value_reads::ValueReads},
+    auth::rules,
     core::{Core, SharedCore, Walk},
     format::block::{Record, RecordId, RecordReader},
     leases::{LeaseRecord, LeaseTimes},
@@ -93,6 +97,24 @@ impl StateReader {
     /// Returns the current position of the state.
     pub fn view(&self) -> View {
         self.shared.core().published.read().view()
+    }
+
+    /// Returns the users and roles.
+    pub fn auth(&self) -> Arc<Auth> {
+        self.shared.core().published.read().leases.auth.clone()
+    }
+
+    pub fn is_auth_enabled(&self) -> bool {
+        self.shared.is_auth_enabled.load(Ordering::Acquire)
+    }
+
+    /// Checks that the present state allows `caller` what it needs. To judge a read by permissions that are no
+    /// older than its data, call this after the read.
+    pub fn check(&self, caller: &Caller, need: Need) -> Result<(), Denial> {
+        if !self.is_auth_enabled() || matches!(caller, Caller::Trusted) {
+            return Ok(());
+        }
+        rules::check(&*self.shared.core().published.read(), caller, need)
     }
 
     /// Returns an estimate of the memory that the index of keys uses. It can differ between members, because
@@ -312,7 +334,7 @@ impl StateReader {
         page
     }
 
-    /// Hashes all leases and sessions, including stored responses. The hash is the same on all
+    /// Hashes all leases, sessions, stored responses, users and roles. The hash is the same on all
     /// members that have applied the same log entries.
     pub fn leases_hash(&self) -> (u128, View) {
         let (leases, view) = {

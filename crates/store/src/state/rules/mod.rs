@@ -15,7 +15,7 @@ pub enum Rules {
     V2,
     /// The guards of a lease fail from the first step of its end, and a revocation counts the keys of all
     /// steps. The holder that a failed guard reports may be an etcd client. A write may delete and compare
-    /// millions of keys, and a large answer is deferred instead of refused.
+    /// millions of keys, and a large answer is deferred instead of refused. There are users and roles.
     #[default]
     V3,
 }

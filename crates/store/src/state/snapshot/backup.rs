@@ -4,13 +4,13 @@
 //! backup  "QUORBKUP" format:u32le=1 cluster:u64le crc32:u32le(all before it) snapshot
 //! ```
 
-use std::io::{ErrorKind, Read};
+use std::io::{self, ErrorKind, Read};
 
 use quorate_types::{ClusterId, Revision};
 use serde::Serialize;
 
-use super::{SnapshotError, SnapshotSummary, read::SnapshotReader, read_header};
-use crate::state::{RevisionTimes, format::codec, index::Index};
+use super::{KIND_SIGNING_KEY, SnapshotError, SnapshotSummary, read::SnapshotReader, read_header};
+use crate::state::{RevisionTimes, SigningKey, format::codec, index::Index};
 
 const MAGIC: &[u8; 8] = b"QUORBKUP";
 const FORMAT: u32 = 1;
@@ -54,6 +54,23 @@ pub fn head(cluster_id: ClusterId) -> Vec<u8> {
     let mut head = [&MAGIC[..], &FORMAT.to_le_bytes(), &cluster_id.to_le_bytes()].concat();
     head.extend_from_slice(&codec::crc32([&head[..]]).to_le_bytes());
     head
+}
+
+/// Reads the beginning of a snapshot, and returns the beginning of its backup. The rest of the snapshot follows.
+///
+/// The signing key is left out. With it, whoever has the backup could forge tokens for the running cluster.
+pub fn begin(cluster_id: ClusterId, snapshot: &mut impl Read) -> io::Result<Vec<u8>> {
+    let mut start = [0; super::MAGIC.len() + size_of_val(&super::FORMAT) + 1];
+    snapshot.read_exact(&mut start)?;
+    let kept = match &start[..] {
+        [kept @ .., KIND_SIGNING_KEY] => {
+            // The rest of the frame: its length, its checksum and its body.
+            snapshot.read_exact(&mut [0; 2 * size_of::<u32>() + SigningKey::BYTES])?;
+            kept
+        }
+        all => all,
+    };
+    Ok([&head(cluster_id), kept].concat())
 }
 
 /// Reads the head of a backup, and returns the id of the cluster. The snapshot follows.

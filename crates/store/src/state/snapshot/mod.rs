@@ -3,7 +3,9 @@
 //! ```text
 //! snapshot  "QUORSNAP" format:u32le=1 frame*
 //! frame     kind:u8 length:u32le crc32:u32le(kind, length, body) body
-//! header    kind 1, first frame: applied log id, membership and its log id, both revisions
+//! key       kind 5, only at the very start: the signing key. The footer does not cover this frame, so a
+//!           backup can leave it out
+//! header    kind 1, before all others: applied log id, membership and its log id, both revisions
 //! records   kind 2, any number: the block's id as main:u64be sub:u32be, then a block of records
 //! leases    kind 3, any number: operations that build the lease table from an empty one
 //! times     kind 4, at most one: the recorded times of revisions
@@ -41,6 +43,7 @@ const KIND_HEADER: u8 = 1;
 const KIND_RECORDS: u8 = 2;
 const KIND_LEASES: u8 = 3;
 const KIND_TIMES: u8 = 4;
+const KIND_SIGNING_KEY: u8 = 5;
 const KIND_FOOTER: u8 = 255;
 
 /// Size of the block id at the start of a records frame.

@@ -6,12 +6,13 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    BLOCK_ID_BYTES, FORMAT, FRAME_BYTES_MAX, KIND_FOOTER, KIND_HEADER, KIND_LEASES, KIND_RECORDS, KIND_TIMES,
-    MAGIC, SnapshotError, SnapshotHeader,
+    BLOCK_ID_BYTES, FORMAT, FRAME_BYTES_MAX, KIND_FOOTER, KIND_HEADER, KIND_LEASES, KIND_RECORDS,
+    KIND_SIGNING_KEY, KIND_TIMES, MAGIC, SnapshotError, SnapshotHeader,
 };
 use crate::{
     state::{
-        StateMachine,
+        SigningKey, StateMachine,
+        auth::op::AuthOp,
         format::{
             block::{BLOCK_BYTES, Block, Packer, Record, RecordId},
             codec::{self, Input, Malformed},
@@ -166,12 +167,25 @@ impl<R: Read> SnapshotReader<R> {
             0 => return Err(reader.damaged("the format is 0")),
             format => return Err(SnapshotError::newer(format!("a snapshot of format {format}"))),
         }
-        let (kind, body) = reader.frame()?;
+        let (kind, body) = reader.first_frame()?;
         if kind != KIND_HEADER {
             return Err(reader.damaged("the first frame is not a header"));
         }
         reader.header = decode_header(&body).map_err(|why| reader.damaged(&format!("header: {why}")))?;
         Ok(reader)
+    }
+
+    /// Reads the signing key, if there is one, and returns the frame after it.
+    fn first_frame(&mut self) -> Result<(u8, Bytes), SnapshotError> {
+        let before = (self.hasher.clone(), self.frames);
+        let (kind, body) = self.frame()?;
+        if kind != KIND_SIGNING_KEY {
+            return Ok((kind, body));
+        }
+        let key = body[..].try_into().map_err(|_| self.damaged("the signing key has the wrong size"))?;
+        self.leases.apply(&AuthOp::SigningKey(Some(SigningKey(key))).into());
+        (self.hasher, self.frames) = before;
+        self.frame()
     }
 
     /// Reads the next frame and returns its records, which are empty for a frame of leases or times.

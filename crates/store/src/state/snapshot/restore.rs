@@ -10,6 +10,9 @@
 //!   the restored state.
 //! - A lease that was granted later remains. It has no keys and eventually expires.
 //!
+//! Users and roles have no history either, and are those of the final state. The signing key is dropped, so the
+//! new cluster accepts no token of the old one.
+//!
 //! A lease or a lock is a promise to a client, and the old cluster may have ended it after the snapshot. So
 //! none of them becomes valid again. The entries in the queues of locks are deleted. Every lease runs for one
 //! more time to live, and cannot be renewed: that tells its owner that whatever it held is lost.

@@ -9,8 +9,8 @@ use quorate_types::mutant::Mutant;
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
-    FORMAT, KIND_FOOTER, KIND_HEADER, KIND_LEASES, KIND_RECORDS, KIND_TIMES, MAGIC, SNAPSHOT_BLOCK_BYTES,
-    SnapshotError, SnapshotHeader,
+    FORMAT, KIND_FOOTER, KIND_HEADER, KIND_LEASES, KIND_RECORDS, KIND_SIGNING_KEY, KIND_TIMES, MAGIC,
+    SNAPSHOT_BLOCK_BYTES, SnapshotError, SnapshotHeader,
 };
 use crate::{
     state::{
@@ -61,6 +61,9 @@ impl PinnedSnapshot {
     /// slow, so do not call it from the task that applies entries.
     pub fn write(&self, out: &mut impl Write) -> Result<u64, SnapshotError> {
         let mut frames = Frames::begin(BufWriter::with_capacity(SNAPSHOT_BLOCK_BYTES, out))?;
+        if let Some(key) = self.leases.auth.signing_key() {
+            frames.put_uncounted(KIND_SIGNING_KEY, &key.0)?;
+        }
         frames.put(KIND_HEADER, &[&encode_header(&self.header)])?;
         let mut packer = Packer::new(SNAPSHOT_BLOCK_BYTES);
         let end = RecordId::end_of(self.header.revision);
@@ -178,6 +181,14 @@ impl<W: Write> Frames<W> {
         self.write(&length)?;
         self.write(&checksum.to_le_bytes())?;
         parts.iter().try_for_each(|part| self.write(part))
+    }
+
+    /// Writes a frame that the footer does not cover.
+    fn put_uncounted(&mut self, kind: u8, body: &[u8]) -> io::Result<()> {
+        let before = (self.hasher.clone(), self.frames);
+        self.put(kind, &[body])?;
+        (self.hasher, self.frames) = before;
+        Ok(())
     }
 
     fn put_block(&mut self, block: &Block) -> io::Result<()> {

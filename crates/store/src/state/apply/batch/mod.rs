@@ -14,6 +14,7 @@ pub(crate) use self::sweep::Sweep;
 use super::budget::deletable_and_next;
 use crate::state::{
     Applied, Command, Corruption, Membership, ReadError, Rules, apply,
+    auth::rules::Facts,
     core::{Core, FoundKey, Walk},
     format::{
         block::{Record, RecordMeta, RecordReader},
@@ -169,24 +170,32 @@ impl ApplyBatch {
     /// so that the caller can tell whether any remain.
     pub(crate) fn keys_of_lease(&self, lease: LeaseId, deletes_left: u64) -> Vec<Bytes> {
         let published = self.core.published.read();
-        let committed = self.unchanged_keys_of_lease(&published.index, lease);
-        let changed = deletable_and_next(self.changed_keys_of_lease(lease), deletes_left);
+        let committed = self.unchanged_keys_of_lease(&published.index, lease, b"");
+        let changed = deletable_and_next(self.changed_keys_of_lease(lease, b""), deletes_left);
         let mut keys: Vec<Bytes> = deletable_and_next(committed, deletes_left).chain(changed).collect();
         keys.sort();
         deletable_and_next(keys.into_iter(), deletes_left).collect()
     }
 
-    /// Iterates over the keys of a lease that the batch has not touched.
-    fn unchanged_keys_of_lease(&self, index: &Index, lease: LeaseId) -> impl Iterator<Item = Bytes> {
+    /// Iterates over the keys of a lease that the batch has not touched, beginning at `from`.
+    fn unchanged_keys_of_lease(
+        &self,
+        index: &Index,
+        lease: LeaseId,
+        from: &[u8],
+    ) -> impl Iterator<Item = Bytes> {
         let is_swept = |key: &Bytes| self.sweeps.iter().any(|sweep| sweep.keys.contains(key));
-        index.leased.keys(lease).filter(move |key| !self.by_key.contains_key(key) && !is_swept(key))
+        index
+            .leased
+            .keys_from(lease, from)
+            .filter(move |key| !self.by_key.contains_key(key) && !is_swept(key))
     }
 
-    /// Iterates over the keys of a lease that the batch has put.
-    fn changed_keys_of_lease(&self, lease: LeaseId) -> impl Iterator<Item = Bytes> {
+    /// Iterates over the keys of a lease that the batch has put, beginning at `from`.
+    fn changed_keys_of_lease(&self, lease: LeaseId, from: &[u8]) -> impl Iterator<Item = Bytes> {
         let put = |key: &Bytes| self.found(key, self.by_key.get(key)?);
         self.leased
-            .keys(lease)
+            .keys_from(lease, from)
             .filter(move |key| put(key).is_some_and(|put| self.sweep_of(key, &put.meta).is_none()))
     }
 
@@ -194,8 +203,8 @@ impl ApplyBatch {
     pub(crate) fn count_keys_of_lease(&self, lease: LeaseId) -> usize {
         let published = self.core.published.read();
         if !self.sweeps.is_empty() {
-            let unchanged = self.unchanged_keys_of_lease(&published.index, lease);
-            return unchanged.chain(self.changed_keys_of_lease(lease)).count();
+            let unchanged = self.unchanged_keys_of_lease(&published.index, lease, b"");
+            return unchanged.chain(self.changed_keys_of_lease(lease, b"")).count();
         }
         let was_attached = |key: &&Bytes| published.newest(key).is_some_and(|meta| meta.lease == lease);
         let changed = self.by_key.keys().filter(was_attached).count();
@@ -341,6 +350,18 @@ impl ApplyBatch {
             Some(change) => Ok(self.changes[change].clone()),
             None => self.core.record(reader, found, self.base.revision).map_err(unexpected),
         }
+    }
+}
+
+impl Facts for ApplyBatch {
+    fn leases(&self) -> &Leases {
+        &self.leases
+    }
+
+    fn next_key_of(&self, lease: LeaseId, from: &[u8]) -> Option<Bytes> {
+        let published = self.core.published.read();
+        let unchanged = self.unchanged_keys_of_lease(&published.index, lease, from).next();
+        unchanged.into_iter().chain(self.changed_keys_of_lease(lease, from).next()).min()
     }
 }
 

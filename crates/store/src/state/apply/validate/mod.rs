@@ -67,6 +67,7 @@ fn validate(op: &Operation, limits: &Limits) -> Result<(), Error> {
         Operation::Txn(txn) => self::txn(txn, limits),
         Operation::Claim(claim) => self::txn(&claim.txn, limits),
         Operation::Import(import) => import.validate(limits),
+        Operation::Auth(update) => update.validate(limits),
         Operation::Compact(0) => invalid("revision 0 cannot be compacted: the first revision is 1"),
         Operation::Revoke(0) => invalid("lease id is 0: ids start at 1"),
         Operation::Grant(grant) => validate_grant(grant, limits),

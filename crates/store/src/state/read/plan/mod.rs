@@ -109,6 +109,10 @@ impl Plan {
         Some(Plan { txn: EtcdTxn::of(op)?, is_etcd: matches!(op, Operation::EtcdTxn(_)) })
     }
 
+    pub(crate) fn txn(&self) -> &EtcdTxn {
+        &self.txn
+    }
+
     /// Whether a range asks for a particular revision.
     pub fn names_revision(&self) -> bool {
         self.txn.any(&|op| matches!(op, EtcdOp::Range(read) if read.range.revision != 0))

@@ -1,0 +1,225 @@
+//! The commands that change users and roles. What they accept and refuse follows etcd.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use quorate_types::{Error, KeyRange, Limits, Permission, ROOT, Refusal as Why};
+
+use super::{Auth, Denial, SigningKey, UserRecord, op::AuthOp, rules::LOWEST_KEY};
+use crate::state::{Refusal, apply::validate};
+
+/// The maximum size of the name of a user or a role.
+const NAME_BYTES_MAX: usize = 256;
+
+/// The maximum number of users.
+const USERS_MAX: usize = 10_000;
+
+/// The maximum number of roles.
+const ROLES_MAX: usize = 10_000;
+
+/// The maximum number of roles of one user. A check may have to look at each.
+const USER_ROLES_MAX: usize = 256;
+
+/// The maximum number of permissions of one role.
+const ROLE_PERMISSIONS_MAX: usize = 1024;
+
+/// A change to the users, the roles or the switch. It holds hashes, never passwords.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AuthUpdate {
+    Enable,
+    /// Also discards the signing key, which voids all tokens.
+    Disable,
+    AddUser {
+        user: String,
+        password_hash: Option<String>,
+    },
+    DeleteUser {
+        user: String,
+    },
+    SetPassword {
+        user: String,
+        password_hash: Option<String>,
+    },
+    GrantRole {
+        user: String,
+        role: String,
+    },
+    RevokeRole {
+        user: String,
+        role: String,
+    },
+    AddRole {
+        role: String,
+    },
+    DeleteRole {
+        role: String,
+    },
+    /// Replaces the permission for the same range, if the role has one.
+    GrantPermission {
+        role: String,
+        permission: Permission,
+    },
+    RevokePermission {
+        role: String,
+        keys: KeyRange,
+    },
+    /// Sets the signing key, unless there is one. Members propose it themselves.
+    OfferSigningKey(SigningKey),
+}
+
+impl AuthUpdate {
+    /// Makes the checks that do not depend on the state.
+    pub(crate) fn validate(&self, limits: &Limits) -> Result<(), Error> {
+        match self {
+            AuthUpdate::AddUser { user, .. } => validate_name(user, Why::EmptyUserName),
+            AuthUpdate::AddRole { role } => validate_name(role, Why::EmptyRoleName),
+            AuthUpdate::GrantPermission { permission: Permission { keys, .. }, .. } => {
+                if keys.is_empty() || keys.end.as_deref() == Some(LOWEST_KEY) {
+                    return Err(Why::EmptyPermission.because("its end must be above its start"));
+                }
+                validate::key_sizes(keys, limits)
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+fn validate_name(name: &str, if_empty: Why) -> Result<(), Error> {
+    match name.len() {
+        0 => Err(if_empty.into()),
+        1..=NAME_BYTES_MAX => Ok(()),
+        bytes => {
+            Err(Error::Invalid(format!("the name is {bytes} bytes: it must be at most {NAME_BYTES_MAX}")))
+        }
+    }
+}
+
+impl Auth {
+    /// Returns the operations that carry out an update.
+    pub(crate) fn effects(&self, update: &AuthUpdate) -> Result<Vec<AuthOp>, Refusal> {
+        let mut ops = match update {
+            AuthUpdate::Enable => self.enable()?,
+            AuthUpdate::Disable if self.is_enabled => vec![AuthOp::SigningKey(None)],
+            AuthUpdate::OfferSigningKey(key) if self.is_enabled && self.signing_key.is_none() => {
+                vec![AuthOp::SigningKey(Some(*key))]
+            }
+            AuthUpdate::Disable | AuthUpdate::OfferSigningKey(_) => return Ok(Vec::new()),
+            AuthUpdate::AddUser { user, password_hash } => vec![self.add_user(user, password_hash.clone())?],
+            AuthUpdate::DeleteUser { user } => vec![self.delete_user(user)?],
+            AuthUpdate::SetPassword { user, password_hash } => {
+                vec![self.set_password(user, password_hash.clone())?]
+            }
+            AuthUpdate::GrantRole { user, role } => vec![self.grant_role(user, role)?],
+            AuthUpdate::RevokeRole { user, role } => vec![self.revoke_role(user, role)?],
+            AuthUpdate::AddRole { role } => vec![self.add_role(role)?],
+            AuthUpdate::DeleteRole { role } => self.delete_role(role)?,
+            AuthUpdate::GrantPermission { role, permission } => {
+                vec![self.grant_permission(role, permission)?]
+            }
+            AuthUpdate::RevokePermission { role, keys } => vec![self.revoke_permission(role, keys)?],
+        };
+        let is_enabled = *update == AuthUpdate::Enable || (self.is_enabled && *update != AuthUpdate::Disable);
+        ops.push(AuthOp::Switch { is_enabled, updates: self.updates + 1 });
+        Ok(ops)
+    }
+
+    fn enable(&self) -> Result<Vec<AuthOp>, Refusal> {
+        let root = self.user(ROOT).ok_or(refused(Why::RootUserMissing))?;
+        refuse_if(!root.roles.contains(ROOT), Why::RootRoleMissing)?;
+        Ok(Vec::new())
+    }
+
+    fn add_user(&self, name: &str, password_hash: Option<String>) -> Result<AuthOp, Refusal> {
+        refuse_if(self.user(name).is_some(), Why::UserExists)?;
+        within("users", USERS_MAX, self.users.size() + 1)?;
+        let id = self.revision() + 1;
+        let user = UserRecord { id, password_hash, password_version: id, roles: BTreeSet::new() };
+        Ok(AuthOp::User(name.to_owned(), Some(user)))
+    }
+
+    fn delete_user(&self, name: &str) -> Result<AuthOp, Refusal> {
+        refuse_if(self.is_enabled && name == ROOT, Why::RootRequired)?;
+        self.existing_user(name)?;
+        Ok(AuthOp::User(name.to_owned(), None))
+    }
+
+    fn set_password(&self, name: &str, password_hash: Option<String>) -> Result<AuthOp, Refusal> {
+        let user =
+            UserRecord { password_hash, password_version: self.revision() + 1, ..self.existing_user(name)? };
+        Ok(AuthOp::User(name.to_owned(), Some(user)))
+    }
+
+    fn grant_role(&self, name: &str, role: &str) -> Result<AuthOp, Refusal> {
+        let mut user = self.existing_user(name)?;
+        refuse_if(role != ROOT && self.role(role).is_none(), Why::RoleNotFound)?;
+        user.roles.insert(role.to_owned());
+        within("roles of a user", USER_ROLES_MAX, user.roles.len())?;
+        Ok(AuthOp::User(name.to_owned(), Some(user)))
+    }
+
+    fn revoke_role(&self, name: &str, role: &str) -> Result<AuthOp, Refusal> {
+        refuse_if(self.is_enabled && name == ROOT && role == ROOT, Why::RootRequired)?;
+        let mut user = self.existing_user(name)?;
+        refuse_if(!user.roles.remove(role), Why::RoleNotGranted)?;
+        Ok(AuthOp::User(name.to_owned(), Some(user)))
+    }
+
+    fn add_role(&self, name: &str) -> Result<AuthOp, Refusal> {
+        refuse_if(self.role(name).is_some(), Why::RoleExists)?;
+        within("roles", ROLES_MAX, self.roles.size() + 1)?;
+        Ok(AuthOp::Role(name.to_owned(), Some(Vec::new())))
+    }
+
+    fn delete_role(&self, role: &str) -> Result<Vec<AuthOp>, Refusal> {
+        refuse_if(self.is_enabled && role == ROOT, Why::RootRequired)?;
+        self.existing_role(role)?;
+        let holders = self.users.iter().filter(|(_, user)| user.roles.contains(role));
+        let revocations = holders.map(|(name, _)| self.revoke_role(name, role));
+        revocations.chain([Ok(AuthOp::Role(role.to_owned(), None))]).collect()
+    }
+
+    fn grant_permission(&self, role: &str, granted: &Permission) -> Result<AuthOp, Refusal> {
+        let mut permissions = self.existing_role(role)?;
+        permissions.retain(|other| other.keys != granted.keys);
+        // Copied, because a slice would keep its log entry in memory.
+        let start = Bytes::copy_from_slice(&granted.keys.start);
+        let end = granted.keys.end.as_deref().map(Bytes::copy_from_slice);
+        let position = permissions.partition_point(|other| other.keys.start <= start);
+        permissions.insert(position, Permission::new(granted.access, KeyRange { start, end }));
+        within("permissions of a role", ROLE_PERMISSIONS_MAX, permissions.len())?;
+        Ok(AuthOp::Role(role.to_owned(), Some(permissions)))
+    }
+
+    fn revoke_permission(&self, role: &str, keys: &KeyRange) -> Result<AuthOp, Refusal> {
+        let mut permissions = self.existing_role(role)?;
+        let count = permissions.len();
+        // The two APIs spell "from the first key" differently.
+        let start = |keys: &KeyRange| keys.start.clone().max(LOWEST_KEY.into());
+        permissions.retain(|other| start(&other.keys) != start(keys) || other.keys.end != keys.end);
+        refuse_if(permissions.len() == count, Why::PermissionNotGranted)?;
+        Ok(AuthOp::Role(role.to_owned(), Some(permissions)))
+    }
+
+    fn existing_user(&self, name: &str) -> Result<UserRecord, Refusal> {
+        self.user(name).cloned().ok_or(refused(Why::UserNotFound))
+    }
+
+    fn existing_role(&self, name: &str) -> Result<Vec<Permission>, Refusal> {
+        self.role(name).map(<[_]>::to_vec).ok_or(refused(Why::RoleNotFound))
+    }
+}
+
+fn refused(why: Why) -> Refusal {
+    Denial::Update(why).into()
+}
+
+fn refuse_if(condition: bool, why: Why) -> Result<(), Refusal> {
+    if condition { Err(refused(why)) } else { Ok(()) }
+}
+
+fn within(what: &str, limit: usize, actual: usize) -> Result<(), Refusal> {
+    if actual <= limit {
+        return Ok(());
+    }
+    Err(Refusal::TooMuchWork { what: what.to_owned(), limit: limit as u64, actual: actual as u64 })
+}

@@ -1,0 +1,101 @@
+//! Encoding of callers, and of the commands that change users and roles.
+
+use prost::Message;
+use quorate_store::state::{AuthUpdate, Caller, SigningKey};
+use quorate_types::{Access, Permission};
+
+use super::{super::CodecError, key_range};
+use crate::raft::wire as pb;
+
+/// Returns `None` for a trusted caller.
+pub fn caller_to_pb(caller: &Caller) -> Option<pb::Caller> {
+    let nobody = pb::Caller::default();
+    match caller {
+        Caller::Trusted => None,
+        Caller::Nobody => Some(nobody),
+        Caller::BadToken => Some(pb::Caller { has_bad_token: true, ..nobody }),
+        Caller::User(identity) => Some(pb::Caller {
+            user: identity.name.clone(),
+            password_version: identity.password_version.unwrap_or(0),
+            ..nobody
+        }),
+    }
+}
+
+pub fn caller_from_pb(caller: Option<pb::Caller>) -> Caller {
+    match caller {
+        None => Caller::Trusted,
+        Some(caller) if caller.has_bad_token => Caller::BadToken,
+        Some(caller) if caller.user.is_empty() => Caller::Nobody,
+        Some(caller) => {
+            Caller::user(caller.user, Some(caller.password_version).filter(|version| *version != 0))
+        }
+    }
+}
+
+/// Returns how much a caller adds to the size of a command.
+pub fn caller_bytes(caller: &Caller) -> usize {
+    pb::Command { caller: caller_to_pb(caller), ..pb::Command::default() }.encoded_len()
+}
+
+impl From<AuthUpdate> for pb::AuthUpdate {
+    fn from(update: AuthUpdate) -> Self {
+        let of = |kind| Self { kind, ..Self::default() };
+        match update {
+            AuthUpdate::Enable => of(1),
+            AuthUpdate::Disable => of(2),
+            AuthUpdate::AddUser { user, password_hash } => Self { user, password_hash, ..of(3) },
+            AuthUpdate::DeleteUser { user } => Self { user, ..of(4) },
+            AuthUpdate::SetPassword { user, password_hash } => Self { user, password_hash, ..of(5) },
+            AuthUpdate::GrantRole { user, role } => Self { user, role, ..of(6) },
+            AuthUpdate::RevokeRole { user, role } => Self { user, role, ..of(7) },
+            AuthUpdate::AddRole { role } => Self { role, ..of(8) },
+            AuthUpdate::DeleteRole { role } => Self { role, ..of(9) },
+            AuthUpdate::GrantPermission { role, permission: Permission { access, keys, .. } } => {
+                let access = u32::from(access.reads()) + 2 * u32::from(access.writes());
+                Self { role, keys: Some(keys.into()), access, ..of(10) }
+            }
+            AuthUpdate::RevokePermission { role, keys } => Self { role, keys: Some(keys.into()), ..of(11) },
+            AuthUpdate::OfferSigningKey(key) => Self { signing_key: key.0.to_vec().into(), ..of(12) },
+        }
+    }
+}
+
+impl TryFrom<pb::AuthUpdate> for AuthUpdate {
+    type Error = CodecError;
+
+    fn try_from(update: pb::AuthUpdate) -> Result<Self, CodecError> {
+        let pb::AuthUpdate { kind, user, password_hash, role, keys, access, signing_key } = update;
+        Ok(match kind {
+            1 => AuthUpdate::Enable,
+            2 => AuthUpdate::Disable,
+            3 => AuthUpdate::AddUser { user, password_hash },
+            4 => AuthUpdate::DeleteUser { user },
+            5 => AuthUpdate::SetPassword { user, password_hash },
+            6 => AuthUpdate::GrantRole { user, role },
+            7 => AuthUpdate::RevokeRole { user, role },
+            8 => AuthUpdate::AddRole { role },
+            9 => AuthUpdate::DeleteRole { role },
+            10 => AuthUpdate::GrantPermission {
+                role,
+                permission: Permission::new(access_of(access)?, key_range(keys)?),
+            },
+            11 => AuthUpdate::RevokePermission { role, keys: key_range(keys)? },
+            12 => {
+                let key =
+                    signing_key[..].try_into().map_err(|_| CodecError::Missing("AuthUpdate.signing_key"))?;
+                AuthUpdate::OfferSigningKey(SigningKey(key))
+            }
+            _ => return Err(CodecError::Newer("update of users")),
+        })
+    }
+}
+
+fn access_of(value: u32) -> Result<Access, CodecError> {
+    match value {
+        1 => Ok(Access::Read),
+        2 => Ok(Access::Write),
+        3 => Ok(Access::ReadWrite),
+        value => Err(CodecError::UnknownValue { what: "AuthUpdate.access", value }),
+    }
+}
