@@ -98,6 +98,15 @@ pub struct Config {
     /// CA used to verify the certificates of all members.
     pub peer_tls_ca: PathBuf,
 
+    /// How long a token that this member issues is valid. Clients log in again by themselves. Default: 5 min.
+    #[serde(with = "humantime_serde")]
+    pub token_ttl: Duration,
+    /// File to which this member appends a line of JSON for each login, refused call and administrative call of
+    /// its clients. If empty, there is none. The file is created again when it has been moved away.
+    pub audit_log: PathBuf,
+    /// Whether `audit_log` also gets a line for each write, with its keys but without its values.
+    pub audit_writes: bool,
+
     /// Implementation of the Raft log: a write-ahead log, sled (slower; see
     /// docs/adr/0011-write-ahead-log.md), or memory (for tests). Fixed when the data directory is
     /// created. Default: `Wal`.
@@ -213,6 +222,9 @@ impl Default for Config {
             peer_tls_cert: PathBuf::new(),
             peer_tls_key: PathBuf::new(),
             peer_tls_ca: PathBuf::new(),
+            token_ttl: Duration::from_secs(300),
+            audit_log: PathBuf::new(),
+            audit_writes: false,
             log_store: log::Kind::Wal,
             heartbeat: Duration::from_millis(50),
             election_timeout_min: Duration::from_millis(150),
@@ -280,6 +292,7 @@ impl Config {
             .and_then(|()| self.check_minimums())
             .and_then(|()| self.check_maximums())
             .and_then(|()| self.check_relations())
+            .and_then(|()| self.check_audit())
             .and_then(|()| self.check_backups())
             .and_then(|()| self.check_probes())
             .and_then(|()| self.check_traces())
@@ -380,6 +393,13 @@ impl Config {
         TlsFiles { ca, cert, key }.if_any()
     }
 
+    fn check_audit(&self) -> Result<(), String> {
+        if self.audit_writes && self.audit_log.as_os_str().is_empty() {
+            return Err("audit_writes has no effect without audit_log: set that too".into());
+        }
+        Ok(())
+    }
+
     fn check_backups(&self) -> Result<(), String> {
         at_least("backup_every", self.backup_every, Duration::from_secs(1))?;
         at_least("backup_keep", self.backup_keep, 1)?;
@@ -446,6 +466,7 @@ impl Config {
         at_least("timeout_max", self.timeout_max, ms(1))?;
         at_least("shutdown_timeout", self.shutdown_timeout, ms(100))?;
         at_least("watch_progress_interval", self.watch_progress_interval, ms(100))?;
+        at_least("token_ttl", self.token_ttl, ms(1000))?;
         if !self.history_kept.is_zero() {
             at_least("history_kept", self.history_kept, ms(1000))?;
         }
@@ -465,6 +486,7 @@ impl Config {
             ("timeout_max", self.timeout_max),
             ("shutdown_timeout", self.shutdown_timeout),
             ("watch_progress_interval", self.watch_progress_interval),
+            ("token_ttl", self.token_ttl),
             ("history_kept", self.history_kept),
             ("backup_every", self.backup_every),
         ];

@@ -28,6 +28,7 @@ mod leader;
 mod leases;
 mod lifecycle;
 mod lock_calls;
+pub(crate) mod login;
 mod maintenance;
 mod measures;
 mod members;

@@ -33,11 +33,8 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-use self::{
-    grants::Grants,
-    limit::AdaptiveLimit,
-    turns::{Turn, Turns},
-};
+pub use self::turns::Turns;
+use self::{grants::Grants, limit::AdaptiveLimit, turns::Turn};
 use super::call::Call;
 use crate::{
     raft::types::Retained,

@@ -8,35 +8,35 @@ use tokio::sync::oneshot;
 use super::{Origin, QueueLoad};
 
 /// Lets a few large requests run at once. Waiting clients are served round-robin, so a client with
-/// many waiting requests does not delay the rest.
+/// many waiting requests does not delay the rest. `O` identifies the origin of a request.
 #[derive(Debug)]
-pub struct Turns(Mutex<Waiting>);
+pub struct Turns<O: Copy + Eq = Origin>(Mutex<Waiting<O>>);
 
 #[derive(Debug)]
-struct Waiting {
+struct Waiting<O: Copy + Eq> {
     turns_max: usize,
     turns_per_origin_max: usize,
     /// The origin of each turn in use.
-    holders: Vec<Origin>,
+    holders: Vec<O>,
     /// The clients with waiting requests, in the order they will be served. Bounded, because each
     /// request has a permit.
-    clients: VecDeque<(Origin, VecDeque<oneshot::Sender<Turn>>)>,
+    clients: VecDeque<(O, VecDeque<oneshot::Sender<Turn<O>>>)>,
 }
 
 /// Permission to run a large request. Dropping it starts the next one.
 #[derive(Debug)]
-pub struct Turn {
-    turns: Arc<Turns>,
-    origin: Origin,
+pub struct Turn<O: Copy + Eq = Origin> {
+    turns: Arc<Turns<O>>,
+    origin: O,
 }
 
-impl Turns {
-    pub fn new(count: usize) -> Arc<Turns> {
+impl<O: Copy + Eq> Turns<O> {
+    pub fn new(count: usize) -> Arc<Turns<O>> {
         Turns::with_origin_limit(count, count)
     }
 
     /// Creates a queue in which one origin holds at most `turns_per_origin_max` turns, even if more are free.
-    pub fn with_origin_limit(turns_max: usize, turns_per_origin_max: usize) -> Arc<Turns> {
+    pub fn with_origin_limit(turns_max: usize, turns_per_origin_max: usize) -> Arc<Turns<O>> {
         let waiting =
             Waiting { turns_max, turns_per_origin_max, holders: Vec::new(), clients: VecDeque::new() };
         Arc::new(Turns(Mutex::new(waiting)))
@@ -50,7 +50,7 @@ impl Turns {
     }
 
     /// Waits for a turn. If the caller stops waiting, the next request gets the turn.
-    pub async fn next(self: &Arc<Self>, origin: Origin) -> Turn {
+    pub async fn next(self: &Arc<Self>, origin: O) -> Turn<O> {
         let turn = {
             let mut waiting = self.0.lock();
             if waiting.has_turn_for(origin) {
@@ -63,13 +63,13 @@ impl Turns {
     }
 }
 
-impl Waiting {
-    fn has_turn_for(&self, origin: Origin) -> bool {
+impl<O: Copy + Eq> Waiting<O> {
+    fn has_turn_for(&self, origin: O) -> bool {
         self.holders.len() < self.turns_max
             && self.holders.iter().filter(|holder| **holder == origin).count() < self.turns_per_origin_max
     }
 
-    fn join(&mut self, origin: Origin) -> oneshot::Receiver<Turn> {
+    fn join(&mut self, origin: O) -> oneshot::Receiver<Turn<O>> {
         let (sender, turn) = oneshot::channel();
         match self.clients.iter_mut().find(|(client, _)| *client == origin) {
             Some((_, reads)) => reads.push_back(sender),
@@ -80,7 +80,7 @@ impl Waiting {
 
     /// Passes a turn held by `from` to the next waiting client, which then moves to the end of the queue.
     /// Clients at their limit are skipped and keep their position.
-    fn pass_on(&mut self, from: Origin) -> Option<(Origin, oneshot::Sender<Turn>)> {
+    fn pass_on(&mut self, from: O) -> Option<(O, oneshot::Sender<Turn<O>>)> {
         let held = self.holders.iter().position(|holder| *holder == from).expect("every turn has a holder");
         self.holders.swap_remove(held);
         while let Some(at) = self.clients.iter().position(|(client, _)| self.has_turn_for(*client)) {
@@ -98,7 +98,7 @@ impl Waiting {
     }
 }
 
-impl Drop for Turn {
+impl<O: Copy + Eq> Drop for Turn<O> {
     fn drop(&mut self) {
         let next = self.turns.0.lock().pass_on(self.origin);
         if let Some((origin, read)) = next {
@@ -116,12 +116,12 @@ mod tests {
 
     #[tokio::test]
     async fn clients_take_turns_and_cancelled_reads_are_skipped() {
-        let turns = Turns::new(1);
-        let first = turns.next(Origin::Client(1)).await;
+        let turns = Turns::<u64>::new(1);
+        let first = turns.next(1).await;
         let wait = |client| {
             let mut read = Box::pin({
                 let turns = turns.clone();
-                async move { turns.next(Origin::Client(client)).await }
+                async move { turns.next(client).await }
             });
             assert!((&mut read).now_or_never().is_none());
             read
@@ -141,8 +141,8 @@ mod tests {
 
     #[tokio::test]
     async fn an_origin_at_its_limit_waits_and_leaves_the_free_turns_to_others() {
-        let turns = Turns::with_origin_limit(3, 2);
-        let next = |client| Box::pin(turns.next(Origin::Client(client)));
+        let turns = Turns::<u64>::with_origin_limit(3, 2);
+        let next = |client| Box::pin(turns.next(client));
         let (first, _second) = (next(1).await, next(1).await);
         let (mut greedy, mut polite) = (next(1), next(3));
         assert!((&mut greedy).now_or_never().is_none());

@@ -99,7 +99,7 @@ impl Node {
         }
         let present = self.auth();
         let key = present.signing_key().ok_or(Refusal::AuthDisabled)?;
-        let ttl_ms = u64::try_from(std::time::Duration::from_secs(300).as_millis()).unwrap_or(u64::MAX);
+        let ttl_ms = u64::try_from(self.config().token_ttl.as_millis()).unwrap_or(u64::MAX);
         let expires_ms = self.unix_ms().saturating_add(ttl_ms);
         Ok(Claims { revision: present.revision(), expires_ms, password_version, user }.sign(key))
     }

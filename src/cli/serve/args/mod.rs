@@ -118,6 +118,9 @@ pub struct ConfigFlags {
     tls: TlsFlags,
     #[command(flatten)]
     #[serde(flatten)]
+    users: UserFlags,
+    #[command(flatten)]
+    #[serde(flatten)]
     timing: TimingFlags,
     #[command(flatten)]
     #[serde(flatten)]
@@ -156,6 +159,23 @@ struct TlsFlags {
     /// CA that must have signed the certificates of all members
     #[arg(long, env = "QUORATE_PEER_TLS_CA", value_name = "FILE")]
     peer_tls_ca: Option<PathBuf>,
+}
+
+/// Options for logins and the audit log. Users and roles are data: see `quorate auth`.
+#[derive(Debug, Default, Args, Serialize)]
+#[command(next_help_heading = "Users")]
+struct UserFlags {
+    /// How long the token of a login is valid [default: 5m]
+    #[arg(long, env = "QUORATE_TOKEN_TTL", value_parser = duration, value_name = "TIME")]
+    token_ttl: Option<String>,
+    /// Append a line of JSON to this file for each login, refused call and administrative call. The file is
+    /// created again when it has been moved away [default: no audit log]
+    #[arg(long, env = "QUORATE_AUDIT_LOG", value_name = "FILE")]
+    audit_log: Option<PathBuf>,
+    /// With --audit-log: also log each write, with its keys but without its values
+    #[arg(long, env = "QUORATE_AUDIT_WRITES", value_parser = BoolishValueParser::new())]
+    #[serde(skip_serializing_if = "ops::Not::not")]
+    audit_writes: bool,
 }
 
 /// Options for timeouts and clocks.
