@@ -55,6 +55,7 @@ use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 pub use self::admission::{Load, Origin, QueueLoad};
+pub use self::auth::root_reset::reset_root_password;
 pub use self::backup::ScheduledBackups;
 pub use self::data_dir::disaster_recovery::Survivor;
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
@@ -74,6 +75,7 @@ use self::{
     leases::deadlines::Deadlines,
     lifecycle::Lifecycle,
     lock_calls::LockCalls,
+    login::Logins,
     measures::Measures,
     read::index::ReadIndex,
 };
@@ -137,6 +139,7 @@ struct Inner {
     read_index: ReadIndex,
     admission: Admission,
     tokens: Tokens,
+    logins: Logins,
     /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,
     lock_calls: LockCalls,

@@ -44,6 +44,7 @@ use super::{
     leases::{deadlines::Deadlines, expirer},
     lifecycle::Lifecycle,
     lock_calls::{self, LockCalls},
+    login::Logins,
     maintenance::auto_compaction,
     measures::{Measures, measure_round_trips},
     members,
@@ -257,6 +258,7 @@ impl Starting {
             admission: Admission::new(&self.config.limits),
             deadlines,
             tokens: Tokens::default(),
+            logins: Logins::default(),
             lock_calls: LockCalls::default(),
             watches,
             backups: Backups::default(),
@@ -490,6 +492,10 @@ impl Inner {
         // Nothing reads the metrics of a simulation, and each message makes it slower.
         if !is_simulated() {
             lifecycle.spawn("round trips", measure_round_trips(self.clone()));
+        }
+        // A simulated member has no operator who could leave it a file.
+        if !is_simulated() {
+            lifecycle.spawn("root password", auth::root_reset::serve(self.clone()));
         }
         if !self.config.history_kept.is_zero() {
             lifecycle.spawn("history", auto_compaction::compact_periodically(self.clone()));

@@ -4,8 +4,11 @@
 //! are applied. Its reads are judged here: [`Node::authorize`] before the work, and [`Node::check`] after each
 //! part of the data is read.
 //!
-//! `token` identifies callers, and `upkeep` has the background work.
+//! `token` identifies callers, and `admin` changes and lists users and roles. `upkeep` and `root_reset` run in the
+//! background.
 
+mod admin;
+pub mod root_reset;
 mod token;
 pub mod upkeep;
 

@@ -22,6 +22,7 @@ use quorate_types::{Consistency, Delete, KeyRange, Level, Put, Range, Scan};
 use tempfile::TempDir;
 use tracing_subscriber::filter::LevelFilter;
 
+mod auth;
 mod backup;
 mod disk;
 mod index;
