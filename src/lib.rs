@@ -50,6 +50,7 @@
 // re-exported below are the public API.
 #[doc(hidden)]
 pub mod api;
+mod audit;
 #[doc(hidden)]
 pub mod backup;
 #[cfg(feature = "cli")]

@@ -73,6 +73,11 @@ fn required(path: &str) -> Option<Required> {
     })
 }
 
+/// Returns whether only root may call `path` while authentication is on.
+pub fn needs_root(path: &str) -> bool {
+    required(path) == Some(Required::Root)
+}
+
 /// Identifies the sender of a call by this member's present state, and checks that it may call `path`. A refusal
 /// is provisional until [`confirm`] has repeated it.
 pub fn admit(node: &Node, path: &str, metadata: &HeaderMap, call: &mut RpcContext) -> Result<(), Error> {

@@ -23,7 +23,13 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::{Messages, Reply, deadline};
-use crate::{config::Config, node::Origin, trace, transport::CallMemory};
+use crate::{
+    audit::AuditedCall,
+    config::Config,
+    node::{Origin, login::Source},
+    trace,
+    transport::CallMemory,
+};
 
 /// [`REQUEST_ID`] as a header name, so that it is not parsed again for every call.
 pub(super) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(REQUEST_ID);
@@ -42,6 +48,8 @@ pub struct RpcContext {
     timeouts: Timeouts,
     memory: Arc<CallMemory>,
     caller: Caller,
+    /// `None` if the member has no audit log.
+    audited: Option<Arc<AuditedCall>>,
 }
 
 /// The configured timeouts. The default does not exceed the maximum.
@@ -80,6 +88,7 @@ impl RpcContext {
             timeouts,
             memory,
             caller: Caller::Nobody,
+            audited: None,
         })
     }
 
@@ -107,6 +116,20 @@ impl RpcContext {
 
     pub(super) fn set_caller(&mut self, caller: Caller) {
         self.caller = caller;
+    }
+
+    /// Returns where the call comes from, for the limits on logins.
+    pub(super) fn source(&self) -> Source {
+        let connection = self.memory.connection();
+        Source { address: connection.address, connection: connection.id }
+    }
+
+    pub(super) fn audited(&self) -> Option<&Arc<AuditedCall>> {
+        self.audited.as_ref()
+    }
+
+    pub(super) fn set_audited(&mut self, audited: Arc<AuditedCall>) {
+        self.audited = Some(audited);
     }
 
     pub(super) fn memory(&self) -> &CallMemory {
@@ -164,7 +187,7 @@ impl RpcContext {
         let end = arrived + timeout;
         let deadline = self.own_deadline.map_or(end, |own| own.min(end));
         let (memory, caller) = (self.memory.clone(), self.caller.clone());
-        Ok(RpcContext { request_id, deadline, memory, caller, ..*self })
+        Ok(RpcContext { request_id, deadline, memory, caller, audited: self.audited.clone(), ..*self })
     }
 
     /// Returns the options for a write: [`RpcContext::options`] plus the session and guards from the message.
@@ -222,13 +245,16 @@ impl RpcContext {
 
     /// Logs an error and converts it for the answer of a pipelined call.
     pub(super) fn failure(&self, error: &Error) -> v1::Failure {
-        log_error(&self.request_id, error);
+        self.log(error);
         convert::error::to_failure(error, &self.request_id)
     }
 
     /// Logs an error that is converted elsewhere.
     pub(super) fn log(&self, error: &Error) {
         log_error(&self.request_id, error);
+        if let Some(audited) = &self.audited {
+            audited.failed(error, self.caller.name(), &self.request_id);
+        }
     }
 
     /// Returns when the call must end.
@@ -259,7 +285,7 @@ impl RpcContext {
 
     /// Logs an error and converts it into a gRPC status.
     pub(super) fn status(&self, error: &Error) -> Status {
-        log_error(&self.request_id, error);
+        self.log(error);
         convert::to_status(error, &self.request_id)
     }
 }
@@ -387,6 +413,7 @@ pub(super) mod tests {
             timeouts,
             memory,
             caller: Caller::Nobody,
+            audited: None,
         }
     }
 

@@ -26,6 +26,7 @@ use futures::stream::BoxStream;
 use quorate_client::pb::{
     DESCRIPTORS,
     v1::{
+        auth_server::{self, AuthServer},
         cluster_server::{self, ClusterServer},
         election_server::{self, ElectionServer},
         kv_server::{self, KvServer},
@@ -51,7 +52,7 @@ pub use self::{
 use crate::{node::Node, transport::Connections};
 
 /// The full names of all services in the package `quorate.v1`.
-pub const SERVICES: [&str; 8] = [
+pub const SERVICES: [&str; 9] = [
     kv_server::SERVICE_NAME,
     lease_server::SERVICE_NAME,
     session_server::SERVICE_NAME,
@@ -60,6 +61,7 @@ pub const SERVICES: [&str; 8] = [
     election_server::SERVICE_NAME,
     cluster_server::SERVICE_NAME,
     maintenance_server::SERVICE_NAME,
+    auth_server::SERVICE_NAME,
 ];
 
 /// Handles the calls of all [`SERVICES`]. Each service has its own file.
@@ -75,7 +77,7 @@ pub struct Handlers {
 impl Handlers {
     /// Returns a node handle that acts on behalf of the client that sent `call`.
     fn node(&self, call: &RpcContext) -> Node {
-        self.node.on_behalf_of(call.origin(), call.caller().clone())
+        self.node.on_behalf_of(call.origin(), call.caller().clone()).audited_as(call.audited())
     }
 }
 
@@ -104,6 +106,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
         .add_service(WatchServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(LockServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(ElectionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+        .add_service(AuthServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(ClusterServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(MaintenanceServer::new(handlers.clone()).max_decoding_message_size(bytes_max));
     let etcd = etcd::Etcd::new(node);

@@ -27,6 +27,7 @@ use super::{
     refusal,
 };
 use crate::{
+    audit::{AuditedCall, Event, Line},
     config::Config,
     node::Node,
     trace::{self, Tracer},
@@ -84,7 +85,11 @@ impl<S> RequestService<S> {
             // The client is unaware of request ids, so a proxy's id that does not suit us must not fail its call.
             discard_invalid_id(request.headers_mut());
         }
-        RpcContext::new(request.headers(), self.timeouts, memory)
+        let mut call = RpcContext::new(request.headers(), self.timeouts, memory)?;
+        if let Some(log) = self.guard.as_ref().and_then(Node::audit_log) {
+            call.set_audited(AuditedCall::new(log, request.uri().path(), call.source().address));
+        }
+        Ok(call)
     }
 }
 
@@ -168,6 +173,7 @@ where
         if let Some((method, _)) = &log {
             tracing::debug!(request_id = %id, method, "received");
         }
+        let mut line = audit_line(&call, request.uri().path());
         request.extensions_mut().insert(call);
         let span = counted.as_mut().and_then(|counted| counted.trace(&id));
         let response = timeout_at(end, trace::within(span, self.inner.call(request)));
@@ -176,6 +182,7 @@ where
                 Ok(response) => refusal::explain(large::attach(response?), &id),
                 Err(_) => timeout_response(&id),
             };
+            line.iter_mut().for_each(|line| line.answered(is_ok(&response)));
             if let Some((method, began)) = log {
                 let (ok, took_us) = (is_ok(&response), began.elapsed().as_micros() as u64);
                 tracing::debug!(request_id = %id, method, ok, took_us, "answered");
@@ -183,6 +190,13 @@ where
             Ok(finish(response, &id, counted))
         })
     }
+}
+
+/// Begins the audit log's line about a call that only root may make. If the call changes something, the node writes
+/// a better one.
+fn audit_line(call: &RpcContext, path: &str) -> Option<Box<Line>> {
+    let audited = call.audited().filter(|_| access::needs_root(path))?;
+    Some(audited.line(Event::Admin, call.caller().name(), call.id()).unless_described())
 }
 
 /// Returns the status for a call that is refused on arrival, in the form of the API that it belongs to.

@@ -111,7 +111,7 @@ impl Node {
 
     /// Returns the load of each queue in which large requests take turns.
     pub(crate) fn queues(&self) -> Vec<QueueLoad> {
-        self.inner.admission.queues()
+        self.inner.admission.queues().into_iter().chain([self.logins().queue()]).collect()
     }
 }
 

@@ -11,6 +11,7 @@
 //! | client leases, and their expiry | `leases` |
 //! | a client that waits for a lock | `lock_calls` |
 //! | users, permissions and tokens | `auth` |
+//! | logins and passwords | `login` |
 //! | backups, and their schedule | `backup` |
 //! | compaction, snapshots and disk space | `maintenance` |
 //! | what the metrics report | `status` and `measures` |
@@ -81,6 +82,7 @@ use self::{
 };
 pub use crate::raft::format::LOG_FORMAT;
 use crate::{
+    audit::{AuditLog, AuditedCall},
     config::Config,
     raft::{
         log_store::LogStore,
@@ -115,6 +117,8 @@ pub struct Node {
     /// The sender of the requests that are made through this handle.
     origin: Origin,
     caller: Caller,
+    /// The client's call, if the member has an audit log.
+    audited: Option<Arc<AuditedCall>>,
 }
 
 /// The components of a member. The methods that use a component are in that component's file.
@@ -140,6 +144,7 @@ struct Inner {
     admission: Admission,
     tokens: Tokens,
     logins: Logins,
+    audit_log: Option<Arc<AuditLog>>,
     /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,
     lock_calls: LockCalls,
@@ -174,7 +179,7 @@ impl WeakNode {
 impl Node {
     /// Returns a handle for the embedding program or the member itself.
     fn trusted(inner: Arc<Inner>) -> Node {
-        Node { inner, origin: Origin::Program, caller: Caller::Trusted }
+        Node { inner, origin: Origin::Program, caller: Caller::Trusted, audited: None }
     }
 
     pub(crate) fn downgrade(&self) -> WeakNode {
@@ -188,7 +193,17 @@ impl Node {
 
     /// Returns a handle for the requests of one client, which get its permissions and its fair share.
     pub(crate) fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
-        Node { inner: self.inner.clone(), origin, caller }
+        Node { inner: self.inner.clone(), origin, caller, audited: None }
+    }
+
+    /// Makes the audit log attribute this handle's requests to a client's call.
+    pub(crate) fn audited_as(mut self, call: Option<&Arc<AuditedCall>>) -> Node {
+        self.audited = call.cloned();
+        self
+    }
+
+    pub(crate) fn audit_log(&self) -> Option<&Arc<AuditLog>> {
+        self.inner.audit_log.as_ref()
     }
 
     fn begin(&self, options: CallOptions) -> Call {

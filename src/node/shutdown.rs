@@ -15,6 +15,8 @@ use super::{Inner, Node};
 const RESERVED_FRACTION: u32 = 4;
 /// How often to check whether requests or snapshots are still running.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long to wait for the audit log, whose disk may be full.
+const AUDIT_FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Node {
     /// Hands leadership over, completes running requests, syncs the disk, and stops. Takes at most
@@ -49,6 +51,7 @@ impl Node {
             warn!("some requests are still running: their callers will not learn the outcome");
         }
         node.withdraw_all_calls(drained_by).await;
+        node.flush_audit_log(drained_by).await;
         node.lifecycle.stop();
         let stopped = node.stop_raft(stopped_by).await;
         node.snapshots.pacing().cancel();
@@ -76,6 +79,14 @@ impl Node {
 }
 
 impl Inner {
+    async fn flush_audit_log(&self, deadline: Instant) {
+        let Some(log) = self.audit_log.clone() else { return };
+        let limit = deadline.saturating_duration_since(Instant::now()).min(AUDIT_FLUSH_TIME_MAX);
+        if !blocking(move || log.flush_within(limit)).await.unwrap_or(false) {
+            warn!("the audit log may lack its last lines");
+        }
+    }
+
     /// Stops Raft, giving up at the deadline. openraft's shutdown runs in its own task: if its future were
     /// dropped halfway, all running calls to openraft would panic.
     async fn stop_raft(&self, deadline: Instant) -> Result<(), Error> {

@@ -56,6 +56,7 @@ use super::{
     },
 };
 use crate::{
+    audit::AuditLog,
     config::{Config, explain_listening},
     raft::{
         format::{FENCED_FORMAT, LOG_FORMAT},
@@ -129,6 +130,7 @@ impl Node {
         let (env, tls) = tls::secure(env, &config)?;
         let dir = Arc::new(DataDir::open(&config, stores.clone())?);
         let config = join::join_if_needed(config, &dir, &env).await?;
+        let audit_log = AuditLog::configured(&config)?;
         let bootstrap = Arc::new(Bootstrap::open(&config, dir.clone())?);
         let lifecycle = Lifecycle::default();
         let context = Arc::new(OnceLock::new());
@@ -156,6 +158,7 @@ impl Node {
             config,
             dir,
             bootstrap,
+            audit_log,
             peer_tls: tls,
             peer_connections,
             lifecycle: lifecycle.clone(),
@@ -175,6 +178,7 @@ struct Starting {
     config: Config,
     dir: Arc<DataDir>,
     bootstrap: Arc<Bootstrap>,
+    audit_log: Option<Arc<AuditLog>>,
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
     lifecycle: Lifecycle,
@@ -282,6 +286,7 @@ impl Starting {
             log,
             snapshots: recovered.snapshots,
             peer_clients,
+            audit_log: self.audit_log,
             peer_tls: self.peer_tls,
             peer_connections: self.peer_connections,
             members,

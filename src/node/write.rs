@@ -73,10 +73,14 @@ impl Node {
             Command { request_id: call.request_id.clone(), session, guards, caller: self.caller.clone(), op };
         state::validate_command(&command, self.limits())?;
         call.permit = Some(node.admission.write(&call)?);
+        let line = self.audited.as_ref().and_then(|audited| audited.command(&command));
         let began = Instant::now();
         let pending = node.measures.begin_proposal();
         let proposed = node.propose(command, &call).await;
         pending.end(&proposed);
+        if let Some(mut line) = line {
+            line.applied(&proposed);
+        }
         let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
         if matches!(call.origin, Origin::EtcdClient(_)) && !node.applied.has(log_index) {
             // The write is committed, so it is acknowledged even if this wait times out.

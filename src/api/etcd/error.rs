@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use quorate_types::{Alarm, Error, Limit};
+use quorate_types::{Alarm, Error, Limit, Refusal};
 use tonic::{
     Code::{self, *},
     Status,
@@ -63,8 +63,8 @@ pub const URLS_TAKEN: EtcdError = refusal(FailedPrecondition, "etcdserver: Peer 
 pub const LEARNER_NOT_READY: EtcdError =
     refusal(FailedPrecondition, "etcdserver: can only promote a learner member which is in sync with leader");
 pub const TRANSFEREE: EtcdError = refusal(FailedPrecondition, "etcdserver: bad leader transferee");
-pub const NO_ROOT_USER: EtcdError = refusal(FailedPrecondition, "etcdserver: root user does not exist");
-pub const AUTH_DISABLED: EtcdError = refusal(FailedPrecondition, "etcdserver: authentication is not enabled");
+pub const PERMISSION_NOT_GIVEN: EtcdError = refusal(InvalidArgument, "etcdserver: permission not given");
+pub const PERMISSION_TYPE: EtcdError = refusal(InvalidArgument, "etcdserver: invalid permission type");
 pub const DOWNGRADE_FORMAT: EtcdError =
     refusal(InvalidArgument, "etcdserver: wrong downgrade target version format");
 pub const DOWNGRADE_TARGET: EtcdError =
@@ -111,7 +111,9 @@ fn counterpart(error: &Error) -> EtcdError {
         Error::Deadline { .. } | Error::WaitTimeout { .. } => TIMED_OUT,
         Error::UnknownOutcome(_) => LEADER_FAILED,
         Error::Connection { .. } => CONNECTION_LOST,
-        Error::Invalid(_) => own(InvalidArgument, error),
+        Error::Invalid(_) => {
+            error.refusal().and_then(about_users).unwrap_or_else(|| own(InvalidArgument, error))
+        }
         Error::ChangeRefused(_)
         | Error::SessionExpired(_)
         | Error::SessionSeq { .. }
@@ -121,6 +123,29 @@ fn counterpart(error: &Error) -> EtcdError {
         Error::LeaseExpired | Error::TooStale { .. } => own(Aborted, error),
         Error::Protocol(_) => own(Unknown, error),
     }
+}
+
+/// Maps the errors about users and roles. etcd's clients log in again after the first two.
+fn about_users(why: Refusal) -> Option<EtcdError> {
+    let (code, text) = match why {
+        Refusal::NoCredentials | Refusal::EmptyUserName => (InvalidArgument, "user name is empty"),
+        Refusal::InvalidToken => (Unauthenticated, "invalid auth token"),
+        Refusal::LoginFailed => (InvalidArgument, "authentication failed, invalid user ID or password"),
+        Refusal::PermissionDenied => (PermissionDenied, "permission denied"),
+        Refusal::AuthDisabled => (FailedPrecondition, "authentication is not enabled"),
+        Refusal::UserExists => (FailedPrecondition, "user name already exists"),
+        Refusal::UserNotFound => (FailedPrecondition, "user name not found"),
+        Refusal::RoleExists => (FailedPrecondition, "role name already exists"),
+        Refusal::RoleNotFound => (FailedPrecondition, "role name not found"),
+        Refusal::RoleNotGranted => (FailedPrecondition, "role is not granted to the user"),
+        Refusal::PermissionNotGranted => (FailedPrecondition, "permission is not granted to the role"),
+        Refusal::RootUserMissing => (FailedPrecondition, "root user does not exist"),
+        Refusal::RootRoleMissing => (FailedPrecondition, "root user does not have root role"),
+        Refusal::RootRequired | Refusal::EmptyPermission => (InvalidArgument, "invalid auth management"),
+        Refusal::EmptyRoleName => (InvalidArgument, "role name is empty"),
+        _ => return None,
+    };
+    Some(EtcdError { code, text: format!("etcdserver: {text}").into(), cause: None })
 }
 
 fn own(code: Code, error: &Error) -> EtcdError {

@@ -108,8 +108,9 @@ impl Etcd {
 
     /// Returns a node handle that acts on behalf of the client that sent `call`.
     fn node(&self, call: &Call) -> Node {
-        self.node
-            .on_behalf_of(Origin::EtcdClient(call.context.origin().client()), call.context.caller().clone())
+        let Call { context, .. } = call;
+        let origin = Origin::EtcdClient(context.origin().client());
+        self.node.on_behalf_of(origin, context.caller().clone()).audited_as(context.audited())
     }
 
     /// Returns a header with this member's current revision and term.

@@ -1,5 +1,6 @@
 //! Quorate's own API, `quorate.v1`: one file for each gRPC service.
 
+pub mod auth;
 pub mod cluster;
 pub mod election;
 pub mod kv;

@@ -2,7 +2,7 @@
 //!
 //! - The concurrency limit adapts to request latency ([`limit`]).
 //! - A client with less than its fair share of in-flight requests is always admitted, regardless of other
-//!   clients. Lease keep-alives are always admitted too.
+//!   clients ([`shares`]). Lease keep-alives are always admitted too.
 //! - Large reads run a few at a time, and their clients take turns ([`turns`]).
 //! - No single connection can use up the limit on leases or sessions ([`grants`]).
 //!
@@ -10,10 +10,10 @@
 
 mod grants;
 mod limit;
+mod shares;
 mod turns;
 
 use std::{
-    collections::HashMap,
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicU64, Ordering},
@@ -33,8 +33,13 @@ use tokio::{
 };
 use tokio_util::task::AbortOnDropHandle;
 
-pub use self::turns::Turns;
-use self::{grants::Grants, limit::AdaptiveLimit, turns::Turn};
+pub use self::turns::{Queued, Turns};
+use self::{
+    grants::Grants,
+    limit::AdaptiveLimit,
+    shares::{Sender, Shares},
+    turns::Turn,
+};
 use super::call::Call;
 use crate::{
     raft::types::Retained,
@@ -163,7 +168,7 @@ pub struct QueueLoad {
 struct Requests {
     limit: AdaptiveLimit,
     count: usize,
-    by_origin: HashMap<Origin, usize>,
+    shares: Shares,
     is_closed: bool,
 }
 
@@ -180,7 +185,7 @@ impl Permit {
 
 struct Admitted {
     gate: Arc<Gate>,
-    origin: Origin,
+    sender: Sender,
     began: Instant,
     /// How long the caller is willing to wait.
     budget: Duration,
@@ -240,7 +245,7 @@ impl Admission {
     /// # Errors
     /// `Deadline` if the call times out in the queue. Nothing was written.
     pub async fn slow_write(&self, call: &Call) -> Result<Turn, Error> {
-        call.within("other slow writes to finish", self.slow_writes.next(call.origin)).await
+        call.within("other slow writes to finish", self.slow_writes.next(Sender::of(call))).await
     }
 
     /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so
@@ -249,7 +254,7 @@ impl Admission {
     /// # Errors
     /// `Deadline` if the call times out in the queue. Nothing was written.
     pub async fn compaction(&self, call: &Call) -> Result<Turn, Error> {
-        call.within("other compactions to finish", self.compactions.next(call.origin)).await
+        call.within("other compactions to finish", self.compactions.next(Sender::of(call))).await
     }
 
     /// Starts `work`, the blocking part of an admitted read, when it is the client's turn. `permit` is held
@@ -270,7 +275,7 @@ impl Admission {
         };
         permit.0.is_large.store(true, Ordering::Relaxed);
         let starting = AbortOnDropHandle::new(tokio::spawn(async move {
-            let turn = timeout_at(deadline, turns.next(permit.0.origin)).await;
+            let turn = timeout_at(deadline, turns.next(permit.0.sender)).await;
             let turn = turn.map_err(|_| Error::deadline("other large reads to finish"))?;
             let began = Instant::now();
             let reading = blocking(move || {
@@ -295,7 +300,7 @@ impl Admission {
     /// finishes.
     pub async fn hash(&self, permit: &Permit, call: &Call) -> Result<Turn, Error> {
         permit.0.is_large.store(true, Ordering::Relaxed);
-        call.within("other state hashes to finish", self.hashes.next(call.origin)).await
+        call.within("other state hashes to finish", self.hashes.next(Sender::of(call))).await
     }
 
     /// Reserves memory to keep a page of a large answer, if there is any.
@@ -340,7 +345,7 @@ impl Admission {
 impl Gate {
     fn new(limit_name: &'static str, max: usize) -> Arc<Gate> {
         let limit = AdaptiveLimit::new(max);
-        let requests = Requests { limit, count: 0, by_origin: HashMap::new(), is_closed: false };
+        let requests = Requests { limit, count: 0, shares: Shares::default(), is_closed: false };
         let (requests, refused) = (Mutex::new(requests), AtomicU64::new(0));
         Arc::new(Gate { limit_name, requests, refused, times: Histogram::default() })
     }
@@ -352,46 +357,40 @@ impl Gate {
     }
 
     fn admit(self: &Arc<Self>, call: &Call, is_urgent: bool) -> Result<Permit, Error> {
+        let sender = Sender::of(call);
         let mut requests = self.requests.lock();
         if requests.is_closed {
             return Err(Error::ShuttingDown);
         }
-        if !is_urgent && !requests.has_room_for(call.origin) {
+        if !is_urgent && !requests.has_room_for(sender) {
             let retry_after = requests.limit.record_refused();
             self.refused.fetch_add(1, Ordering::Relaxed);
             let (what, limit) = (self.limit_name.to_owned(), requests.limit.current() as u64);
             return Err(Error::Overloaded { what, limit, retry_after });
         }
-        requests.begin(call.origin);
+        requests.begin(sender);
         let (began, budget) = (Instant::now(), call.left());
         let is_large = AtomicBool::new(false);
-        Ok(Permit(Arc::new(Admitted { gate: self.clone(), origin: call.origin, began, budget, is_large })))
+        Ok(Permit(Arc::new(Admitted { gate: self.clone(), sender, began, budget, is_large })))
     }
 }
 
 impl Requests {
-    /// Whether a request from `origin` can be admitted: either the limit has not been reached, or `origin` is
-    /// using less than its fair share. The number of requests in flight can therefore exceed the limit.
-    fn has_room_for(&self, origin: Origin) -> bool {
-        let own = self.by_origin.get(&origin).copied().unwrap_or(0);
-        let clients = self.by_origin.len() + usize::from(own == 0);
-        self.count < self.limit.current() || own < self.limit.current() / clients
+    /// Whether a request can be admitted: either the limit has not been reached, or its sender is using less than
+    /// its fair share. The number of requests in flight can therefore exceed the limit.
+    fn has_room_for(&self, sender: Sender) -> bool {
+        self.count < self.limit.current() || self.shares.is_below_share(sender, self.limit.current())
     }
 
-    fn begin(&mut self, origin: Origin) {
+    fn begin(&mut self, sender: Sender) {
         self.count += 1;
-        *self.by_origin.entry(origin).or_default() += 1;
+        self.shares.begin(sender);
         self.limit.record_admitted(self.count);
     }
 
-    fn end(&mut self, origin: Origin) {
+    fn end(&mut self, sender: Sender) {
         self.count -= 1;
-        if let Some(own) = self.by_origin.get_mut(&origin) {
-            *own -= 1;
-            if *own == 0 {
-                self.by_origin.remove(&origin);
-            }
-        }
+        self.shares.end(sender);
     }
 }
 
@@ -400,7 +399,7 @@ impl Drop for Admitted {
         let now = Instant::now();
         self.gate.times.record((now - self.began).as_micros() as u64);
         let mut requests = self.gate.requests.lock();
-        requests.end(self.origin);
+        requests.end(self.sender);
         if !*self.is_large.get_mut() {
             requests.limit.record_completed(self.began, now, self.budget);
         }

@@ -5,15 +5,23 @@ use std::{collections::VecDeque, sync::Arc};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::{Origin, QueueLoad};
+use super::{QueueLoad, shares::Sender};
+
+/// The origin of a request that waits for its turn.
+pub trait Queued: Copy + Eq {
+    /// Whether a turn of this origin also counts as one of `other`.
+    fn shares_turns_with(self, _other: Self) -> bool {
+        false
+    }
+}
 
 /// Lets a few large requests run at once. Waiting clients are served round-robin, so a client with
-/// many waiting requests does not delay the rest. `O` identifies the origin of a request.
+/// many waiting requests does not delay the rest.
 #[derive(Debug)]
-pub struct Turns<O: Copy + Eq = Origin>(Mutex<Waiting<O>>);
+pub struct Turns<O: Queued = Sender>(Mutex<Waiting<O>>);
 
 #[derive(Debug)]
-struct Waiting<O: Copy + Eq> {
+struct Waiting<O: Queued> {
     turns_max: usize,
     turns_per_origin_max: usize,
     /// The origin of each turn in use.
@@ -25,12 +33,12 @@ struct Waiting<O: Copy + Eq> {
 
 /// Permission to run a large request. Dropping it starts the next one.
 #[derive(Debug)]
-pub struct Turn<O: Copy + Eq = Origin> {
+pub struct Turn<O: Queued = Sender> {
     turns: Arc<Turns<O>>,
     origin: O,
 }
 
-impl<O: Copy + Eq> Turns<O> {
+impl<O: Queued> Turns<O> {
     pub fn new(count: usize) -> Arc<Turns<O>> {
         Turns::with_origin_limit(count, count)
     }
@@ -63,7 +71,7 @@ impl<O: Copy + Eq> Turns<O> {
     }
 }
 
-impl<O: Copy + Eq> Waiting<O> {
+impl<O: Queued> Waiting<O> {
     fn has_turn_for(&self, origin: O) -> bool {
         self.holders.len() < self.turns_max
             && self.holders.iter().filter(|holder| **holder == origin).count() < self.turns_per_origin_max
@@ -78,8 +86,8 @@ impl<O: Copy + Eq> Waiting<O> {
         turn
     }
 
-    /// Passes a turn held by `from` to the next waiting client, which then moves to the end of the queue.
-    /// Clients at their limit are skipped and keep their position.
+    /// Passes a turn held by `from` to the next waiting client, which then moves to the end of the queue with
+    /// the other clients of its user. Clients at their limit are skipped and keep their position.
     fn pass_on(&mut self, from: O) -> Option<(O, oneshot::Sender<Turn<O>>)> {
         let held = self.holders.iter().position(|holder| *holder == from).expect("every turn has a holder");
         self.holders.swap_remove(held);
@@ -91,6 +99,7 @@ impl<O: Copy + Eq> Waiting<O> {
             }
             if let Some(next) = next {
                 self.holders.push(origin);
+                self.clients.make_contiguous().sort_by_key(|(client, _)| origin.shares_turns_with(*client));
                 return Some((origin, next));
             }
         }
@@ -98,7 +107,7 @@ impl<O: Copy + Eq> Waiting<O> {
     }
 }
 
-impl<O: Copy + Eq> Drop for Turn<O> {
+impl<O: Queued> Drop for Turn<O> {
     fn drop(&mut self) {
         let next = self.turns.0.lock().pass_on(self.origin);
         if let Some((origin, read)) = next {
@@ -113,6 +122,8 @@ mod tests {
     use futures::FutureExt;
 
     use super::*;
+
+    impl Queued for u64 {}
 
     #[tokio::test]
     async fn clients_take_turns_and_cancelled_reads_are_skipped() {

@@ -6,6 +6,7 @@
 //!   password tries it again and again. Neither costs a second hash, or counts as a second failure.
 
 mod attempts;
+mod calls;
 mod password;
 #[cfg(test)]
 mod tests;
@@ -35,7 +36,7 @@ use self::{
     attempts::{Account, Attempt, Attempts},
     password::{PASSWORD_BYTES_MAX, check_password},
 };
-use super::admission::{QueueLoad, Turns};
+use super::admission::{QueueLoad, Queued, Turns};
 
 /// The maximum number of hashes that run at once. A member gives them at most a quarter of its processors, but at
 /// least one.
@@ -52,6 +53,8 @@ type Digest = [u8; 32];
 
 /// Whether a password is right. Concurrent logins with the same password wait for one hash.
 type Verdict = Arc<OnceCell<bool>>;
+
+impl Queued for Option<IpAddr> {}
 
 /// The logins on one member.
 pub struct Logins {

@@ -34,6 +34,7 @@ use tracing::info;
 use self::plan::{Current, Plan, check_syntax};
 pub use self::upkeep::{announce, complete_changes, stop_when_removed};
 use super::{Inner, Node, call::Call, data_dir::bootstrap::identify, leader::Leader, write};
+use crate::audit::AuditedCall;
 use crate::raft::{
     format::LOG_FORMAT,
     peer_clients::PeerClient,
@@ -91,9 +92,15 @@ impl Node {
             async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
         };
         let here = || node.change_members_here(&change, force, call);
+        let audit =
+            |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
+        let mut line = self.audited.as_ref().map(audit);
         // Wait for the answer even if the leader changes, because only the answer shows whether the change
         // took effect.
-        call.outcome("the membership change", node.call_leader(call, here, there)).await?
+        let changed =
+            call.outcome("the membership change", node.call_leader(call, here, there)).await.flatten();
+        line.iter_mut().for_each(|line| line.ended(&changed));
+        changed
     }
 }
 

@@ -7,7 +7,7 @@ mod gateway;
 mod import;
 mod metadata;
 mod operators;
-mod text;
+pub mod text;
 mod wire;
 
 use std::{fs, path::Path};

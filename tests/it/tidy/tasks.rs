@@ -10,6 +10,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("src/api/native/lease.rs", "the call waits for the task"),
     ("src/api/probes/metrics/mod.rs", "the scrape waits for the task"),
     ("src/api/context.rs", "the call waits for the task"),
+    ("src/audit/mod.rs", "the thread calls nothing that panics, and a metric counts lost lines"),
     ("src/node/admission/mod.rs", "the read ends with an error"),
     ("src/node/backup/mod.rs", "the backup ends with an error"),
     ("src/node/lifecycle.rs", "the member fails"),

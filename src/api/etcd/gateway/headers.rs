@@ -14,7 +14,7 @@ const METADATA_PREFIX: &str = "grpc-metadata-";
 const OWN: &str = "quorate-";
 
 /// The other headers that need no [`METADATA_PREFIX`].
-const FORWARDED: [&str; 2] = [REQUEST_ID, "traceparent"];
+const FORWARDED: [&str; 3] = [REQUEST_ID, "traceparent", "authorization"];
 
 /// Returns the metadata for the call that a request stands for. It contains only what a service reads, so a
 /// header cannot change how the call is encoded.
@@ -36,7 +36,7 @@ pub fn from_metadata(metadata: &MetadataMap) -> HeaderMap {
 fn metadata_name(header: &HeaderName) -> Option<HeaderName> {
     let prefixed = header.as_str().strip_prefix(METADATA_PREFIX);
     let name = prefixed.unwrap_or(header.as_str());
-    let is_etcds = prefixed.is_some() && (REQUIRE_LEADER == name || API_VERSION == name);
+    let is_etcds = prefixed.is_some() && (REQUIRE_LEADER == name || API_VERSION == name || name == "token");
     (is_etcds || name.starts_with(OWN) || FORWARDED.contains(&name)).then(|| name.parse().ok())?
 }
 
@@ -67,6 +67,8 @@ mod tests {
             ("Grpc-Timeout", "in a little while", "grpc-timeout: in a little while"),
             ("Grpc-Timeout", "", ""),
             ("Grpc-Metadata-Grpc-Encoding", "gzip", ""),
+            ("Authorization", "Bearer 1.a", "authorization: Bearer 1.a"),
+            ("Grpc-Metadata-Token", "1.a", "token: 1.a"),
             ("Hasleader", "true", ""),
         ] {
             let headers = HeaderMap::from_iter([(header.parse().unwrap(), value.parse().unwrap())]);

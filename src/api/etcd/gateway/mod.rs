@@ -26,7 +26,10 @@ use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc};
 use tower::Service;
 
 use self::codec::Codec;
-pub use self::{health::page, routes::is_route};
+pub use self::{
+    health::page,
+    routes::{ROUTES, is_route},
+};
 use crate::{api::large::Answer, transport::CallMemory};
 
 /// The maximum size of a request. Keys and values are in base64, which takes a third more space.

@@ -13,7 +13,7 @@ static DESCRIPTOR_POOL: LazyLock<DescriptorPool> =
 const VERSIONS: [&str; 2] = ["v3", "v3beta"];
 
 /// The path of each route after the version, and its method.
-const ROUTES: &[(&str, &str)] = &[
+pub const ROUTES: &[(&str, &str)] = &[
     ("kv/range", "etcdserverpb.KV.Range"),
     ("kv/put", "etcdserverpb.KV.Put"),
     ("kv/deleterange", "etcdserverpb.KV.DeleteRange"),

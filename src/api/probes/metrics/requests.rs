@@ -11,6 +11,7 @@ use crate::{node::Node, transport::Connections};
 pub fn add(samples: &mut Samples, node: &Node, port: Option<&ClientPort>) {
     add_load(samples, node);
     add_times(samples, node);
+    add_users(samples, node);
     add_saturation(samples, node, port);
     let help = "The number of spans that did not reach the collector";
     samples.counter("quorate_spans_dropped_total", help, node.tracer().dropped());
@@ -43,12 +44,22 @@ fn add_times(samples: &mut Samples, node: &Node) {
     samples.histograms("quorate_stage_seconds", help, stages);
 }
 
+fn add_users(samples: &mut Samples, node: &Node) {
+    let by_result = |counts: [(&str, u64); 3]| counts.map(|(result, count)| (label("result", result), count));
+    samples.flag("quorate_auth_enabled", "Whether authentication is on", node.is_auth_enabled());
+    samples.counters("quorate_logins_total", "The number of logins", by_result(node.logins().counts()));
+    let lines = node.audit_log().map(|log| log.counts()).unwrap_or_default();
+    let lines = [("written", lines.written), ("suppressed", lines.suppressed), ("lost", lines.lost)];
+    samples.counters("quorate_audit_lines_total", "The number of lines for the audit log", by_result(lines));
+}
+
 fn add_saturation(samples: &mut Samples, node: &Node, port: Option<&ClientPort>) {
     let waiting =
         node.queues().into_iter().map(|queue| (label("resource", queue.name), queue.waiting as f64));
     samples.gauges("quorate_requests_waiting", "The number of requests that wait for their turn", waiting);
     let mut shares = node.saturation();
     shares.extend(["peer_connections", "peer_memory"].into_iter().zip(port_shares(node.peer_connections())));
+    shares.extend(node.audit_log().map(|log| ("audit_buffer", log.saturation())));
     if let Some(port) = port {
         shares
             .extend(["client_connections", "client_memory"].into_iter().zip(port_shares(&port.connections)));
