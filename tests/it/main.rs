@@ -4,6 +4,7 @@
 
 mod alike;
 mod api;
+mod auth;
 mod bad_input;
 mod compatibility;
 mod etcd;

@@ -1,0 +1,79 @@
+//! Logins at real processes: what they leave behind, and what a flood of them delays.
+
+use std::{fs, path::Path};
+
+use serde_json::json;
+use tokio::task::JoinSet;
+
+use super::{
+    fixture::{enable, key, login, password_of},
+    wire::{Caller, Verdict},
+};
+use crate::support::{
+    SOON,
+    cluster::{Cluster, Spec},
+    eventually, http,
+};
+
+/// CVE-2021-28235 put passwords into debugging output.
+#[tokio::test(flavor = "multi_thread")]
+async fn no_password_or_token_reaches_a_log_or_the_disk() {
+    let dir = tempfile::tempdir().unwrap();
+    let flags = vec!["--log-level=debug".to_owned(), format!("--audit-log={}/audit", dir.path().display())];
+    let mut cluster = Cluster::start(Spec { members: 1, flags, ..Spec::default() }).await;
+    let nobody = Caller::anonymous(cluster.client_addr(1));
+    enable(&nobody).await;
+    let ann = login(&nobody, "ann").await;
+    let wrong = json!({ "name": "ann", "password": password_of("someone") });
+    nobody.post("/v3/auth/authenticate", "Authenticate", wrong).await.is(Verdict::Failed);
+    ann.call("KV.Put", key("ann/stored")).await.served();
+    ann.call("KV.Put", key("bob/a")).await.denied();
+    cluster.stop(1);
+
+    let is_anywhere = |text: &str| {
+        cluster.log(1).contains(text)
+            || is_in_files(&cluster.data_dir(1), text)
+            || is_in_files(dir.path(), text)
+    };
+    assert!(is_anywhere("ann/stored") && is_anywhere("login_failed"), "the search finds what is there");
+    assert!(!is_anywhere("password of") && !is_anywhere(ann.token.as_ref().unwrap()));
+}
+
+/// A linearizable read on the leader takes a round of heartbeats, on the one thread that also serves the logins.
+#[tokio::test(flavor = "multi_thread")]
+async fn heartbeats_overtake_a_flood_of_logins() {
+    let mut spec = Spec::stable_leader();
+    spec.flags.push("--threads=1".to_owned());
+    let cluster = Cluster::start(spec).await;
+    let address = cluster.client_addr(cluster.leader().await);
+    let nobody = Caller::anonymous(address);
+    enable(&nobody).await;
+    let (ann, mut flood) = (login(&nobody, "ann").await, JoinSet::new());
+    let waiting_hashes = async || {
+        let (_, page) = http::request(address, "GET", "/metrics").await.unwrap();
+        let series = r#"quorate_requests_waiting{resource="password_hashes"} "#;
+        page.lines().find_map(|line| line.strip_prefix(series)).unwrap().parse::<f64>().unwrap()
+    };
+    eventually("heartbeats and a known login pass waiting hashes", SOON, async || {
+        for _ in 0..50 {
+            let (nobody, name) = (nobody.clone(), rand::random::<u64>().to_string());
+            flood.spawn(async move { nobody.call("Authenticate", json!({ "name": name })).await });
+        }
+        let before = waiting_hashes().await;
+        for _ in 0..5 {
+            ann.call("KV.Range", key("ann/a")).await.served();
+        }
+        login(&nobody, "ann").await;
+        let after = waiting_hashes().await;
+        (before.min(after) > 0.0).then_some(()).ok_or(format!("{before} and {after} hashes were waiting"))
+    })
+    .await;
+}
+
+/// Returns whether a file below `dir` contains `text`.
+fn is_in_files(dir: &Path, text: &str) -> bool {
+    fs::read_dir(dir).unwrap().flatten().any(|entry| match fs::read(entry.path()) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).contains(text),
+        Err(_) => entry.path().is_dir() && is_in_files(&entry.path(), text),
+    })
+}

@@ -1,0 +1,12 @@
+//! Users and roles, as clients see them. `wire` sends any RPC as any caller, and `fixture` has a cluster with users.
+
+mod audit;
+mod certificates;
+mod etcd_service;
+mod fixture;
+mod holes;
+mod logins;
+mod matrix;
+mod model;
+mod survival;
+mod wire;
