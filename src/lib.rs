@@ -88,7 +88,8 @@ pub use prometheus_client;
 pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
-    BackupAnswer, BackupStream, Client, ClientBuilder, GetAnswer, ScanAnswer, ScanStream, TlsFiles,
+    BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, ScanAnswer, ScanStream,
+    TlsFiles,
     api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     pb::v1::{
         ChangeMembersResponse as ChangedMembers, Member,

@@ -24,7 +24,7 @@
 //! # Source code
 //!
 //! - `requests` builds the calls, and `rpc` and `watch` send them.
-//! - `call`: the retry loop, the choice of a member, the circuit breaker, and exactly-once writes.
+//! - `call`: the retry loop, the choice of a member, the circuit breaker, logins, and exactly-once writes.
 //! - `connection`: the pool of connections, and many calls on one stream.
 //! - `api`: the traits that the client and the embedded node implement. `recipes`: locks and elections, built
 //!   on these traits.
@@ -34,6 +34,7 @@
 pub mod api;
 mod call;
 mod connection;
+mod credentials;
 pub mod env;
 #[doc(hidden)]
 pub mod log_limit;
@@ -50,6 +51,7 @@ use parking_lot::{Mutex, MutexGuard};
 use tokio::{sync::Mutex as AsyncMutex, time::Instant};
 
 pub use self::call::retry::unreachable;
+pub use self::credentials::Credentials;
 pub use self::requests::GetAnswer;
 #[cfg(feature = "serde")]
 pub use self::requests::typed;
@@ -60,7 +62,7 @@ pub use bytes::Bytes;
 pub use quorate_types::*;
 
 use self::{
-    call::{retry::Budget, routing::ClusterView, session::Session},
+    call::{login::Tokens, retry::Budget, routing::ClusterView, session::Session},
     connection::Pool,
     env::Env,
     tls::TlsNet,
@@ -76,7 +78,7 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of configured endpoints.
 const ENDPOINTS_MAX: usize = 64;
 
-/// A client for one cluster. Clones are cheap and share connections, session and retry budget.
+/// A client for one cluster. Clones are cheap and share connections, session, token and retry budget.
 ///
 /// Calls need a tokio runtime. Dropping the future of a call cancels it, but a write may still be
 /// applied. A call that shares a stream ([`ClientBuilder::pipeline_above`]) continues on the member
@@ -101,6 +103,7 @@ struct Inner {
     settings: ClientBuilder,
     pool: Pool,
     budget: Budget,
+    tokens: Tokens,
     /// Locked while a session is being opened, so that concurrent writes open only one.
     session: AsyncMutex<Option<Arc<Session>>>,
     /// Locked while a stream is being opened, so that concurrent watches open only one.
@@ -139,6 +142,7 @@ pub struct ClientBuilder {
     sessions: bool,
     pipeline_above: usize,
     tls: Option<TlsFiles>,
+    credentials: Option<Credentials>,
     env: Env,
 }
 
@@ -155,6 +159,7 @@ impl ClientBuilder {
             sessions: true,
             pipeline_above: 32,
             tls: None,
+            credentials: None,
             env: Env::real(),
         }
     }
@@ -210,6 +215,14 @@ impl ClientBuilder {
         self
     }
 
+    /// Names the client's user with a password or a token, which take precedence over a certificate. They do no
+    /// harm while authentication is off, so give them to all clients before enabling it. Without
+    /// [`tls`](ClientBuilder::tls), they cross the network unencrypted. Default: none.
+    pub fn credentials(mut self, credentials: impl Into<Option<Credentials>>) -> ClientBuilder {
+        self.credentials = credentials.into();
+        self
+    }
+
     /// Replaces the clock, network and randomness, for simulations. Default: [`Env::real`].
     ///
     /// ```no_run
@@ -230,8 +243,8 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// `Invalid` if there is no endpoint, one is not an address, its scheme contradicts the TLS setting, or
-    /// the TLS files cannot be used; `TooLarge` for more than 64 endpoints.
-    pub fn build(self) -> Result<Client, Error> {
+    /// the TLS files or the credentials cannot be used; `TooLarge` for more than 64 endpoints.
+    pub fn build(mut self) -> Result<Client, Error> {
         let mut unique = Vec::new();
         for endpoint in self.endpoints.iter().flat_map(|list| input::Address::split_list(list)) {
             let endpoint = connection::plain_address(endpoint, self.tls.is_some())?;
@@ -256,6 +269,7 @@ impl ClientBuilder {
         let inner = Inner {
             pool: Pool::new(net, self.connect_timeout),
             budget: Budget::new(self.retry_budget),
+            tokens: Tokens::new(self.credentials.take())?,
             session: AsyncMutex::default(),
             watch_stream: AsyncMutex::default(),
             kv_calls: Arc::default(),

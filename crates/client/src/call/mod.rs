@@ -2,6 +2,7 @@
 
 pub mod breaker;
 pub mod failure;
+pub mod login;
 pub mod nearest;
 pub mod retry;
 pub mod routing;
@@ -24,6 +25,7 @@ use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
 
 use self::{
     failure::Failure,
+    login::{LOGINS_MAX, Token, request_with},
     retry::{Kind, Retry},
 };
 use super::{
@@ -42,6 +44,8 @@ pub(super) struct Plan {
     pub deadline: Instant,
     /// Whether the call bypasses the circuit breaker.
     is_urgent: bool,
+    /// Whether the call is a login, which needs no token and must not wait for a call that does.
+    is_login: bool,
     request_id: AsciiMetadataValue,
 }
 
@@ -58,6 +62,8 @@ struct Attempts {
     tried: BTreeSet<String>,
     /// The number of backoff pauses so far.
     pauses: u32,
+    /// The number of tokens that members have refused.
+    refused_tokens: u32,
     /// Whether the call gives up at the end of this round. Set by [`Retry::EachMemberOnce`].
     last_round: bool,
     /// The most informative failure so far.
@@ -76,7 +82,8 @@ impl Client {
         let timeout = options.timeout.unwrap_or(self.inner.settings.timeout);
         let request_id = options.request_id.unwrap_or_else(|| self.inner.settings.env.request_id());
         let deadline = Instant::now() + timeout.min(retry::TIMEOUT_MAX);
-        Ok(Plan { kind, route, deadline, is_urgent: false, request_id: parse_request_id(&request_id)? })
+        let request_id = parse_request_id(&request_id)?;
+        Ok(Plan { kind, route, deadline, is_urgent: false, is_login: false, request_id })
     }
 
     /// Retries a call until it is answered. For each attempt, `message` builds the message and `send` sends
@@ -92,11 +99,15 @@ impl Client {
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let mut attempts = Attempts::default();
-        self.refresh_if_needed(plan).await;
+        if !plan.is_login {
+            self.refresh_if_needed(plan).await;
+        }
         loop {
+            let token = if plan.is_login { Ok(None) } else { self.token_by(plan.deadline).await };
+            let token = token.map_err(|error| attempts.most_informative(error.into()))?;
             let endpoint = self.next_endpoint(plan, &mut attempts)?;
             let time = retry::attempt_time(plan.kind, plan.remaining(), self.untried(plan, &attempts));
-            let failure = match self.attempt(plan, &endpoint, time, message(), &send).await {
+            let failure = match self.attempt(plan, &endpoint, time, token.as_ref(), message(), &send).await {
                 Ok(message) => {
                     self.inner.budget.refund();
                     self.view().learn_up(&endpoint);
@@ -105,17 +116,47 @@ impl Client {
                 }
                 Err(failure) => failure,
             };
+            // The attempt had no effect, and says nothing about the member or about earlier attempts.
+            if self.inner.tokens.discard_after(failure.error(), token.as_ref())
+                && attempts.refused_tokens < LOGINS_MAX
+            {
+                attempts.refused_tokens += 1;
+                attempts.tried.remove(&endpoint);
+                continue;
+            }
             self.view().learn_failure(&endpoint, &failure, Instant::now());
             self.prepare_retry(plan, &mut attempts, failure).await?;
         }
     }
 
+    /// Reads from the member at `endpoint` and no other. The only retry is the one with a new token.
+    pub(super) async fn call_member<M: Clone, A, S, F>(
+        &self,
+        plan: &Plan,
+        endpoint: &str,
+        message: M,
+        send: &S,
+    ) -> Result<A, Error>
+    where
+        S: Fn(Transport, Request<M>) -> F,
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        let token = self.token_if_available(Instant::now() + plan.remaining() / 2).await?;
+        match self.attempt(plan, endpoint, plan.remaining(), token.as_ref(), message.clone(), send).await {
+            Err(failure) if self.inner.tokens.discard_after(failure.error(), token.as_ref()) => {}
+            answer => return Ok(answer?),
+        }
+        let token = self.token_by(plan.deadline).await?;
+        Ok(self.attempt(plan, endpoint, plan.remaining(), token.as_ref(), message, send).await?)
+    }
+
     /// Makes a single attempt on `endpoint`, with `time` as its timeout.
-    pub(super) async fn attempt<M, A, S, F>(
+    async fn attempt<M, A, S, F>(
         &self,
         plan: &Plan,
         endpoint: &str,
         time: Duration,
+        token: Option<&Token>,
         message: M,
         send: &S,
     ) -> Result<A, Failure>
@@ -126,9 +167,10 @@ impl Client {
         let deadline = Instant::now() + time;
         let breaker = self.view().breaker(endpoint);
         let pass = if plan.is_urgent { None } else { Some(breaker.pass(endpoint, deadline).await?) };
-        let connection = self.responsive_connection(plan.kind, endpoint, deadline).await?;
+        let connection = self.responsive_connection(plan.kind, endpoint, token, deadline).await?;
         let (channel, pipeline) = (connection.channel.clone(), connection.pipeline.clone());
-        let sending = send(Transport { channel, pipeline, deadline }, plan.request(message, deadline));
+        let transport = Transport { channel, pipeline, deadline, token: token.cloned() };
+        let sending = send(transport, plan.request(token, message, deadline));
         let result = match timeout_at(deadline, sending).await {
             Ok(result) => result.map_err(|status| Failure::from_status(&status, endpoint, plan.kind)),
             Err(_) => Err(Failure::Silence(late(ANSWER_FROM, endpoint, plan.kind != Kind::Read))),
@@ -151,6 +193,7 @@ impl Client {
         &self,
         kind: Kind,
         endpoint: &str,
+        token: Option<&Token>,
         deadline: Instant,
     ) -> Result<Arc<Connection>, Error> {
         let connection = timeout_at(deadline, self.inner.pool.get(endpoint)).await;
@@ -159,7 +202,7 @@ impl Client {
         // outcome unknown. Also probe a name with several addresses, so that an unresponsive address is
         // dropped in favour of the next.
         if kind == Kind::Write || self.inner.pool.addresses.has_several(endpoint) {
-            self.check_responsive(&connection, deadline).await?;
+            self.check_responsive(&connection, token, deadline).await?;
         }
         Ok(connection)
     }
@@ -249,14 +292,19 @@ impl Plan {
         Plan { is_urgent: true, ..self }
     }
 
+    /// Marks a login. It is urgent, because keep-alives wait for it.
+    fn for_login(self) -> Plan {
+        Plan { is_login: true, ..self.urgent() }
+    }
+
     /// The time until the deadline.
     pub fn remaining(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 
-    /// Adds the metadata: the call's request id and this attempt's timeout.
-    fn request<M>(&self, message: M, deadline: Instant) -> Request<M> {
-        let mut request = Request::new(message);
+    /// Adds the metadata: the call's request id, and this attempt's token and timeout.
+    fn request<M>(&self, token: Option<&Token>, message: M, deadline: Instant) -> Request<M> {
+        let mut request = request_with(token, message);
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         request.metadata_mut().insert(REQUEST_ID, self.request_id.clone());
         request

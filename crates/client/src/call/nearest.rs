@@ -70,8 +70,7 @@ impl Client {
         let mut shortest = Duration::MAX;
         for _ in 0..PROBES {
             let sent = Instant::now();
-            let answer =
-                self.attempt(&plan, address, plan.remaining(), MembersRequest {}, &send).await.ok()?;
+            let answer = self.call_member(&plan, address, MembersRequest {}, &send).await.ok()?;
             shortest = shortest.min(sent.elapsed());
             self.learn_members(address, &answer).ok()?;
         }

@@ -25,6 +25,7 @@ use tonic::{
 
 use self::{addresses::Addresses, pipeline::Pipeline};
 use crate::{
+    call::login::{Token, request_with},
     env::Net,
     pb::{convert::root_cause, v1},
 };
@@ -72,12 +73,13 @@ impl Connection {
     ///
     /// Concurrent callers share one request. A member is often silent because it is overloaded, and one probe
     /// per waiting call would keep it that way.
-    pub fn probe(&self) -> Shared<Probe> {
+    pub fn probe(&self, token: Option<&Token>) -> Shared<Probe> {
         let mut latest = self.probe.lock();
         let pending = latest.as_ref().and_then(WeakShared::upgrade).filter(|probe| probe.peek().is_none());
         let probe = pending.unwrap_or_else(|| {
             let mut service = services::cluster(self.channel.clone());
-            let probe = async move { service.members(v1::MembersRequest {}).await.map(Response::into_inner) };
+            let request = request_with(token, v1::MembersRequest {});
+            let probe = async move { service.members(request).await.map(Response::into_inner) };
             probe.boxed().shared()
         });
         *latest = probe.downgrade();

@@ -33,8 +33,9 @@ use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 use super::services;
 use crate::{
     Client,
+    call::login::{Token, request_with},
     pb::{
-        convert::{error::status_of_failure, to_status},
+        convert::{RequestKind, error::status_of_failure, from_status, to_status},
         metadata::REQUEST_ID,
         v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
     },
@@ -98,11 +99,12 @@ pipelined!(v1::PutRequest, v1::PutResponse, Put, put);
 pipelined!(v1::DeleteRequest, v1::DeleteResponse, Delete, delete);
 pipelined!(v1::TxnRequest, v1::TxnResponse, Txn, txn);
 
-/// The connection and deadline of one attempt.
+/// The connection, deadline and token of one attempt.
 pub(crate) struct Transport {
     pub channel: Channel,
     pub pipeline: Arc<Pipeline>,
     pub deadline: Instant,
+    pub token: Option<Token>,
 }
 
 impl Transport {
@@ -116,7 +118,7 @@ impl Transport {
         let is_small = || request.get_ref().encoded_len() <= CALL_BYTES_MAX;
         if pipelined
             && is_small()
-            && let Some(queue) = self.pipeline.queue(&self.channel).await?
+            && let Some(queue) = self.pipeline.queue(&self.channel, self.token.as_ref()).await?
         {
             return self.send_pipelined(queue, request).await;
         }
@@ -159,6 +161,8 @@ pub(crate) struct Pipeline {
 }
 
 struct PipelineStream {
+    /// The generation of the token that the stream was opened with.
+    generation: Option<u64>,
     queue: mpsc::Sender<QueuedCall>,
     unanswered: Arc<Mutex<Unanswered>>,
 }
@@ -178,26 +182,38 @@ impl Pipeline {
     /// Returns the queue of the open stream, opening a stream if necessary. Returns `None` if the member does
     /// not support pipelining. Waits for the member to accept the stream, so that no call is queued for a
     /// member that cannot serve it.
-    async fn queue(&self, channel: &Channel) -> Result<Option<mpsc::Sender<QueuedCall>>, Status> {
+    ///
+    /// A stream keeps its token, so a newer token gets a new stream. The old one ends after its last answer.
+    async fn queue(
+        &self,
+        channel: &Channel,
+        token: Option<&Token>,
+    ) -> Result<Option<mpsc::Sender<QueuedCall>>, Status> {
         if self.is_unsupported.load(Ordering::Relaxed) {
             return Ok(None);
         }
         let mut stream = self.stream.lock().await;
-        if let Some(stream) = stream.as_ref().filter(|stream| !stream.unanswered.lock().has_ended) {
+        let generation = token.map(|token| token.generation);
+        let is_usable =
+            |open: &&PipelineStream| open.generation >= generation && !open.unanswered.lock().has_ended;
+        if let Some(stream) = stream.as_ref().filter(is_usable) {
             return Ok(Some(stream.queue.clone()));
         }
         let (queue, queued) = mpsc::channel(QUEUED_MAX);
         let unanswered = Arc::new(Mutex::default());
         let messages = Messages { queued, next: None, unanswered: unanswered.clone() };
-        match services::kv(channel.clone()).pipeline(messages).await {
+        match services::kv(channel.clone()).pipeline(request_with(token, messages)).await {
             Ok(answers) => {
                 tokio::spawn(deliver_answers(answers.into_inner(), unanswered.clone()));
-                *stream = Some(PipelineStream { queue: queue.clone(), unanswered });
+                *stream = Some(PipelineStream { generation, queue: queue.clone(), unanswered });
                 Ok(Some(queue))
             }
             Err(status) if status.code() == Code::Unimplemented => {
                 self.is_unsupported.store(true, Ordering::Relaxed);
                 Ok(None)
+            }
+            Err(status) if from_status(&status, &self.address, RequestKind::Read).refusal().is_some() => {
+                Err(status)
             }
             Err(status) => Err(self.not_sent(&format!("cannot open a stream: {}", status.message()))),
         }

@@ -4,7 +4,10 @@ use tonic::transport::Channel;
 
 use crate::{
     ANSWER_BYTES_MAX,
-    pb::v1::{cluster_client::ClusterClient, kv_client::KvClient, lease_client::LeaseClient},
+    pb::v1::{
+        auth_client::AuthClient, cluster_client::ClusterClient, kv_client::KvClient,
+        lease_client::LeaseClient,
+    },
 };
 
 pub fn kv(channel: Channel) -> KvClient<Channel> {
@@ -14,6 +17,10 @@ pub fn kv(channel: Channel) -> KvClient<Channel> {
 
 pub fn lease(channel: Channel) -> LeaseClient<Channel> {
     LeaseClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
+}
+
+pub fn auth(channel: Channel) -> AuthClient<Channel> {
+    AuthClient::new(channel).max_decoding_message_size(ANSWER_BYTES_MAX)
 }
 
 pub fn cluster(channel: Channel) -> ClusterClient<Channel> {

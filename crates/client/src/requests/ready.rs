@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range};
+use quorate_types::{CallOptions, Consistency, Error, KeyRange, Range, Refusal};
 use tokio::time::timeout;
 
 use super::Answer;
@@ -66,7 +66,11 @@ async fn wait(api: &impl Api, attempt_time: Duration, cause: &mut Option<Error>)
 async fn probe(api: &impl Api, time: Duration) -> Result<(), Error> {
     let range = Range { count_only: true, ..Range::new(KeyRange::key("/")) };
     let options = CallOptions { timeout: Some(time), ..CallOptions::default() };
-    api.range_with(range, Consistency::default(), options).await?;
+    match api.range_with(range, Consistency::default(), options).await {
+        // Permissions are checked against the state that is read, so this answer proves as much as a count.
+        Err(error) if error.refusal() != Some(Refusal::PermissionDenied) => return Err(error),
+        _ => {}
+    }
     match api.confirm_ready() {
         true => Ok(()),
         false => Err(Error::NotReady("it is starting or stopping".into())),

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::{
     Client,
-    call::{Plan, boxed, retry::Kind},
+    call::{Plan, boxed, login::Token, retry::Kind},
     connection::{Connection, pipeline::Transport, services},
     pb::{
         convert::{self, RequestKind},
@@ -108,7 +108,7 @@ impl Client {
             let plan = self.plan(Kind::Read, Route::Any, options)?;
             let send =
                 |to: Transport, request| async move { services::cluster(to.channel).status(request).await };
-            let status = self.attempt(&plan, endpoint, plan.remaining(), v1::StatusRequest {}, &send).await?;
+            let status = self.call_member(&plan, endpoint, v1::StatusRequest {}, &send).await?;
             let header = status.header.clone().unwrap_or_default().into();
             let leader = Some(status.leader_id).filter(|id| *id != 0);
             self.learn_from_read(endpoint, &header, leader)?;
@@ -146,7 +146,7 @@ impl Client {
                 MaintenanceClient::new(to.channel).state_hash(request).await
             };
             let request = v1::StateHashRequest { revision };
-            let answer = self.attempt(&plan, endpoint, plan.remaining(), request, &send).await?;
+            let answer = self.call_member(&plan, endpoint, request, &send).await?;
             let cluster = answer.header.as_ref().map_or(0, |header| header.cluster_id);
             self.view().learn_cluster(endpoint, cluster)?;
             Ok(answer)
@@ -208,6 +208,7 @@ impl Client {
     pub(crate) async fn check_responsive(
         &self,
         connection: &Arc<Connection>,
+        token: Option<&Token>,
         deadline: Instant,
     ) -> Result<(), Error> {
         if connection.is_responsive() {
@@ -216,7 +217,7 @@ impl Client {
         let time = deadline.saturating_duration_since(Instant::now());
         let limit = self.inner.settings.connect_timeout.min(time / 2);
         let endpoint = &connection.address;
-        let failure = match timeout(limit, connection.probe()).await {
+        let failure = match timeout(limit, connection.probe(token)).await {
             Ok(Ok(answer)) => {
                 self.learn_members(endpoint, &answer)?;
                 None

@@ -104,6 +104,7 @@ async fn first(
     let answer = answers.message().await?;
     let answer = answer.ok_or_else(|| Status::unavailable("the stream ended without an answer"))?;
     match answer.error.clone().map(|detail| error::from_detail(detail, &answer.error_message)) {
+        Some(refusal) if refusal.refusal().is_some() => Err(convert::to_status(&refusal, "")),
         None | Some(Error::LeaseNotFound(_) | Error::Invalid(_)) => Ok(Response::new(answer)),
         Some(refusal) => Err(convert::to_status(&refusal, "")),
     }

@@ -1,5 +1,6 @@
 //! The client's calls over gRPC: one file for each subject. Watches are in `watch`.
 
+pub mod auth;
 pub mod backup;
 pub mod cluster;
 pub mod import;

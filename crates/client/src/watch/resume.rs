@@ -12,6 +12,7 @@ use crate::{
     api::WatchStream,
     call::{
         failure::Failure,
+        login::LOGINS_MAX,
         retry::{self, Kind, Retry},
     },
     pb::v1,
@@ -31,6 +32,8 @@ pub struct ResumingWatch {
     start_failure: Option<Failure>,
     /// Failures since the last response.
     failures: u32,
+    /// Tokens refused since the last response.
+    refused_tokens: u32,
 }
 
 impl ResumingWatch {
@@ -38,7 +41,15 @@ impl ResumingWatch {
         // On the wire, zero means no interval.
         watch.progress_interval.take_if(|interval| interval.is_zero());
         let cursor = Cursor::new(&watch);
-        ResumingWatch { client, watch, cursor, subscription: None, start_failure: None, failures: 0 }
+        ResumingWatch {
+            client,
+            watch,
+            cursor,
+            subscription: None,
+            start_failure: None,
+            failures: 0,
+            refused_tokens: 0,
+        }
     }
 
     /// Waits for `Created`, at most for the client's timeout.
@@ -78,7 +89,9 @@ impl ResumingWatch {
             false => subscription.first_response().await?,
         };
         self.failures = 0;
-        self.cursor.advance(response).map_err(Interruption::Cancelled)
+        let update = self.cursor.advance(response).map_err(Interruption::Cancelled)?;
+        self.refused_tokens = 0;
+        Ok(update)
     }
 
     async fn subscribe(&mut self) -> Result<Subscription, Error> {
@@ -99,8 +112,9 @@ impl ResumingWatch {
             Interruption::MailboxFull => Ok(()),
             Interruption::StreamEnded(error) => self.pause_after(error).await,
             Interruption::Cancelled(error) => {
-                let concerns_member = retry::decide(Kind::Read, &error) == Retry::OtherMember;
-                if let Some(subscription) = subscription.filter(|_| concerns_member) {
+                let concerns_stream = retry::decide(Kind::Read, &error) == Retry::OtherMember
+                    || self.client.inner.tokens.can_overcome(&error);
+                if let Some(subscription) = subscription.filter(|_| concerns_stream) {
                     subscription.leave_member(&self.client, &error);
                 }
                 self.pause_after(error).await
@@ -110,6 +124,10 @@ impl ResumingWatch {
 
     /// Backs off before the next attempt, or returns the error if the watch must not be retried.
     async fn pause_after(&mut self, error: Error) -> Result<(), Error> {
+        if self.client.inner.tokens.can_overcome(&error) && self.refused_tokens < LOGINS_MAX {
+            self.refused_tokens += 1;
+            return Ok(());
+        }
         let minimum = match retry::decide(Kind::Read, &error) {
             Retry::Never => return Err(error),
             Retry::After(minimum) => minimum,

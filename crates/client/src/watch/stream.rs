@@ -18,6 +18,10 @@ use tonic::Streaming;
 use super::mailbox::{Interruption, Mailbox};
 use crate::{
     ANSWER_BYTES_MAX, Client, Inner,
+    call::{
+        login::{Token, request_with},
+        retry::TIMEOUT_MAX,
+    },
     connection::Connection,
     pb::{
         convert::{self, RequestKind},
@@ -52,6 +56,8 @@ pub(crate) type SharedStream = Option<Result<Arc<MemberStream>, (Instant, Error)
 /// A stream to one member.
 pub(crate) struct MemberStream {
     endpoint: String,
+    /// The token that the stream was opened with, and that counts for all its watches.
+    token: Option<Token>,
     opened: Instant,
     requests: mpsc::Sender<v1::WatchRequest>,
     watches: Mutex<Watches>,
@@ -77,31 +83,46 @@ impl Client {
             _ => {}
         }
         self.refresh_if_old();
+        let token = self.token_by(Instant::now() + self.inner.settings.timeout.min(TIMEOUT_MAX)).await?;
         let endpoint = self.view().pick(Route::Any, &BTreeSet::new(), Instant::now());
         let endpoint = endpoint.ok_or(Error::NoLeader)?;
-        let opened = self.open_watch_stream(&endpoint).await.inspect_err(|error| {
+        let opened = self.open_watch_stream(&endpoint, token.clone()).await;
+        if let Err(error) = &opened {
+            // This failure is not cached, because the next attempt has a new token.
+            if self.inner.tokens.discard_after(error, token.as_ref()) {
+                return opened;
+            }
             self.view().learn_error(&endpoint, error, Instant::now());
-        });
+        }
         *shared = Some(opened.clone().map_err(|error| (Instant::now(), error)));
         opened
     }
 
-    async fn open_watch_stream(&self, endpoint: &str) -> Result<Arc<MemberStream>, Error> {
+    async fn open_watch_stream(
+        &self,
+        endpoint: &str,
+        token: Option<Token>,
+    ) -> Result<Arc<MemberStream>, Error> {
         let limit = self.inner.settings.connect_timeout;
         let connection = self.inner.pool.get(endpoint).await?;
         let (sender, requests) = mpsc::channel(REQUESTS_MAX);
         let mut service =
             WatchClient::new(connection.channel.clone()).max_decoding_message_size(ANSWER_BYTES_MAX);
-        let opened = match timeout(limit, service.watch(ReceiverStream::new(requests))).await {
+        let request = request_with(token.as_ref(), ReceiverStream::new(requests));
+        let opened = match timeout(limit, service.watch(request)).await {
             Ok(opened) => opened.map_err(|status| convert::from_status(&status, endpoint, RequestKind::Read)),
             Err(_) => {
                 let why = format!("connected, but no answer within {} ms", limit.as_millis());
                 Err(Error::Connection { endpoint: endpoint.to_owned(), why, maybe_committed: false })
             }
         };
-        let responses = opened.inspect_err(|_| self.inner.pool.remove(&connection))?.into_inner();
+        if opened.as_ref().is_err_and(|error| error.refusal().is_none()) {
+            self.inner.pool.remove(&connection);
+        }
+        let responses = opened?.into_inner();
         let (endpoint, opened) = (endpoint.to_owned(), Instant::now());
-        let stream = Arc::new(MemberStream { endpoint, opened, requests: sender, watches: Mutex::default() });
+        let stream =
+            Arc::new(MemberStream { endpoint, token, opened, requests: sender, watches: Mutex::default() });
         tokio::spawn(receive(Arc::downgrade(&self.inner), connection, stream.clone(), responses));
         Ok(stream)
     }
@@ -142,8 +163,7 @@ async fn receive(
     if matches!(error, Error::Connection { .. }) {
         client.inner.pool.remove(&connection);
     }
-    client.view().learn_error(&stream.endpoint, &error, Instant::now());
-    stream.end(&error);
+    stream.abandon(&client, &error);
 }
 
 impl MemberStream {
@@ -233,8 +253,10 @@ impl MemberStream {
         let _ = self.requests.try_send(v1::WatchRequest { request: Some(cancel) });
     }
 
-    /// Closes the stream for all its watches.
-    fn end(&self, error: &Error) {
+    /// Closes the stream for all its watches, and notes what `error` says about its member or its token.
+    fn abandon(&self, client: &Client, error: &Error) {
+        client.inner.tokens.discard_after(error, self.token.as_ref());
+        client.view().learn_error(&self.endpoint, error, Instant::now());
         let mailboxes = {
             let mut watches = self.watches.lock();
             watches.ended.get_or_insert_with(|| error.clone());
@@ -271,10 +293,9 @@ impl Subscription {
         }
     }
 
-    /// Moves all watches to another member, after the current member has cancelled this watch with `error`.
+    /// Moves all watches to a new stream, after the current member has cancelled this watch with `error`.
     pub fn leave_member(self, client: &Client, error: &Error) {
-        client.view().learn_error(&self.stream.endpoint, error, Instant::now());
-        self.stream.end(error);
+        self.stream.abandon(client, error);
     }
 }
 

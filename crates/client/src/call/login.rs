@@ -1,0 +1,296 @@
+//! Gets the token that each attempt carries, and replaces it when it is old or refused.
+//!
+//! A login runs in a task of its own, which all waiting calls share. Hashing a password is slow on purpose, so
+//! a login that ended with its caller's deadline might never complete.
+
+use std::time::Duration;
+
+use futures::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
+use parking_lot::Mutex;
+use quorate_types::{CallOptions, Error, Refusal, Route, Secret};
+use tokio::time::{Instant, timeout_at};
+use tonic::{Request, metadata::AsciiMetadataValue};
+
+use super::{boxed, retry, retry::Kind};
+use crate::{
+    Client, Credentials,
+    connection::{pipeline::Transport, services},
+    credentials::Proof,
+    pb::{
+        convert::answer,
+        metadata::{AUTHORIZATION, BEARER},
+        v1,
+    },
+};
+
+/// How often one call or watch replaces a refused token before it reports the refusal.
+pub(crate) const LOGINS_MAX: u32 = 3;
+
+/// The pause after a renewal has failed, and after a password has been refused repeatedly. It keeps a busy
+/// client with an outdated password from flooding the members with logins.
+const LOGIN_PAUSE: Duration = Duration::from_secs(1);
+
+/// The least time that a login gets, however short the client's timeout is.
+const LOGIN_TIME_MIN: Duration = Duration::from_secs(2);
+
+/// Stands in for a token while authentication is off. Once it is on, members refuse this, and the client logs
+/// in. Without it they would take the client for the user in its certificate.
+const PLACEHOLDER: &str = "Bearer none";
+
+/// A token as it is sent.
+#[derive(Clone)]
+pub(crate) struct Token {
+    /// Counts the client's logins. Two of them can return the same text.
+    pub generation: u64,
+    value: AsciiMetadataValue,
+}
+
+impl Token {
+    fn new(generation: u64, token: &Secret) -> Result<Token, Error> {
+        let value = format!("{BEARER}{}", token.expose()).parse::<AsciiMetadataValue>().ok();
+        let value = value.filter(|_| token.expose().bytes().all(|byte| byte.is_ascii_graphic()));
+        let why = "a token must be non-empty printable ASCII without spaces";
+        let value = value.filter(|_| !token.expose().is_empty()).ok_or_else(|| Error::Invalid(why.into()))?;
+        // Not marked as sensitive: header compression then sends it once per connection, not once per call.
+        Ok(Token { generation, value })
+    }
+
+    fn placeholder(generation: u64) -> Token {
+        Token { generation, value: AsciiMetadataValue::from_static(PLACEHOLDER) }
+    }
+
+    fn secret(&self) -> Option<Secret> {
+        let text = self.value.to_str().ok().filter(|text| *text != PLACEHOLDER)?;
+        text.strip_prefix(BEARER).map(Secret::from)
+    }
+}
+
+/// Wraps a message in a request that carries `token`.
+pub(crate) fn request_with<M>(token: Option<&Token>, message: M) -> Request<M> {
+    let mut request = Request::new(message);
+    if let Some(token) = token {
+        request.metadata_mut().insert(AUTHORIZATION, token.value.clone());
+    }
+    request
+}
+
+/// Where a client's tokens come from.
+pub(crate) enum Tokens {
+    /// The client has no credentials, or only a certificate.
+    None,
+    Fixed(Token),
+    Renewed(Mutex<Account>),
+}
+
+/// A password, and the state of the logins with it.
+pub(crate) struct Account {
+    user: String,
+    password: Secret,
+    current: Option<Current>,
+    logins: u64,
+    pending: Option<Login>,
+    /// The last login's refusal, if it was refused.
+    refused: Option<Error>,
+    /// Until then, `refused` stands for the result of a login.
+    paused_until: Option<Instant>,
+}
+
+type Login = Shared<BoxFuture<'static, Result<Token, Error>>>;
+
+struct Current {
+    token: Token,
+    /// `None` for the placeholder, which lasts until it is refused.
+    life: Option<Life>,
+}
+
+#[derive(Clone, Copy)]
+struct Life {
+    renewal: Instant,
+    end: Instant,
+}
+
+impl Tokens {
+    /// # Errors
+    /// `Invalid` for an empty user name, or a token that cannot be sent.
+    pub fn new(credentials: Option<Credentials>) -> Result<Tokens, Error> {
+        Ok(match credentials.map(|credentials| credentials.0) {
+            None => Tokens::None,
+            Some(Proof::Token(token)) => Tokens::Fixed(Token::new(0, &token)?),
+            Some(Proof::Password { user, .. }) if user.is_empty() => {
+                return Err(Refusal::EmptyUserName.into());
+            }
+            Some(Proof::Password { user, password }) => Tokens::Renewed(Mutex::new(Account {
+                user,
+                password,
+                current: None,
+                logins: 0,
+                pending: None,
+                refused: None,
+                paused_until: None,
+            })),
+        })
+    }
+
+    /// Whether a new login may get past `error`.
+    pub fn can_overcome(&self, error: &Error) -> bool {
+        matches!(self, Tokens::Renewed(_)) && error.refusal().is_some_and(Refusal::needs_login)
+    }
+
+    /// Forgets `token` if `error` says that it is no good, unless it has been replaced already. Returns
+    /// whether a new attempt may succeed.
+    pub fn discard_after(&self, error: &Error, token: Option<&Token>) -> bool {
+        let (Tokens::Renewed(account), Some(token)) = (self, token) else { return false };
+        let can_overcome = self.can_overcome(error);
+        if can_overcome {
+            account.lock().current.take_if(|current| current.token.generation == token.generation);
+        }
+        can_overcome
+    }
+
+    /// Uses `password` from now on, if `user` is the client's own.
+    pub fn learn_password(&self, user: &str, password: &Secret) {
+        let Tokens::Renewed(account) = self else { return };
+        let mut account = account.lock();
+        if account.user == user {
+            (account.password, account.current, account.paused_until) = (password.clone(), None, None);
+        }
+    }
+}
+
+impl Account {
+    fn record(&mut self, login: Result<Option<(Secret, Life)>, Error>) -> Result<Token, Error> {
+        self.pending = None;
+        self.logins += 1;
+        let current = login.and_then(|login| match login {
+            Some((token, life)) => Ok(Current { token: Token::new(self.logins, &token)?, life: Some(life) }),
+            None => Ok(Current { token: Token::placeholder(self.logins), life: None }),
+        });
+        let current = current.inspect_err(|error| self.record_failure(error))?;
+        self.refused = None;
+        Ok(self.current.insert(current).token.clone())
+    }
+
+    fn record_failure(&mut self, error: &Error) {
+        let later = Instant::now() + LOGIN_PAUSE;
+        if let Some(life) = self.current.as_mut().and_then(|current| current.life.as_mut()) {
+            life.renewal = later;
+        }
+        if error.refusal().is_some() && self.refused.replace(error.clone()).is_some() {
+            self.paused_until = Some(later);
+        }
+    }
+}
+
+impl Client {
+    /// Returns the client's token, for another client or another gRPC library. Logs in if necessary. Returns
+    /// `None` if the client has no credentials, or has a password while authentication is off.
+    ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// use quorate_client::{ClientBuilder, Credentials};
+    ///
+    /// let credentials = client.token().await?.map(Credentials::token);
+    /// let without_password = ClientBuilder::new(client.endpoints()).credentials(credentials).build()?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Refusal::LoginFailed`]; `Overloaded` after too many attempts; the errors of a read.
+    pub fn token(&self) -> BoxFuture<'_, Result<Option<Secret>, Error>> {
+        boxed(async move {
+            let token = self.token_by(Instant::now() + self.login_time()).await?;
+            Ok(token.as_ref().and_then(Token::secret))
+        })
+    }
+
+    /// The token for the next attempt. Waits for a login only if there is no token that still lasts.
+    pub(crate) async fn token_by(&self, deadline: Instant) -> Result<Option<Token>, Error> {
+        let login = match &self.inner.tokens {
+            Tokens::None => return Ok(None),
+            Tokens::Fixed(token) => return Ok(Some(token.clone())),
+            Tokens::Renewed(account) => {
+                let mut account = account.lock();
+                if let Some(token) = self.lasting_token(&mut account) {
+                    return Ok(Some(token));
+                }
+                self.login(&mut account)?
+            }
+        };
+        timeout_at(deadline, login).await.map_err(|_| Error::deadline("a login"))?.map(Some)
+    }
+
+    /// Like [`Client::token_by`], but goes on without a login that the cluster cannot serve. A member without
+    /// a quorum can then still report its status, at least while authentication is off.
+    pub(crate) async fn token_if_available(&self, deadline: Instant) -> Result<Option<Token>, Error> {
+        match self.token_by(deadline).await {
+            Err(error) if error.refusal().is_none() => Ok(Some(Token::placeholder(0))),
+            token => token,
+        }
+    }
+
+    /// The current token, unless it has expired. Starts its renewal when that is due.
+    fn lasting_token(&self, account: &mut Account) -> Option<Token> {
+        let Current { token, life } = account.current.as_ref()?;
+        let (token, Some(life)) = (token.clone(), *life) else { return Some(token.clone()) };
+        let now = Instant::now();
+        if now >= life.renewal {
+            // The task goes on by itself, and a call that needs its result asks again.
+            drop(self.login(account));
+        }
+        (now < life.end).then_some(token)
+    }
+
+    /// Returns the login in progress, or starts one.
+    fn login(&self, account: &mut Account) -> Result<Login, Error> {
+        let is_paused = account.paused_until.is_some_and(|until| Instant::now() < until);
+        if let Some(refusal) = account.refused.as_ref().filter(|_| is_paused) {
+            return Err(refusal.clone());
+        }
+        // A task that ended with its runtime has left its result behind.
+        if let Some(pending) = account.pending.as_ref().filter(|pending| pending.peek().is_none()) {
+            return Ok(pending.clone());
+        }
+        let request =
+            v1::LoginRequest { user: account.user.clone(), password: account.password.expose().into() };
+        let task = tokio::spawn(self.clone().run_login(request));
+        let login = task.map(|ended| ended.unwrap_or_else(|_| Err(Error::deadline("a login"))));
+        Ok(account.pending.insert(login.boxed().shared()).clone())
+    }
+
+    /// The future is boxed because it is recursive: a login is a call, and calls start logins.
+    fn run_login(self, request: v1::LoginRequest) -> BoxFuture<'static, Result<Token, Error>> {
+        boxed(async move {
+            let login = self.request_token(request).await;
+            match &self.inner.tokens {
+                Tokens::Renewed(account) => account.lock().record(login),
+                Tokens::None | Tokens::Fixed(_) => Err(Refusal::NoCredentials.into()),
+            }
+        })
+    }
+
+    /// Sends `Auth.Login`. Returns `None` if the cluster needs no token.
+    async fn request_token(&self, request: v1::LoginRequest) -> Result<Option<(Secret, Life)>, Error> {
+        let sent = Instant::now();
+        let options = CallOptions { timeout: Some(self.login_time()), ..CallOptions::default() };
+        let plan = self.plan(Kind::Read, Route::Any, options)?.for_login();
+        let send = |to: Transport, request| async move { services::auth(to.channel).login(request).await };
+        let answered = match self.call(&plan, || request.clone(), send).await {
+            Ok(answered) => answered,
+            Err(error) if error.refusal() == Some(Refusal::AuthDisabled) => return Ok(None),
+            // The member runs a version without users.
+            Err(Error::Protocol(_)) => return Ok(None),
+            Err(error) => return Err(error),
+        };
+        let v1::LoginResponse { header, token, ttl_ms } = answered.message;
+        self.learn_term(&answered.endpoint, &answer::header(header)?)?;
+        let ttl = Duration::from_millis(ttl_ms).min(retry::TIMEOUT_MAX);
+        Ok(Some((token.into(), Life { renewal: sent + ttl / 2, end: sent + ttl })))
+    }
+
+    fn login_time(&self) -> Duration {
+        self.inner.settings.timeout.clamp(LOGIN_TIME_MIN, retry::TIMEOUT_MAX)
+    }
+}
