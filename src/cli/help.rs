@@ -6,10 +6,11 @@ pub(super) const ABOUT: &str =
 pub(super) const TOP: &str = "\
 Exit codes:
   0  success
-  1  negative answer: key, lease or member not found, compare failed, guard failed, hashes differ
+  1  negative answer: key, lease, member, user or role not found, compare failed, guard failed, hashes differ
   2  usage error: invalid arguments or an invalid request
   3  server or network error
   4  this member was removed from the cluster (only from `serve`)
+  5  not logged in, or permission denied
 
 Errors are printed as one line on standard error; with -o json also as {\"error\": {…}} on \
 standard output.

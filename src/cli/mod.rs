@@ -5,8 +5,8 @@
 //! `bench` are in the crate `quorate-lab`.
 //!
 //! Exit codes: 0 success, 1 negative answer (not found, compare failed), 2 usage error, 3 server or
-//! network error, 4 the member was removed from its cluster. A failure prints one line on standard
-//! error; with `-o json`, it also prints an object on standard output.
+//! network error, 4 the member was removed from its cluster, 5 not logged in or not permitted. A failure prints
+//! one line on standard error; with `-o json`, it also prints an object on standard output.
 
 mod args;
 mod backup;
@@ -43,7 +43,10 @@ use tokio::{
 };
 
 pub use self::args::Cli;
-use self::{args::Command, mistakes::variables::Variables};
+use self::{
+    args::{BackupCommand, Command},
+    mistakes::variables::Variables,
+};
 use crate::{discovery::discover, telemetry};
 
 /// Upper bound on a member's default number of threads. More would not help, because Raft runs in a
@@ -125,6 +128,9 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::Console(args) => quorate_console::console::run(args, global, out).await,
         #[cfg(feature = "lab")]
         Command::Playground(args) => quorate_console::playground::run(args, global, out).await,
+        Command::Backup(command @ BackupCommand::Inspect { .. }) => {
+            backup::run(&mut Context::new(global.without_credentials(), out, false)?, command).await
+        }
         Command::Backup(command) => backup::run(&mut Context::new(global, out, false)?, command).await,
         Command::Restore(args) => restore::run(*args, global.output, out).await,
         Command::Recover { data_dir, yes } => recover::run(data_dir, yes, global.output, out).await,

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use quorate_client::{Client, ClientBuilder};
+use quorate_client::Client;
 use quorate_types::{CallOptions, Error, KeyValue, WriteAnswer};
 use serde::Serialize;
 
@@ -26,10 +26,9 @@ impl<'a> Context<'a> {
     /// Creates a client from the options. With `sessions`, it can retry writes whose outcome is unknown.
     ///
     /// # Errors
-    /// Fails if an endpoint is invalid, or a TLS file cannot be used.
+    /// Fails if an endpoint is invalid, or a TLS file or the credentials cannot be used.
     pub fn new(global: GlobalArgs, out: &'a mut dyn Write, sessions: bool) -> Result<Self, Error> {
-        let client = ClientBuilder::new(global.endpoints.clone()).timeout(global.timeout);
-        let client = client.tls(global.tls()).sessions(sessions).build()?;
+        let client = global.client()?.sessions(sessions).build()?;
         Ok(Context { client, global, out })
     }
 

@@ -179,10 +179,14 @@ compacted the changes since then, the import compares all keys again, and delete
 imported and etcd no longer has. To switch over, stop the etcd clients, wait until the import has \
 caught up, stop it, and point the clients at Quorate, where they must restart their watches.
 
-The --etcd options are for the connection to etcd, and the --tls options for that to Quorate.
+Users and roles are copied too, and compared every 5 seconds. etcd does not reveal passwords: set them with \
+`quorate user passwd`, and then run `quorate auth enable`.
+
+The --etcd options are for the connection to etcd, and --user and the --tls options for that to Quorate.
 
 Examples:
   quorate import --from-etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
+  quorate import --from-etcd 10.0.0.1:2379 --etcd-user root
   cd /etc/kubernetes/pki && quorate import --from-etcd https://127.0.0.1:2379 --etcd-ca etcd/ca.crt \\
       --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key";
 
@@ -243,3 +247,36 @@ differ.
 Examples:
   quorate hash
   quorate hash --revision 1000 -o json";
+
+pub(super) const USER: &str = "\
+While authentication is on, these commands need the role root, except that users may `get` themselves and set \
+their own password. A new password comes from --new-password-file, from QUORATE_NEW_PASSWORD, or from the \
+terminal. Exit code 1 if the user or the role does not exist.
+
+Examples:
+  quorate user add root
+  quorate user add checkout --role shop --new-password-file checkout.password
+  quorate user add backup --no-password --role root
+  quorate --user root user revoke checkout shop
+  quorate --user root user list -o table";
+
+pub(super) const ROLE: &str = "\
+A role allows reading, writing or both for ranges of keys. Writing does not imply reading. The role root may do \
+everything. A change takes effect at once, also for running watches. Exit code 1 if the role does not exist.
+
+Examples:
+  quorate role add shop
+  quorate role grant shop readwrite shop/ --prefix
+  quorate role grant shop read config/currency
+  quorate role revoke shop shop/ --prefix
+  quorate role get shop";
+
+pub(super) const AUTH: &str = "\
+Credentials do no harm while authentication is off, so give them to all clients first. The password of --user \
+comes from --password-file, from QUORATE_PASSWORD, or from the terminal. A token spares each command the login, \
+but is not renewed.
+
+Examples:
+  quorate user add root && quorate auth enable
+  quorate --user root auth status
+  export QUORATE_TOKEN=$(quorate --user root auth login)";

@@ -6,9 +6,11 @@
 //! [`launcher`] starts members on this machine, for the commands there and in the lab.
 
 mod args;
+mod auth;
 pub mod byte_size;
 mod cluster;
 mod context;
+mod credentials;
 pub mod evidence;
 mod failure;
 mod help;
@@ -38,6 +40,7 @@ pub use self::{
         RunLockedArgs, parsers::duration,
     },
     context::Context,
+    credentials::SECRET_VARIABLES,
     failure::Failure,
     lock::{health::run_health_check, supervisor},
 };
@@ -65,6 +68,9 @@ impl ClientCommand {
             Self::Scan(args) => kv::scan(context, args).await,
             Self::Compact { revision } => kv::compact(context, revision).await,
             Self::Import(args) => import::run(context, args).await,
+            Self::User(command) => auth::user::run(context, command).await,
+            Self::Role(command) => auth::role::run(context, command).await,
+            Self::Auth(command) => auth::run(context, command).await,
             Self::Status { stages } => cluster::status(context, stages).await,
             Self::Members => cluster::members(context).await,
             Self::Member(command) => member::run(context, command).await,

@@ -16,6 +16,7 @@ use tokio::{task::spawn_blocking, time::sleep};
 use super::{
     Context, Failure,
     args::{OutputForm, WatchArgs},
+    credentials::withhold,
     lock::child::{GRACE, terminate},
     note,
     output::{self, EventObject, ProgressObject},
@@ -121,7 +122,7 @@ async fn run_command(
 ) -> Result<bool, Failure> {
     let [program, arguments @ ..] = command else { return Ok(true) };
     let failed = |why: io::Error| Failure::usage(format!("cannot run {}: {why}", program.display()));
-    let mut child = Command::new(program)
+    let mut child = withhold(&mut Command::new(program))
         .args(arguments)
         .envs(environment(&event))
         .stdin(Stdio::piped())

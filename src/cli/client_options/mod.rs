@@ -15,17 +15,20 @@ fn accepts(command: &str, option: &str) -> bool {
     let for_reads = matches!(option, "consistency" | "max_age" | "min_revision" | "route");
     let for_single_calls = matches!(option, "evidence" | "request_id");
     let for_tls = matches!(option, "tls_ca" | "tls_cert" | "tls_key");
+    let for_login = matches!(option, "user" | "password_file" | "token_file");
     match command {
         // `serve` and `restore` define their own `--tls-cert` and `--tls-key`.
         "serve" => matches!(option, "tls_cert" | "tls_key"),
         "restore" => matches!(option, "output" | "tls_cert" | "tls_key"),
         "cert" | "completion" | "manual" | "guard-locked" | "run-health-check" => false,
-        "check" | "cluster" | "recover" | "run-locked" => option == "output",
+        "check" | "recover" | "run-locked" => option == "output",
+        "cluster" => option == "output" || for_login,
         "playground" => option == "output",
-        "console" => matches!(option, "endpoints" | "output" | "timeout") || for_tls,
-        "torture" => matches!(option, "endpoints" | "output") || for_tls,
+        "console" => matches!(option, "endpoints" | "output" | "timeout") || for_tls || for_login,
+        "torture" => matches!(option, "endpoints" | "output") || for_tls || for_login,
         "bench" => !for_single_calls,
         "get" | "scan" | "backup" => true,
+        "user" | "role" | "auth" => !for_reads && option != "evidence",
         "watch" | "lock" | "elect" | "import" => !for_reads && !for_single_calls,
         _ => !for_reads,
     }

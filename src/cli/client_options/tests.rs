@@ -18,7 +18,8 @@ fn every_listed_option_exists() {
     let options = options(&Cli::command());
     let ids: Vec<_> = options.iter().map(|arg| arg.get_id().as_str()).collect();
     let named = ["endpoints", "consistency", "max_age", "min_revision", "route", "timeout", "output"];
-    assert_eq!(ids, [&named[..], &["evidence", "request_id", "tls_ca", "tls_cert", "tls_key"]].concat());
+    let identity = ["tls_ca", "tls_cert", "tls_key", "user", "password_file", "token_file"];
+    assert_eq!(ids, [&named[..], &["evidence", "request_id"], &identity].concat());
 }
 
 #[test]

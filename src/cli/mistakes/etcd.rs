@@ -27,11 +27,13 @@ const SERVER_OPTIONS: [(&str, &str); 22] = [
 ];
 
 /// Options of `etcdctl`, each with the option of Quorate's client commands that takes its place.
-const CLIENT_OPTIONS: [(&str, &str); 9] = [
+const CLIENT_OPTIONS: [(&str, &str); 11] = [
     ("endpoints", "endpoints"),
     ("cacert", "tls-ca"),
     ("cert", "tls-cert"),
     ("key", "tls-key"),
+    ("user", "user"),
+    ("password", "password-file"),
     ("command-timeout", "timeout"),
     ("dial-timeout", "timeout"),
     ("write-out", "output"),

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Command;
+use quorate_commands::SECRET_VARIABLES;
 use quorate_types::input::unquote;
 
 use super::{etcd, nearest};
@@ -50,10 +51,14 @@ impl Variables {
     }
 
     fn warning(&self, name: &str, value: &str) -> Option<String> {
+        if SECRET_VARIABLES.contains(&name) {
+            return None;
+        }
         if let Some(known) = self.known.iter().find(|known| known.name == name) {
             // Addresses, times and sizes are trimmed, and a number is refused. A path is taken as it is.
-            let is_path =
-                ["dir", "to", "cert", "key", "ca", "config"].iter().any(|end| known.option.ends_with(end));
+            let is_path = ["dir", "to", "cert", "key", "ca", "config", "file"]
+                .iter()
+                .any(|end| known.option.ends_with(end));
             return (is_path && unquote(value) != value && known.is_for_clients != self.is_server).then(
                 || format!("the quotes or the white space around the value of {name} are part of the path"),
             );
@@ -149,6 +154,7 @@ mod tests {
             ("ETCD_SERVICE_HOST", "10.0.0.2"),
             ("QUORATE_FENCING_TOKEN", "7"),
             ("QUORATE_ID", "1"),
+            ("QUORATE_PASSWORD", "secret"),
             ("QUORATE_ENDPOINTS", "a:1"),
             ("ETCDCTL_ENDPOINTS", "a:1"),
         ];

@@ -1,12 +1,13 @@
 //! The options that the client commands share.
 
-use std::{path::PathBuf, time::Duration};
+use std::{path::PathBuf, sync::OnceLock, time::Duration};
 
 use clap::{Args, ValueEnum};
-use quorate_client::TlsFiles;
-use quorate_types::{Consistency, Level, Revision, Route, input::Address};
+use quorate_client::{ClientBuilder, Credentials, TlsFiles};
+use quorate_types::{Consistency, Error, Level, Revision, Route, Secret, input::Address};
 
 use super::parsers::{one_of, positive_duration};
+use crate::credentials::{PASSWORD, TOKEN, USER_VARIABLE};
 
 /// Options of the client commands. Each has one line of help. `src/cli/client_options` in the
 /// root package defines which command accepts which option.
@@ -66,6 +67,18 @@ pub struct GlobalArgs {
     /// Private key of --tls-cert [env: QUORATE_CLIENT_TLS_KEY]
     #[arg(long, global = true, env = "QUORATE_CLIENT_TLS_KEY", hide_env = true, value_name = "FILE")]
     pub tls_key: Option<PathBuf>,
+    /// Log in as this user [env: QUORATE_USER]
+    #[arg(long, global = true, env = USER_VARIABLE, hide_env = true, value_name = "NAME")]
+    user: Option<Secret>,
+    /// Password of --user; - is stdin [env: QUORATE_PASSWORD_FILE]
+    #[arg(long, global = true, env = "QUORATE_PASSWORD_FILE", hide_env = true, value_name = "FILE")]
+    password_file: Option<PathBuf>,
+    /// Token from `auth login` [env: QUORATE_TOKEN_FILE]
+    #[arg(long, global = true, env = "QUORATE_TOKEN_FILE", hide_env = true, value_name = "FILE")]
+    token_file: Option<PathBuf>,
+    /// Set once they have been read, because a prompt or standard input gives them only once.
+    #[arg(skip)]
+    credentials: OnceLock<Option<Credentials>>,
 }
 
 /// Default for `--max-age`.
@@ -113,6 +126,45 @@ impl GlobalArgs {
         match endpoints.map_err(|why| format!("{source}: {why}"))? {
             none if none.is_empty() => Err(format!("{source} is empty: list members as host:port")),
             endpoints => Ok(endpoints),
+        }
+    }
+
+    /// Returns a client with the endpoints, the timeout, the TLS files and the credentials.
+    ///
+    /// # Errors
+    /// The same as for [`GlobalArgs::credentials`].
+    pub fn client(&self) -> Result<ClientBuilder, Error> {
+        let client = ClientBuilder::new(self.endpoints.clone()).timeout(self.timeout);
+        Ok(client.tls(self.tls()).credentials(self.credentials()?))
+    }
+
+    /// Returns the password of `--user`, or else a token, or else `None`. May ask on the terminal.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be used, or if either the user or the password is missing.
+    pub fn credentials(&self) -> Result<Option<Credentials>, Error> {
+        if let Some(credentials) = self.credentials.get() {
+            return Ok(credentials.clone());
+        }
+        let read = self.read_credentials()?;
+        Ok(self.credentials.get_or_init(|| read).clone())
+    }
+
+    /// Ignores the credentials, for a command that turns out not to call the cluster.
+    pub fn without_credentials(self) -> GlobalArgs {
+        GlobalArgs { credentials: OnceLock::from(None), ..self }
+    }
+
+    fn read_credentials(&self) -> Result<Option<Credentials>, Error> {
+        if let Some(user) = self.user.as_ref().map(Secret::expose).filter(|user| !user.is_empty()) {
+            return PASSWORD.credentials(user, self.password_file.as_deref()).map(Some);
+        }
+        match TOKEN.read(self.token_file.as_deref())? {
+            Some(token) => Ok(Some(Credentials::token(token.expose().trim()))),
+            None if self.password_file.is_some() => {
+                Err(Error::Invalid("--password-file needs --user".into()))
+            }
+            None => Ok(None),
         }
     }
 

@@ -3,7 +3,10 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use quorate_client::TlsFiles;
+use quorate_client::{Credentials, TlsFiles};
+use quorate_types::{Error, Secret};
+
+use crate::credentials::ETCD_PASSWORD;
 
 /// Arguments of `import`.
 #[derive(Debug, Args)]
@@ -20,6 +23,15 @@ pub struct ImportArgs {
     /// Private key of --etcd-cert.
     #[arg(long, requires = "etcd_cert", value_name = "FILE")]
     etcd_key: Option<PathBuf>,
+    /// Log in to etcd as this user, who needs the role root.
+    #[arg(long, value_name = "NAME")]
+    etcd_user: Option<Secret>,
+    /// File with the password of --etcd-user, or - for standard input [default: QUORATE_ETCD_PASSWORD, or ask]
+    #[arg(long, requires = "etcd_user", value_name = "FILE")]
+    etcd_password_file: Option<PathBuf>,
+    /// Do not copy etcd's users and roles.
+    #[arg(long)]
+    pub(crate) no_users: bool,
     /// What to do with keys that etcd lacks, and that this import did not write [default: keep]
     #[arg(long, value_enum, value_name = "ACTION")]
     pub(crate) extra_keys: Option<ExtraKeys>,
@@ -35,6 +47,13 @@ pub(crate) enum ExtraKeys {
 }
 
 impl ImportArgs {
+    /// Returns the user and the password for etcd. May ask on the terminal.
+    pub(crate) fn etcd_credentials(&self) -> Result<Option<Credentials>, Error> {
+        let read =
+            |user: &Secret| ETCD_PASSWORD.credentials(user.expose(), self.etcd_password_file.as_deref());
+        self.etcd_user.as_ref().map(read).transpose()
+    }
+
     /// Returns the TLS files for etcd, or `None` for a plaintext connection.
     pub(crate) fn etcd_tls(&self) -> Option<TlsFiles> {
         let [ca, cert, key] =

@@ -1,5 +1,6 @@
 //! The arguments of the client commands, as clap parses them. Their examples are in `help`.
 
+mod auth;
 mod global;
 mod import;
 mod kv;
@@ -13,7 +14,7 @@ use std::ffi::OsString;
 use clap::Subcommand;
 use quorate_types::Revision;
 
-pub use self::{global::*, import::*, kv::*, lease::*, lock::*, member::*};
+pub use self::{auth::*, global::*, import::*, kv::*, lease::*, lock::*, member::*};
 use crate::help;
 
 /// The commands that only call a cluster.
@@ -65,6 +66,15 @@ pub enum ClientCommand {
     /// Copy data from a running etcd cluster, and follow its changes until stopped.
     #[command(after_help = help::IMPORT)]
     Import(ImportArgs),
+    /// Add, list and delete users, and set their passwords and roles.
+    #[command(subcommand, after_help = help::USER)]
+    User(UserCommand),
+    /// Add, list and delete roles, and set what they allow.
+    #[command(subcommand, after_help = help::ROLE)]
+    Role(RoleCommand),
+    /// Turn authentication on or off, or log in.
+    #[command(subcommand, after_help = help::AUTH)]
+    Auth(AuthCommand),
     /// Show each member's role, log position, lag and sizes.
     #[command(after_help = help::STATUS)]
     Status {

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use quorate_types::Error;
+use quorate_types::{Error, Refusal};
 
 use crate::output::ErrorObject;
 
@@ -44,12 +44,30 @@ impl Failure {
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Failure {
+        if let Some(refusal) = error.refusal() {
+            let (code, remedy) = code_and_remedy(refusal);
+            return Failure {
+                code,
+                message: format!("{error}{remedy}"),
+                object: Some(ErrorObject::new(&error)),
+            };
+        }
         let code = match error {
             Error::LockLost { .. } | Error::LeaseNotFound(_) | Error::MemberNotFound(_) => 1,
             Error::Invalid(_) | Error::TooLarge { .. } => 2,
             _ => 3,
         };
         Failure { object: Some(ErrorObject::new(&error)), ..Failure::new(code, error) }
+    }
+}
+
+fn code_and_remedy(refusal: Refusal) -> (u8, &'static str) {
+    match refusal {
+        Refusal::NoCredentials => (5, "; use --user NAME, or a client certificate"),
+        Refusal::InvalidToken => (5, "; use --user NAME, or a new token from `quorate auth login`"),
+        Refusal::LoginFailed | Refusal::PermissionDenied => (5, ""),
+        Refusal::UserNotFound | Refusal::RoleNotFound => (1, ""),
+        _ => (2, ""),
     }
 }
 

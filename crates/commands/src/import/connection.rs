@@ -1,20 +1,28 @@
-//! A connection to etcd's API that fails over between endpoints.
+//! A connection to etcd's API that fails over between endpoints, and logs in if it has a password.
 
-use std::{cell::Cell, error::Error as _, iter, sync::Arc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    error::Error as _,
+    iter,
+    sync::Arc,
+    time::Duration,
+};
 
 use hyper_util::rt::TokioIo;
 use prost::Message;
 use quorate_client::{
-    TlsFiles,
+    Credentials, TlsFiles,
     env::{Net, Tcp},
     tls::TlsNet,
 };
-use quorate_types::input::Address;
+use quorate_etcd_proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use quorate_types::{Secret, input::Address};
 use tokio::time::sleep;
 use tonic::{
     Code, Request, Response, Status,
     client::Grpc,
     codegen::http::uri::PathAndQuery,
+    metadata::AsciiMetadataValue,
     transport::{Channel, Endpoint, Uri},
 };
 use tonic_prost::ProstCodec;
@@ -31,6 +39,9 @@ const SILENCE_MAX: Duration = Duration::from_secs(6);
 const ROUNDS: usize = 5;
 const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
+/// The number of logins for one request. Every change to etcd's users can outdate a token.
+const LOGINS_MAX: u32 = 3;
+
 /// The largest answer that is accepted.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
 
@@ -38,6 +49,8 @@ pub struct Connection {
     channels: Vec<Channel>,
     /// The index of the channel in use.
     current: Cell<usize>,
+    credentials: Option<Credentials>,
+    token: RefCell<Option<AsciiMetadataValue>>,
 }
 
 impl Connection {
@@ -51,7 +64,27 @@ impl Connection {
             None => Arc::new(Tcp),
         };
         let channels = addresses.iter().map(|address| channel(net.clone(), address.to_string()));
-        Ok(Connection { channels: channels.collect::<Result<_, _>>()?, current: Cell::new(0) })
+        let channels = channels.collect::<Result<_, _>>()?;
+        Ok(Connection { channels, current: Cell::new(0), credentials: None, token: RefCell::default() })
+    }
+
+    /// Logs in with this password whenever the server asks for a new token.
+    pub fn with_credentials(self, credentials: Option<Credentials>) -> Connection {
+        Connection { credentials, ..self }
+    }
+
+    /// Sends this token from now on.
+    pub fn set_token(&self, token: &Secret) {
+        self.token.replace(token.expose().parse().ok());
+    }
+
+    /// Wraps a message in a request with the current token.
+    pub fn request<M>(&self, message: M) -> Request<M> {
+        let mut request = Request::new(message);
+        if let Some(token) = self.token.borrow().clone() {
+            request.metadata_mut().insert("token", token);
+        }
+        request
     }
 
     /// Sends a request that is safe to repeat. Tries the next endpoint after a failure.
@@ -60,11 +93,41 @@ impl Connection {
         Q: Message + Clone + Send + Sync + 'static,
         A: Message + Default + Send + Sync + 'static,
     {
+        let Some((user, password)) = self.credentials.as_ref().and_then(Credentials::as_password) else {
+            return self.send(path, request).await;
+        };
+        let mut logins_left = LOGINS_MAX;
+        loop {
+            match self.send(path, request.clone()).await {
+                Err(status) if logins_left > 0 && self.needs_login(&status) => logins_left -= 1,
+                answer => return answer,
+            }
+            let login = AuthenticateRequest { name: user.into(), password: password.expose().into() };
+            // Some versions of etcd refuse even a login if it comes with an outdated token.
+            self.token.take();
+            let answer: AuthenticateResponse = self.send("/etcdserverpb.Auth/Authenticate", login).await?;
+            self.set_token(&answer.token.into());
+        }
+    }
+
+    /// Recognizes a missing, expired or outdated token by the texts that etcd's own client looks for. Without a
+    /// token, etcd may also have judged the request by the certificate.
+    fn needs_login(&self, status: &Status) -> bool {
+        let texts = ["invalid auth token", "user name is empty", "revision of auth store is old"];
+        texts.iter().any(|text| status.message().ends_with(text))
+            || status.code() == Code::PermissionDenied && self.token.borrow().is_none()
+    }
+
+    async fn send<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Status>
+    where
+        Q: Message + Clone + Send + Sync + 'static,
+        A: Message + Default + Send + Sync + 'static,
+    {
         let mut attempts_left = ROUNDS * self.channels.len();
         loop {
             let used = self.current.get();
             attempts_left -= 1;
-            let mut request = Request::new(request.clone());
+            let mut request = self.request(request.clone());
             request.set_timeout(TIMEOUT);
             let path = PathAndQuery::from_static(path);
             let attempt =

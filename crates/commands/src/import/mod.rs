@@ -11,7 +11,8 @@
 //! deletes the keys that it had imported and etcd no longer has ([`origin`]).
 //!
 //! Each key keeps its create revision, mod revision and version, so locks keep their holders. Quorate's own
-//! revision continues far above etcd's (`Maintenance.Import`). Leases keep their ids ([`leases`]).
+//! revision continues far above etcd's (`Maintenance.Import`). Leases keep their ids ([`leases`]), and
+//! [`users`] their roles.
 
 mod connection;
 mod copy;
@@ -24,18 +25,22 @@ mod position;
 mod report;
 mod source;
 mod start;
+mod users;
 mod write;
 
 use std::{convert::Infallible, process::ExitCode, time::Duration};
 
-use futures::StreamExt;
+use futures::{
+    StreamExt,
+    future::{OptionFuture, ready},
+};
 use quorate_client::Client;
 use quorate_types::Error;
 use tokio::time::{sleep, timeout};
 
 use self::{
     leases::Leases, locks::Locks, origin::Origin, pages::Pages, position::Position, report::Report,
-    source::Source, start::Start,
+    source::Source, start::Start, users::Users,
 };
 use super::{
     Context, Failure,
@@ -80,10 +85,15 @@ impl From<Stop> for Failure {
 }
 
 pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<ExitCode, Failure> {
-    let mut signals = Signals::new()?;
     let (source, target) = (Source::connect(&args)?, &context.client);
+    let mut signals = Signals::new()?;
     let (position, start) = tokio::select! {
         found = start::find(&source, target, args.extra_keys) => found?,
+        _ = signals.next() => return Ok(ExitCode::SUCCESS),
+    };
+    let users = tokio::select! {
+        users = Users::start(&source, target), if !args.no_users => users?,
+        () = ready(()), if args.no_users => None,
         _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
     let adopts = !position.has_records || args.extra_keys.is_some();
@@ -103,6 +113,7 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
     let ended = tokio::select! {
         failure = import.run() => Err(failure),
         failure = leases.renew() => Err(failure),
+        Some(failure) = OptionFuture::from(users.map(Users::follow)) => Err(failure),
         never = leases.follow() => match never {},
         _ = signals.next() => Ok(ExitCode::SUCCESS),
     };

@@ -14,7 +14,7 @@ use futures::{
 use prost::Message;
 use quorate_etcd_proto::etcdserverpb as pb;
 use quorate_types::{Error, KeyValue, LeaseId, Revision, WatchEvent, input::Address};
-use tonic::{Code, Request, Status, codegen::http::uri::PathAndQuery, metadata::MetadataValue};
+use tonic::{Code, Status, codegen::http::uri::PathAndQuery, metadata::MetadataValue};
 use tonic_prost::ProstCodec;
 
 use super::{
@@ -57,7 +57,7 @@ pub struct Source {
 
 impl Source {
     /// # Errors
-    /// `Invalid` if an endpoint is malformed, or a TLS file cannot be used.
+    /// `Invalid` if an endpoint is malformed, or a TLS file or the password cannot be used.
     pub fn connect(args: &ImportArgs) -> Result<Source, Error> {
         let invalid = |why| Error::Invalid(format!("--from-etcd: {why}"));
         let (addresses, tls) =
@@ -68,6 +68,7 @@ impl Source {
             .try_for_each(|address| address.check_scheme(has_tls, TLS_OPTIONS))
             .map_err(invalid)?;
         let connection = Connection::new(&addresses, tls).map_err(|why| invalid(with_own_options(&why)))?;
+        let connection = connection.with_credentials(args.etcd_credentials()?);
         let endpoints = addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
         Ok(Source { connection, endpoints, has_tls, latest_revision: Cell::new(0) })
     }
@@ -142,7 +143,7 @@ impl Source {
         // Keep the request stream open, because closing it would cancel the watch.
         let requests =
             stream::iter([pb::WatchRequest { request_union: Some(request) }]).chain(stream::pending());
-        let mut request = Request::new(requests);
+        let mut request = self.connection.request(requests);
         // This makes the member cancel the watch if it loses its leader.
         request.metadata_mut().insert("hasleader", MetadataValue::from_static("true"));
         let path = PathAndQuery::from_static("/etcdserverpb.Watch/Watch");
@@ -159,7 +160,7 @@ impl Source {
         Ok(revisions.try_flatten().chain(stream::iter([Err(closed)])).boxed_local())
     }
 
-    async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Stop>
+    pub async fn call<Q, A>(&self, path: &'static str, request: Q) -> Result<A, Stop>
     where
         Q: Message + Clone + Send + Sync + 'static,
         A: Message + Default + Send + Sync + 'static,
@@ -176,7 +177,10 @@ impl Source {
             Code::OutOfRange if why.contains("compacted") => return Stop::Compacted,
             Code::OutOfRange => "run the import again",
             Code::Unimplemented => "check that this is the client port of an etcd with the v3 API",
-            _ => "if etcd has users, the common name of --etcd-cert must be a user with the role root",
+            _ if why.contains("authentication failed") => "check --etcd-user and its password",
+            _ => {
+                "if etcd has users, --etcd-user or the common name of --etcd-cert must be one with the role root"
+            }
         };
         Stop::Failed(Failure::new(3, format!("etcd at {endpoints} refused a request ({why}): {remedy}")))
     }

@@ -44,6 +44,7 @@ use super::{
     child::{CHECK_INTERVAL, GRACE, KILL_FRACTION},
     descendants,
 };
+use crate::credentials::{is_secret, withhold};
 use crate::{
     Failure,
     args::{GuardLockedArgs, OutputForm, RunLockedArgs},
@@ -95,10 +96,7 @@ impl Supervised {
             .args(["--marker", &marker])
             // Remove the markers, so that an enclosing lock's supervisor does not kill this supervisor.
             .env_clear()
-            .envs(
-                std::env::vars_os()
-                    .filter(|(name, _)| !name.as_bytes().starts_with(MARKER_PREFIX.as_bytes())),
-            )
+            .envs(std::env::vars_os().filter(|(name, _)| !is_marker(name) && !is_secret(name)))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::null())
@@ -129,6 +127,10 @@ impl Supervised {
     }
 }
 
+fn is_marker(variable: &OsStr) -> bool {
+    variable.as_bytes().starts_with(MARKER_PREFIX.as_bytes())
+}
+
 /// Returns a command that spawns this binary as the leader of a new process group.
 fn group_leader(subcommand: &str) -> io::Result<Command> {
     let mut command = helper(subcommand)?;
@@ -139,7 +141,7 @@ fn group_leader(subcommand: &str) -> io::Result<Command> {
 /// Returns a command that runs a hidden subcommand of this binary.
 pub(super) fn helper(subcommand: &str) -> io::Result<Command> {
     let mut command = Command::new(this_program()?);
-    command.arg0("quorate").arg(subcommand);
+    withhold(&mut command).arg0("quorate").arg(subcommand);
     Ok(command)
 }
 

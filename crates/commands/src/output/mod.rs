@@ -21,7 +21,7 @@ pub(crate) use self::{
 };
 pub use self::{
     json::{ErrorObject, FailureObject},
-    table::{bytes, duration, size, table},
+    table::{bytes, duration, keys, size, table},
 };
 use quorate_types::KeyValue;
 

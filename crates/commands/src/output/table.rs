@@ -6,6 +6,7 @@ use std::{
 };
 
 use comfy_table::{ContentArrangement, Table, presets};
+use quorate_types::KeyRange;
 
 /// Formats a table for standard output.
 pub fn table(head: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
@@ -59,5 +60,17 @@ pub fn duration(time: Duration) -> String {
         1..1_000 => format!("{micros} µs"),
         1_000..1_000_000 => format!("{:.1} ms", micros as f64 / 1e3),
         _ => format!("{:.1} s", time.as_secs_f64()),
+    }
+}
+
+/// Describes a range of keys, such as `prefix "shop/"`.
+pub fn keys(range: &KeyRange) -> String {
+    let start = bytes(&range.start);
+    match &range.end {
+        _ if *range == KeyRange::all() => "all keys".to_owned(),
+        _ if range.single().is_some() => format!("key \"{start}\""),
+        _ if *range == KeyRange::prefix(range.start.clone()) => format!("prefix \"{start}\""),
+        Some(end) => format!("keys from \"{start}\" to \"{}\"", bytes(end)),
+        None => format!("keys from \"{start}\""),
     }
 }

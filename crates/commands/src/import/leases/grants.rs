@@ -2,7 +2,7 @@
 
 use std::{cell::RefCell, collections::HashSet, time::Duration};
 
-use quorate_client::{Client, ClientBuilder, TlsFiles, api::LeaseApi};
+use quorate_client::{Client, TlsFiles, api::LeaseApi};
 use quorate_etcd_proto::etcdserverpb::{LeaseGrantRequest, LeaseGrantResponse};
 use quorate_types::{CallOptions, ClusterId, Error, Grant, LeaseId, input::Address};
 use tokio::sync::Mutex;
@@ -34,8 +34,7 @@ pub struct Grants {
 impl Grants {
     pub async fn load(global: &GlobalArgs, cluster: ClusterId, adopts: bool) -> Result<Grants, Error> {
         let (endpoints, tls) = (global.endpoints.clone(), global.tls());
-        let builder = ClientBuilder::new(endpoints.clone()).timeout(global.timeout);
-        let target = builder.tls(tls.clone()).sessions(false).build()?;
+        let target = global.client()?.sessions(false).build()?;
         let prefix = format!("{}/lease/", position::key(cluster));
         let id = |key: &[u8]| LeaseId::from_str_radix(str::from_utf8(&key[prefix.len()..]).ok()?, 16).ok();
         let recorded =
@@ -100,6 +99,9 @@ impl Grants {
         let texts = self.endpoints.iter().chain(members.iter().map(|member| &member.client_addr));
         let addresses: Vec<_> = texts.filter_map(|text| Address::parse(text).ok()).collect();
         let connection = Connection::new(&addresses, self.tls.clone()).map_err(Error::Invalid)?;
+        if let Some(token) = self.target.token().await? {
+            connection.set_token(&token);
+        }
         let request = LeaseGrantRequest { id: lease as i64, ttl: ttl.as_secs() as i64 };
         match connection.call::<_, LeaseGrantResponse>("/etcdserverpb.Lease/LeaseGrant", request).await {
             Ok(_) => Ok(true),

@@ -1,0 +1,134 @@
+//! The arguments of `user`, `role` and `auth`. The aliases are etcdctl's names.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use quorate_types::Access;
+
+use super::{KeyArgs, parsers::one_of};
+use crate::help;
+
+/// Subcommands of `user`.
+#[derive(Debug, Subcommand)]
+pub enum UserCommand {
+    /// Add a user.
+    #[command(after_help = help::USER)]
+    Add {
+        #[command(flatten)]
+        password: NewPasswordArgs,
+        /// Add a user whom only a client certificate can name.
+        #[arg(long, conflicts_with = "new_password_file")]
+        no_password: bool,
+        /// Grant this role too. Repeatable.
+        #[arg(long = "role", value_name = "ROLE")]
+        roles: Vec<String>,
+    },
+    /// Set a user's password. This voids the user's tokens.
+    #[command(after_help = help::USER)]
+    Passwd(NewPasswordArgs),
+    /// Delete a user.
+    #[command(after_help = help::USER)]
+    Delete {
+        /// Name of the user.
+        name: String,
+    },
+    /// Show a user's roles and their permissions.
+    #[command(after_help = help::USER)]
+    Get {
+        /// Name of the user.
+        name: String,
+    },
+    /// List the users with their roles.
+    #[command(after_help = help::USER)]
+    List,
+    /// Give a role to a user.
+    #[command(after_help = help::USER, alias = "grant-role")]
+    Grant {
+        /// Name of the user.
+        name: String,
+        /// Name of the role.
+        role: String,
+    },
+    /// Take a role from a user.
+    #[command(after_help = help::USER, alias = "revoke-role")]
+    Revoke {
+        /// Name of the user.
+        name: String,
+        /// Name of the role.
+        role: String,
+    },
+}
+
+/// A user, and where that user's new password comes from.
+#[derive(Debug, Args)]
+pub struct NewPasswordArgs {
+    /// Name of the user.
+    pub name: String,
+    /// File with the new password, or - for standard input [default: QUORATE_NEW_PASSWORD, or ask]
+    #[arg(long, value_name = "FILE")]
+    pub new_password_file: Option<PathBuf>,
+}
+
+/// Subcommands of `role`.
+#[derive(Debug, Subcommand)]
+pub enum RoleCommand {
+    /// Add a role without permissions.
+    #[command(after_help = help::ROLE)]
+    Add {
+        /// Name of the role.
+        name: String,
+    },
+    /// Delete a role, and take it from all users.
+    #[command(after_help = help::ROLE)]
+    Delete {
+        /// Name of the role.
+        name: String,
+    },
+    /// Show a role's permissions.
+    #[command(after_help = help::ROLE)]
+    Get {
+        /// Name of the role.
+        name: String,
+    },
+    /// List the roles.
+    #[command(after_help = help::ROLE)]
+    List,
+    /// Let a role read or write a key, or a range of keys.
+    #[command(after_help = help::ROLE, alias = "grant-permission")]
+    Grant {
+        /// Name of the role.
+        name: String,
+        /// What to allow.
+        #[arg(value_parser = one_of(ACCESSES.map(|access| (access.name(), access))))]
+        access: Access,
+        #[command(flatten)]
+        keys: KeyArgs,
+    },
+    /// Take a permission from a role. Name the range as it was granted.
+    #[command(after_help = help::ROLE, alias = "revoke-permission")]
+    Revoke {
+        /// Name of the role.
+        name: String,
+        #[command(flatten)]
+        keys: KeyArgs,
+    },
+}
+
+const ACCESSES: [Access; 3] = [Access::Read, Access::Write, Access::ReadWrite];
+
+/// Subcommands of `auth`.
+#[derive(Debug, Subcommand)]
+pub enum AuthCommand {
+    /// Start checking permissions. Needs a user `root`, who gets the role `root`.
+    #[command(after_help = help::AUTH)]
+    Enable,
+    /// Stop checking permissions. Users and roles are kept.
+    #[command(after_help = help::AUTH)]
+    Disable,
+    /// Show whether authentication is enabled, and who you are.
+    #[command(after_help = help::AUTH)]
+    Status,
+    /// Log in, and print a token for QUORATE_TOKEN or --token-file.
+    #[command(after_help = help::AUTH)]
+    Login,
+}
