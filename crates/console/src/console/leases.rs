@@ -7,6 +7,7 @@ use quorate_client::{Client, api::LeaseApi};
 use quorate_types::{CallOptions, Error, LeaseId, LeaseInfo};
 use serde::{Deserialize, Serialize};
 
+use super::rights;
 use crate::{
     escaped::Escaped,
     server::{Exact, Problem},
@@ -84,13 +85,15 @@ pub(super) async fn keys(
     Query(request): Query<KeysRequest>,
 ) -> Result<Exact<Keys>, Problem> {
     let leases = inspect(&client, vec![request.id], Some(request.after.0)).await?;
-    let lease = leases.first().ok_or_else(|| Problem::not_found("the lease has ended"))?;
+    let lease = leases
+        .first()
+        .ok_or_else(|| Problem::not_found("the lease has ended, or this user may not read its keys"))?;
     let keys: Vec<_> = lease.keys.iter().take(KEYS_MAX).cloned().map(Escaped).collect();
     let next = keys.last().cloned().filter(|_| lease.more || lease.keys.len() > KEYS_MAX);
     Ok(Exact(Keys { keys, next }))
 }
 
-/// Asks the leader about each lease, and leaves out those that have ended.
+/// Asks the leader about each lease, and leaves out those that have ended or that the user may not see.
 pub(super) async fn inspect(
     client: &Client,
     ids: Vec<LeaseId>,
@@ -108,6 +111,7 @@ async fn inspect_one(
 ) -> Result<Option<LeaseInfo>, Error> {
     match client.time_to_live(id, keys_after, CallOptions::default()).await {
         Err(Error::LeaseNotFound(_)) => Ok(None),
+        Err(error) if rights::is_denied(&error) => Ok(None),
         answer => answer.map(Some),
     }
 }

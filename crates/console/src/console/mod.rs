@@ -8,6 +8,7 @@ mod leases;
 mod locks;
 mod members;
 mod preview;
+mod rights;
 mod watch;
 
 use std::{io::Write, process::ExitCode};
@@ -59,7 +60,7 @@ reach it from another machine through an SSH tunnel.
 Examples:
   quorate console
   quorate console --allow-writes --listen 127.0.0.1:7400
-  quorate console --endpoints db1:7401 --tls-ca certs/ca.pem";
+  quorate console --endpoints db1:7401 --tls-ca certs/ca.pem --user checkout";
 
 /// The options of `console`.
 #[derive(Debug, Args)]
@@ -77,8 +78,7 @@ pub struct ConsoleArgs {
 /// Fails if a client option is invalid, or the address is in use. An unreachable cluster is no error: the page
 /// reports it.
 pub async fn run(args: ConsoleArgs, global: GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-    let client = ClientBuilder::new(global.endpoints.clone()).timeout(global.timeout).tls(global.tls());
-    let site = site(client, args.allow_writes)?;
+    let site = site(global.client()?, args.allow_writes)?;
     let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
     let server = Server::bind(&args.listen).await?;
     match global.output {

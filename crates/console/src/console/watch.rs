@@ -11,12 +11,13 @@ use quorate_client::{
     Client,
     api::{WatchApi, WatchStream},
 };
-use quorate_types::{Error, KeyRange, Revision, Watch, WatchEvent, WatchUpdate};
+use quorate_types::{Error, KeyRange, Refusal, Revision, Watch, WatchEvent, WatchUpdate};
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::preview::Preview;
+use super::{preview::Preview, rights};
 use crate::{escaped::Escaped, server::Events};
+use quorate_commands::output;
 
 /// How long changes are collected for one batch.
 const BATCH_TIME: Duration = Duration::from_millis(150);
@@ -75,7 +76,26 @@ async fn open(client: &Client, request: Request) -> Result<WatchStream, Error> {
         progress_interval: Some(PROGRESS_INTERVAL),
         ..Watch::new(KeyRange::prefix(prefix))
     };
-    client.watch_with(watch).await
+    match client.watch_with(watch.clone()).await {
+        Err(error) if rights::is_denied(&error) => {
+            let keys = readable_part(client, &watch.keys).await?;
+            client.watch_with(Watch { keys, ..watch }).await
+        }
+        whole => whole,
+    }
+}
+
+/// Returns the one part of `wanted` that the user may read. Several would each need a watch and a revision.
+async fn readable_part(client: &Client, wanted: &KeyRange) -> Result<KeyRange, Error> {
+    let why = match &rights::within(&rights::readable(client).await?, wanted)[..] {
+        [part] => return Ok(part.clone()),
+        [] => "this user may read no key with this prefix".to_owned(),
+        parts => {
+            let parts: Vec<_> = parts.iter().map(output::keys).collect();
+            format!("this user may read several separate ranges, so choose one: {}", parts.join(", "))
+        }
+    };
+    Err(Refusal::PermissionDenied.because(why))
 }
 
 async fn next_batch(mut updates: WatchStream) -> Option<(Batch, WatchStream)> {

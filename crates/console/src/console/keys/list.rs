@@ -6,13 +6,14 @@ use std::time::{Duration, Instant};
 
 use axum::extract::{Query, State};
 use bytes::Bytes;
-use futures::TryStreamExt;
+use futures::{StreamExt, TryStreamExt, stream};
 use quorate_client::{Client, ScanStream};
 use quorate_types::{CallOptions, Error, KeyRange, KeyValue, Scan};
 use serde::{Deserialize, Serialize};
 
 use super::level;
 use crate::{
+    console::rights,
     escaped::Escaped,
     server::{Exact, Problem},
 };
@@ -45,6 +46,8 @@ pub(super) struct Page {
     next: Option<Escaped>,
     /// The number of keys that were looked at.
     examined: u64,
+    /// Whether the user may read only some of the keys with the prefix, or none.
+    is_restricted: bool,
 }
 
 #[derive(Serialize)]
@@ -66,7 +69,7 @@ pub(super) async fn list(
         )));
     }
     let cursor = [&request.prefix.0[..], &request.from.0[..]].concat().into();
-    let walk = Walk { request, cursor, entries: Vec::new(), examined: 0 };
+    let walk = Walk { request, cursor, entries: Vec::new(), examined: 0, readable: None };
     Ok(Exact(walk.run(&client).await?))
 }
 
@@ -77,6 +80,8 @@ struct Walk {
     cursor: Bytes,
     entries: Vec<Entry>,
     examined: u64,
+    /// What the user may read. Looked up only after the cluster has refused the whole prefix.
+    readable: Option<Vec<KeyRange>>,
 }
 
 impl Walk {
@@ -98,10 +103,23 @@ impl Walk {
         Ok(self.into_page(true))
     }
 
-    async fn open(&self, client: &Client) -> Result<ScanStream, Error> {
+    async fn open(&mut self, client: &Client) -> Result<ScanStream, Error> {
         let keys = KeyRange { start: self.cursor.clone(), ..KeyRange::prefix(self.request.prefix.0.clone()) };
-        let scan = Scan { keys, revision: 0, keys_only: !self.request.in_values };
-        Ok(client.scan(scan, level(self.request.stale).into(), CallOptions::default()).await?.chunks)
+        let (owned, keys_only, level) = (client.clone(), !self.request.in_values, level(self.request.stale));
+        let scan = move |keys| {
+            let (client, scan) = (owned.clone(), Scan { keys, revision: 0, keys_only });
+            async move { Ok(client.scan(scan, level.into(), CallOptions::default()).await?.chunks) }
+        };
+        let readable = match &self.readable {
+            Some(readable) => readable,
+            None => match scan(keys.clone()).await {
+                Err(error) if rights::is_denied(&error) => {
+                    self.readable.insert(rights::readable(client).await?)
+                }
+                whole => return whole,
+            },
+        };
+        Ok(stream::iter(rights::within(readable, &keys)).then(scan).try_flatten().boxed())
     }
 
     /// Adds the entry for a pair, if it needs one. Returns false if the page has no room for it.
@@ -138,6 +156,6 @@ impl Walk {
 
     fn into_page(self, is_cut: bool) -> Page {
         let next = is_cut.then(|| Escaped(self.cursor.slice(self.request.prefix.0.len()..)));
-        Page { entries: self.entries, next, examined: self.examined }
+        Page { entries: self.entries, next, examined: self.examined, is_restricted: self.readable.is_some() }
     }
 }

@@ -8,7 +8,7 @@ import { button, href } from "../parts.js";
 
 /** @typedef {import("./index.js").Context & {opened: Set<string>}} Context */
 /** @typedef {{key: string, name: string, is_folder: boolean}} Entry */
-/** @typedef {{entries: Entry[], next: string | null, examined: number}} Page */
+/** @typedef {{entries: Entry[], next: string | null, examined: number, is_restricted: boolean}} Page */
 
 /** The server cuts a slow answer short. The page asks for the rest until it has this many entries, or this long. */
 const ENTRIES_WANTED = 50;
@@ -25,6 +25,7 @@ export function listing(query, context, isNested = false) {
   /** @type {string | null} */
   let from = "";
   let examined = 0;
+  let isRestricted = false;
   const searched = () => `${count(entries.childElementCount, "result")} in ${count(examined, "key")}`;
 
   async function load() {
@@ -36,7 +37,7 @@ export function listing(query, context, isNested = false) {
       const page = await read("/keys", { ...query, from, stale: context.stale }, { ...context, notices });
       if (!page) return fill(footer);
       entries.append(...page.entries.map((entry) => item(isNested ? entry : { ...entry, name: entry.key }, context)));
-      [from, examined] = [page.next, examined + page.examined];
+      [from, examined, isRestricted] = [page.next, examined + page.examined, page.is_restricted];
     } while (from !== null && entries.childElementCount - before < ENTRIES_WANTED && performance.now() < deadline);
     fill(footer, ending());
     if (hadFocus) /** @type {HTMLElement | null} */ ((entries.children[before] ?? footer).querySelector("a, button"))?.focus();
@@ -45,6 +46,7 @@ export function listing(query, context, isNested = false) {
   function ending() {
     if (query.search) return from === null ? `${searched()}.` : [`${searched()} so far. `, button("Keep searching", load, "link")];
     if (from !== null) return button("Show more", load, "link");
+    if (isRestricted) return entries.childElementCount === 0 ? "No keys here that this user may read." : !isNested && "Only the keys that this user may read.";
     return entries.childElementCount === 0 && (query.prefix ? "No keys start with this." : "The cluster has no keys.");
   }
 
