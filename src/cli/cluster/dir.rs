@@ -7,6 +7,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_client::Credentials;
 use quorate_commands::launcher::MemberDir;
 use quorate_store::atomic_file::{self, ignore_not_found};
 use quorate_types::input::text;
@@ -18,7 +19,11 @@ const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A directory that may hold a cluster.
 #[derive(Clone, Debug)]
-pub(super) struct ClusterDir(PathBuf);
+pub(super) struct ClusterDir {
+    path: PathBuf,
+    /// With authentication on, only a user can ask the nodes who leads.
+    pub credentials: Option<Credentials>,
+}
 
 /// Keeps other commands from starting, stopping or deleting nodes until it is dropped.
 pub(super) struct Lock {
@@ -28,23 +33,24 @@ pub(super) struct Lock {
 impl ClusterDir {
     /// Makes the path absolute, because nodes are recognized by the path on their command line.
     pub fn new(path: &Path) -> Result<ClusterDir, ClusterError> {
-        path::absolute(path).map(ClusterDir).map_err(cannot("find", path))
+        let path = path::absolute(path).map_err(cannot("find", path))?;
+        Ok(ClusterDir { path, credentials: None })
     }
 
     pub fn path(&self) -> &Path {
-        &self.0
+        &self.path
     }
 
     pub fn certs(&self) -> PathBuf {
-        self.0.join("certs")
+        self.path.join("certs")
     }
 
     fn settings_file(&self) -> PathBuf {
-        self.0.join("settings")
+        self.path.join("settings")
     }
 
     pub fn create(&self) -> Result<(), ClusterError> {
-        fs::create_dir_all(&self.0).map_err(cannot("create", &self.0))
+        fs::create_dir_all(&self.path).map_err(cannot("create", &self.path))
     }
 
     /// Waits for other commands, and locks the directory. Returns `None` if it does not exist.
@@ -54,13 +60,13 @@ impl ClusterDir {
             Ok(lock) => Some(Ok(Some(lock))),
             Err(TryLockError::WouldBlock) => None,
             Err(TryLockError::Error(error)) if error.kind() == ErrorKind::NotFound => Some(Ok(None)),
-            Err(TryLockError::Error(error)) => Some(Err(cannot("lock", &self.0)(error))),
+            Err(TryLockError::Error(error)) => Some(Err(cannot("lock", &self.path)(error))),
         };
-        until(LOCK_TIMEOUT, attempt).await.unwrap_or_else(|| Err(ClusterError::Busy(self.0.clone())))
+        until(LOCK_TIMEOUT, attempt).await.unwrap_or_else(|| Err(ClusterError::Busy(self.path.clone())))
     }
 
     fn try_lock(&self) -> Result<Lock, TryLockError> {
-        let directory = File::open(&self.0).map_err(TryLockError::Error)?;
+        let directory = File::open(&self.path).map_err(TryLockError::Error)?;
         directory.try_lock().map(|()| Lock { _directory: directory })
     }
 
@@ -84,7 +90,7 @@ impl ClusterDir {
     /// directory is gone.
     pub fn delete(&self, settings: Settings) -> Result<bool, ClusterError> {
         for id in settings.ids() {
-            delete_node(MemberDir::new(&self.0, id).path())?;
+            delete_node(MemberDir::new(&self.path, id).path())?;
         }
         // In a directory that is also used otherwise, the CA may be the user's own.
         if settings.tls && self.holds_only(&[self.certs(), self.settings_file()])? {
@@ -93,11 +99,11 @@ impl ClusterDir {
         // The settings go last, so that an interrupted `clean` can be repeated.
         let file = self.settings_file();
         fs::remove_file(&file).map_err(cannot("delete", &file))?;
-        Ok(fs::remove_dir(&self.0).is_ok())
+        Ok(fs::remove_dir(&self.path).is_ok())
     }
 
     fn holds_only(&self, paths: &[PathBuf]) -> Result<bool, ClusterError> {
-        let mut entries = fs::read_dir(&self.0).map_err(cannot("read", &self.0))?;
+        let mut entries = fs::read_dir(&self.path).map_err(cannot("read", &self.path))?;
         Ok(entries.all(|entry| entry.is_ok_and(|entry| paths.contains(&entry.path()))))
     }
 }

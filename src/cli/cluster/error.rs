@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf};
 
 use quorate_commands::{Failure, output::ErrorObject};
-use quorate_types::NodeId;
+use quorate_types::{Error, NodeId};
 
 use super::{report::quoted, settings::Settings};
 
@@ -35,6 +35,8 @@ pub(super) enum ClusterError {
     NotReady { id: NodeId, seconds: u64, why: String },
     #[error("node {id} (pid {pid}) does not react to signals: it may belong to another user")]
     Unresponsive { id: NodeId, pid: u32 },
+    #[error(transparent)]
+    Refused(Error),
     #[error("interrupted by {0}")]
     Interrupted(&'static str),
     #[error("{what}: {source}")]
@@ -52,6 +54,7 @@ impl From<ClusterError> for Failure {
     fn from(error: ClusterError) -> Failure {
         use ClusterError::*;
         let (code, reason) = match error {
+            Refused(refusal) => return refusal.into(),
             NoCluster(_) => (1, "no_cluster"),
             NotRunning(_) => (1, "not_running"),
             NoLeader => (1, "no_leader"),

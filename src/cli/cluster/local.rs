@@ -78,8 +78,13 @@ impl LocalCluster {
         self.certificates().as_ref().map(Certificates::for_clients)
     }
 
-    /// Checks that a node reports that it is ready, and answers a linearizable read.
+    /// Checks that a node reports that it is ready, and answers a linearizable read. With authentication on, a
+    /// refusal must do: the node has recovered its state, or it would not know that it must refuse.
     pub async fn probe(&self, node: &Node) -> Result<(), Error> {
+        self.read(node).await.or_else(|error| if error.refusal().is_some() { Ok(()) } else { Err(error) })
+    }
+
+    async fn read(&self, node: &Node) -> Result<(), Error> {
         if !self.status(node).await?.ready {
             return Err(Error::NotReady("it is running, but has not caught up with a leader".into()));
         }
@@ -88,9 +93,7 @@ impl LocalCluster {
 
     /// Returns the running node that claims to lead. If several do, the one with the highest term wins.
     pub async fn leader(&self) -> Option<NodeId> {
-        let mut nodes = self.nodes();
-        nodes.retain(|node| node.process().is_some_and(|process| !process.is_stopped));
-        let answers = join_all(nodes.iter().map(|node| self.status(node))).await;
+        let answers = join_all(self.awake_nodes().iter().map(|node| self.status(node))).await;
         let leaders = answers.into_iter().flatten().filter(|status| status.leader_id == status.id);
         let term = |status: &StatusResponse| status.header.as_ref().map_or(0, |header| header.term);
         leaders.max_by_key(term).map(|status| status.id)
@@ -102,9 +105,24 @@ impl LocalCluster {
             if let Some(leader) = self.leader().await {
                 return Ok(leader);
             }
+            if let Some(refusal) = self.refusal().await {
+                return Err(ClusterError::Refused(refusal));
+            }
             sleep(POLL_INTERVAL).await;
         }
         Err(ClusterError::NoLeader)
+    }
+
+    /// The error with which a node refuses to report its status to this user, if one does.
+    async fn refusal(&self) -> Option<Error> {
+        let answers = join_all(self.awake_nodes().iter().map(|node| self.status(node))).await;
+        answers.into_iter().filter_map(Result::err).find(|error| error.refusal().is_some())
+    }
+
+    fn awake_nodes(&self) -> Vec<Node> {
+        let mut nodes = self.nodes();
+        nodes.retain(|node| node.process().is_some_and(|process| !process.is_stopped));
+        nodes
     }
 
     async fn status(&self, node: &Node) -> Result<StatusResponse, Error> {
@@ -113,6 +131,6 @@ impl LocalCluster {
 
     fn client(&self, node: &Node) -> Result<Client, Error> {
         let client = ClientBuilder::new([&node.addrs.client]).timeout(REQUEST_TIMEOUT);
-        client.tls(self.client_tls()).sessions(false).build()
+        client.tls(self.client_tls()).credentials(self.dir.credentials.clone()).sessions(false).build()
     }
 }

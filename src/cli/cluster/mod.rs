@@ -37,7 +37,10 @@ pub(super) async fn run(
     global: GlobalArgs,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    let dir = &ClusterDir::new(&args.dir)?;
+    let dir = &mut ClusterDir::new(&args.dir)?;
+    if !matches!(args.command, ClusterCommand::Stop | ClusterCommand::Clean) {
+        dir.credentials = global.credentials()?;
+    }
     let mut report = Report { out, form: global.output };
     match args.command {
         ClusterCommand::Start { settings, program } => {

@@ -42,9 +42,10 @@ impl AuthApi for Client {
     }
 
     fn user(&self, name: &str, options: CallOptions) -> impl AsyncResult<User> {
+        let name = name.to_owned();
         boxed(async move {
             let send = |mut auth: Service, request| async move { auth.get_user(request).await };
-            let request = v1::GetUserRequest { user: name.into() };
+            let request = v1::GetUserRequest { user: name.clone() };
             let user = self.read_auth(request, options, send, |all| &all.header).await?;
             Ok(User::new(name, user.roles, user.has_password))
         })
@@ -58,9 +59,10 @@ impl AuthApi for Client {
     }
 
     fn role(&self, name: &str, options: CallOptions) -> impl AsyncResult<Role> {
+        let name = name.to_owned();
         boxed(async move {
             let send = |mut auth: Service, request| async move { auth.get_role(request).await };
-            let request = v1::GetRoleRequest { role: name.into() };
+            let request = v1::GetRoleRequest { role: name.clone() };
             let role = self.read_auth(request, options, send, |all| &all.header).await?;
             let permissions = convert::all(role.permissions).map_err(unreadable)?;
             Ok(Role::new(name, permissions))

@@ -92,6 +92,7 @@ impl Bootstrap {
         for name in NOT_INHERITED {
             program.env_remove(name);
         }
+        crate::credentials::withhold(&mut program);
         program
     }
 }
