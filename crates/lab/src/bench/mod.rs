@@ -44,7 +44,7 @@ pub use self::{
     page::page,
     recorder::LiveStats,
     report::{Ratio, Report},
-    run::run,
+    run::{run, run_as},
 };
 use quorate_types::Error;
 

@@ -5,6 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorate_client::Credentials;
 use tokio::{runtime::Builder, time::sleep_until};
 
 use super::{
@@ -30,31 +31,50 @@ pub async fn run(
     options: Options,
     on_progress: impl Fn(&LiveStats) + Send + 'static,
 ) -> Result<Report, BenchError> {
+    run_as(options, None, on_progress).await
+}
+
+/// Like [`run`], as a user. Only the Rust client renews its token: plain calls fail once theirs has expired.
+///
+/// # Errors
+/// The same as for [`run`].
+pub async fn run_as(
+    options: Options,
+    credentials: Option<Credentials>,
+    on_progress: impl Fn(&LiveStats) + Send + 'static,
+) -> Result<Report, BenchError> {
     options.validate()?;
-    let run = tokio::task::spawn_blocking(move || run_blocking(options, &on_progress));
+    let run = tokio::task::spawn_blocking(move || run_blocking(options, credentials, &on_progress));
     run.await.unwrap_or_else(|error| Err(BenchError::io("the run failed")(error.into())))
 }
 
 /// Executes a run on its own runtime. This function is not generic, so the client code is compiled once, in
 /// this crate, rather than in each caller.
-fn run_blocking(options: Options, on_progress: &dyn Fn(&LiveStats)) -> Result<Report, BenchError> {
+fn run_blocking(
+    options: Options,
+    credentials: Option<Credentials>,
+    on_progress: &dyn Fn(&LiveStats),
+) -> Result<Report, BenchError> {
     let threads = Threads::start(options.load.threads)?;
     let runtime = Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(BenchError::io("cannot start a runtime"))?;
-    let report = runtime.block_on(measure(options, threads, on_progress));
+    let report = runtime.block_on(measure(options, credentials, threads, on_progress));
     runtime.shutdown_background();
     report
 }
 
 async fn measure(
     options: Options,
+    credentials: Option<Credentials>,
     mut threads: Threads,
     on_progress: impl Fn(&LiveStats),
 ) -> Result<Report, BenchError> {
     let meter = Meter::new(&options.server_pids)?;
-    let connections = connection::connect(&options).await?;
+    let connections = connection::connect(&options, credentials.as_ref()).await?;
     if options.workload.needs_keys() && !options.data.loaded {
-        threads.run_on(0, connection::load_keys(options.clone(), connections.first().cloned())).await??;
+        threads
+            .run_on(0, connection::load_keys(options.clone(), credentials, connections.first().cloned()))
+            .await??;
     }
     connection::find_members(&options, &connections, &threads).await;
     let watches = workload::open_watches(&options, &connections, &threads).await?;

@@ -10,6 +10,7 @@ use std::{
 };
 
 use clap::Args;
+use quorate_client::Credentials;
 use quorate_commands::{
     Failure, GlobalArgs, OutputForm, byte_size,
     output::{self, ErrorObject},
@@ -148,7 +149,7 @@ pub(super) async fn bench(
 ) -> Result<ExitCode, Failure> {
     let options = args.options(global)?;
     let page = args.html.as_ref().map(create_page).transpose()?;
-    let report = measure(options.clone(), "").await?;
+    let report = measure(options.clone(), global.credentials()?, "").await?;
     let baseline = match args.against_noop {
         true => Some(against_noop(options, &report).await?),
         false => None,
@@ -207,18 +208,22 @@ async fn against_noop(mut options: Options, report: &Report) -> Result<Baseline,
     options.server_pids = vec![child.pid()];
     options.data.loaded = true;
     options.consistency.route = Route::Any;
-    let noop = measure(options, "no-op server: ").await?;
+    let noop = measure(options, None, "no-op server: ").await?;
     Ok(Baseline { ratios: report.ratio_to(&noop), noop })
 }
 
 /// The minimum interval between progress lines when standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-async fn measure(options: Options, name: &'static str) -> Result<Report, Failure> {
+async fn measure(
+    options: Options,
+    credentials: Option<Credentials>,
+    name: &'static str,
+) -> Result<Report, Failure> {
     let total = (options.load.warmup + options.load.duration).as_secs_f64();
     let progress = Arc::new(Progress::new(PROGRESS_INTERVAL));
     let printer = progress.clone();
-    let report = bench::run(options, move |live| {
+    let report = bench::run_as(options, credentials, move |live| {
         let LiveStats { elapsed, measuring, ops_per_s, p99_ms, errors } = live;
         let (elapsed, phase) = (elapsed.as_secs_f64(), if *measuring { "" } else { " (warm-up)" });
         let line = format!(
@@ -290,6 +295,11 @@ fn errors(run: &Report) -> String {
 }
 
 fn bench_failed(error: BenchError) -> Failure {
+    if let BenchError::Call(error) = &error
+        && error.refusal().is_some()
+    {
+        return error.clone().into();
+    }
     if error.is_usage() {
         return Failure::usage(error);
     }

@@ -56,6 +56,9 @@ pub struct TortureArgs {
     /// Encrypt all connections, with certificates generated for the run.
     #[arg(long)]
     pub tls: bool,
+    /// Enable authentication: clients log in, and a role is granted and revoked throughout.
+    #[arg(long)]
+    auth: bool,
     /// Output directory for history, logs and report. Must be empty or not exist.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
@@ -87,6 +90,19 @@ fn parse_names<T: Copy + Ord + FromStr<Err = String>>(
     Ok(selected.into_iter().collect())
 }
 
+/// Removes the password from `--user NAME:PASSWORD`, because the report shows the command line.
+fn without_password(arguments: impl Iterator<Item = String>) -> Vec<String> {
+    let mut follows_user = false;
+    let cut = |mut argument: String| {
+        if follows_user || argument.starts_with("--user=") {
+            argument.truncate(argument.find(':').unwrap_or(argument.len()));
+        }
+        follows_user = argument == "--user";
+        argument
+    };
+    arguments.map(cut).collect()
+}
+
 /// Upper bound on the operations of a run. The history is kept in memory, and the report draws all
 /// of it.
 const OPERATIONS_MAX: u64 = 20_000_000;
@@ -115,7 +131,7 @@ impl TortureArgs {
                 "{target} operations exceed the maximum of {OPERATIONS_MAX}: lower --rate or --duration"
             )));
         }
-        let command = env::args().skip(1).collect::<Vec<_>>().join(" ");
+        let command = without_password(env::args().skip(1)).join(" ");
         let mut options = Options {
             program,
             nodes: self.nodes.unwrap_or(3),
@@ -131,7 +147,15 @@ impl TortureArgs {
             out: self.out.clone(),
             command: format!("quorate {command}"),
         };
-        let mut subject = Subject { store: self.store, drills, skipped: None };
+        let credentials = if global.endpoints_explicit { global.credentials()? } else { None };
+        if self.auth && global.endpoints_explicit {
+            return Err(Failure::usage("--auth cannot be combined with --endpoints: use --user"));
+        }
+        if self.store == Store::Etcd && (self.auth || credentials.is_some()) {
+            return Err(Failure::usage("--auth and --user do not apply to etcd"));
+        }
+        let mut subject =
+            Subject { store: self.store, drills, with_auth: self.auth, credentials, skipped: None };
         if self.store == Store::Etcd {
             let named = [&self.nemesis[..], &self.workload[..]].concat();
             etcd::restrict(&mut options, &mut subject, &named).map_err(Failure::usage)?;

@@ -11,6 +11,7 @@ use quorate_client::{
     env::Net,
     pb::{
         convert::{RequestKind, from_status, required},
+        metadata::AUTHORIZATION,
         v1::{self, lock_acquire_response::Progress, lock_client::LockClient},
     },
     recipes::lock,
@@ -121,7 +122,8 @@ impl Locker {
         let mode = Some(LockMode::Exclusive.into());
         let request = v1::LockAcquireRequest { name: self.name.clone(), session_id, mode, value: "".into() };
         let mut service = LockClient::new(self.channel(endpoint)?);
-        let updates = service.acquire(request).await.map_err(failed(endpoint))?.into_inner();
+        let updates =
+            service.acquire(self.request(request).await?).await.map_err(failed(endpoint))?.into_inner();
         let grants = updates.map_err(failed(endpoint)).try_filter_map(|update| match update.progress {
             Some(Progress::Granted(held)) => ready(Ok(Some((held, update.header)))),
             _ => ready(Ok(None)),
@@ -165,7 +167,8 @@ impl Locker {
             LockApi::Service => {
                 let Guard { owner_key, fencing_token } = guard;
                 let request = v1::LockReleaseRequest { owner_key, fencing_token, write_options: None };
-                let released = LockClient::new(self.channel(endpoint)?).release(request).await;
+                let released =
+                    LockClient::new(self.channel(endpoint)?).release(self.request(request).await?).await;
                 Ok(released.map_err(failed(endpoint))?.into_inner().header.map(Header::from))
             }
             LockApi::Etcd => {
@@ -190,9 +193,18 @@ impl Locker {
         let mut grpc = Grpc::new(self.channel(endpoint)?);
         grpc.ready().await.map_err(|error| Error::NotReady(error.to_string()))?;
         let method = PathAndQuery::from_static(method);
-        let answer = grpc.unary(Request::new(request), method, ProstCodec::default()).await;
+        let answer = grpc.unary(self.request(request).await?, method, ProstCodec::default()).await;
         // etcd's status codes do not say whether a write was applied.
         answer.map_err(|status| Error::UnknownOutcome(status.message().to_owned()))
+    }
+
+    /// Wraps a message in a request with the client's token.
+    async fn request<M>(&self, message: M) -> Result<Request<M>, Error> {
+        let mut request = Request::new(message);
+        if let Some(token) = self.client.token().await?.and_then(|token| token.expose().parse().ok()) {
+            request.metadata_mut().insert(AUTHORIZATION, token);
+        }
+        Ok(request)
     }
 
     fn channel(&self, endpoint: &str) -> Result<Channel, Error> {

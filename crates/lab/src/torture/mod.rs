@@ -10,6 +10,7 @@
 //!
 //! The modules:
 //!
+//! - `access`: the users of a run with authentication, and the check of revocations.
 //! - `cluster`: the processes, the network between them, and their disks.
 //! - `etcd`: the client for runs against etcd, and which parts of a run apply to it.
 //! - `nemesis`: the faults and drills, and when they happen.
@@ -25,6 +26,7 @@
 //! simulator (docs/testing.md). A write that may have been applied is recorded as having an unknown outcome,
 //! never as failed. Such a write is retried only within an exactly-once session.
 
+pub mod access;
 pub mod cluster;
 pub(crate) mod etcd;
 pub mod hostile;

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_check::history::FinalState;
-use quorate_client::{Client, ClientBuilder, TlsFiles, api::KvApi, pb::v1::StatusResponse};
+use quorate_client::{Client, ClientBuilder, Credentials, TlsFiles, api::KvApi, pb::v1::StatusResponse};
 use quorate_types::{CallOptions, Error, NodeId, Revision};
 use tokio::time::{Instant, sleep};
 
@@ -27,6 +27,7 @@ pub struct Monitor {
     /// Replaces `client` if the members are etcd's.
     etcd: Option<EtcdClient>,
     tls: Option<TlsFiles>,
+    credentials: Option<Credentials>,
     members: BTreeMap<NodeId, String>,
     /// The latest replacement of each member that was replaced.
     replacements: Arc<Mutex<BTreeMap<NodeId, NodeId>>>,
@@ -40,7 +41,7 @@ impl Monitor {
     pub fn new(members: BTreeMap<NodeId, String>, tls: Option<TlsFiles>) -> Result<Monitor, Error> {
         let client =
             ClientBuilder::new(members.values().cloned()).tls(tls.clone()).sessions(false).build()?;
-        Ok(Monitor { client, etcd: None, tls, members, replacements: Arc::default() })
+        Ok(Monitor { client, etcd: None, tls, credentials: None, members, replacements: Arc::default() })
     }
 
     /// Creates a monitor for an existing cluster by querying the members for their ids.
@@ -48,13 +49,34 @@ impl Monitor {
     /// # Errors
     /// Fails if a member does not answer.
     pub async fn discover(endpoints: &[String], tls: Option<TlsFiles>) -> Result<Monitor, Error> {
-        let client = ClientBuilder::new(endpoints.to_vec()).tls(tls.clone()).sessions(false).build()?;
+        Monitor::discover_as(endpoints, tls, None).await
+    }
+
+    /// Like [`Monitor::discover`], as a user.
+    pub(crate) async fn discover_as(
+        endpoints: &[String],
+        tls: Option<TlsFiles>,
+        credentials: Option<Credentials>,
+    ) -> Result<Monitor, Error> {
+        let client = ClientBuilder::new(endpoints.to_vec()).tls(tls.clone()).credentials(credentials.clone());
+        let client = client.sessions(false).build()?;
         let mut members = BTreeMap::new();
         for endpoint in endpoints {
             let status = client.status(endpoint, timeout(DISCOVERY_TIMEOUT)).await?;
             members.insert(status.id, endpoint.clone());
         }
-        Ok(Monitor { client, etcd: None, tls, members, replacements: Arc::default() })
+        Ok(Monitor { client, etcd: None, tls, credentials, members, replacements: Arc::default() })
+    }
+
+    /// Makes all further calls with these credentials.
+    pub(crate) fn log_in(&mut self, credentials: Credentials) -> Result<(), Error> {
+        self.credentials = Some(credentials);
+        self.client = self.builder(self.members.values()).sessions(false).build()?;
+        Ok(())
+    }
+
+    fn builder(&self, endpoints: impl IntoIterator<Item = impl Into<String>>) -> ClientBuilder {
+        ClientBuilder::new(endpoints).tls(self.tls.clone()).credentials(self.credentials.clone())
     }
 
     /// Creates a monitor for etcd's members. Their ids must be 1, 2, ….
@@ -91,7 +113,7 @@ impl Monitor {
 
     /// Creates a client that knows only one member's address, and nothing about its cluster.
     pub(crate) fn new_client_of(&self, id: NodeId) -> Result<Client, Error> {
-        ClientBuilder::new([self.addr(id)?]).tls(self.tls.clone()).sessions(false).build()
+        self.builder([self.addr(id)?]).sessions(false).build()
     }
 
     fn addr(&self, id: NodeId) -> Result<&str, Error> {

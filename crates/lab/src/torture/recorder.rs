@@ -188,6 +188,15 @@ impl Recorder {
         self.inner.lock().tally.violations.push(description);
     }
 
+    /// Records that a client of the workloads was refused, which its role should have ruled out.
+    pub fn refusal(&self, error: &quorate_types::Error) {
+        let description = format!("a permitted request was refused: {}", error.reason());
+        let violations = &mut self.inner.lock().tally.violations;
+        if !violations.contains(&description) {
+            violations.push(description);
+        }
+    }
+
     pub fn tally(&self) -> Tally {
         self.inner.lock().tally.clone()
     }

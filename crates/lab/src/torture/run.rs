@@ -9,7 +9,8 @@ use std::{
 
 use futures::{FutureExt, future::LocalBoxFuture};
 use quorate_check::{self as check, History, history::About, report};
-use quorate_client::{TlsFiles, env::random};
+use quorate_client::{Client, ClientBuilder, Credentials, TlsFiles, env::random};
+use quorate_types::{Error, KeyRange, ROOT};
 use tokio::{
     sync::Mutex,
     task::{JoinError, JoinSet},
@@ -18,7 +19,8 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    CLOCK_BOUND, Options, Store, TortureError,
+    CALL_TIMEOUT, CLOCK_BOUND, Options, Store, TortureError,
+    access::{self, GUEST, Revocations, WORKER},
     cluster::{Certificates, Cluster, Spec},
     etcd,
     monitor::Monitor,
@@ -48,6 +50,10 @@ pub enum Phase {
 pub(crate) struct Subject {
     pub store: Store,
     pub drills: Vec<Drill>,
+    /// Whether the run enables authentication on the members that it starts.
+    pub with_auth: bool,
+    /// The user for an existing cluster.
+    pub credentials: Option<Credentials>,
     /// Says which faults and workloads were left out because they do not apply to the store.
     pub skipped: Option<String>,
 }
@@ -77,6 +83,9 @@ const SERVE_FLAGS: [&str; 8] = [
     "--client-bytes-max",
     "64MiB",
 ];
+
+/// With authentication, tokens expire so soon that clients renew them during faults.
+const AUTH_FLAGS: [&str; 2] = ["--token-ttl", "20s"];
 
 /// Extra flags for etcd. They make snapshots frequent, and let clients ping as often as those of Quorate.
 const ETCD_FLAGS: [&str; 4] = ["--snapshot-count", "1000", "--grpc-keepalive-min-time", "1s"];
@@ -125,7 +134,7 @@ async fn run_phases(
     let title = title(options, subject.store)?;
     create_out_dir(&options.out)?;
     on_progress(Phase::Starting, &LiveStats::default());
-    let testbed = Testbed::prepare(options, subject.store, drills).await?;
+    let testbed = Testbed::prepare(options, subject, drills).await?;
     let about = about(options, &title, testbed.monitor.ids().len());
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
     let recorder = Arc::new(recorder.map_err(TortureError::io("cannot create the history file"))?);
@@ -158,21 +167,28 @@ struct Testbed {
     endpoints: Vec<String>,
     /// The clients' TLS files, or `None` for plaintext connections.
     tls: Option<TlsFiles>,
+    /// The user of the workloads.
+    credentials: Option<Credentials>,
     /// A random tag in every key, so that runs on the same cluster do not share keys.
     tag: String,
 }
 
 impl Testbed {
     /// Starts a cluster, or connects to the existing one.
-    async fn prepare(options: &Options, store: Store, drills: &[Drill]) -> Result<Testbed, TortureError> {
+    async fn prepare(
+        options: &Options,
+        subject: &Subject,
+        drills: &[Drill],
+    ) -> Result<Testbed, TortureError> {
+        let (store, credentials) = (subject.store, subject.credentials.clone());
         let tag = format!("{:08x}", random() as u32);
         if !options.endpoints.is_empty() {
             let (endpoints, tls) = (options.endpoints.clone(), options.client_tls.clone());
             let monitor = match store {
-                Store::Quorate => Monitor::discover(&endpoints, tls.clone()).await?,
+                Store::Quorate => Monitor::discover_as(&endpoints, tls.clone(), credentials.clone()).await?,
                 Store::Etcd => Monitor::discover_etcd(&endpoints, tls.clone()).await?,
             };
-            return Ok(Testbed { store, cluster: None, monitor, endpoints, tls, tag });
+            return Ok(Testbed { store, cluster: None, monitor, endpoints, tls, credentials, tag });
         }
         let certificates = match options.with_tls {
             true => Some(Certificates::create(&options.program, options.out.join("certs"))?),
@@ -185,6 +201,9 @@ impl Testbed {
             replicas: if options.may_draw(Nemesis::Members) { REPLICAS } else { 0 },
             dir: options.out.clone(),
             flags: match store {
+                Store::Quorate if subject.with_auth => {
+                    SERVE_FLAGS.iter().chain(&AUTH_FLAGS).map(|flag| (*flag).to_owned()).collect()
+                }
                 Store::Quorate => SERVE_FLAGS.map(str::to_owned).to_vec(),
                 Store::Etcd => ETCD_FLAGS.map(str::to_owned).to_vec(),
             },
@@ -192,9 +211,37 @@ impl Testbed {
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
         let founders = if drills.contains(&Drill::Wipe) { 1 } else { options.nodes };
-        let cluster = Cluster::found(spec, store, founders).await?;
+        let mut cluster = Cluster::found(spec, store, founders).await?;
+        if subject.with_auth {
+            cluster.log_in(access::credentials(ROOT))?;
+            let keys: Vec<_> =
+                options.parts.iter().map(|part| KeyRange::prefix(format!("{part}/"))).collect();
+            access::enable(cluster.monitor().client(), &keys).await?;
+        }
+        let credentials = subject.with_auth.then(|| access::credentials(WORKER));
         let (monitor, endpoints) = (cluster.monitor().clone(), cluster.endpoints());
-        Ok(Testbed { store, cluster: Some(Arc::new(Mutex::new(cluster))), monitor, endpoints, tls, tag })
+        Ok(Testbed {
+            store,
+            cluster: Some(Arc::new(Mutex::new(cluster))),
+            monitor,
+            endpoints,
+            tls,
+            credentials,
+            tag,
+        })
+    }
+
+    /// Returns the check of revocations, if the run has enabled authentication itself.
+    fn revocations(&self) -> Result<Option<Revocations>, Error> {
+        if self.cluster.is_none() || self.credentials.is_none() {
+            return Ok(None);
+        }
+        let client = |user| -> Result<Client, Error> {
+            let client =
+                ClientBuilder::new(self.endpoints.clone()).tls(self.tls.clone()).timeout(CALL_TIMEOUT);
+            client.credentials(access::credentials(user)).build()
+        };
+        Ok(Some(Revocations::new(client(ROOT)?, client(GUEST)?)))
     }
 
     fn workload(&self, options: &Options) -> Workload {
@@ -205,6 +252,7 @@ impl Testbed {
             seed: options.seed,
             endpoints: self.endpoints.clone(),
             tls: self.tls.clone(),
+            credentials: self.credentials.clone(),
             monitor: self.monitor.clone(),
             tag: self.tag.clone(),
         }
@@ -222,6 +270,9 @@ impl Testbed {
         let mut tasks = self.workload(options).start(recorder, &stop)?;
         let leaders = record_leaders(self.monitor.clone(), recorder.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
+        if let Some(revocations) = self.revocations()? {
+            tasks.spawn(check_revocations(revocations, recorder.clone(), stop.clone()));
+        }
         let injector = self
             .cluster
             .clone()
@@ -279,6 +330,20 @@ async fn join_all(mut tasks: JoinSet<()>) -> Result<(), TortureError> {
 
 fn panicked(error: JoinError) -> TortureError {
     TortureError::Broken(format!("a task failed during the run: {error}"))
+}
+
+async fn check_revocations(mut revocations: Revocations, recorder: Arc<Recorder>, stop: CancellationToken) {
+    let mut is_shown = false;
+    while let Some(round) = stop.run_until_cancelled(revocations.round()).await {
+        match round {
+            Ok(is_answered) => is_shown |= is_answered,
+            Err(violation) => return recorder.violation(violation),
+        }
+    }
+    if !is_shown {
+        recorder
+            .warn("no revocation was checked, because the cluster never answered a whole round".to_owned());
+    }
 }
 
 async fn record_leaders(monitor: Monitor, recorder: Arc<Recorder>) {

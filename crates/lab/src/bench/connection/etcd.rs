@@ -1,8 +1,14 @@
 //! The subset of etcd's v3 API needed for comparative benchmarks. The messages are hand-written
 //! with etcd's public field numbers.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use prost::Message;
+use quorate_client::Credentials;
+use quorate_etcd_proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use quorate_types::{Error, Refusal, Secret};
+use tokio::time::timeout;
 use tonic::{Code, Status};
 
 use super::{
@@ -34,8 +40,12 @@ impl EtcdClient {
     ///
     /// # Errors
     /// `Invalid` if the address is malformed.
-    pub fn new(address: &str, is_serializable: bool) -> Result<EtcdClient, BenchError> {
-        let client = UnaryClient::new(address)?;
+    pub fn new(
+        address: &str,
+        token: Option<&Secret>,
+        is_serializable: bool,
+    ) -> Result<EtcdClient, BenchError> {
+        let client = UnaryClient::new(address)?.with_token(token)?;
         Ok(EtcdClient {
             put: client.method("/etcdserverpb.KV/Put")?,
             range: client.method("/etcdserverpb.KV/Range")?,
@@ -81,6 +91,33 @@ impl EtcdClient {
     }
 }
 
+/// Logs in at the first endpoint that answers. Returns `None` without credentials, or if authentication is off.
+pub(super) async fn token(
+    endpoints: &[String],
+    credentials: Option<&Credentials>,
+    limit: Duration,
+) -> Result<Option<Secret>, BenchError> {
+    let Some(credentials) = credentials else { return Ok(None) };
+    let no_password = || BenchError::Invalid("--etcd needs --user and a password, not a token".into());
+    let (user, password) = credentials.as_password().ok_or_else(no_password)?;
+    let request = AuthenticateRequest { name: user.into(), password: password.expose().into() };
+    let mut failure = BenchError::Etcd("deadline");
+    for address in endpoints {
+        let mut client = UnaryClient::new(address)?;
+        let method = client.method("/etcdserverpb.Auth/Authenticate")?;
+        match timeout(limit, client.call::<AuthenticateResponse>(&method, &request)).await {
+            Ok(Ok(answer)) => return Ok(Some(answer.token.into())),
+            Ok(Err(status)) => match status.code() {
+                Code::FailedPrecondition => return Ok(None),
+                Code::InvalidArgument => return Err(Error::from(Refusal::LoginFailed).into()),
+                _ => failure = BenchError::Etcd(error_kind(&status).name),
+            },
+            Err(_) => {}
+        }
+    }
+    Err(failure)
+}
+
 /// Returns the kind of an error. Uses Quorate's names for errors that both systems have.
 fn error_kind(status: &Status) -> ErrorKind {
     ErrorKind::new(match status.code() {
@@ -88,6 +125,8 @@ fn error_kind(status: &Status) -> ErrorKind {
         Code::DeadlineExceeded => "deadline",
         Code::ResourceExhausted => "overloaded",
         Code::InvalidArgument => "invalid",
+        Code::Unauthenticated => "invalid_token",
+        Code::PermissionDenied => "permission_denied",
         Code::OutOfRange => "out_of_range",
         Code::FailedPrecondition => "failed_precondition",
         Code::Unknown => "unknown_outcome",

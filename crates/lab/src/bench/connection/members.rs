@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::Client;
-use quorate_types::{CallOptions, Error, Route};
+use quorate_types::{CallOptions, Error, Route, Secret};
 
 use super::{ErrorKind, EtcdClient, within};
 use crate::bench::{BenchError, options::Options};
@@ -65,10 +65,14 @@ pub(super) async fn of_quorate(client: &Client, limit: Duration) -> Result<Vec<M
 ///
 /// # Errors
 /// Fails if no member answers.
-pub(super) async fn of_etcd(endpoints: &[String], limit: Duration) -> Result<Vec<Member>, BenchError> {
+pub(super) async fn of_etcd(
+    endpoints: &[String],
+    token: Option<&Secret>,
+    limit: Duration,
+) -> Result<Vec<Member>, BenchError> {
     let (mut members, mut last_error) = (Vec::new(), "");
     for address in endpoints {
-        let mut client = EtcdClient::new(address, false)?;
+        let mut client = EtcdClient::new(address, token, false)?;
         match within(limit, client.status()).await {
             Ok(status) => members.push(Member {
                 address: address.clone(),

@@ -21,7 +21,7 @@ use super::{
     threads::Threads,
 };
 use quorate_client::{
-    Client, ClientBuilder,
+    Client, ClientBuilder, Credentials,
     api::{KvApi, LeaseApi},
 };
 use quorate_types::{CallOptions, Compare, Consistency, Error, Grant, KeyRange, Level, Op, Route, Scan, Txn};
@@ -184,24 +184,38 @@ fn put_txn(pairs: Vec<(Bytes, Bytes)>, must_exist: bool) -> Txn {
 /// # Errors
 /// Fails if an endpoint is malformed or no member matches the route. The route is not checked for
 /// the Rust client, which discovers members later.
-pub(super) async fn connect(options: &Options) -> Result<Vec<Connection>, BenchError> {
+pub(super) async fn connect(
+    options: &Options,
+    credentials: Option<&Credentials>,
+) -> Result<Vec<Connection>, BenchError> {
     let count = 0..options.connections() as usize;
     let limit = options.load.timeout;
     match options.driver {
-        Driver::Rust | Driver::Retrying => count.map(|number| connect_rust(options, number)).collect(),
+        Driver::Rust | Driver::Retrying => {
+            if credentials.is_some() {
+                // A wrong password fails here once, instead of in every operation.
+                setup_client(options, credentials)?.token().await?;
+            }
+            count.map(|number| connect_rust(options, credentials, number)).collect()
+        }
         Driver::Plain => {
-            let members = members::of_quorate(&setup_client(options)?, limit).await?;
+            let client = setup_client(options, credentials)?;
+            let token = client.token().await?;
+            let members = members::of_quorate(&client, limit).await?;
             let addresses = members::choose(&members, options)?;
-            let connect =
-                |address: &str| Ok(Connection::Plain(PlainClient::new(address, options.consistency)?, limit));
+            let connect = |address: &str| {
+                Ok(Connection::Plain(PlainClient::new(address, token.as_ref(), options.consistency)?, limit))
+            };
             count.map(|number| connect(&addresses[number % addresses.len()])).collect()
         }
         Driver::Etcd => {
-            let members = members::of_etcd(&options.endpoints, limit).await?;
+            let token = etcd::token(&options.endpoints, credentials, limit).await?;
+            let members = members::of_etcd(&options.endpoints, token.as_ref(), limit).await?;
             let addresses = members::choose(&members, options)?;
             let is_serializable = options.consistency.level == Level::Eventual;
-            let connect =
-                |address: &str| Ok(Connection::Etcd(EtcdClient::new(address, is_serializable)?, limit));
+            let connect = |address: &str| {
+                Ok(Connection::Etcd(EtcdClient::new(address, token.as_ref(), is_serializable)?, limit))
+            };
             count.map(|number| connect(&addresses[number % addresses.len()])).collect()
         }
     }
@@ -209,7 +223,11 @@ pub(super) async fn connect(options: &Options) -> Result<Vec<Connection>, BenchE
 
 /// Creates a Rust client. If every member can serve the workload, each client is given a single endpoint, so
 /// that the connections are spread evenly.
-fn connect_rust(options: &Options, number: usize) -> Result<Connection, BenchError> {
+fn connect_rust(
+    options: &Options,
+    credentials: Option<&Credentials>,
+    number: usize,
+) -> Result<Connection, BenchError> {
     let is_read_only = matches!(options.workload, Workload::Get | Workload::Scan);
     let is_retrying = options.driver == Driver::Retrying;
     let may_use_any = options.consistency.route == Route::Any && !options.is_served_by_leader();
@@ -218,7 +236,8 @@ fn connect_rust(options: &Options, number: usize) -> Result<Connection, BenchErr
     } else {
         options.endpoints.clone()
     };
-    let mut builder = ClientBuilder::new(endpoints).tls(options.tls.clone());
+    let mut builder =
+        ClientBuilder::new(endpoints).tls(options.tls.clone()).credentials(credentials.cloned());
     builder = builder.timeout(options.load.timeout).sessions(is_retrying);
     if !is_retrying {
         builder = builder.retry_budget(0).pipeline_above(usize::MAX);
@@ -230,9 +249,9 @@ fn connect_rust(options: &Options, number: usize) -> Result<Connection, BenchErr
 }
 
 /// Creates a Rust client for setting up a run, with retries and a long timeout.
-fn setup_client(options: &Options) -> Result<Client, BenchError> {
+fn setup_client(options: &Options, credentials: Option<&Credentials>) -> Result<Client, BenchError> {
     let builder = ClientBuilder::new(options.endpoints.clone()).tls(options.tls.clone());
-    Ok(builder.timeout(LOAD_TIMEOUT).build()?)
+    Ok(builder.credentials(credentials.cloned()).timeout(LOAD_TIMEOUT).build()?)
 }
 
 /// Makes each Rust client discover the leader before the run starts, and the followers too if reads are
@@ -259,10 +278,14 @@ pub(super) async fn find_members(options: &Options, connections: &[Connection], 
 ///
 /// # Errors
 /// Fails if a key cannot be written.
-pub(super) async fn load_keys(options: Options, first: Option<Connection>) -> Result<(), BenchError> {
+pub(super) async fn load_keys(
+    options: Options,
+    credentials: Option<Credentials>,
+    first: Option<Connection>,
+) -> Result<(), BenchError> {
     let connection = match first {
         Some(connection @ Connection::Etcd(..)) => connection,
-        _ => Connection::Rust(setup_client(&options)?, Consistency::default()),
+        _ => Connection::Rust(setup_client(&options, credentials.as_ref())?, Consistency::default()),
     };
     if let Ok(client) = connection.client() {
         // Use the short timeout to fail fast if no member answers.

@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use http::{HeaderValue, header::AUTHORIZATION};
 use prost::Message;
 use quorate_client::{
     env::{Net, Tcp},
@@ -14,7 +15,7 @@ use quorate_client::{
 use quorate_types::{KeyRange, Range};
 use tokio::{sync::mpsc, time::timeout};
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::Streaming;
+use tonic::{Streaming, metadata::MetadataMap};
 
 use super::{DEADLINE, ErrorKind, NOT_FOUND, plain::error_kind, put_txn};
 
@@ -27,6 +28,7 @@ const MESSAGE_BYTES_MAX: usize = 64 << 10;
 #[derive(Clone)]
 pub(in crate::bench) struct PipelineConnector {
     address: String,
+    token: Option<HeaderValue>,
     consistency: v1::Consistency,
     /// The timeout for each operation.
     limit: Duration,
@@ -40,8 +42,13 @@ pub(in crate::bench) struct PipelineStream {
 }
 
 impl PipelineConnector {
-    pub fn new(address: &str, consistency: v1::Consistency, limit: Duration) -> PipelineConnector {
-        PipelineConnector { address: address.to_owned(), consistency, limit }
+    pub fn new(
+        address: &str,
+        token: Option<HeaderValue>,
+        consistency: v1::Consistency,
+        limit: Duration,
+    ) -> PipelineConnector {
+        PipelineConnector { address: address.to_owned(), token, consistency, limit }
     }
 
     /// Opens a stream on a new connection.
@@ -49,7 +56,11 @@ impl PipelineConnector {
         let (messages, queue) = mpsc::channel(MESSAGES_MAX);
         let net: Arc<dyn Net> = Arc::new(Tcp);
         let mut service = KvClient::new(net.channel(&self.address).map_err(|_| ErrorKind::new("invalid"))?);
-        let opened = timeout(self.limit, service.pipeline(ReceiverStream::new(queue))).await;
+        let mut request = tonic::Request::new(ReceiverStream::new(queue));
+        *request.metadata_mut() = MetadataMap::from_headers(
+            self.token.iter().map(|token| (AUTHORIZATION, token.clone())).collect(),
+        );
+        let opened = timeout(self.limit, service.pipeline(request)).await;
         let opened = opened.map_err(|_| DEADLINE)?;
         let answers = opened.map_err(|status| error_kind(&status, RequestKind::Read))?.into_inner();
         Ok(PipelineStream { messages, answers, limit: self.limit })

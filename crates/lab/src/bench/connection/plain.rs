@@ -8,7 +8,7 @@ use quorate_client::pb::{
     convert::{self, RequestKind},
     v1,
 };
-use quorate_types::{Consistency, KeyRange, Range, Txn};
+use quorate_types::{Consistency, KeyRange, Range, Secret, Txn};
 use tonic::Status;
 
 use super::{
@@ -31,8 +31,12 @@ pub(in crate::bench) struct PlainClient {
 impl PlainClient {
     /// # Errors
     /// `Invalid` if the address is malformed.
-    pub fn new(address: &str, consistency: Consistency) -> Result<PlainClient, BenchError> {
-        let client = UnaryClient::new(address)?;
+    pub fn new(
+        address: &str,
+        token: Option<&Secret>,
+        consistency: Consistency,
+    ) -> Result<PlainClient, BenchError> {
+        let client = UnaryClient::new(address)?.with_token(token)?;
         Ok(PlainClient {
             put: client.method("/quorate.v1.Kv/Put")?,
             range: client.method("/quorate.v1.Kv/Range")?,
@@ -45,7 +49,7 @@ impl PlainClient {
     /// Returns a connector that opens pipelines to the same member. `limit` is the timeout for each
     /// operation.
     pub fn pipeline_connector(&self, limit: Duration) -> PipelineConnector {
-        PipelineConnector::new(self.client.address(), self.consistency, limit)
+        PipelineConnector::new(self.client.address(), self.client.token().cloned(), self.consistency, limit)
     }
 
     pub async fn put(&mut self, key: Bytes, value: Bytes) -> Result<(), ErrorKind> {

@@ -1,7 +1,7 @@
 //! Unary gRPC calls directly over HTTP/2. The benchmark often competes with the servers for CPU time, so this
 //! client avoids queues, per-call tasks and middleware.
 //!
-//! Compression, metadata, keep-alives and deadlines are not supported. Dropping a call resets its
+//! Compression, keep-alives, deadlines and metadata other than a token are not supported. Dropping a call resets its
 //! stream.
 
 use std::{fmt::Display, future::poll_fn, sync::Arc};
@@ -12,13 +12,14 @@ use h2::{
     client::{Builder, SendRequest},
 };
 use http::{
-    HeaderMap, Request, Version,
-    header::{CONTENT_TYPE, HeaderName, TE},
+    HeaderMap, HeaderValue, Request, Version,
+    header::{AUTHORIZATION, CONTENT_TYPE, HeaderName, TE},
     response::Parts,
     uri::Authority,
 };
 use prost::Message;
 use quorate_client::env::{CONNECT_TIMEOUT, Net, Tcp};
+use quorate_types::Secret;
 use tokio::{sync::Mutex, time::timeout};
 use tonic::Status;
 
@@ -41,6 +42,7 @@ pub(super) struct UnaryClient {
     connection: Arc<SharedConnection>,
     /// This clone's cached handle to the connection, which avoids taking the lock on every call.
     requests: Option<SendRequest<Bytes>>,
+    token: Option<HeaderValue>,
 }
 
 /// A gRPC method, represented by its request headers.
@@ -59,7 +61,21 @@ impl UnaryClient {
         let invalid = |error| BenchError::Invalid(format!("{address:?} is not a valid address: {error}"));
         let address = address.parse::<Authority>().map_err(invalid)?;
         let connection = SharedConnection { address, open: Mutex::new(None) };
-        Ok(UnaryClient { connection: Arc::new(connection), requests: None })
+        Ok(UnaryClient { connection: Arc::new(connection), requests: None, token: None })
+    }
+
+    /// Sends `token` with the methods that are created from now on.
+    ///
+    /// # Errors
+    /// `Invalid` if the token cannot be sent in a header.
+    pub fn with_token(self, token: Option<&Secret>) -> Result<UnaryClient, BenchError> {
+        let token = token.map(|token| HeaderValue::from_str(token.expose())).transpose();
+        let token = token.map_err(|_| BenchError::Invalid("the token is not printable ASCII".into()))?;
+        Ok(UnaryClient { token, ..self })
+    }
+
+    pub fn token(&self) -> Option<&HeaderValue> {
+        self.token.as_ref()
     }
 
     /// Returns the method with a path such as `/package.Service/Method`.
@@ -69,6 +85,7 @@ impl UnaryClient {
     pub fn method(&self, path: &str) -> Result<Method, BenchError> {
         let request =
             Request::post(format!("http://{}{path}", self.connection.address)).version(Version::HTTP_2);
+        let request = self.token.iter().fold(request, |request, token| request.header(AUTHORIZATION, token));
         let request = request.header(TE, "trailers").header(CONTENT_TYPE, "application/grpc").body(());
         let invalid = |error| BenchError::Invalid(format!("{path:?} is not a valid method: {error}"));
         Ok(Method(Arc::new(request.map_err(invalid)?)))

@@ -168,6 +168,11 @@ impl Cluster {
         &self.monitor
     }
 
+    /// Lets the monitor log in.
+    pub(crate) fn log_in(&mut self, credentials: quorate_client::Credentials) -> Result<(), TortureError> {
+        Ok(self.monitor.log_in(credentials)?)
+    }
+
     /// The proxied client addresses.
     pub fn endpoints(&self) -> Vec<String> {
         let addr = |id: &NodeId| self.network.client_addr(*id).map(str::to_owned);

@@ -165,6 +165,9 @@ impl Actor {
             Ok(answer) => operation.seen = Some(complete(answer, &mut operation.action)),
             Err(error) => operation.outcome = Outcome::from_error(error, level.is_none()),
         }
+        if let Some(refusal) = result.as_ref().err().filter(|error| error.refusal().is_some()) {
+            self.recorder.refusal(refusal);
+        }
         self.last_revision = self.last_revision.max(operation.revision());
         if operation.is_unknown() {
             self.process = self.recorder.next_process();

@@ -28,7 +28,7 @@ use self::{
 };
 use super::{Store, etcd::EtcdClient, monitor::Monitor, recorder::Recorder};
 use quorate_check::history::{Text, text};
-use quorate_client::{ClientBuilder, TlsFiles, env::Net};
+use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::Net};
 use quorate_types::{Error, KeyRange, Level};
 
 /// A part of the workload, as chosen with `--workload`.
@@ -140,6 +140,8 @@ pub struct Workload {
     pub endpoints: Vec<String>,
     /// The TLS files, or `None` for plaintext connections.
     pub tls: Option<TlsFiles>,
+    /// The user that the clients log in as.
+    pub credentials: Option<Credentials>,
     /// Knows the ids of the members.
     pub monitor: Monitor,
     /// A tag that identifies the run. Every key contains it.
@@ -263,7 +265,8 @@ impl Workload {
         let tls = self.tls.clone();
         Ok(match self.store {
             Store::Quorate => {
-                let builder = ClientBuilder::new(self.endpoints.clone()).tls(tls);
+                let builder =
+                    ClientBuilder::new(self.endpoints.clone()).tls(tls).credentials(self.credentials.clone());
                 StoreClient::Quorate(builder.sessions(sessions).retry_budget(20).build()?)
             }
             Store::Etcd => StoreClient::Etcd(EtcdClient::new(&self.endpoints, tls, number)?),
