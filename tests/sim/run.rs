@@ -40,6 +40,8 @@ pub struct Setup {
     pub parts: Parts,
     /// Whether clocks stay within the configured drift.
     pub clocks: bool,
+    /// Whether authentication is enabled early in the run.
+    pub auth: bool,
     pub mutant: Option<mutant::Mutant>,
     /// Whether to record the timeline.
     pub lines: bool,
@@ -54,7 +56,7 @@ pub struct Setup {
 impl Setup {
     /// The default parameters for a seed. Every fourth seed has five members instead of three. Every
     /// third seed includes membership changes. Every ninth seed has a grown cluster, and every eleventh
-    /// seed has slow links.
+    /// seed has slow links. Every seventh seed has authentication.
     pub fn of(seed: u64) -> Setup {
         let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };
         let grown = seed % 9 == 8;
@@ -75,6 +77,7 @@ impl Setup {
             without: &[],
             parts: Parts::ALL,
             clocks: true,
+            auth: seed % 7 == 2,
             mutant: None,
             lines: false,
             wire: false,
@@ -149,7 +152,7 @@ fn random(setup: &Setup) -> Report {
         world.trace.print_on_panic();
     }
     let length = Duration::from_secs(setup.seconds);
-    let plan = Plan { seed: setup.seed, length, parts: setup.parts, clocks: setup.clocks };
+    let plan = Plan { seed: setup.seed, length, parts: setup.parts, clocks: setup.clocks, auth: setup.auth };
     let clients = Clients::new(world.clone(), plan);
     let mut sim = build(&world, setup.seed);
     sim.client(CLIENTS, workload::run(clients.clone()));

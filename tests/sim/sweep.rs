@@ -16,7 +16,7 @@ use std::{
 use crate::{nemesis::WIPE, world::DURING};
 
 /// Events that a large sweep must cover, in addition to every fault.
-const CELLS: [&str; 45] = [
+const CELLS: [&str; 46] = [
     "lease ok",
     "put ok",
     "put unknown",
@@ -45,6 +45,7 @@ const CELLS: [&str; 45] = [
     "add failed",
     "late refused",
     "watch ok",
+    "revocation checked",
     "snapshot installed",
     "log purged",
     "crash that lost writes",

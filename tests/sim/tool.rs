@@ -89,6 +89,9 @@ struct One {
     /// on clocks must still hold.
     #[arg(long)]
     wild_clocks: bool,
+    /// Enables authentication, and checks grants and revocations. Default: for every seventh seed.
+    #[arg(long)]
+    auth: bool,
     /// Prints the timeline.
     #[arg(long)]
     trace: bool,
@@ -147,6 +150,7 @@ fn setup(one: &One) -> Result<Setup, String> {
             registers: has("registers"),
         },
         clocks: !one.wild_clocks,
+        auth: one.auth || default.auth,
         mutant: one.mutant.as_deref().map(gallery::named).transpose()?,
         lines: one.trace,
         wire: one.wire || one.dump_wire,

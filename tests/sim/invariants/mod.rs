@@ -7,6 +7,7 @@ mod exactly_once;
 mod fencing;
 mod leases;
 mod reads;
+mod refusals;
 mod replay;
 mod watches;
 
@@ -31,6 +32,7 @@ pub fn check(clients: &Clients) {
         reads::check_new_members(&history, &clients.world),
         fencing::check(&history, &replayed, clocks),
         if clocks { leases::check(&history, &replayed, &entries) } else { Vec::new() },
+        refusals::check(&history),
         watches::check(&history, &replayed),
         checker::check(&history, clocks),
     ];

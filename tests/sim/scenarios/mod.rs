@@ -126,8 +126,10 @@ impl Scenario {
             let world = World::new(seed, Layout { founders, joiners, bandwidth: self.bandwidth }, true);
             world.members.iter().for_each(|member| member.set_promise(self.promise));
             let parts = Parts { kv: false, locks: false, leases: false, watches: false, registers: false };
-            let clients =
-                Clients::new(world.clone(), Plan { seed, length: Duration::ZERO, parts, clocks: true });
+            let clients = Clients::new(
+                world.clone(),
+                Plan { seed, length: Duration::ZERO, parts, clocks: true, auth: false },
+            );
             let stage =
                 Arc::new(Stage { clients: clients.clone(), orders: Mutex::default(), serial: Mutex::new(0) });
             let mut sim = build(&world, seed);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_client::{Client, api::KvApi};
 use quorate_types::{
     CallOptions, Compare, CompareTarget, Consistency, Delete, Error, KeyRange, Level, Op as TxnOp, Operator,
-    Put, Range, Revision, Route, SortBy, Txn, WriteAnswer,
+    Put, ROOT, Range, Revision, Route, SortBy, Txn, WriteAnswer,
 };
 use rand::{RngExt, rngs::SmallRng};
 
@@ -19,6 +19,8 @@ const KEYS: u64 = 6;
 struct Worker {
     clients: Arc<Clients>,
     client: Client,
+    /// Only root may compact.
+    compactor: Client,
     number: u64,
     rng: SmallRng,
     sessions: bool,
@@ -31,8 +33,9 @@ struct Worker {
 pub async fn work(clients: Arc<Clients>, number: u64) {
     let sessions = number.is_multiple_of(2);
     let client = clients.client(sessions);
+    let compactor = if clients.plan.auth { clients.client_as(ROOT, false) } else { client.clone() };
     let rng = clients.rng(number);
-    let mut worker = Worker { clients, client, number, rng, sessions, seen: 0, serial: 0 };
+    let mut worker = Worker { clients, client, compactor, number, rng, sessions, seen: 0, serial: 0 };
     while worker.clients.is_running() {
         pause(&mut worker.rng, 60, 600).await;
         worker.request().await;
@@ -133,7 +136,7 @@ impl Worker {
         let upto = self.seen.saturating_sub(20);
         if upto > 0 {
             let options = self.options();
-            let compacted = self.client.compact(upto, options).await;
+            let compacted = self.compactor.compact(upto, options).await;
             let outcome = compacted.err().map_or("ok", |error| Outcome::of(error).name());
             self.clients.world.cover_call("compact", outcome);
         }

@@ -1,6 +1,7 @@
 //! Clients that send random requests, and the history of what they observed. They use the Rust
 //! client like any other program.
 
+mod access;
 mod history;
 mod kv;
 mod large;
@@ -16,6 +17,7 @@ use std::{
 
 use bytes::Bytes;
 use quorate_client::{Client, ClientBuilder};
+use quorate_lab::torture::access::{WORKER, credentials};
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 pub use self::history::{Call, History, Leased, Op, Outcome, Token, Watched};
@@ -51,6 +53,8 @@ pub struct Plan {
     /// Whether clocks stay within the allowed drift, on which leases, mutual exclusion and
     /// staleness bounds depend.
     pub clocks: bool,
+    /// Whether the clients log in, and one of them enables authentication.
+    pub auth: bool,
 }
 
 /// Which kinds of clients run.
@@ -95,7 +99,13 @@ impl Clients {
 
     /// Creates a client, with or without sessions.
     pub fn client(&self, sessions: bool) -> Client {
+        self.client_as(WORKER, sessions)
+    }
+
+    /// Creates a client for one of the users of a run with authentication.
+    pub fn client_as(&self, user: &str, sessions: bool) -> Client {
         ClientBuilder::new(self.endpoints())
+            .credentials(self.plan.auth.then(|| credentials(user)))
             .timeout(ms(2000))
             .connect_timeout(ms(300))
             .sessions(sessions)
@@ -126,6 +136,9 @@ pub async fn run(clients: Arc<Clients>) -> turmoil::Result {
     }
     if kv && clients.world.layout.bandwidth.is_some() {
         workers.push(tokio::spawn(large::work(clients.clone())));
+    }
+    if clients.plan.auth {
+        workers.push(tokio::spawn(access::work(clients.clone())));
     }
     if leases {
         workers.push(tokio::spawn(leases::work(clients.clone())));

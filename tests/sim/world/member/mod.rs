@@ -269,6 +269,7 @@ impl Member {
             snapshot_log_bytes: 4 << 10,
             log_entries_kept: 8,
             free_bytes_min: 2,
+            token_ttl: Duration::from_secs(15),
             staleness_interval: Duration::from_millis(400),
             election_timeout_max: self.state().promise.unwrap_or(default.election_timeout_max),
             ..identity
