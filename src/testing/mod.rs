@@ -20,8 +20,8 @@ mod port;
 use std::{collections::BTreeMap, fmt, io, sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
-use quorate_client::Client;
-use quorate_types::{Error, MemberRole, NodeId, Route};
+use quorate_client::{Client, ClientBuilder, Credentials, api::AuthApi};
+use quorate_types::{AuthChange, CallOptions, Error, MemberRole, NodeId, ROOT, Route};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
@@ -118,6 +118,44 @@ impl Cluster {
     /// Returns a new client for the whole cluster.
     pub fn client(&self) -> Client {
         Client::connect(self.endpoints()).expect("the members have valid client addresses")
+    }
+
+    /// Enables authentication, with a user `root` who has this password. Add other users through
+    /// [`AuthApi`] on any [`node`](Self::node), which needs no credentials.
+    ///
+    /// ```no_run
+    /// # async fn example(cluster: quorate::testing::Cluster) -> Result<(), quorate::Error> {
+    /// use quorate::Refusal;
+    ///
+    /// cluster.enable_auth("sesame").await?;
+    /// cluster.client_as("root", "sesame")?.put("greeting", "hello").await?;
+    /// let refused = cluster.client().get("greeting").await.err().and_then(|error| error.refusal());
+    /// assert_eq!(refused, Some(Refusal::NoCredentials));
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// Fails if there is no leader, or a user `root` exists.
+    pub async fn enable_auth(&self, root_password: &str) -> Result<(), Error> {
+        let leader = self.leader().await?;
+        for change in [
+            AuthChange::AddUser { user: ROOT.into(), password: Some(root_password.into()) },
+            AuthChange::GrantRole { user: ROOT.into(), role: ROOT.into() },
+            AuthChange::Enable,
+        ] {
+            leader
+                .change_auth(change, CallOptions { timeout: Some(PATIENCE), ..CallOptions::default() })
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns a new client that logs in as `user`.
+    ///
+    /// # Errors
+    /// Fails if the name is empty. A wrong password fails the client's calls.
+    pub fn client_as(&self, user: &str, password: &str) -> Result<Client, Error> {
+        ClientBuilder::new(self.endpoints()).credentials(Credentials::password(user, password)).build()
     }
 
     /// The client addresses of all members, in the order of their ids. They stay the same after a restart. Other

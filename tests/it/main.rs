@@ -7,6 +7,7 @@ mod api;
 mod auth;
 mod bad_input;
 mod compatibility;
+mod credentials;
 mod etcd;
 mod large;
 mod library;

@@ -212,3 +212,32 @@ async fn a_listing_that_is_cut_continues_without_gaps_or_repeats() {
     let (found, requests) = console.list("search=NEEDLE");
     assert!(found == ["b/c/needle"] && requests > 1, "{found:?} after {requests} requests");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_user_sees_the_keys_that_its_roles_allow_and_no_others() {
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    for line in [
+        "put a/hidden 1",
+        "put a/mine/1 1",
+        "put b/mine 1",
+        "put secret 1",
+        "role add app",
+        "role grant app read a/mine/ --prefix",
+        "role grant app read b/ --prefix",
+        "role grant app write secret",
+        "user add app --role app",
+        "user add root",
+        "auth enable",
+    ] {
+        let mut command = cli::command();
+        command.args(line.split(' ')).args(["--timeout", "30s", "--endpoints", cluster.client_addr(1)]);
+        command.env("QUORATE_NEW_PASSWORD", "sesame");
+        cli::finish(command).expect(0);
+    }
+    let console = Console::start(&cluster, &["--user", "app:sesame"]);
+    assert_eq!(console.list("prefix=").0, ["a/", "b/"]);
+    assert_eq!(console.list("prefix=a/").0, ["mine/"]);
+    assert_eq!(console.list("search=e").0, ["a/mine/1", "b/mine"]);
+    let refused = console.call("GET /api/keys/value?key=secret", &Value::Null);
+    assert!(refused.body.contains("permission denied"), "{}", refused.body);
+}

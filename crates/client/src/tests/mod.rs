@@ -1,5 +1,6 @@
 //! Tests the client's retries and errors against scripted members on real sockets.
 
+mod login;
 mod overload;
 
 use std::{
@@ -31,6 +32,7 @@ use crate::{
         convert::to_status,
         v1::{
             self,
+            auth_server::AuthServer,
             kv_server::{Kv, KvServer},
             session_server::{Session, SessionServer},
         },
@@ -62,13 +64,20 @@ struct Member {
     received: Arc<Mutex<Vec<Received>>>,
     /// The number of requests for the member list. The member does not implement that call.
     probes: Arc<Mutex<usize>>,
+    logins: login::Logins,
 }
 
 impl Member {
     /// Starts a member and returns it with its address.
     async fn start(id: u64, script: impl IntoIterator<Item = Act>) -> (Member, String) {
         let script = Arc::new(Mutex::new(script.into_iter().collect()));
-        let member = Member { id, script, received: Arc::default(), probes: Arc::default() };
+        let member = Member {
+            id,
+            script,
+            received: Arc::default(),
+            probes: Arc::default(),
+            logins: Default::default(),
+        };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address").to_string();
         let incoming = tokio_stream::wrappers::TcpListenerStream::new(listener);
@@ -79,6 +88,7 @@ impl Member {
         });
         let server = server.add_service(KvServer::new(member.clone()));
         let server = server.add_service(SessionServer::new(LostAnswers));
+        let server = server.add_service(AuthServer::new(member.logins.clone()));
         tokio::spawn(server.serve_with_incoming(incoming));
         (member, address)
     }

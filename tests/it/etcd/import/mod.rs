@@ -3,6 +3,7 @@
 mod compaction;
 mod leases;
 mod tls;
+mod users;
 
 use std::{
     fs,

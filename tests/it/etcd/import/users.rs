@@ -1,0 +1,52 @@
+//! An import from a source that needs a login.
+
+use quorate::{Access, AuthApi, AuthChange, CallOptions, KeyRange, Permission, Role, User, testing::Cluster};
+
+use super::Import;
+use crate::support::{SOON, cli, eventually};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_and_roles_follow_the_source_and_passwords_do_not() {
+    let (from, to) = (Cluster::start(1).await.unwrap(), Cluster::start(1).await.unwrap());
+    let (source, target, options) = (from.node(1), to.node(1), CallOptions::default);
+    let permissions = vec![
+        Permission::new(Access::ReadWrite, KeyRange::prefix("app/")),
+        Permission::new(Access::Write, "key"),
+        Permission::new(Access::Read, KeyRange::interval("x", None)),
+    ];
+    let grants = permissions.iter().cloned();
+    let mut changes = vec![
+        AuthChange::AddRole { role: "app".into() },
+        AuthChange::AddUser { user: "app".into(), password: Some("secret".into()) },
+        AuthChange::GrantRole { user: "app".into(), role: "app".into() },
+    ];
+    changes.extend(grants.map(|permission| AuthChange::GrantPermission { role: "app".into(), permission }));
+    for change in changes {
+        source.change_auth(change, options()).await.unwrap();
+    }
+    from.enable_auth("etcd's root").await.unwrap();
+    to.enable_auth("Quorate's root").await.unwrap();
+    source.put("app/a", "1").await.unwrap();
+
+    let command = |etcd_password| {
+        let mut command = cli::command();
+        command.args(["import", "--from-etcd", &from.endpoints()[0], "--etcd-user", "root"]);
+        command.args(["--endpoints", &to.endpoints()[0], "--user", "root", "--timeout", "30s"]);
+        command.env("QUORATE_ETCD_PASSWORD", etcd_password).env("QUORATE_PASSWORD", "Quorate's root");
+        command
+    };
+    assert!(cli::finish(command("wrong")).expect(3).stderr.contains("check --etcd-user"));
+    let import = Import::spawn(command("etcd's root"));
+    import.wait_for("these users have none in Quorate: app.").await;
+    import.wait_for("caught up").await;
+    assert_eq!(target.get("app/a").await.unwrap().value(), Some(&"1".into()));
+    assert_eq!(target.role("app", options()).await.unwrap(), Role::new("app", permissions));
+    assert_eq!(target.user("app", options()).await.unwrap(), User::new("app", vec!["app".into()], false));
+
+    source.change_auth(AuthChange::DeleteUser { user: "app".into() }, options()).await.unwrap();
+    eventually("the user is deleted", SOON, async || match target.users(options()).await.unwrap() {
+        users if users == ["root"] => Ok(()),
+        users => Err(format!("{users:?}")),
+    })
+    .await;
+}
