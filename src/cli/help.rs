@@ -121,6 +121,14 @@ Examples:
   quorate recover --data-dir data
   quorate recover --data-dir data --yes -o json";
 
+pub(super) const RESET_ROOT: &str = "\
+Run this on the machine of any member, as a user who may write to its data directory. The member must be \
+running and have a quorum. The new password is random, and is printed once. Nothing restarts, and \
+other users are not affected.
+
+Examples:
+  quorate reset-root --data-dir data";
+
 pub(super) const CERT: &str = "\
 Each command writes NAME.pem and the private key NAME-key.pem, which only you can read. To renew a \
 certificate, run the command again: members and clients use the new file within a second. Keep \

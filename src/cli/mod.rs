@@ -17,6 +17,7 @@ mod help;
 mod manual;
 mod mistakes;
 mod recover;
+mod reset_root;
 mod restore;
 mod serve;
 mod usage_error;
@@ -134,6 +135,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::Backup(command) => backup::run(&mut Context::new(global, out, false)?, command).await,
         Command::Restore(args) => restore::run(*args, global.output, out).await,
         Command::Recover { data_dir, yes } => recover::run(data_dir, yes, global.output, out).await,
+        Command::ResetRoot { data_dir } => reset_root::run(&data_dir, global.output, out).await,
         Command::Cert(command) => cert::run(command, out),
         Command::Completion { shell } => {
             let mut script = Vec::new();

@@ -73,6 +73,13 @@ pub enum Command {
         #[arg(long)]
         yes: bool,
     },
+    /// Give the user root a new password, if the old one is lost. Needs access to a member's files.
+    #[command(after_help = help::RESET_ROOT)]
+    ResetRoot {
+        /// Data directory of a running member.
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+    },
     /// Generate TLS certificates, if you have no CA of your own.
     #[command(subcommand, after_help = help::CERT)]
     Cert(CertCommand),
