@@ -9,6 +9,7 @@ export QUORATE_BIN
 VENV=$ROOT/target/patroni
 BASE_PORT=9000
 KEEP=
+AUTH=
 WAIT_SECONDS=120
 PATRONI_PIDS=()
 
@@ -24,6 +25,7 @@ Starts three Quorate members and two PostgreSQL servers under Patroni. Writes a 
 the replica is promoted and has the row. Then stops everything and deletes the data. Exits with 1 if a step fails.
 
   --keep          after the failover, restart the old primary as a replica, and run until Ctrl-C
+  --auth          enable authentication: Patroni logs in with a password, and may use only its own keys
   --base-port N   use ports between N+1 and N+103 (default 9000)
 
 If PostgreSQL is missing, it is installed with apt-get (using sudo if needed). Patroni is installed
@@ -76,6 +78,8 @@ need_patroni() {
 postgres_port() { echo $((BASE_PORT + 10 + $1)); }
 patroni_port() { echo $((BASE_PORT + 20 + $1)); }
 
+login() { [ -z "$AUTH" ] || printf '  username: patroni\n  password: "%s"\n' "$PASSWORD"; }
+
 # Prints Patroni's configuration for server 1 or 2. Only the `etcd3` section refers to Quorate.
 configuration() {
     cat <<YAML
@@ -83,6 +87,7 @@ scope: example
 name: pg$1
 etcd3:
   hosts: $ENDPOINTS
+$(login)
 restapi:
   listen: 127.0.0.1:$(patroni_port "$1")
   connect_address: 127.0.0.1:$(patroni_port "$1")
@@ -136,7 +141,8 @@ database_url() { echo "postgresql://postgres@127.0.0.1:$(postgres_port "$1")/pos
 sql() { PGPASSWORD=$PASSWORD PGCONNECT_TIMEOUT=5 "$PG_BIN/psql" -XAtq -c "$2" "$(database_url "$1")"; }
 role() { sql "$1" "SELECT CASE WHEN pg_is_in_recovery() THEN 'replica' ELSE 'primary' END"; }
 rows() { sql "$1" "SELECT string_agg(word, ' ' ORDER BY word) FROM greetings"; }
-leader_key() { "$QUORATE_BIN" --endpoints "$ENDPOINTS" get /service/example/leader; }
+quorate() { "$QUORATE_BIN" --endpoints "$ENDPOINTS" "$@"; }
+leader_key() { quorate get /service/example/leader; }
 
 # expect LABEL VALUE COMMAND…: waits until the command prints the value. Fails after WAIT_SECONDS.
 expect() {
@@ -152,9 +158,24 @@ expect() {
     echo "  $label: $found"
 }
 
+# Adds the users root and patroni. From then on, this script's own commands log in as patroni.
+enable_auth() {
+    echo "Enabling authentication."
+    {
+        quorate role add patroni
+        quorate role grant patroni readwrite /service/example/ --prefix
+        QUORATE_NEW_PASSWORD=$PASSWORD quorate user add patroni --role patroni
+        QUORATE_NEW_PASSWORD=$PASSWORD quorate user add root
+        quorate auth enable
+    } >/dev/null
+    export QUORATE_USER=patroni QUORATE_PASSWORD=$PASSWORD
+    expect "status" "authentication is enabled; you are patroni" quorate auth status
+}
+
 start_all() {
     echo "Starting three Quorate members at $ENDPOINTS."
     "$ROOT/scripts/cluster.sh" start --dir "$DIR/quorate" --base-port "$BASE_PORT" >/dev/null
+    if [ -n "$AUTH" ]; then enable_auth; fi
     echo "Starting two PostgreSQL servers under $("${AS_OWNER[@]}" "$PATRONI" --version)."
     start_server 1
     expect "leader key in Quorate" pg1 leader_key
@@ -188,7 +209,7 @@ Logs are in $DIR. Ctrl-C stops everything and deletes the data. Try these comman
 
   PGPASSWORD=$PASSWORD $PG_BIN/psql $(database_url 2)
   ${PATRONI}ctl -c $DIR/postgres/pg1.yml list
-  $QUORATE_BIN --endpoints $ENDPOINTS get /service/example/leader
+  ${AUTH:+QUORATE_USER=patroni QUORATE_PASSWORD=$PASSWORD }$QUORATE_BIN --endpoints $ENDPOINTS get /service/example/leader
 TEXT
     trap 'exit 0' INT
     while true; do sleep 1; done
@@ -196,6 +217,7 @@ TEXT
 
 while [ $# -gt 0 ]; do
     case $1 in
+    --auth) AUTH=yes; shift ;;
     --keep) KEEP=yes; shift ;;
     --base-port)
         [[ ${2:-} =~ ^[1-9][0-9]*$ ]] || fail "--base-port needs a number"
