@@ -13,7 +13,7 @@ QUORATE_OLD_BIN ?= $(OLD)/target/debug/quorate
 export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 
 .DEFAULT_GOAL := help
-.PHONY: help backup-s3 deps compiler build check proto fix test test-all sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
+.PHONY: help backup-s3 deps compiler build check proto fix test test-all model sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
 	million large bench bench-etcd bench-check failover growth soak patroni import-etcd etcd-failover upgrade-test record-release \
 	playground playground-picture package install-test check-macos haproxy prometheus
 
@@ -72,7 +72,8 @@ LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) 
 HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
 NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
-test: deps ## Run the quick tests and those in the browser, with a few seeds and scenarios of the simulator
+test: deps ## Run the quick tests and those in the browser, with the small model and a few runs of the simulator
+	$(CARGO) test --locked -p quorate-model
 	@if $(HAS_NEXTEST); then \
 		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/browser.sh test && \
 		$(NEXTEST) -E 'not ($(LONG))'; \
@@ -81,6 +82,9 @@ test: deps ## Run the quick tests and those in the browser, with a few seeds and
 
 test-all: test ## Run `make test`, and then the rest of the tests
 	@if $(HAS_NEXTEST); then $(NEXTEST) -E '$(LONG)'; fi
+
+model: compiler ## Search the model of leases and local reads for a stale read, within its large bounds
+	$(CARGO) test --locked -p quorate-model -- --include-ignored --nocapture --test-threads=1
 
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
 	@scripts/sim.sh run --seed $(or $(SEED),1) $(if $(filter file,$(origin NODES)),,--nodes $(NODES)) $(if $(TRACE),--trace) $(ARGS)
