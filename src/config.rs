@@ -129,6 +129,10 @@ pub struct Config {
     /// [`Level::Bounded`](quorate_types::Level::Bounded). Default: 100 ms.
     #[serde(with = "humantime_serde", alias = "certificate_interval")]
     pub staleness_interval: Duration,
+    /// Whether this member answers reads at [`Level::Lease`](quorate_types::Level::Lease) and
+    /// [`Level::LeaseOrIndex`](quorate_types::Level::LeaseOrIndex) without asking the leader. Every write in the
+    /// cluster then waits until this member has stored it (docs/consistency.md, "Local reads"). Default: false.
+    pub local_reads: bool,
 
     /// Timeout for requests that do not specify one. Default: 5 s.
     #[serde(with = "humantime_serde")]
@@ -220,6 +224,7 @@ impl Default for Config {
             clock_drift_max: 0.05,
             lease_margin: Duration::from_millis(50),
             staleness_interval: Duration::from_millis(100),
+            local_reads: false,
             default_timeout: Duration::from_secs(5),
             timeout_max: Duration::from_secs(60),
             shutdown_timeout: Duration::from_secs(5),

@@ -80,6 +80,7 @@ use crate::{
         log_store::LogStore,
         members::Members,
         peer_clients::PeerClients,
+        read_lease::ReadLeases,
         snapshots::SnapshotStore,
         space::{DiskSpace, FollowerSpace},
         state_machine::Applier,
@@ -130,6 +131,7 @@ struct Inner {
     state: StateReader,
     applied: ApplyProgress,
     read_index: ReadIndex,
+    read_leases: Arc<ReadLeases>,
     admission: Admission,
     /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,

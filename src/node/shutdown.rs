@@ -49,6 +49,7 @@ impl Node {
             warn!("some requests are still running: their callers will not learn the outcome");
         }
         node.withdraw_all_calls(drained_by).await;
+        node.outlast_grant(drained_by).await;
         node.lifecycle.stop();
         let stopped = node.stop_raft(stopped_by).await;
         node.snapshots.pacing().cancel();

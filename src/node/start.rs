@@ -47,6 +47,7 @@ use super::{
     read::{
         index::{Batcher, JoinedReads, Proof, ReadIndex, mutants},
         leader_lease::LeaderLease,
+        local,
         staleness::StalenessBounds,
     },
 };
@@ -59,6 +60,7 @@ use crate::{
         network::Network,
         peer_clients::PeerClients,
         promises::Promises,
+        read_lease::ReadLeases,
         runtime::reporting_panics,
         service::{self, PeerContext, PeerService, Refusals},
         settings::settings,
@@ -195,10 +197,12 @@ impl Starting {
         let bootstrap = self.bootstrap.clone();
         let (stages, measures) = (Arc::new(Stages::default()), Measures::default());
         let tracer = self.start_tracing(cluster_id)?;
+        let read_leases = Arc::new(ReadLeases::new(self.env.clone(), &self.config));
         let log = LogStore::new(recovered.log, self.config.entry_cache_bytes)
             .with_stages(stages.clone())
             .with_write_times(measures.log_writes.clone())
             .with_tracer(tracer.clone())
+            .with_read_leases(read_leases.clone())
             .with_snapshots(recovered.snapshots.clone())
             .on_vote(move || bootstrap.record_initialized().map_err(io::Error::other));
         let dial_overrides = self.config.peer_dial.clone();
@@ -235,6 +239,7 @@ impl Starting {
             me: self.config.id,
             snapshots: recovered.snapshots.clone(),
             promises: promises.clone(),
+            read_leases: read_leases.clone(),
             followers: followers.clone(),
             append_timeout: self.config.election_timeout_max,
         };
@@ -260,6 +265,7 @@ impl Starting {
             committed: AtomicU64::new(0),
             applied: ApplyProgress { progress, recovered_to, is_new },
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: StalenessBounds::default() },
+            read_leases,
             space: self.disk_space(),
             followers,
             lifecycle: self.lifecycle,
@@ -434,6 +440,7 @@ impl Inner {
             space: self.space.clone(),
             members: self.members.clone(),
             peer_clients: self.peer_clients.clone(),
+            read_leases: self.read_leases.clone(),
             promise: self.config.promise(),
             vote_guard_until: self.env.now() + guard,
             leader_contact: Box::new(move || {
@@ -482,6 +489,9 @@ impl Inner {
         // Nothing reads the metrics of a simulation, and each message makes it slower.
         if !is_simulated() {
             lifecycle.spawn("round trips", measure_round_trips(self.clone()));
+        }
+        if self.config.local_reads {
+            lifecycle.spawn("local reads", local::keep_lease(self.clone()));
         }
         if !self.config.history_kept.is_zero() {
             lifecycle.spawn("history", auto_compaction::compact_periodically(self.clone()));

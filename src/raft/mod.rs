@@ -11,6 +11,7 @@ pub mod network;
 mod paced_file;
 pub mod peer_clients;
 pub mod promises;
+pub mod read_lease;
 pub mod runtime;
 pub mod service;
 pub mod settings;

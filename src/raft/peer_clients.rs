@@ -182,6 +182,20 @@ impl PeerClient {
         self.required("read_index", reply.read_index)
     }
 
+    /// Asks the leader for the rest of its lease.
+    pub async fn borrow_lease(&mut self, request: pb::BorrowRequest) -> Result<pb::BorrowReply, Error> {
+        let request = self.request(request);
+        let reply = self.grpc.borrow_lease(request).await;
+        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+    }
+
+    /// Makes the peer give up the lease that it has borrowed.
+    pub async fn recall_lease(&mut self) -> Result<(), Error> {
+        let request = self.request(pb::RecallRequest {});
+        let reply = self.grpc.recall_lease(request).await;
+        self.answered(reply, RequestKind::Read).map(drop)
+    }
+
     /// Forwards an encoded command to the leader, which proposes it unless the timeout `left` has
     /// already expired.
     pub async fn propose(

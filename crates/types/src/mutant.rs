@@ -110,6 +110,28 @@ pub enum Mutant {
     WrongAddressAccepted,
     /// A member that once ran alone serves its old cluster, although its settings list other members.
     MemberListIgnored,
+    /// A leader reads from its lease what it has applied, although it has announced a later commit.
+    DisclosureIgnored,
+    /// A leader keeps reading from its lease after it has begun to hand over leadership.
+    LeaseSurvivesTransfer,
+    /// A member keeps reading from its lease after it has voted in a later term.
+    LeaseSurvivesVote,
+    /// Leases and grants stay valid although the membership changes.
+    LeaseSurvivesMembership,
+    /// Commits do not wait for the members that read locally.
+    GateOpen,
+    /// A follower reads locally although it has acknowledged entries that it has not applied.
+    ReceiptIgnored,
+    /// A former leader votes for another member while its grants are valid.
+    VoteDuringGrants,
+    /// A leader that is elected again has forgotten the grants of its earlier term.
+    GrantsForgotten,
+    /// A leader hands over leadership while its grants are valid.
+    TransferWithoutRecall,
+    /// A leader that is the only voter grants its lease, although its commits pass no gate.
+    SoleVoterGrants,
+    /// A leader keeps renewing the grant of a member that no longer stores entries.
+    LaggardRenewed,
 }
 
 impl Mutant {

@@ -60,8 +60,8 @@ pub enum Level {
     Log,
     /// Linearizable as long as clock rates differ by less than the configured bound.
     ///
-    /// While it holds a lease, the leader answers without a round trip to a quorum. Without a valid lease,
-    /// the read fails with [`LeaseExpired`](crate::Error::LeaseExpired).
+    /// While it holds a lease, the leader answers without a round trip to a quorum, and so does a member with
+    /// local reads. Without a valid lease, the read fails with [`LeaseExpired`](crate::Error::LeaseExpired).
     Lease,
     /// Reads at [`Lease`](Level::Lease), and falls back to [`Linearizable`](Level::Linearizable) if the lease
     /// has expired. The evidence reports which level was used.
@@ -387,6 +387,21 @@ pub struct Evidence {
     pub leader_contact_age: Option<Duration>,
     /// How long the read waited, by cause.
     pub waited: Waited,
+}
+
+impl Evidence {
+    /// Whether the member answered from a lease that it holds itself, without waiting for anything. The leader
+    /// does, and so does a member with local reads. Any other `lease` read reports a wait of at least a microsecond.
+    ///
+    /// ```
+    /// # use quorate_types as quorate;
+    /// fn share_of_local_reads(reads: &[quorate::Evidence]) -> f64 {
+    ///     reads.iter().filter(|read| read.is_from_own_lease()).count() as f64 / reads.len() as f64
+    /// }
+    /// ```
+    pub fn is_from_own_lease(&self) -> bool {
+        self.mechanism == Mechanism::LeaderLease && self.waited.quorum.is_zero()
+    }
 }
 
 /// The time that a read spent waiting, by cause.

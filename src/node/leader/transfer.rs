@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use quorate_types::{Error, NodeId};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use super::Leader;
@@ -66,6 +66,8 @@ impl Inner {
     pub async fn hand_over(&self, to: Option<NodeId>, deadline: Instant) -> Result<(), Error> {
         let successor = self.successor(to)?;
         info!(successor, "handing over leadership");
+        // The transfer itself also waits for the grants, but gives up before that of a dead member has ended.
+        let _ = timeout_at(deadline, self.read_leases.recall(&self.peer_clients)).await;
         // The timeout has its own task, so that it also applies if this call is cancelled.
         self.lifecycle.spawn_finite("handover timeout", self.step_down_after_timeout(successor));
         let handed = self.raft.trigger().transfer_leader(successor).await;

@@ -4,7 +4,7 @@ use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use quorate_store::state::{Operation, View};
 use quorate_types::{Consistency, Error, Evidence, Level, Mechanism, MemberRole, Route, Waited};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::index::Proof;
 use crate::{
@@ -26,7 +26,9 @@ impl Inner {
         check_consistency(consistency)?;
         self.check_route(consistency.route)?;
         let level = consistency.level;
+        let local_index = self.local_read_index(level);
         let (level_served, mechanism, read_index) = match level {
+            _ if local_index.is_some() => (Level::Lease, Mechanism::LeaderLease, local_index),
             Level::Linearizable => {
                 let index = self.wait_for_read_index(Proof::Quorum, call).await?;
                 (level, Mechanism::ReadIndex, Some(index))
@@ -68,6 +70,7 @@ impl Inner {
         let waited = match level {
             // These levels never wait, and reading the clock would double their cost.
             Level::Eventual | Level::LeaderLocal => Waited::default(),
+            _ if local_index.is_some() => Waited::default(),
             _ => self.catch_up(mechanism, read_index, call).await?,
         };
         Ok(Evidence {
@@ -96,6 +99,10 @@ impl Inner {
         let mut waited = Waited { quorum: proved.since(call.began), ..Waited::default() };
         if mechanism == Mechanism::ReadIndex {
             self.stages.record(Stage::Round, waited.quorum);
+        }
+        if mechanism == Mechanism::LeaderLease {
+            // No wait at all is the evidence of a read from the member's own lease.
+            waited.quorum = waited.quorum.max(Duration::from_micros(1));
         }
         if let Some(index) = read_index {
             if !self.applied.has(index) {
@@ -173,11 +180,11 @@ impl Inner {
     }
 }
 
-/// Obtains a new staleness bound at each interval.
+/// Obtains a new staleness bound at each interval, and with it a new lease if this member leads.
 pub async fn renew_staleness_bound(node: Arc<Inner>) -> Infallible {
     loop {
         // After a failure, the old bound simply gets older.
-        let _ = node.read_index.by_quorum.join("").await;
-        sleep(node.config.staleness_interval).await;
+        node.renew_by_quorum().await;
+        let _ = timeout(node.config.staleness_interval, node.read_leases.renewal_wanted()).await;
     }
 }

@@ -617,6 +617,25 @@ pub struct ReadIndexReply {
     #[prost(message, optional, tag = "1")]
     pub read_index: ::core::option::Option<LogId>,
 }
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BorrowRequest {
+    /// The term in which the sender follows the receiver.
+    #[prost(uint64, tag = "1")]
+    pub term: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BorrowReply {
+    /// How long the grant lasts, counted on the borrower's clock from before it asked. 0 is a refusal.
+    #[prost(uint64, tag = "1")]
+    pub duration_us: u64,
+    /// The index that the borrower must have applied before it reads.
+    #[prost(uint64, tag = "2")]
+    pub floor: u64,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecallRequest {}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RecallReply {}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ProposeRequest {
     #[prost(bytes = "bytes", tag = "1")]
@@ -941,6 +960,51 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "ReadIndex"));
             self.inner.streaming(req, path, codec).await
         }
+        /// Asks the leader for the rest of its lease, so that the sender can read locally. Until the grant
+        /// ends, the leader commits nothing that the sender has not acknowledged.
+        pub async fn borrow_lease(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BorrowRequest>,
+        ) -> std::result::Result<tonic::Response<super::BorrowReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::raft::codec::PeerCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.internal.Peer/BorrowLease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.internal.Peer", "BorrowLease"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends the receiver's grant, and any that is on its way to it.
+        pub async fn recall_lease(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RecallRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecallReply>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::raft::codec::PeerCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.internal.Peer/RecallLease",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.internal.Peer", "RecallLease"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Forwards a client's command to the leader, which does not forward it again. The
         /// follower cancels the call when its client's deadline expires.
         pub async fn propose(
@@ -1135,6 +1199,17 @@ pub mod peer_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::ReadIndexRequest>>,
         ) -> std::result::Result<tonic::Response<Self::ReadIndexStream>, tonic::Status>;
+        /// Asks the leader for the rest of its lease, so that the sender can read locally. Until the grant
+        /// ends, the leader commits nothing that the sender has not acknowledged.
+        async fn borrow_lease(
+            &self,
+            request: tonic::Request<super::BorrowRequest>,
+        ) -> std::result::Result<tonic::Response<super::BorrowReply>, tonic::Status>;
+        /// Ends the receiver's grant, and any that is on its way to it.
+        async fn recall_lease(
+            &self,
+            request: tonic::Request<super::RecallRequest>,
+        ) -> std::result::Result<tonic::Response<super::RecallReply>, tonic::Status>;
         /// Forwards a client's command to the leader, which does not forward it again. The
         /// follower cancels the call when its client's deadline expires.
         async fn propose(
@@ -1514,6 +1589,92 @@ pub mod peer_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.internal.Peer/BorrowLease" => {
+                    #[allow(non_camel_case_types)]
+                    struct BorrowLeaseSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::BorrowRequest>
+                    for BorrowLeaseSvc<T> {
+                        type Response = super::BorrowReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::BorrowRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::borrow_lease(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = BorrowLeaseSvc(inner);
+                        let codec = crate::raft::codec::PeerCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.internal.Peer/RecallLease" => {
+                    #[allow(non_camel_case_types)]
+                    struct RecallLeaseSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::RecallRequest>
+                    for RecallLeaseSvc<T> {
+                        type Response = super::RecallReply;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RecallRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::recall_lease(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RecallLeaseSvc(inner);
+                        let codec = crate::raft::codec::PeerCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

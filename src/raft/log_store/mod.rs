@@ -33,6 +33,7 @@ use tokio::{sync::oneshot, task::coop::consume_budget, time::Instant};
 use self::{cache::EntryCache, durable::Unsynced};
 use super::{
     codec::{self, log_id, log_vote, raft_log_id, raft_vote},
+    read_lease::{Cause, ReadLeases},
     snapshots::SnapshotStore,
     spans::entry_span,
     types::{Entry, EntryPayload, RaftLogId, TypeConfig, Vote},
@@ -53,6 +54,7 @@ pub struct LogStore {
     recent: Arc<Mutex<Recent>>,
     snapshots: Option<Arc<SnapshotStore>>,
     on_vote: Option<OnVote>,
+    read_leases: Option<Arc<ReadLeases>>,
     stages: Arc<Stages>,
     tracer: Tracer,
 }
@@ -82,6 +84,7 @@ impl LogStore {
             recent,
             snapshots: None,
             on_vote: None,
+            read_leases: None,
             stages: Arc::default(),
             tracer: Tracer::default(),
         }
@@ -115,6 +118,17 @@ impl LogStore {
 
     pub fn tracer(&self) -> &Tracer {
         &self.tracer
+    }
+
+    /// Makes the store void the member's lease before it stores a vote or a membership.
+    pub fn with_read_leases(self, read_leases: Arc<ReadLeases>) -> Self {
+        LogStore { read_leases: Some(read_leases), ..self }
+    }
+
+    fn void_lease(&self, cause: Cause) {
+        if let Some(leases) = &self.read_leases {
+            leases.void(cause);
+        }
     }
 
     /// Calls `on_vote` after each vote is on disk, and before any other member learns of it.
@@ -311,6 +325,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.void_lease(Cause::Vote);
         match Mutant::VoteNotPersisted.is_on() {
             true => self.log.save_vote(log_vote(*vote), Box::new(drop))?,
             false => completed(|done| self.log.save_vote(log_vote(*vote), done)).await?,
@@ -335,6 +350,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
+        if entries.iter().any(|entry| matches!(entry.payload, EntryPayload::Membership(_))) {
+            self.void_lease(Cause::Membership);
+        }
         let mut callback = Some(callback);
         if Mutant::AcknowledgedBeforeDurable.is_on()
             && let Some(callback) = callback.take()

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::{PeerNetwork, garbled};
 use crate::raft::{
     codec,
+    read_lease::Position,
     types::{AppendEntriesRequest, AppendEntriesResponse, RPCError},
     wire as pb,
 };
@@ -60,9 +61,13 @@ impl PeerNetwork {
         Ok(Some(can_append).filter(|response| !response.is_success()))
     }
 
-    /// Sends an append, and records what the reply says about the follower.
+    /// Sends an append, and records what the reply says about the follower. An acknowledgement waits for the
+    /// members that read locally.
     async fn append(&mut self, request: pb::AppendRequest) -> Result<AppendEntriesResponse, RPCError> {
         let (term, last) = (request.vote.map_or(0, |vote| vote.term), end_of(&request));
+        if let Some(commit) = request.commit {
+            self.network.read_leases.disclose(Position { term, index: commit.index });
+        }
         let sent = Instant::now();
         let reply = self.exchange(request).await?;
         self.record_promise(reply.promise_ms, sent);
@@ -75,6 +80,7 @@ impl PeerNetwork {
         };
         if let Some(entry) = stored {
             self.network.peer_clients.record_acknowledged(self.target, term, entry);
+            self.network.read_leases.pass_gate(self.target, Position { term, index: entry.index() }).await;
         }
         Ok(response)
     }

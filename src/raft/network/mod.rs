@@ -25,6 +25,7 @@ use super::{
     codec::{self, CodecError},
     peer_clients::{PeerClient, PeerClients, RequestStream},
     promises::Promises,
+    read_lease::{Cause, ReadLeases},
     snapshots::{SnapshotFile, SnapshotStore},
     space::FollowerSpace,
     types::{
@@ -43,6 +44,8 @@ pub struct Network {
     pub snapshots: Arc<SnapshotStore>,
     /// How long each member has promised not to vote for another candidate.
     pub promises: Arc<Promises>,
+    /// This member's lease, and the grants for which commits, votes and transfers wait.
+    pub read_leases: Arc<ReadLeases>,
     /// The disk space reported by other members.
     pub followers: Arc<FollowerSpace>,
     /// How long a small append may go without progress. openraft suggests one heartbeat interval, but the
@@ -161,6 +164,9 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         rpc: TransferLeaderRequest,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse, RPCError> {
+        // Every transfer passes here, including the one that openraft starts when its leader is removed.
+        self.network.read_leases.recall(&self.network.peer_clients).await;
+        self.network.read_leases.outwait_grants(Cause::Transfer).await;
         let mut client = self.client()?;
         let call = client.grpc.transfer_leader(client.request(rpc.into()));
         let reply = self.within(RPCTypes::TransferLeader, option.hard_ttl(), call).await?;

@@ -38,10 +38,11 @@ use super::{
     log_store::LogStore,
     members::{MemberStatus, Members},
     peer_clients::{LeaseTime, MESSAGE_BYTES_MAX, PeerClients},
+    read_lease::{Cause, Position, ReadLeases},
     snapshots::SnapshotStore,
     space::{DiskSpace, Purpose},
     state_machine::Applier,
-    types::{Peer, Raft, RaftLogId, VoteRequest},
+    types::{AppendEntriesResponse, Peer, Raft, RaftLogId, VoteRequest},
     wire::{self as pb, peer_server},
 };
 use crate::{
@@ -133,6 +134,7 @@ pub struct PeerContext<L> {
     pub members: Arc<Members>,
     /// This member's own connections, which pace large answers.
     pub peer_clients: Arc<PeerClients>,
+    pub read_leases: Arc<ReadLeases>,
     /// How long this member refuses to vote for another candidate after hearing from its leader.
     pub promise: Duration,
     /// Before this moment the member must not vote, because a promise that it made to a leader before
@@ -320,7 +322,12 @@ async fn append<L: LeaderHandler>(
     }
     let (purpose, bytes) = Purpose::of_append(&append);
     let _writing = context.space.accept(purpose, bytes).map_err(|shortage| refuse(shortage.on(me)))?;
+    let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
+    let last = Position { term: append.vote.leader_id.term, index: last.map_or(0, |id| id.index()) };
     let response = context.raft.append_entries(append).await.map_err(fatal)?;
+    if matches!(response, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
+        context.read_leases.acknowledge(last);
+    }
     if response.is_success() {
         (context.leader_contact)();
     }
@@ -372,7 +379,12 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Answer<pb::VoteReply> {
         let (context, request) = self.vote_request(request)?;
-        Ok(Response::new(context.raft.vote(request).await.map_err(fatal)?.into()))
+        let response = context.raft.vote(request).await.map_err(fatal)?;
+        // A check before Raft's decision could miss a grant that is made in between.
+        if response.vote_granted {
+            context.read_leases.outwait_grants(Cause::Vote).await;
+        }
+        Ok(Response::new(response.into()))
     }
 
     async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Answer<pb::VoteReply> {
@@ -413,6 +425,20 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
             }
         });
         Ok(Response::new(answers.take_until(self.stop.clone().cancelled_owned()).boxed()))
+    }
+
+    async fn borrow_lease(&self, request: Request<pb::BorrowRequest>) -> Answer<pb::BorrowReply> {
+        let (context, caller) = self.admit(&request)?;
+        let grant = context.read_leases.lend(caller.from, request.get_ref().term).await;
+        Ok(Response::new(grant.map_or_else(pb::BorrowReply::default, |grant| pb::BorrowReply {
+            duration_us: grant.duration.as_micros() as u64,
+            floor: grant.floor.index,
+        })))
+    }
+
+    async fn recall_lease(&self, request: Request<pb::RecallRequest>) -> Answer<pb::RecallReply> {
+        self.admit(&request)?.0.read_leases.void(Cause::Recall);
+        Ok(Response::new(pb::RecallReply {}))
     }
 
     async fn propose(&self, request: Request<pb::ProposeRequest>) -> Answer<pb::ProposeReply> {

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod faults;
+mod local_reads;
 mod server;
 
 use quorate::{Error, testing::Cluster};

@@ -183,6 +183,10 @@ struct TimingFlags {
     /// Interval at which a follower updates its staleness bound [default: 100ms]
     #[arg(long, env = "QUORATE_STALENESS_INTERVAL", value_parser = duration, value_name = "TIME")]
     staleness_interval: Option<String>,
+    /// Answer lease reads without asking the leader; every write then waits for this member
+    #[arg(long, env = "QUORATE_LOCAL_READS", value_parser = BoolishValueParser::new())]
+    #[serde(skip_serializing_if = "ops::Not::not")]
+    local_reads: bool,
     /// Former name of --staleness-interval
     #[arg(long, env = "QUORATE_CERTIFICATE_INTERVAL", value_parser = duration, value_name = "TIME")]
     certificate_interval: Option<String>,

@@ -24,7 +24,9 @@ use quorate_client::env::Env;
 use quorate_store::log;
 use tempfile::TempDir;
 
-use super::fixture::{AgreeingPeers, Machine, config, disk_with, followers, log_store, promises, protected};
+use super::fixture::{
+    AgreeingPeers, Machine, config, disk_with, followers, log_store, promises, protected, read_leases,
+};
 use crate::{
     raft::openraft_suite::Machine as Toy,
     support::{SOON, eventually},
@@ -119,7 +121,8 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
         let peer_clients = PeerClients::new(1, 7, Env::real().net(), config.peer_dial.clone());
         let (snapshots, promises) = (snapshots.clone(), promises(&config));
         let (peer_clients, followers) = (Arc::new(peer_clients), followers(&config));
-        Network { peer_clients, me: 1, snapshots, promises, followers, append_timeout: SOON }
+        let read_leases = read_leases(&config);
+        Network { peer_clients, me: 1, snapshots, promises, read_leases, followers, append_timeout: SOON }
     };
     let (protected, _dir) = start_isolated(&config, network()).await;
     let (unprotected, _other) = start_isolated(&config, DefaultPreVote(network())).await;

@@ -15,6 +15,7 @@ use quorate::{
     raft::{
         log_store::LogStore,
         promises::Promises,
+        read_lease::ReadLeases,
         settings::settings,
         snapshots::SnapshotStore,
         space::FollowerSpace,
@@ -22,6 +23,7 @@ use quorate::{
         types::{Entry, EntryPayload, Membership, Peer, RaftLogId, Snapshot, TypeConfig, Vote},
     },
 };
+use quorate_client::env::Env;
 use quorate_store::{
     log::{self, Disk, Queue},
     state::{Committed, StateMachine, StateReader, View},
@@ -56,6 +58,11 @@ pub fn peers(config: &Config) -> BTreeMap<u64, Peer> {
     let peer =
         |(id, addr): (&u64, &MemberAddr)| (*id, Peer { peer_addr: addr.peer.clone(), ..Peer::default() });
     config.members.iter().map(peer).collect()
+}
+
+/// The leases of a member that holds none, and has granted none.
+pub fn read_leases(config: &Config) -> Arc<ReadLeases> {
+    Arc::new(ReadLeases::new(Env::real(), config))
 }
 
 /// An empty record of the other members' lease promises.

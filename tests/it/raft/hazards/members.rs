@@ -237,6 +237,14 @@ impl Peer for Recorder {
         Ok(Response::new(self.read_indexes.answer(request.into_inner())))
     }
 
+    async fn borrow_lease(&self, _: Request<pb::BorrowRequest>) -> Result<Response<pb::BorrowReply>, Status> {
+        silent()
+    }
+
+    async fn recall_lease(&self, _: Request<pb::RecallRequest>) -> Result<Response<pb::RecallReply>, Status> {
+        silent()
+    }
+
     async fn propose(&self, _: Request<pb::ProposeRequest>) -> Result<Response<pb::ProposeReply>, Status> {
         silent()
     }

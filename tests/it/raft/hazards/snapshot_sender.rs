@@ -24,7 +24,7 @@ use tempfile::TempDir;
 use tonic::{Request, Status};
 
 use super::{
-    fixture::{config, followers, promises},
+    fixture::{config, followers, promises, read_leases},
     members::Recorder,
     snapshots::Image,
 };
@@ -69,6 +69,7 @@ impl Sender {
             me: 1,
             snapshots,
             promises,
+            read_leases: read_leases(&config()),
             followers: followers(&config()),
             append_timeout: SOON,
         };

@@ -42,7 +42,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     fixture::{
         AgreeingPeers, Machine, QUIET_PERIOD, blank, bootstrap, config, followers, log_store, peers,
-        promises, protected, while_syncing,
+        promises, protected, read_leases, while_syncing,
     },
     snapshots::{Image, PeerCaller},
 };
@@ -223,6 +223,7 @@ impl Follower {
             me: 1,
             snapshots: snapshots.clone(),
             promises: promises(&config),
+            read_leases: read_leases(&config),
             followers: followers(&config),
             append_timeout: SOON,
         };
@@ -236,6 +237,7 @@ impl Follower {
             space: Arc::new(DiskSpace::new(0, 0, || Ok(FreeSpace::UNLIMITED))),
             members,
             peer_clients: Arc::new(PeerClients::new(1, CLUSTER, Env::real().net(), BTreeMap::new())),
+            read_leases: read_leases(&config),
             promise: config.promise(),
             vote_guard_until: Env::real().now(),
             leader_contact: Box::new(|| ()),

@@ -1,0 +1,73 @@
+//! Reads from a member's own lease, on real threads and sockets. The simulator has the hazards.
+
+use std::time::Duration;
+
+use quorate::{Error, Level, Node, testing::Cluster};
+use tokio::time::{sleep, timeout};
+
+use crate::support::SOON;
+
+/// Starts three members. Those with one of these ids read locally.
+async fn start(local: &[u64]) -> Result<Cluster, Error> {
+    Cluster::start_with(3, |config| {
+        (config.default_timeout, config.shutdown_timeout) = (SOON, SOON);
+        config.local_reads = local.contains(&config.id);
+    })
+    .await
+}
+
+/// Returns the value of the first read that the member answers from its own lease.
+async fn read_locally(node: &Node) -> Option<bytes::Bytes> {
+    let reading = async {
+        loop {
+            match node.get("k").at(Level::LeaseOrIndex).await {
+                Ok(answer) if answer.evidence.is_from_own_lease() => return answer.value().cloned(),
+                _ => sleep(Duration::from_millis(5)).await,
+            }
+        }
+    };
+    timeout(SOON, reading).await.expect("a local read")
+}
+
+#[tokio::test]
+async fn every_member_that_opts_in_reads_each_acknowledged_write_from_its_own_lease() -> Result<(), Error> {
+    let cluster = start(&[1, 2, 3]).await?;
+    let client = cluster.client();
+    for value in ["1", "2", "3"] {
+        client.put("k", value).await?;
+        for node in cluster.nodes() {
+            assert_eq!(read_locally(&node).await, Some(value.into()), "at member {}", node.id());
+            assert!(!node.get("k").await?.evidence.is_from_own_lease(), "`linearizable` trusts no clock");
+        }
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn without_opting_in_only_the_leader_reads_from_its_own_lease() -> Result<(), Error> {
+    let cluster = start(&[]).await?;
+    read_locally(&cluster.leader().await?).await;
+    for node in cluster.nodes() {
+        let term = node.header("").term;
+        let answer = node.get("k").at(Level::LeaseOrIndex).await?;
+        // A loaded machine may elect another leader at any time.
+        let has_followed = answer.evidence.leader_id != Some(node.id()) && answer.header.term == term;
+        assert!(!(has_followed && answer.evidence.is_from_own_lease()), "{:?}", answer.evidence);
+    }
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_write_outwaits_the_lease_of_a_member_that_is_cut_off() -> Result<(), Error> {
+    let cluster = start(&[3]).await?;
+    let reader = cluster.node(3);
+    read_locally(&reader).await;
+    cluster.isolate(3);
+    let others = quorate::Client::connect(cluster.endpoints().into_iter().take(2))?;
+    others.put("k", "new").timeout(SOON).await?;
+    let late = reader.get("k").at(Level::Lease).timeout(Duration::from_millis(100)).await;
+    assert!(late.is_err(), "the member cannot have the write: {late:?}");
+    cluster.heal(3);
+    assert_eq!(read_locally(&reader).await, Some("new".into()));
+    Ok(())
+}
