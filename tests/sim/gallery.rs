@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 43] = [
+const ALL: [Mutant; 54] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::SnapshotBeforeDurable,
@@ -63,6 +63,17 @@ const ALL: [Mutant; 43] = [
     Mutant::RevocationAnsweredEarly,
     Mutant::WrongAddressAccepted,
     Mutant::MemberListIgnored,
+    Mutant::DisclosureIgnored,
+    Mutant::LeaseSurvivesTransfer,
+    Mutant::LeaseSurvivesVote,
+    Mutant::LeaseSurvivesMembership,
+    Mutant::GateOpen,
+    Mutant::ReceiptIgnored,
+    Mutant::VoteDuringGrants,
+    Mutant::GrantsForgotten,
+    Mutant::TransferWithoutRecall,
+    Mutant::SoleVoterGrants,
+    Mutant::LaggardRenewed,
 ];
 
 /// Number of seeds for each scenario.

@@ -14,7 +14,8 @@
 //! Modules: `world` has the members with their disks, clocks and network, and the trace. `nemesis`
 //! injects faults. `workload` runs clients and records what they observe. `invariants` checks the
 //! recorded history. `scenarios` are scripted runs for known hazards. `gallery` tests that each
-//! known bug is caught. `run` executes one seed, and `sweep` executes many.
+//! known bug is caught. `run` executes one seed, and `sweep` executes many. `sizing`
+//! measures latencies.
 #![allow(clippy::unwrap_used)]
 
 #[cfg(not(tokio_unstable))]
@@ -25,6 +26,7 @@ mod invariants;
 mod nemesis;
 mod run;
 mod scenarios;
+mod sizing;
 mod sweep;
 mod tool;
 mod workload;

@@ -17,7 +17,7 @@ use crate::{
     invariants,
     nemesis::{CLIENTS, Nemesis, Operator, Scope, WIPE, Wipe},
     workload::{self, Clients, LIVENESS, Parts, Plan},
-    world::{BANDWIDTH_MIN, Layout, Member, WireHash, World, host, ms},
+    world::{BANDWIDTH_MIN, Layout, LocalReads, Member, WireHash, World, host, ms},
 };
 
 /// The parameters of a simulation.
@@ -32,6 +32,7 @@ pub struct Setup {
     pub grown: bool,
     /// The bytes per second that one member can send to another. With a limit, a client writes large values.
     pub bandwidth: Option<u64>,
+    pub local_reads: LocalReads,
     /// Simulated time until all faults are healed.
     pub seconds: u64,
     pub faults: bool,
@@ -54,7 +55,7 @@ pub struct Setup {
 impl Setup {
     /// The default parameters for a seed. Every fourth seed has five members instead of three. Every
     /// third seed includes membership changes. Every ninth seed has a grown cluster, and every eleventh
-    /// seed has slow links.
+    /// seed has slow links. Of five seeds, two have local reads on all members, and one on some.
     pub fn of(seed: u64) -> Setup {
         let nodes = if seed.is_multiple_of(4) { 5 } else { 3 };
         let grown = seed % 9 == 8;
@@ -70,6 +71,11 @@ impl Setup {
             },
             grown,
             bandwidth: (seed % 11 == 8).then_some(BANDWIDTH_MIN * [1, 1, 2, 4][(seed / 11 % 4) as usize]),
+            local_reads: match seed % 5 {
+                0 | 1 => LocalReads::None,
+                2 | 3 => LocalReads::All,
+                _ => LocalReads::Some,
+            },
             seconds: 30,
             faults: true,
             without: &[],
@@ -85,7 +91,8 @@ impl Setup {
 
     fn layout(&self) -> Layout {
         let founders = if self.grown { 1 } else { self.nodes };
-        Layout { founders, joiners: self.nodes - founders + self.joiners, bandwidth: self.bandwidth }
+        let joiners = self.nodes - founders + self.joiners;
+        Layout { founders, joiners, bandwidth: self.bandwidth, local_reads: self.local_reads }
     }
 }
 
@@ -210,12 +217,17 @@ pub fn judge(clients: &Clients, sim: Sim<'static>, ended: Ending) -> Report {
 
 /// Creates the simulated network, with one host per member.
 pub fn build(world: &Arc<World>, seed: u64) -> Sim<'static> {
+    build_with_tick(world, seed, ms(4))
+}
+
+/// Like [`build`], with steps of a custom length. A message is delivered at the beginning of a step.
+pub fn build_with_tick(world: &Arc<World>, seed: u64, tick: Duration) -> Sim<'static> {
     align_task_ids();
     let mut sim = turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(SystemTime::UNIX_EPOCH + Duration::from_secs(1_000_000_000))
         .simulation_duration(Duration::from_secs(3600))
-        .tick_duration(ms(4))
+        .tick_duration(tick)
         .min_message_latency(ms(1))
         .max_message_latency(ms(10))
         .tcp_capacity(65_536)

@@ -16,7 +16,7 @@ use std::{
 use crate::{nemesis::WIPE, world::DURING};
 
 /// Events that a large sweep must cover, in addition to every fault.
-const CELLS: [&str; 45] = [
+const CELLS: [&str; 48] = [
     "lease ok",
     "put ok",
     "put unknown",
@@ -34,6 +34,9 @@ const CELLS: [&str; 45] = [
     "read bounded failed",
     "read session ok",
     "read eventual ok",
+    "read from the leader's lease",
+    "read from a grant",
+    "grant recalled",
     "lock ok",
     "lock by Recipe ok",
     "lock by Service ok",

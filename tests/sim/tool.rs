@@ -9,10 +9,10 @@ use rustix::process::nice;
 use crate::{
     gallery,
     run::{Report, Setup, remember_panics, run},
-    scenarios,
+    scenarios, sizing,
     sweep::Sweep,
     workload::Parts,
-    world::DURING,
+    world::{DURING, LocalReads},
 };
 
 /// Simulates whole clusters: `make sim SEED=7 TRACE=1`, `make sweep SEEDS=10000`.
@@ -47,6 +47,8 @@ enum Command {
         /// Names of the bugs to run (see docs/mutants.md). Default: all.
         names: Vec<String>,
     },
+    /// Prints the table of latencies in docs/sizing.md.
+    Sizing,
     /// Runs many seeds on all cores until one fails, then looks for a smaller run that still fails.
     Sweep {
         /// Number of seeds.
@@ -76,6 +78,9 @@ struct One {
     /// Default: 1 to 4 MB/s for every eleventh seed.
     #[arg(long)]
     bandwidth: Option<u64>,
+    /// The members that have local reads on. Default: it depends on the seed.
+    #[arg(long, value_enum)]
+    local_reads: Option<LocalReads>,
     /// Disables a kind of fault. May be repeated.
     #[arg(long)]
     without: Vec<String>,
@@ -108,13 +113,14 @@ struct One {
 
 pub fn main() -> ExitCode {
     let is_tool = std::env::args().nth(1).is_some_and(|first| {
-        ["run", "sweep", "scenario", "mutants", "help", "--help"].contains(&first.as_str())
+        ["run", "sweep", "scenario", "mutants", "sizing", "help", "--help"].contains(&first.as_str())
     });
     if is_tool {
         return match Cli::parse().command {
             Command::Run(one) => replay(&one),
             Command::Scenario { name, seed, unprotected } => play(name.as_deref(), seed, !unprotected),
             Command::Mutants { names } => gallery::show(&names),
+            Command::Sizing => sizing::show(),
             Command::Sweep { seeds, first, arguments } => Sweep { first, seeds, arguments }.run(),
         };
     }
@@ -136,6 +142,7 @@ fn setup(one: &One) -> Result<Setup, String> {
         nodes: one.nodes.unwrap_or(default.nodes),
         seconds: one.seconds.unwrap_or(default.seconds),
         bandwidth: one.bandwidth.or(default.bandwidth).filter(|bandwidth| *bandwidth > 0),
+        local_reads: one.local_reads.unwrap_or(default.local_reads),
         faults: !one.no_faults,
         // This leaks only once per process.
         without: Vec::leak(one.without.clone()),

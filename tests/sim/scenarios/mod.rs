@@ -8,6 +8,7 @@
 mod bandwidth;
 mod joint;
 mod leases;
+mod local_reads;
 mod lock_calls;
 mod locks;
 mod members;
@@ -32,7 +33,7 @@ use crate::{
     nemesis::CLIENTS,
     run::{Report, build, drive, judge, simulating},
     workload::{self, Call, Clients, LIVENESS, Op, Outcome, Parts, Plan, padded},
-    world::{BANDWIDTH_MIN, Layout, Loss, Member, World, client_addr, ms, now},
+    world::{BANDWIDTH_MIN, Layout, LocalReads, Loss, Member, World, client_addr, ms, now},
 };
 
 type Script = fn(Arc<Stage>) -> Pin<Box<dyn Future<Output = ()> + Send>>;
@@ -48,6 +49,7 @@ pub struct Scenario {
     spares: u64,
     /// The bytes per second that one member can send to another. `None` means no limit.
     bandwidth: Option<u64>,
+    local_reads: LocalReads,
     /// The bug that the scenario must catch. `None` if the scenario only has to pass.
     pub twin: Option<Twin>,
     /// How long a follower refuses to vote for another candidate; `None` selects the default.
@@ -76,6 +78,7 @@ pub fn all() -> Vec<Scenario> {
         snapshots::scenarios(),
         reads::scenarios(),
         joint::scenarios(),
+        local_reads::scenarios(),
         leases::scenarios(),
         locks::scenarios(),
         lock_calls::scenarios(),
@@ -89,7 +92,17 @@ pub fn all() -> Vec<Scenario> {
 impl Scenario {
     /// A scenario that only has to pass.
     fn new(name: &'static str, nodes: u64, script: Script) -> Scenario {
-        Scenario { name, nodes, joiners: 0, spares: 0, bandwidth: None, twin: None, promise: None, script }
+        Scenario {
+            name,
+            nodes,
+            joiners: 0,
+            spares: 0,
+            bandwidth: None,
+            local_reads: LocalReads::None,
+            twin: None,
+            promise: None,
+            script,
+        }
     }
 
     /// Adds the bug that the scenario must catch, and the expected violation.
@@ -123,7 +136,9 @@ impl Scenario {
         let twin = self.twin.filter(|_| !protected);
         simulating(seed, twin.map(|twin| twin.mutant), || {
             let (founders, joiners) = (self.nodes, self.joiners + self.spares);
-            let world = World::new(seed, Layout { founders, joiners, bandwidth: self.bandwidth }, true);
+            let layout =
+                Layout { founders, joiners, bandwidth: self.bandwidth, local_reads: self.local_reads };
+            let world = World::new(seed, layout, true);
             world.members.iter().for_each(|member| member.set_promise(self.promise));
             let parts = Parts { kv: false, locks: false, leases: false, watches: false, registers: false };
             let clients =
@@ -269,6 +284,18 @@ impl Stage {
     pub async fn cut(&self, a: u64, b: u64) {
         let (a, b) = (self.member(a).name(), self.member(b).name());
         self.order(move |sim| sim.partition(a, b)).await;
+    }
+
+    /// Delays all messages between two members until the link is released.
+    pub async fn hold_link(&self, a: u64, b: u64) {
+        let (a, b) = (self.member(a).name(), self.member(b).name());
+        self.order(move |sim| sim.hold(a, b)).await;
+    }
+
+    /// Delivers the delayed messages between two members, and those that follow.
+    pub async fn release_link(&self, a: u64, b: u64) {
+        let (a, b) = (self.member(a).name(), self.member(b).name());
+        self.order(move |sim| sim.release(a, b)).await;
     }
 
     /// Repairs all links and stalled disks. Members that are down stay down.

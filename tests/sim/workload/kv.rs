@@ -15,6 +15,9 @@ use crate::world::{ms, now};
 /// Number of shared keys. There are few, so that clients often use the same one.
 const KEYS: u64 = 6;
 
+/// The number of the client that reads from a member's lease is this plus the member's id.
+const LEASE_READERS: u64 = 100;
+
 /// The state of one key-value client.
 struct Worker {
     clients: Arc<Clients>,
@@ -29,13 +32,23 @@ struct Worker {
 
 /// Sends one client's requests, one after another.
 pub async fn work(clients: Arc<Clients>, number: u64) {
-    let sessions = number.is_multiple_of(2);
-    let client = clients.client(sessions);
-    let rng = clients.rng(number);
-    let mut worker = Worker { clients, client, number, rng, sessions, seen: 0, serial: 0 };
+    let mut worker = Worker::new(clients, number);
     while worker.clients.is_running() {
         pause(&mut worker.rng, 60, 600).await;
         worker.request().await;
+    }
+}
+
+/// Reads from one member at `lease`, often enough to fall between a commit and the member's learning of it.
+pub async fn read_by_lease(clients: Arc<Clients>, id: u64) {
+    let mut worker = Worker::new(clients, LEASE_READERS + id);
+    let consistency = Consistency { level: Level::Lease, route: Route::Member(id) };
+    while worker.clients.is_running() {
+        pause(&mut worker.rng, 20, 160).await;
+        if worker.clients.world.member(id).node().is_some() {
+            let range = Range::new(KeyRange::key(key(&mut worker.rng)));
+            worker.read_with(range, consistency, ms(100)).await;
+        }
     }
 }
 
@@ -56,6 +69,12 @@ fn key(rng: &mut SmallRng) -> String {
 }
 
 impl Worker {
+    fn new(clients: Arc<Clients>, number: u64) -> Worker {
+        let sessions = number.is_multiple_of(2);
+        let (client, rng) = (clients.client(sessions), clients.rng(number));
+        Worker { clients, client, number, rng, sessions, seen: 0, serial: 0 }
+    }
+
     async fn request(&mut self) {
         match self.rng.random_range(0..100) {
             0..30 => self.put().await,
@@ -197,10 +216,14 @@ impl Worker {
             (_, 1) => Route::Follower,
             _ => Route::Any,
         };
-        let options =
-            CallOptions { timeout: Some(ms(self.rng.random_range(200..2000))), ..CallOptions::default() };
-        let began = now();
-        let answer = self.client.range_with(range.clone(), Consistency { level, route }, options).await;
+        let timeout = ms(self.rng.random_range(200..2000));
+        self.read_with(range, Consistency { level, route }, timeout).await;
+    }
+
+    async fn read_with(&mut self, range: Range, consistency: Consistency, timeout: std::time::Duration) {
+        let options = CallOptions { timeout: Some(timeout), ..CallOptions::default() };
+        let (began, level) = (now(), consistency.level);
+        let answer = self.client.range_with(range.clone(), consistency, options).await;
         let outcome = Outcome::read(answer);
         self.note(&format!("read {level}"), began, Call::Read { range, level }, outcome);
     }

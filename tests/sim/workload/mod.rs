@@ -20,7 +20,7 @@ use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 pub use self::history::{Call, History, Leased, Op, Outcome, Token, Watched};
 pub use self::locks::{COUNTER, parse_count};
-use crate::world::{World, client_addr, ms, now};
+use crate::world::{LocalReads, World, client_addr, ms, now};
 
 /// The time allowed for a healed cluster to recover.
 pub const LIVENESS: Duration = Duration::from_secs(40);
@@ -123,6 +123,11 @@ pub async fn run(clients: Arc<Clients>) -> turmoil::Result {
     }
     for number in (1..=REGISTER_CLIENTS).filter(|_| registers) {
         workers.push(tokio::spawn(registers::work(clients.clone(), number)));
+    }
+    if kv && clients.world.layout.local_reads != LocalReads::None {
+        for member in &clients.world.members {
+            workers.push(tokio::spawn(kv::read_by_lease(clients.clone(), member.id)));
+        }
     }
     if kv && clients.world.layout.bandwidth.is_some() {
         workers.push(tokio::spawn(large::work(clients.clone())));

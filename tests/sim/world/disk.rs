@@ -86,6 +86,8 @@ pub struct SimDisk {
 struct State {
     driver: Option<Arc<Queue>>,
     stall: Duration,
+    /// Replaces the random duration of a sync.
+    sync_time: Option<Duration>,
     rng: SmallRng,
     broken: Option<Broken>,
     full: bool,
@@ -103,6 +105,7 @@ impl SimDisk {
         let state = State {
             driver: None,
             stall: Duration::ZERO,
+            sync_time: None,
             rng: SmallRng::seed_from_u64(seed),
             broken: None,
             full: false,
@@ -145,6 +148,11 @@ impl SimDisk {
     /// Adds `by` to the duration of each sync.
     pub fn stall(&self, by: Duration) {
         self.state().stall = by;
+    }
+
+    /// Makes each sync take exactly this long, and begin within a millisecond.
+    pub fn fix_sync_time(&self, time: Duration) {
+        self.state().sync_time = Some(time);
     }
 
     /// Makes writes fail from now on.
@@ -278,12 +286,13 @@ impl SimDisk {
     /// Syncs the log while the host is running.
     pub async fn run(self: Arc<Self>) {
         loop {
-            tokio::time::sleep(POLL_INTERVAL).await;
+            let sync_time = self.state().sync_time;
+            tokio::time::sleep(sync_time.map_or(POLL_INTERVAL, |_| ms(1))).await;
             let (queued, takes) = {
                 let mut state = self.state();
                 let queued = state.driver.as_ref().map_or(0, |driver| driver.queued_sizes().len());
                 let takes = ms(state.rng.random_range(0..=SYNC_MAX)) + state.stall;
-                (queued, takes)
+                (queued, sync_time.unwrap_or(takes))
             };
             if queued > 0 && !takes.is_zero() {
                 tokio::time::sleep(takes).await;

@@ -52,6 +52,22 @@ pub struct Layout {
     pub joiners: u64,
     /// The bytes per second that one member can send to another. `None` means no limit.
     pub bandwidth: Option<u64>,
+    pub local_reads: LocalReads,
+}
+
+/// The members that have local reads on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum LocalReads {
+    None,
+    /// Those with an odd id.
+    Some,
+    All,
+}
+
+impl LocalReads {
+    fn includes(self, id: u64) -> bool {
+        self == LocalReads::All || (self == LocalReads::Some && id % 2 == 1)
+    }
 }
 
 /// The state shared by a simulation's members, clients, faults and invariants.

@@ -1,5 +1,6 @@
 //! A simulated member: its disk and clock, which survive a crash, and each run of its host.
 
+mod lease_model;
 mod stray;
 mod watched_log;
 
@@ -15,7 +16,7 @@ use quorate::{Config, Node, config::MemberAddr, server};
 use quorate_client::env::{Env, Net};
 use quorate_store::log::RaftLog;
 use quorate_types::{CallOptions, Error, LogId, MemberChange, MemberRole};
-use tokio::sync::Notify;
+use tokio::{runtime::Handle, sync::Notify, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 pub use self::stray::Stray;
@@ -56,6 +57,8 @@ pub struct Member {
 struct State {
     incarnation: u32,
     node: Option<Node>,
+    /// The runtime of the member's host.
+    runtime: Option<Handle>,
     log: Option<Arc<dyn RaftLog>>,
     /// The highest index that this run of the member has reported as committed. It is reset on restart,
     /// so that the recovered log is checked again.
@@ -130,6 +133,26 @@ impl Member {
     /// The running node, once it has started.
     pub fn node(&self) -> Option<Node> {
         self.state().node.clone()
+    }
+
+    /// Runs a task on the member's host, as a program that embeds it would. `None` if the member is down.
+    pub fn spawn<F>(&self, task: impl FnOnce(Node) -> F) -> Option<JoinHandle<F::Output>>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let runtime = self.state().runtime.clone()?;
+        Some(runtime.spawn(task(self.node()?)))
+    }
+
+    /// The term of the member's last vote, whether or not that is on its disk yet.
+    pub fn voted_term(&self) -> Option<u64> {
+        let log = self.state().log.clone()?;
+        Some(log.state().vote?.term)
+    }
+
+    fn last_index(&self) -> Option<u64> {
+        let log = self.state().log.clone()?;
+        Some(log.state().last?.index)
     }
 
     /// Asks the member to shut down.
@@ -241,7 +264,7 @@ impl Member {
     /// lost.
     pub fn crash(&self, loss: Loss) -> Lost {
         let mut state = self.state();
-        (state.node, state.log) = (None, None);
+        (state.node, state.log, state.runtime) = (None, None, None);
         drop(state);
         self.disk.crash(loss)
     }
@@ -269,6 +292,7 @@ impl Member {
             snapshot_log_bytes: 4 << 10,
             log_entries_kept: 8,
             free_bytes_min: 2,
+            local_reads: self.layout.local_reads.includes(self.id),
             staleness_interval: Duration::from_millis(400),
             election_timeout_max: self.state().promise.unwrap_or(default.election_timeout_max),
             ..identity
@@ -371,7 +395,9 @@ pub async fn host(member: Arc<Member>) -> turmoil::Result {
     {
         let mut state = member.state();
         (state.node, state.refuses, state.started) = (Some(node.clone()), false, true);
+        state.runtime = Some(Handle::current());
     }
+    lease_model::follow(&member, &node);
     let observing = tokio::spawn(observe(member.clone(), node.clone()));
     tokio::spawn(transfer(member.clone(), node.clone()));
     tokio::spawn(change_members(member.clone(), node.clone()));
