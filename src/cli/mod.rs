@@ -10,6 +10,8 @@
 
 mod args;
 mod backup;
+#[cfg(feature = "lab")]
+mod bench_embedded;
 mod cert;
 mod client_options;
 mod cluster;
@@ -139,6 +141,10 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::RunLocked(args) => supervisor::run(args),
         Command::GuardLocked(args) => supervisor::guard(args).await,
         Command::RunHealthCheck(args) => quorate_commands::run_health_check(args, out).await,
+        #[cfg(feature = "lab")]
+        Command::Lab(quorate_lab::cli::LabCommand::Bench(args)) if let Some(run) = args.embedded(&global) => {
+            bench_embedded::run(run, global.output, out).await
+        }
         #[cfg(feature = "lab")]
         Command::Lab(command) => {
             if let Some(filter) = command.log_filter() {

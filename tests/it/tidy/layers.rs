@@ -15,7 +15,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("api", &["node", "watch", "transport", "config", "stages", "trace"]),
     ("server", &["api", "node", "transport", "config", "telemetry"]),
     ("testing", &["server", "node", "config"]),
-    ("cli", &["server", "node", "backup", "config", "discovery", "telemetry"]),
+    ("cli", &["testing", "server", "node", "backup", "config", "discovery", "telemetry"]),
 ];
 
 /// The names re-exported from the crate root, each with the module that defines it.

@@ -89,6 +89,25 @@ pub struct BenchArgs {
     /// Write an HTML page with the latency distribution.
     #[arg(long, value_name = "FILE")]
     pub html: Option<PathBuf>,
+    /// Start members in this process, and compare their lease reads with eventual ones, and puts with local
+    /// reads with puts without (get). --rate sets the puts per second beside the reads [default: 100]
+    #[arg(long, conflicts_with_all = ["clients", "connections", "keys", "distribution", "loaded", "server_pids"])]
+    #[arg(conflicts_with_all = ["retry", "plain", "pipeline", "etcd", "against_noop", "threads", "html"])]
+    embedded: bool,
+}
+
+/// The settings of `bench get --embedded`. The program runs it, because this crate cannot start a member.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct EmbeddedRun {
+    /// The length of all measurements together.
+    pub duration: Duration,
+    /// The length of the warm-up.
+    pub warmup: Duration,
+    /// The size of each value.
+    pub value_bytes: usize,
+    /// The rate of puts while the follower is read.
+    pub writes_per_s: u32,
 }
 
 fn parse_value_size(text: &str) -> Result<usize, String> {
@@ -99,7 +118,23 @@ fn parse_value_size(text: &str) -> Result<usize, String> {
 }
 
 impl BenchArgs {
+    /// Returns the settings for `--embedded`, if that was given and the other arguments fit.
+    pub fn embedded(&self, global: &GlobalArgs) -> Option<EmbeddedRun> {
+        let is_valid = self.embedded && self.workload == Workload::Get && !global.endpoints_explicit;
+        is_valid.then(|| EmbeddedRun {
+            duration: self.duration,
+            warmup: self.warmup,
+            value_bytes: self.value_size,
+            writes_per_s: self.rate.unwrap_or(100),
+        })
+    }
+
     fn options(&self, global: &GlobalArgs) -> Result<Options, Failure> {
+        if self.embedded {
+            return Err(Failure::usage(
+                "--embedded starts its own members: use it with get, and without --endpoints",
+            ));
+        }
         let (workload, etcd) = (self.workload, !self.etcd.is_empty());
         if etcd && global.endpoints_explicit {
             return Err(Failure::usage("--etcd and --endpoints cannot be combined"));

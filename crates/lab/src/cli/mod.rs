@@ -9,6 +9,7 @@ use std::{io::Write, process::ExitCode, time::Duration};
 use clap::Subcommand;
 use quorate_commands::{Failure, GlobalArgs};
 
+pub use self::bench::EmbeddedRun;
 use self::{bench::BenchArgs, check::CheckArgs, torture::TortureArgs};
 
 /// The subcommands.
@@ -111,6 +112,7 @@ Examples:
   quorate bench mixed --rate 2000 --duration 60s --html mixed.html
   quorate bench put --value-size 64KiB --clients 8
   quorate bench get --consistency lease --against-noop
+  quorate bench get --embedded
   quorate bench put --plain
   quorate bench put --etcd 127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379";
 
