@@ -8,9 +8,10 @@ import { expect, test } from "./support/test.js";
 const ERROR = expect.stringMatching(/^error: /);
 const STALE = expect.stringMatching(/^\d+, stale by /);
 
+const ms = (/** @type {string} */ time) => parseFloat(time) * (time.endsWith("ms") ? 1 : 1000);
+
 test("three regions add a round trip to every read that needs another member", async ({ page, start }) => {
   await open(page, start("playground"));
-  const ms = (/** @type {string} */ time) => parseFloat(time) * (time.endsWith("ms") ? 1 : 1000);
   await step(page, "What does consistency cost?");
 
   // A busy machine adds to the latencies, so only their lower bounds are certain.
@@ -85,4 +86,19 @@ test("a paused lock holder loses an update, unless its write is guarded", async 
   expect(guarded.text).toContain("the balance is 150");
   const { verdict, guarantees } = await checkSavedHistory(page);
   expect([verdict, guarantees.locks.fencing.checked > 0]).toEqual(["ok", true]);
+});
+
+test("with local reads a distant member answers alone, and its death stalls writes", async ({ page, start }) => {
+  await open(page, start("playground"));
+  const before = await step(page, "Every member reads locally");
+  expect(Object.keys(before.facts)).toEqual(["read via the leader", "write"]);
+
+  const after = await step(page, "Turn local reads on");
+  expect(after.text).toMatch(/answered [1-9]\d* of \d+ reads from its own lease/);
+  expect(ms(after.facts["local read"])).toBeLessThan(ms(before.facts["read via the leader"]));
+
+  const { facts } = await step(page, "Kill a reader");
+  expect(ms(facts["longest write"])).toBeGreaterThan(76);
+  expect(facts.lease).toMatch(/^0 of [1-9]\d* stale$/);
+  expect((await checkSavedHistory(page)).verdict).toBe("ok");
 });

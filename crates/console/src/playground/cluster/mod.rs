@@ -40,6 +40,8 @@ const SETTINGS: [(&str, &str); 8] = [
     ("--threads", "1"),
 ];
 
+const LOCAL_READS: &str = "--local-reads";
+
 /// The leader's lease under [`SETTINGS`]: the promise of 900 ms, less drift and margin.
 pub const LEASE: Duration = Duration::from_millis(800);
 
@@ -168,6 +170,24 @@ impl Cluster {
     pub async fn heal(&self) -> Result<(), TortureError> {
         let mut lab = self.lab.lock().await;
         self.faults().into_iter().try_for_each(|fault| self.lift(&mut lab, fault))
+    }
+
+    /// Restarts the running members with or without local reads, unless they have that setting already.
+    pub async fn set_local_reads(&self, is_on: bool) -> Result<(), TortureError> {
+        let mut lab = self.lab.lock().await;
+        let flags = lab.flags_mut();
+        if flags.iter().any(|flag| flag == LOCAL_READS) == is_on {
+            return Ok(());
+        }
+        flags.retain(|flag| flag != LOCAL_READS);
+        flags.extend(is_on.then(|| LOCAL_READS.to_owned()));
+        for member in self.ids() {
+            self.lift(&mut lab, Fault::Pause { member })?;
+            if lab.kill(member)? {
+                lab.launch(member)?;
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the members' statuses current, forever.

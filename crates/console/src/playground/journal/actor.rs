@@ -43,6 +43,7 @@ impl Actor {
         let mut read = self.begin(Action::Read { key: key.clone(), found: None }, Some(how.level));
         self.journal.lock().waiting.extend(cell.map(|cell| (cell, read.call)));
         let answer = client.range_with(Range::new(KeyRange::key(bytes(key))), how, self.options()).await;
+        let is_local = answer.as_ref().is_ok_and(|answer| answer.evidence.is_from_own_lease());
         let found = answer.map(|answer| {
             let found = answer.result.kvs.first().map(found);
             read.action = Action::Read { key: key.clone(), found: Some(found.clone()) };
@@ -52,7 +53,7 @@ impl Actor {
         read.outcome = outcome(&found, false);
         let mut journal = self.journal.lock();
         read.ret = journal.now();
-        journal.end_read(read, cell);
+        journal.end_read(read, cell, is_local);
         Ok(found?.map(|found| found.value))
     }
 

@@ -59,6 +59,8 @@ pub struct Read {
     pub cell: Option<Cell>,
     /// `Some` if the read is stale.
     pub missed: Option<Missed>,
+    /// Whether the member answered from its own lease.
+    pub is_local: bool,
 }
 
 /// An acknowledged write of the counter.
@@ -209,7 +211,7 @@ impl Journal {
         }
     }
 
-    fn end_read(&mut self, operation: Operation, cell: Option<Cell>) {
+    fn end_read(&mut self, operation: Operation, cell: Option<Cell>, is_local: bool) {
         let mut missed = None;
         if let Some(cell @ (_, member)) = cell {
             self.waiting.remove(&cell);
@@ -218,7 +220,7 @@ impl Journal {
                 self.faults.values_mut().for_each(|entry| entry.note_current(member, &operation));
             }
         }
-        self.reads.push_back(Read { operation, cell, missed });
+        self.reads.push_back(Read { operation, cell, missed, is_local });
     }
 
     fn missed(&self, read: &Operation) -> Option<Missed> {

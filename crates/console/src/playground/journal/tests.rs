@@ -45,7 +45,7 @@ impl Run {
         let found = Found { value: value.to_string().into(), mod_revision: value + 1, ..Found::default() };
         let action = Action::Read { key: COUNTER.into(), found: Some(Some(found)) };
         let read = self.operation(action, Some(level), value);
-        self.journal.lock().end_read(read, Some((level.name(), member)));
+        self.journal.lock().end_read(read, Some((level.name(), member)), false);
     }
 
     fn operation(&self, action: Action, level: Option<Level>, value: u64) -> Operation {

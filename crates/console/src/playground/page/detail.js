@@ -28,7 +28,7 @@ function explain(level, member, read) {
   if (read.error) return [toned("failed", `Failed after ${time(read.latency_ms)}`), el("p", {}, errorWords(read.error).long)];
   const proof = read.bound_ms === null ? "The answer proved no maximum age." : `The answer claimed an age of at most ${time(read.bound_ms)}.`;
   if (!read.missed) {
-    const text = ["It returned ", value(read.value), ", and missed no write that was acknowledged before it began. ", proof];
+    const text = ["It returned ", value(read.value), ", and missed no write that was acknowledged before it began. ", proof, read.is_local && " The member answered from its own lease, and asked nobody."];
     return [toned("good", `Current, after ${time(read.latency_ms)}`), el("p", {}, text)];
   }
   const tone = staleTone(level, read.missed.stale_ms);

@@ -112,7 +112,7 @@ function summarize(level, cell) {
   const age = isBoundWrong(read) ? "claims" : "age";
   const proof = read.bound_ms === null ? "age not proved" : `${age} ≤ ${time(read.bound_ms).replace(/\.0(?=\sms)/, "")}`;
   const answer = { value: read.value ?? "none", notes: [`took ${time(typical_ms ?? read.latency_ms)}`, proof] };
-  if (!read.missed) return { tone: "good", state: "current", ...answer };
+  if (!read.missed) return { tone: "good", state: read.is_local ? "current, local" : "current", ...answer };
   return { tone: staleTone(level, read.missed.stale_ms), state: `${time(read.missed.stale_ms)} stale`, ...answer };
 }
 

@@ -14,7 +14,7 @@
  * @typedef {{a: number, b: number, is_cut_from_a: boolean, is_cut_from_b: boolean, round_trip_ms: number}} Link
  *
  * @typedef {{value: string, revision: number, by: number, stale_ms: number, count: number}} Missed
- * @typedef {{at: number, latency_ms: number, value: string | null, revision: number, error: string | null, bound_ms: number | null, missed: Missed | null}} Read
+ * @typedef {{at: number, latency_ms: number, value: string | null, revision: number, error: string | null, bound_ms: number | null, missed: Missed | null, is_local: boolean}} Read
  * @typedef {{read: Read | null, typical_ms: number | null, waiting_ms: number | null}} Cell
  * @typedef {{written: string | null, write_error: string | null, cells: Record<string, Cell[]>}} Grid
  *

@@ -3,6 +3,7 @@
 
 mod cost;
 mod cut_off;
+mod local;
 mod paused_holder;
 mod slow_clock;
 mod stage;
@@ -17,7 +18,8 @@ use tokio::sync::watch;
 use self::stage::{Stage, Surprise};
 use super::Playground;
 
-pub const STORIES: [&Story; 4] = [&cost::STORY, &cut_off::STORY, &slow_clock::STORY, &paused_holder::STORY];
+pub const STORIES: [&Story; 5] =
+    [&cost::STORY, &cut_off::STORY, &slow_clock::STORY, &paused_holder::STORY, &local::STORY];
 
 /// A story. In all its texts, backticks mark code.
 #[derive(Serialize)]
@@ -95,7 +97,7 @@ impl Narrator {
         self.progress.borrow().clone()
     }
 
-    /// Starts a story from its beginning, or leaves the current one. Both heal the cluster.
+    /// Starts a story from its beginning, or leaves the current one. Both heal the cluster, and turn local reads off.
     pub fn choose(&self, id: Option<&str>) -> Result<(), String> {
         let find =
             |id| STORIES.into_iter().find(|story| story.id == id).ok_or(format!("there is no story {id:?}"));
@@ -135,6 +137,7 @@ impl Narrator {
         let stage = Stage::new(playground, &self.progress);
         let played = async {
             stage.heal().await?;
+            playground.cluster.set_local_reads(false).await?;
             match story {
                 Some(story) => (story.play)(stage).await,
                 None => Ok(()),

@@ -47,6 +47,7 @@ pub struct ReadView {
     /// The maximum age that the answer proved.
     bound_ms: Option<f64>,
     missed: Option<MissedView>,
+    is_local: bool,
 }
 
 /// The first write that a stale read missed.
@@ -103,6 +104,7 @@ impl ReadView {
             error: error(&read.operation),
             bound_ms: read.operation.seen.and_then(|seen| seen.staleness_bound).map(ms),
             missed,
+            is_local: read.is_local,
         }
     }
 

@@ -104,6 +104,11 @@ impl Cluster {
         Cluster::found_in_group(spec, Store::Quorate, founders, Some(group)).await
     }
 
+    /// The flags that members get when they are next launched.
+    pub fn flags_mut(&mut self) -> &mut Vec<String> {
+        &mut self.spec.flags
+    }
+
     /// Like [`Cluster::start`], but only the first `founders` members found the cluster. The other voters join
     /// it.
     pub(crate) async fn found(spec: Spec, store: Store, founders: u64) -> Result<Cluster, TortureError> {
