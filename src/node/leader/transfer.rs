@@ -26,6 +26,13 @@ use crate::{
 const HANDOVER_MIN: Duration = Duration::from_secs(1);
 
 impl Node {
+    /// Starts an election, as if a quorum had granted a pre-vote. For the simulator's scenarios.
+    #[doc(hidden)]
+    pub async fn campaign_without_pre_vote(&self) {
+        // A member that has stopped does not campaign.
+        let _ = self.inner.raft.trigger().elect(false).await;
+    }
+
     /// Hands leadership to a reachable voter, and returns the id of the new leader. It prefers a voter that
     /// has caught up and has enough disk space.
     /// Requests that need a leader are retried internally during the transfer, so callers normally see only a

@@ -121,61 +121,54 @@ struct Challenge {
 }
 
 impl Challenge {
-    /// Returns `None` if the election took another course with this seed.
-    async fn arrange(stage: &Stage) -> Option<Challenge> {
+    async fn arrange(stage: &Stage) -> Challenge {
         let [leader, candidate, follower] = settled(stage).await;
-        let term = stage.member(leader).voted_term();
-        stage.hold(leader).await;
-        // The candidate wins the pre-vote. Its slow disk leaves time to cut it off before it asks for the vote.
-        stage.member(candidate).disk.stall(ms(300));
-        hurry(stage, candidate, || stage.member(candidate).voted_term() > term).await;
-        stage.hold_link(candidate, follower).await;
-        stage.member(candidate).disk.stall(Duration::ZERO);
-        stage.release_link(leader, follower).await;
-        sleep(Duration::from_secs(2)).await;
-        let is_unchanged = [leader, follower].iter().all(|id| stage.member(*id).voted_term() == term);
-        is_unchanged.then_some(Challenge { leader, candidate, follower })
+        stage.hold(candidate).await;
+        campaign(stage, candidate);
+        // The candidate gives up on these votes, so that it does not win when they arrive.
+        sleep(Duration::from_secs(1)).await;
+        Challenge { leader, candidate, follower }
     }
 
-    /// Makes the leader step down, and then elects `winner` without the follower.
-    async fn elect(&self, stage: &Stage, winner: u64) {
-        let (term, elections) = (stage.member(self.leader).voted_term(), stage.world().ledger.elections());
+    /// Makes the leader step down, and then has `challenger` campaign without the follower. Returns when the former
+    /// leader begins to store its vote.
+    async fn elect(&self, stage: &Stage, challenger: u64) {
+        let leader = stage.member(self.leader);
+        let term = leader.voted_term();
         stage.release_link(self.leader, self.candidate).await;
-        stage.until(|| stage.member(self.leader).voted_term() > term).await;
+        stage.until(|| leader.voted_term() > term).await;
         stage.cut(self.leader, self.follower).await;
-        hurry(stage, winner, || stage.world().ledger.elections() > elections).await;
+        let term = leader.voted_term();
+        campaign(stage, challenger);
+        stage.until(|| leader.voted_term() > term).await;
     }
 }
 
-/// Makes a member's timers run fast until `is_done`, so that it campaigns before any other.
-async fn hurry(stage: &Stage, id: u64, is_done: impl Fn() -> bool) {
-    let deadline = now() + PATIENCE;
-    while !is_done() && now() < deadline {
-        stage.member(id).leap(ms(10));
-        sleep(ms(4)).await;
-    }
+/// Starts an election at once. In a real cluster, that takes a pre-vote that was granted just before the leader was
+/// heard from again.
+fn campaign(stage: &Stage, id: u64) {
+    stage.member(id).spawn(|node| async move { node.campaign_without_pre_vote().await });
 }
 
 /// The leader votes for its successor, and hears nothing from it afterwards.
 async fn leader_votes(stage: Arc<Stage>) {
-    let Some(challenge @ Challenge { leader, candidate, follower }) = Challenge::arrange(&stage).await else {
-        return;
-    };
-    stage.member(candidate).disk.stall(ms(20));
+    let challenge @ Challenge { leader, candidate, follower } = Challenge::arrange(&stage).await;
+    // The slow disk leaves time for the cut before the vote is answered.
+    stage.member(leader).disk.stall(ms(20));
     challenge.elect(&stage, candidate).await;
-    stage.isolate(leader).await;
+    stage.cut_one_way(candidate, leader).await;
     stage.release_link(candidate, follower).await;
     read_and_write(&stage, leader, candidate).await;
 }
 
 async fn lender_votes(stage: Arc<Stage>) {
-    let Some(challenge) = Challenge::arrange(&stage).await else { return };
+    let challenge = Challenge::arrange(&stage).await;
     challenge.elect(&stage, challenge.candidate).await;
     read_and_write(&stage, challenge.follower, challenge.candidate).await;
 }
 
 async fn lender_returns(stage: Arc<Stage>) {
-    let Some(challenge) = Challenge::arrange(&stage).await else { return };
+    let challenge = Challenge::arrange(&stage).await;
     challenge.elect(&stage, challenge.leader).await;
     read_and_write(&stage, challenge.follower, challenge.leader).await;
 }
