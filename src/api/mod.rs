@@ -16,6 +16,7 @@ mod probes;
 mod refusal;
 pub mod request;
 mod services;
+mod small;
 #[cfg(test)]
 mod tests;
 
@@ -39,7 +40,7 @@ use quorate_types::Limits;
 use tonic::{Status, service::Routes};
 use tonic_reflection::server::Builder as Reflection;
 
-use self::context::RpcContext;
+use self::{context::RpcContext, small::Shortcut};
 pub use self::{
     probes::{
         calls::Calls, health::Health, metrics::ClientPort, pages::Pages, port::ProbePages, registry::Metrics,
@@ -107,9 +108,11 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
         .add_service(MaintenanceServer::new(handlers.clone()).max_decoding_message_size(bytes_max));
     let etcd = etcd::Etcd::new(node);
     let others = etcd.add_to(others);
-    let kv = KvServer::new(handlers).max_decoding_message_size(message_bytes_max(node.limits()));
+    let kv = KvServer::new(handlers.clone()).max_decoding_message_size(message_bytes_max(node.limits()));
+    let (kv, etcd_kv) =
+        (Shortcut::new(kv, handlers, bytes_max), Shortcut::new(etcd.kv(), etcd.clone(), bytes_max));
     let others = add_reflection(others, bytes_max).prepare();
-    let services = Services { kv, etcd: etcd.clone(), etcd_kv: etcd.kv(), others };
+    let services = Services { kv, etcd: etcd.clone(), etcd_kv, others };
     let grpc = RequestService::new(node.config(), services).counting(port.calls.clone());
     (Pages { grpc, node: node.clone(), port, etcd }, health)
 }

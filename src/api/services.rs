@@ -2,17 +2,24 @@
 
 use std::{
     convert::Infallible,
-    future::{Ready, ready},
+    future::ready,
     task::{Context, Poll},
 };
 
 use futures::future::Either;
 use http::{Request, Response};
-use quorate_client::pb::v1::kv_server::KvServer;
+use quorate_client::pb::v1::kv_server::{Kv, KvServer};
+use quorate_etcd_proto::etcdserverpb::kv_server::Kv as EtcdKv;
 use tonic::{body::Body, service::Routes};
 use tower::Service;
 
-use super::{Handlers, etcd};
+use super::{
+    Handlers, etcd,
+    small::{Answering, Shortcut},
+};
+
+/// The path prefix of the native service for keys.
+const KV_PATH: &str = "/quorate.v1.Kv/";
 
 /// All services of a member.
 ///
@@ -20,22 +27,16 @@ use super::{Handlers, etcd};
 /// futures and bodies would make a call about 5 % more expensive.
 #[derive(Clone)]
 pub struct Services {
-    pub(super) kv: KvServer<Handlers>,
+    pub(super) kv: Shortcut<KvServer<Handlers>, Handlers>,
     pub(super) etcd: etcd::Etcd,
-    pub(super) etcd_kv: etcd::KvService,
+    pub(super) etcd_kv: Shortcut<etcd::KvService, etcd::Etcd>,
     pub(super) others: Routes,
 }
 
 impl Service<Request<Body>> for Services {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = Either<
-        <KvServer<Handlers> as Service<Request<Body>>>::Future,
-        Either<
-            <etcd::KvService as Service<Request<Body>>>::Future,
-            Either<<Routes as Service<Request<Body>>>::Future, Ready<Result<Response<Body>, Infallible>>>,
-        >,
-    >;
+    type Future = Either<Answering, <Routes as Service<Request<Body>>>::Future>;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         Service::<Request<Body>>::poll_ready(&mut self.others, cx)
@@ -43,36 +44,21 @@ impl Service<Request<Body>> for Services {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let path = request.uri().path();
-        if is_for_kv(path) {
-            Either::Left(self.kv.call(request))
-        } else if etcd::serves(path)
+        if etcd::serves(path)
             && let Err(refusal) = self.etcd.admit(request.headers())
         {
-            Either::Right(Either::Right(Either::Right(ready(Ok(refusal.into_http())))))
-        } else if path.starts_with(etcd::KV_PATH) {
-            Either::Right(Either::Left(self.etcd_kv.call(request)))
-        } else {
-            Either::Right(Either::Right(Either::Left(self.others.call(request))))
+            return Either::Left(Box::pin(ready(Ok(refusal.into_http()))));
         }
-    }
-}
-
-/// Returns whether a path has the form `/quorate.v1.Kv/<method>`.
-fn is_for_kv(path: &str) -> bool {
-    path.starts_with("/quorate.v1.Kv/")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_the_full_service_name_routes_to_kv() {
-        assert!(is_for_kv("/quorate.v1.Kv/Range") && is_for_kv("/quorate.v1.Kv/NoSuchMethod"));
-        for other in
-            ["/quorate.v1.Lease/Grant", "/quorate.v1.KvX/Range", "/quorate.v1.Kv", "quorate.v1.Kv/Range", "/"]
-        {
-            assert!(!is_for_kv(other), "{other}");
-        }
+        Either::Left(match (path.strip_prefix(KV_PATH), path.strip_prefix(etcd::KV_PATH)) {
+            (Some("Range"), _) => self.kv.call(request, |kv, request| Kv::range(kv, request)),
+            (Some("Put"), _) => self.kv.call(request, |kv, request| Kv::put(kv, request)),
+            (Some("Txn"), _) => self.kv.call(request, |kv, request| Kv::txn(kv, request)),
+            (Some(_), _) => self.kv.server.call(request),
+            (_, Some("Range")) => self.etcd_kv.call(request, |kv, request| EtcdKv::range(kv, request)),
+            (_, Some("Put")) => self.etcd_kv.call(request, |kv, request| EtcdKv::put(kv, request)),
+            (_, Some("Txn")) => self.etcd_kv.call(request, |kv, request| EtcdKv::txn(kv, request)),
+            (_, Some(_)) => self.etcd_kv.server.call(request),
+            (None, None) => return Either::Right(self.others.call(request)),
+        })
     }
 }

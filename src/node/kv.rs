@@ -79,9 +79,10 @@ impl Inner {
         }
         let queue = if range.keys.single().is_some() { ReadQueue::Point } else { ReadQueue::Large };
         let limits = self.config.limits.clone();
-        self.read_slowly(queue, permit.clone(), call, move |state, is_cancelled| {
+        // Boxed so that it does not inflate the future of every read.
+        Box::pin(self.read_slowly(queue, permit.clone(), call, move |state, is_cancelled| {
             state.cancellable_range(&range, &limits, is_cancelled)
-        })
+        }))
         .await
     }
 

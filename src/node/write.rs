@@ -78,7 +78,7 @@ impl Node {
         let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
         if matches!(call.origin, Origin::EtcdClient(_)) && !node.applied.has(log_index) {
             // The write is committed, so it is acknowledged even if this wait times out.
-            let _ = node.applied.wait_for(log_index, &call).await;
+            let _ = Box::pin(node.applied.wait_for(log_index, &call)).await;
         }
         node.stages.record(Stage::Write, began.elapsed());
         if let Outcome::Refused(refusal) = outcome {
@@ -115,7 +115,7 @@ impl Inner {
             match attempt {
                 Ok(applied) => return Ok(applied),
                 Err(Attempt::Final(error)) => return Err(error),
-                Err(Attempt::NotAppended(error)) => search.retry(error).await?,
+                Err(Attempt::NotAppended(error)) => Box::pin(search.retry(error)).await?,
             }
         }
     }
@@ -144,14 +144,15 @@ impl Inner {
         let op = &proposal.command().op;
         let (is_expensive, mut tombstone_bytes) = (op.is_expensive(), 0);
         if is_expensive || self.state.may_read_slowly(op) {
-            let turn = self.admission.slow_write(call).await.map_err(Attempt::Final)?;
+            // The rare steps are boxed, so that they do not inflate the future of every write.
+            let turn = Box::pin(self.admission.slow_write(call)).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
             if is_expensive {
                 tombstone_bytes = self.check_work(&proposal, held.clone()).await.map_err(Attempt::Final)?;
                 call.check_time("the write to be checked").map_err(Attempt::Final)?;
             }
         } else if matches!(op, Operation::Compact(_)) {
-            let turn = self.admission.compaction(call).await.map_err(Attempt::Final)?;
+            let turn = Box::pin(self.admission.compaction(call)).await.map_err(Attempt::Final)?;
             held = Some(Arc::new((turn, held)));
         }
         let space = self.accept(&proposal, tombstone_bytes).map_err(Attempt::Final)?;
@@ -172,7 +173,7 @@ impl Inner {
                 self.stages.record(Stage::Propose, began.elapsed());
                 if let Some(lease) = revoked {
                     let ended = call.outcome("the lease's keys to be deleted", self.lease_ended(lease));
-                    ended.await.map_err(Attempt::Final)?;
+                    Box::pin(ended).await.map_err(Attempt::Final)?;
                 }
                 Ok(applied)
             }

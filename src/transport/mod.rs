@@ -49,6 +49,7 @@ pub use self::{
     connections::{Connections, Limits},
     gzip::decompress,
     memory::{CallMemory, Memory},
+    request::HEADER_BYTES,
     tls::Acceptor,
 };
 

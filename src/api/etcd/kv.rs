@@ -44,7 +44,8 @@ impl Etcd {
         }
         let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Range(query)));
         let build = |at: &Header, result| Ok(range_response(at, only_range(result)?));
-        Ok(self.evaluate(op, consistency, call, build).await?)
+        // Boxed so that it does not inflate the future of every get.
+        Ok(Box::pin(self.evaluate(op, consistency, call, build)).await?)
     }
 
     /// Reads a single key. This is the most common request, and usually needs no other thread.
@@ -165,7 +166,7 @@ impl Etcd {
         convert::check_put(&put)?;
         check_size(&put)?;
         let WriteAnswer { header: at, result: prev_kv, write } = if put.ignore_value || put.ignore_lease {
-            self.amend(put, call).await?
+            Box::pin(self.amend(put, call)).await?
         } else {
             self.node(call).put_with(convert::put(put), call.write_options()?).await?
         };

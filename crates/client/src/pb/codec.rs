@@ -22,7 +22,7 @@ use tonic_prost::{ProstCodec, ProstDecoder, ProstEncoder};
 use super::{convert::to_status, v1};
 
 /// Messages smaller than this are not checked, because their parts take less than 1 MiB once decoded.
-const CHECKED_BYTES_MIN: usize = 8 << 10;
+pub const CHECKED_BYTES_MIN: usize = 8 << 10;
 
 /// Once a pipeline stream has carried a message larger than this, keys and values are copied out of its
 /// receive buffer. Normally they are slices that keep the whole buffer alive, so one slow call could pin
