@@ -17,6 +17,7 @@ mod probes;
 mod refusal;
 pub mod request;
 mod services;
+mod small;
 #[cfg(test)]
 mod tests;
 
@@ -41,7 +42,7 @@ use quorate_types::Limits;
 use tonic::{Status, service::Routes};
 use tonic_reflection::server::Builder as Reflection;
 
-use self::context::RpcContext;
+use self::{context::RpcContext, small::Shortcut};
 pub use self::{
     probes::{
         calls::Calls, health::Health, metrics::ClientPort, pages::Pages, port::ProbePages, registry::Metrics,
@@ -111,9 +112,11 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
         .add_service(MaintenanceServer::new(handlers.clone()).max_decoding_message_size(bytes_max));
     let etcd = etcd::Etcd::new(node);
     let others = etcd.add_to(others);
-    let kv = KvServer::new(handlers).max_decoding_message_size(message_bytes_max(node.limits()));
+    let kv = KvServer::new(handlers.clone()).max_decoding_message_size(message_bytes_max(node.limits()));
+    let (kv, etcd_kv) =
+        (Shortcut::new(kv, handlers, bytes_max), Shortcut::new(etcd.kv(), etcd.clone(), bytes_max));
     let others = add_reflection(others, bytes_max).prepare();
-    let services = Services { kv, etcd: etcd.clone(), etcd_kv: etcd.kv(), others };
+    let services = Services { kv, etcd: etcd.clone(), etcd_kv, others };
     let grpc = RequestService::new(node.config(), services).counting(port.calls.clone()).guarded_by(node);
     (Pages { grpc, node: node.clone(), port, etcd }, health)
 }

@@ -52,6 +52,7 @@ impl Node {
         }
         node.withdraw_all_calls(drained_by).await;
         node.flush_audit_log(drained_by).await;
+        node.outlast_grant(drained_by).await;
         node.lifecycle.stop();
         let stopped = node.stop_raft(stopped_by).await;
         node.snapshots.pacing().cancel();

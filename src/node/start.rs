@@ -52,6 +52,7 @@ use super::{
     read::{
         index::{Batcher, JoinedReads, Proof, ReadIndex, mutants},
         leader_lease::LeaderLease,
+        local,
         staleness::StalenessBounds,
     },
 };
@@ -65,6 +66,7 @@ use crate::{
         network::Network,
         peer_clients::PeerClients,
         promises::Promises,
+        read_lease::ReadLeases,
         runtime::reporting_panics,
         service::{self, PeerContext, PeerService, Refusals},
         settings::settings,
@@ -204,10 +206,12 @@ impl Starting {
         let bootstrap = self.bootstrap.clone();
         let (stages, measures) = (Arc::new(Stages::default()), Measures::default());
         let tracer = self.start_tracing(cluster_id)?;
+        let read_leases = Arc::new(ReadLeases::new(self.env.clone(), &self.config));
         let log = LogStore::new(recovered.log, self.config.entry_cache_bytes)
             .with_stages(stages.clone())
             .with_write_times(measures.log_writes.clone())
             .with_tracer(tracer.clone())
+            .with_read_leases(read_leases.clone())
             .with_snapshots(recovered.snapshots.clone())
             .on_vote(move || bootstrap.record_initialized().map_err(io::Error::other));
         let dial_overrides = self.config.peer_dial.clone();
@@ -246,6 +250,7 @@ impl Starting {
             me: self.config.id,
             snapshots: recovered.snapshots.clone(),
             promises: promises.clone(),
+            read_leases: read_leases.clone(),
             followers: followers.clone(),
             append_timeout: self.config.election_timeout_max,
         };
@@ -273,6 +278,7 @@ impl Starting {
             committed: AtomicU64::new(0),
             applied: ApplyProgress { progress, recovered_to, is_new },
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: StalenessBounds::default() },
+            read_leases,
             space: self.disk_space(),
             followers,
             lifecycle: self.lifecycle,
@@ -449,6 +455,7 @@ impl Inner {
             space: self.space.clone(),
             members: self.members.clone(),
             peer_clients: self.peer_clients.clone(),
+            read_leases: self.read_leases.clone(),
             promise: self.config.promise(),
             vote_guard_until: self.env.now() + guard,
             leader_contact: Box::new(move || {
@@ -501,6 +508,9 @@ impl Inner {
         // A simulated member has no operator who could leave it a file.
         if !is_simulated() {
             lifecycle.spawn("root password", auth::root_reset::serve(self.clone()));
+        }
+        if self.config.local_reads {
+            lifecycle.spawn("local reads", local::keep_lease(self.clone()));
         }
         if !self.config.history_kept.is_zero() {
             lifecycle.spawn("history", auto_compaction::compact_periodically(self.clone()));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use quorate_types::{Error, NodeId};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 use tracing::{info, warn};
 
 use super::Leader;
@@ -26,6 +26,13 @@ use crate::{
 const HANDOVER_MIN: Duration = Duration::from_secs(1);
 
 impl Node {
+    /// Starts an election, as if a quorum had granted a pre-vote. For the simulator's scenarios.
+    #[doc(hidden)]
+    pub async fn campaign_without_pre_vote(&self) {
+        // A member that has stopped does not campaign.
+        let _ = self.inner.raft.trigger().elect(false).await;
+    }
+
     /// Hands leadership to a reachable voter, and returns the id of the new leader. It prefers a voter that
     /// has caught up and has enough disk space.
     /// Requests that need a leader are retried internally during the transfer, so callers normally see only a
@@ -66,6 +73,8 @@ impl Inner {
     pub async fn hand_over(&self, to: Option<NodeId>, deadline: Instant) -> Result<(), Error> {
         let successor = self.successor(to)?;
         info!(successor, "handing over leadership");
+        // The transfer itself also waits for the grants, but gives up before that of a dead member has ended.
+        let _ = timeout_at(deadline, self.read_leases.recall(&self.peer_clients)).await;
         // The timeout has its own task, so that it also applies if this call is cancelled.
         self.lifecycle.spawn_finite("handover timeout", self.step_down_after_timeout(successor));
         let handed = self.raft.trigger().transfer_leader(successor).await;
