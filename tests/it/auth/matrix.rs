@@ -47,7 +47,7 @@ async fn prepare(ann: &Caller) -> Held {
     }
     let session = ann.call("Session.Open", json!({ "ttl_ms": 600_000 })).await.served()["session_id"].take();
     let take = async |method, name| {
-        ann.call(method, json!({ "name": name, "session_id": session })).await.served()["held"].take()
+        ann.call(method, json!({ "name": name, "session_id": session })).await.served()["granted"].take()
     };
     let (lock, election) =
         (take("Lock.Acquire", "ann/lock").await, take("v1.Election.Campaign", "ann/vote").await);
