@@ -25,7 +25,7 @@ pub struct Setup {
     endpoints: Vec<String>,
     key: &'static str,
     lease_ms: u64,
-    stories: [&'static Story; 4],
+    stories: [&'static Story; STORIES.len()],
 }
 
 impl Setup {
