@@ -49,23 +49,23 @@ async fn heartbeats_overtake_a_flood_of_logins() {
     let nobody = Caller::anonymous(address);
     enable(&nobody).await;
     let (ann, mut flood) = (login(&nobody, "ann").await, JoinSet::new());
-    let waiting_hashes = async || {
+    let hashes_wait = async || {
         let (_, page) = http::request(address, "GET", "/metrics").await.unwrap();
         let series = r#"quorate_requests_waiting{resource="password_hashes"} "#;
-        page.lines().find_map(|line| line.strip_prefix(series)).unwrap().parse::<f64>().unwrap()
+        let waiting = page.lines().find_map(|line| line.strip_prefix(series)).unwrap();
+        (waiting.parse::<f64>().unwrap() > 0.0).then_some(()).ok_or("no hash is waiting".to_owned())
     };
     eventually("heartbeats and a known login pass waiting hashes", SOON, async || {
         for _ in 0..50 {
             let (nobody, name) = (nobody.clone(), rand::random::<u64>().to_string());
             flood.spawn(async move { nobody.call("Authenticate", json!({ "name": name })).await });
         }
-        let before = waiting_hashes().await;
+        eventually("the flood arrives", SOON, async || hashes_wait().await).await;
         for _ in 0..5 {
             ann.call("KV.Range", key("ann/a")).await.served();
         }
         login(&nobody, "ann").await;
-        let after = waiting_hashes().await;
-        (before.min(after) > 0.0).then_some(()).ok_or(format!("{before} and {after} hashes were waiting"))
+        hashes_wait().await
     })
     .await;
 }
