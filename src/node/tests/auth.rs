@@ -3,7 +3,7 @@
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::api::{AuthApi, LeaseApi, WatchApi};
 use quorate_store::state::snapshot::backup;
-use quorate_types::{Access, AuthChange, Grant, MemberChange, Op, Permission, ROOT, Refusal, Txn, Watch};
+use quorate_types::{Access, AuthChange, Grant, MemberChange, Permission, ROOT, Refusal, Watch};
 
 use super::*;
 
@@ -114,14 +114,13 @@ async fn a_stored_large_answer_cannot_be_replayed_for_other_keys() {
     let ann = acting_for(node, "ann");
     let session = Grant { id: 0, ttl: SOON * 9, session: true };
     let id = ann.grant(session, within(SOON)).await.expect("a session").result.id;
-    let read = async |prefix: &'static str| {
-        let txn =
-            Txn { then_ops: vec![Op::put("ann", ""), Op::get(KeyRange::prefix(prefix))], ..Txn::default() };
+    let take = async |prefix: &'static str| {
+        let delete = Delete { keys: KeyRange::prefix(prefix), prev_kv: true };
         let session = Some(quorate_types::SessionSeq { id, seq: 1, ack_below: 0 });
-        ann.txn_with(txn, CallOptions { session, ..within(SOON) }).await.map(drop)
+        ann.delete_with(delete, CallOptions { session, ..within(SOON) }).await.map(drop)
     };
-    assert_eq!(read("ann").await, Ok(()));
-    let error = read("bob").await.expect_err("no answer");
+    assert_eq!(take("ann").await, Ok(()));
+    let error = take("bob").await.expect_err("no answer");
     assert!(error.to_string().contains("permission denied"), "{error}");
 }
 

@@ -41,3 +41,34 @@ fn elements(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
         Some((tag, contents))
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{CertificateParams, DistinguishedName, DnType, KeyPair, SanType};
+
+    use super::*;
+
+    fn name_in(common_name: Option<&str>, alternatives: Vec<SanType>) -> Option<String> {
+        let mut params = CertificateParams::default();
+        (params.distinguished_name, params.subject_alt_names) = (DistinguishedName::new(), alternatives);
+        params.distinguished_name.push(DnType::OrganizationName, "o".repeat(300));
+        if let Some(name) = common_name {
+            params.distinguished_name.push(DnType::CommonName, name);
+        }
+        params.distinguished_name.push(DnType::OrganizationalUnitName, "root");
+        user_name(params.self_signed(&KeyPair::generate().unwrap()).unwrap().der())
+    }
+
+    #[test]
+    fn the_common_name_comes_before_the_alternative_names() {
+        let dns = || SanType::DnsName("app.example".try_into().unwrap());
+        let uri = || SanType::URI("spiffe://example/app".try_into().unwrap());
+        for name in ["ann".to_owned(), "é".repeat(100)] {
+            assert_eq!(name_in(Some(&name), vec![dns()]), Some(name));
+        }
+        assert_eq!(name_in(None, vec![uri(), dns()]).as_deref(), Some("app.example"));
+        assert_eq!(name_in(None, vec![uri()]).as_deref(), Some("spiffe://example/app"));
+        assert_eq!(name_in(None, Vec::new()), None);
+        assert_eq!(user_name(&CertificateDer::from(&b"\x30\x82\xff"[..])), None);
+    }
+}

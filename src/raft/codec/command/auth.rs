@@ -99,3 +99,57 @@ fn access_of(value: u32) -> Result<Access, CodecError> {
         value => Err(CodecError::UnknownValue { what: "AuthUpdate.access", value }),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_store::state::{Command, Operation};
+    use quorate_types::KeyRange;
+
+    use super::{
+        super::{decode_command, encode_command},
+        *,
+    };
+
+    /// Checks that a command survives the log, and returns its size.
+    fn round_trip(command: Command) -> usize {
+        let encoded = encode_command(command.clone()).unwrap();
+        assert_eq!(decode_command(encoded.slice(1..)), Ok(command));
+        encoded.len()
+    }
+
+    #[test]
+    fn no_client_becomes_trusted_in_the_log() {
+        let trusted = round_trip(Operation::Marker.into());
+        for caller in
+            [Caller::Nobody, Caller::BadToken, Caller::user("ann", None), Caller::user("ann", Some(7))]
+        {
+            let expected = trusted + caller_bytes(&caller);
+            assert_eq!(round_trip(Command { caller, ..Operation::Marker.into() }), expected);
+        }
+    }
+
+    #[test]
+    fn every_update_survives_the_log() {
+        let (user, role, keys) = (|| "ann".to_owned(), || "app".to_owned(), || KeyRange::prefix("a"));
+        let grant = |access| AuthUpdate::GrantPermission {
+            role: role(),
+            permission: Permission::new(access, keys()),
+        };
+        let others = [
+            AuthUpdate::Enable,
+            AuthUpdate::Disable,
+            AuthUpdate::AddUser { user: user(), password_hash: None },
+            AuthUpdate::DeleteUser { user: user() },
+            AuthUpdate::SetPassword { user: user(), password_hash: Some("hash".into()) },
+            AuthUpdate::GrantRole { user: user(), role: role() },
+            AuthUpdate::RevokeRole { user: user(), role: role() },
+            AuthUpdate::AddRole { role: role() },
+            AuthUpdate::DeleteRole { role: role() },
+            AuthUpdate::RevokePermission { role: role(), keys: keys() },
+            AuthUpdate::OfferSigningKey(SigningKey([7; SigningKey::BYTES])),
+        ];
+        for update in others.into_iter().chain([Access::Read, Access::Write, Access::ReadWrite].map(grant)) {
+            round_trip(Operation::Auth(Box::new(update)).into());
+        }
+    }
+}
