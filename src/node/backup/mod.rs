@@ -247,11 +247,18 @@ impl Backup {
     }
 }
 
-/// Returns the first part of the backup of a snapshot, and the source of the others.
+/// Returns the first part of the backup of a snapshot, and the source of the others. The part reaches past the
+/// snapshot's header.
 async fn begin(node: &Node, mut file: File) -> Result<(Bytes, Source), Error> {
     let cluster_id = node.inner.cluster_id;
-    let begin = move || backup::begin(cluster_id, &mut file).map(|part| (part.into(), Source::Ready(file)));
-    blocking(begin).await.map_err(|panic| Error::Stopped(panic.to_string()))?.map_err(unreadable)
+    let begin = move || {
+        let mut part = backup::begin(cluster_id, &mut file)?;
+        (&file).take(PART_BYTES - part.len() as u64).read_to_end(&mut part)?;
+        Ok((part.into(), Source::Ready(file)))
+    };
+    let begun = blocking(begin).await.map_err(|panic| Error::Stopped(panic.to_string()))?;
+    node.check(Need::Root)?;
+    begun.map_err(unreadable)
 }
 
 fn unreadable(error: io::Error) -> Error {

@@ -172,7 +172,7 @@ impl Inner {
 /// Reads the revision at the beginning of a backup. Returns it with the whole stream.
 async fn read_revision(mut parts: BackupStream) -> Result<(Revision, BackupStream), Error> {
     let mut beginning = BytesMut::new();
-    // The first non-empty part is the head of the file. The next one contains the snapshot's header.
+    // The first non-empty part contains the head of the file and the snapshot's header.
     while beginning.len() <= backup::HEAD_BYTES {
         let part = parts.try_next().await?.ok_or_else(|| Error::Protocol("the backup is empty".into()))?;
         beginning.extend_from_slice(&part);
