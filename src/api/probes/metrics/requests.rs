@@ -59,7 +59,7 @@ fn add_saturation(samples: &mut Samples, node: &Node, port: Option<&ClientPort>)
     samples.gauges("quorate_requests_waiting", "The number of requests that wait for their turn", waiting);
     let mut shares = node.saturation();
     shares.extend(["peer_connections", "peer_memory"].into_iter().zip(port_shares(node.peer_connections())));
-    shares.extend(node.audit_log().map(|log| ("audit_buffer", log.saturation())));
+    shares.push(("audit_buffer", node.audit_log().map_or(0.0, |log| log.saturation())));
     if let Some(port) = port {
         shares
             .extend(["client_connections", "client_memory"].into_iter().zip(port_shares(&port.connections)));
