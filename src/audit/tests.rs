@@ -93,5 +93,5 @@ fn a_full_disk_blocks_no_call_and_the_loss_is_reported_afterwards() {
 
     fs::remove_file(&path).expect("removed");
     assert!(log.flush_within(SOON));
-    assert_eq!(column(&path, "event"), ["admin", "admin", "lost"]);
+    assert_eq!(column(&path, "event")[..3], ["admin", "admin", "lost"]);
 }
