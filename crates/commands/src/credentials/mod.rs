@@ -112,12 +112,13 @@ fn line_of_stdin() -> io::Result<Vec<u8>> {
     Ok(line)
 }
 
-/// Removes the line ends around a secret. Spaces may be part of it.
+/// Removes the blank lines around a secret. Spaces may be part of it.
 fn single_line(text: &str) -> Result<Secret, String> {
-    match text.trim_matches('\n') {
-        "" => Err("it is empty".into()),
-        lines if lines.contains('\n') => Err("it has several lines: leave only the secret itself".into()),
-        line => Ok(line.into()),
+    let mut lines = text.lines().filter(|line| !line.trim().is_empty());
+    match (lines.next(), lines.next()) {
+        (None, _) => Err("it is empty".into()),
+        (Some(line), None) => Ok(line.into()),
+        (Some(_), Some(_)) => Err("it has several lines: leave only the secret itself".into()),
     }
 }
 
@@ -129,7 +130,7 @@ mod tests {
     fn a_secret_keeps_its_spaces_and_loses_what_an_editor_adds() {
         let read = |bytes: &[u8]| text::decode(bytes).and_then(|text| single_line(&text));
         for saved in
-            [&b" a b"[..], b" a b\n", b" a b\r\n\r\n", b"\xef\xbb\xbf a b\n", b"\xff\xfe \0a\0 \0b\0"]
+            [&b" a b"[..], b" a b\n", b" a b\r\n \r\n", b"\xef\xbb\xbf a b\n", b"\xff\xfe \0a\0 \0b\0"]
         {
             assert_eq!(read(saved), Ok(" a b".into()), "{}", saved.escape_ascii());
         }

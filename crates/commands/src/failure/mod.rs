@@ -63,7 +63,7 @@ impl From<Error> for Failure {
 
 fn code_and_remedy(refusal: Refusal) -> (u8, &'static str) {
     match refusal {
-        Refusal::NoCredentials => (5, "; use --user NAME, or a client certificate"),
+        Refusal::NoCredentials => (5, " (--user NAME, or --tls-cert FILE)"),
         Refusal::InvalidToken => (5, "; use --user NAME, or a new token from `quorate auth login`"),
         Refusal::LoginFailed | Refusal::PermissionDenied => (5, ""),
         Refusal::UserNotFound | Refusal::RoleNotFound => (1, ""),
