@@ -78,7 +78,8 @@ need_patroni() {
 postgres_port() { echo $((BASE_PORT + 10 + $1)); }
 patroni_port() { echo $((BASE_PORT + 20 + $1)); }
 
-login() { [ -z "$AUTH" ] || printf '  username: patroni\n  password: "%s"\n' "$PASSWORD"; }
+# Prints the settings for --auth. Without use_proxies, older versions of Patroni ask for the members before they log in.
+login() { [ -z "$AUTH" ] || printf '  username: patroni\n  password: "%s"\n  use_proxies: true\n' "$PASSWORD"; }
 
 # Prints Patroni's configuration for server 1 or 2. Only the `etcd3` section refers to Quorate.
 configuration() {
