@@ -50,6 +50,7 @@
 // re-exported below are the public API.
 #[doc(hidden)]
 pub mod api;
+mod audit;
 #[doc(hidden)]
 pub mod backup;
 #[cfg(feature = "cli")]
@@ -87,8 +88,9 @@ pub use prometheus_client;
 pub use quorate_client::typed;
 #[doc(inline)]
 pub use quorate_client::{
-    BackupAnswer, BackupStream, Client, ClientBuilder, GetAnswer, ScanAnswer, ScanStream, TlsFiles,
-    api::{KvApi, LeaseApi, WatchApi, WatchStream},
+    BackupAnswer, BackupStream, Client, ClientBuilder, Credentials, GetAnswer, ScanAnswer, ScanStream,
+    TlsFiles,
+    api::{AuthApi, KvApi, LeaseApi, WatchApi, WatchStream},
     pb::v1::{
         ChangeMembersResponse as ChangedMembers, Member,
         status_response::{Lag, Stage},
@@ -100,12 +102,13 @@ pub use quorate_client::{
 pub use quorate_store::log::Kind as LogStoreKind;
 #[doc(inline)]
 pub use quorate_types::{
-    Acquire, Alarm, CallOptions, ClusterId, Compare, CompareTarget, Consistency, Delete, DeleteResult,
-    ElectionLeader, Error, Evidence, Grant, Granted, Guard, Header, Held, KeptAlive, KeyRange, KeyValue,
-    LeaderHint, LeaseId, LeaseInfo, LeaseList, LeaseSummary, Level, Limit, Limits, LockEntry, LockMode,
-    LockProgress, LockState, Mechanism, MemberChange, MemberRole, NewMember, NodeId, Op, OpResult, Operator,
-    Put, Range, RangeAnswer, RangeResult, Revision, Revoked, Route, Scan, SessionSeq, SortBy, Txn, TxnResult,
-    Waited, Watch, WatchEvent, WatchUpdate, WriteAnswer, WriteEvidence,
+    Access, Acquire, Alarm, AuthChange, AuthStatus, CallOptions, ClusterId, Compare, CompareTarget,
+    Consistency, Delete, DeleteResult, ElectionLeader, Error, Evidence, Grant, Granted, Guard, Header, Held,
+    KeptAlive, KeyRange, KeyValue, LeaderHint, LeaseId, LeaseInfo, LeaseList, LeaseSummary, Level, Limit,
+    Limits, LockEntry, LockMode, LockProgress, LockState, Mechanism, MemberChange, MemberRole, NewMember,
+    NodeId, Op, OpResult, Operator, Permission, Put, Range, RangeAnswer, RangeResult, Refusal, Revision,
+    Revoked, Role, Route, Scan, Secret, SessionSeq, SortBy, Txn, TxnResult, User, Waited, Watch, WatchEvent,
+    WatchUpdate, WriteAnswer, WriteEvidence,
 };
 
 #[doc(inline)]

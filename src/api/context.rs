@@ -13,6 +13,7 @@ use quorate_client::{
         v1,
     },
 };
+use quorate_store::state::Caller;
 use quorate_types::{CallOptions, Error, Limit};
 use tokio::{
     sync::mpsc,
@@ -22,7 +23,13 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
 use super::{Messages, Reply, deadline};
-use crate::{config::Config, node::Origin, trace, transport::CallMemory};
+use crate::{
+    audit::AuditedCall,
+    config::Config,
+    node::{Origin, login::Source},
+    trace,
+    transport::CallMemory,
+};
 
 /// [`REQUEST_ID`] as a header name, so that it is not parsed again for every call.
 pub(super) const REQUEST_ID_HEADER: HeaderName = HeaderName::from_static(REQUEST_ID);
@@ -40,6 +47,9 @@ pub struct RpcContext {
     own_deadline: Option<Instant>,
     timeouts: Timeouts,
     memory: Arc<CallMemory>,
+    caller: Caller,
+    /// `None` if the member has no audit log.
+    audited: Option<Arc<AuditedCall>>,
 }
 
 /// The configured timeouts. The default does not exceed the maximum.
@@ -71,7 +81,15 @@ impl RpcContext {
         let timeout = requested.map_or(timeouts.default, |asked| deadline::budget(asked, timeouts.max));
         let now = Instant::now();
         let own_deadline = requested.map(|asked| now + deadline::budget(asked, Duration::MAX));
-        Ok(RpcContext { request_id, deadline: now + timeout, own_deadline, timeouts, memory })
+        Ok(RpcContext {
+            request_id,
+            deadline: now + timeout,
+            own_deadline,
+            timeouts,
+            memory,
+            caller: Caller::Nobody,
+            audited: None,
+        })
     }
 
     /// Separates a request into the context that [`RequestService`](super::RequestService) has attached, and the message.
@@ -89,6 +107,29 @@ impl RpcContext {
     /// Returns the client that sent the call. Each connection counts as one client.
     pub(super) fn origin(&self) -> Origin {
         Origin::Client(self.memory.connection().id)
+    }
+
+    /// Returns who has sent the call. A stream keeps its caller when the token expires.
+    pub(super) fn caller(&self) -> &Caller {
+        &self.caller
+    }
+
+    pub(super) fn set_caller(&mut self, caller: Caller) {
+        self.caller = caller;
+    }
+
+    /// Returns where the call comes from, for the limits on logins.
+    pub(super) fn source(&self) -> Source {
+        let connection = self.memory.connection();
+        Source { address: connection.address, connection: connection.id }
+    }
+
+    pub(super) fn audited(&self) -> Option<&Arc<AuditedCall>> {
+        self.audited.as_ref()
+    }
+
+    pub(super) fn set_audited(&mut self, audited: Arc<AuditedCall>) {
+        self.audited = Some(audited);
     }
 
     pub(super) fn memory(&self) -> &CallMemory {
@@ -145,8 +186,8 @@ impl RpcContext {
         };
         let end = arrived + timeout;
         let deadline = self.own_deadline.map_or(end, |own| own.min(end));
-        let memory = self.memory.clone();
-        Ok(RpcContext { request_id, deadline, memory, ..*self })
+        let (memory, caller) = (self.memory.clone(), self.caller.clone());
+        Ok(RpcContext { request_id, deadline, memory, caller, audited: self.audited.clone(), ..*self })
     }
 
     /// Returns the options for a write: [`RpcContext::options`] plus the session and guards from the message.
@@ -204,18 +245,26 @@ impl RpcContext {
 
     /// Logs an error and converts it for the answer of a pipelined call.
     pub(super) fn failure(&self, error: &Error) -> v1::Failure {
-        log_error(&self.request_id, error);
+        self.log(error);
         convert::error::to_failure(error, &self.request_id)
     }
 
     /// Logs an error that is converted elsewhere.
     pub(super) fn log(&self, error: &Error) {
         log_error(&self.request_id, error);
+        if let Some(audited) = &self.audited {
+            audited.failed(error, self.caller.name(), &self.request_id);
+        }
     }
 
     /// Returns when the call must end.
     pub(super) fn deadline(&self) -> Instant {
         self.deadline
+    }
+
+    /// Returns the deadline for one message on a stream.
+    pub(super) fn part_deadline(&self) -> Instant {
+        Instant::now() + self.part_timeout()
     }
 
     /// Returns how long the call may wait for its turn if its API has no default timeout for that.
@@ -236,7 +285,7 @@ impl RpcContext {
 
     /// Logs an error and converts it into a gRPC status.
     pub(super) fn status(&self, error: &Error) -> Status {
-        log_error(&self.request_id, error);
+        self.log(error);
         convert::to_status(error, &self.request_id)
     }
 }
@@ -363,6 +412,8 @@ pub(super) mod tests {
             own_deadline: None,
             timeouts,
             memory,
+            caller: Caller::Nobody,
+            audited: None,
         }
     }
 

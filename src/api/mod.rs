@@ -7,6 +7,7 @@
 //! The services keep no state between requests. The node handles queueing and admission control, and the
 //! client handles retries.
 
+mod access;
 pub mod context;
 mod deadline;
 pub mod etcd;
@@ -26,6 +27,7 @@ use futures::stream::BoxStream;
 use quorate_client::pb::{
     DESCRIPTORS,
     v1::{
+        auth_server::{self, AuthServer},
         cluster_server::{self, ClusterServer},
         election_server::{self, ElectionServer},
         kv_server::{self, KvServer},
@@ -51,7 +53,7 @@ pub use self::{
 use crate::{node::Node, transport::Connections};
 
 /// The full names of all services in the package `quorate.v1`.
-pub const SERVICES: [&str; 8] = [
+pub const SERVICES: [&str; 9] = [
     kv_server::SERVICE_NAME,
     lease_server::SERVICE_NAME,
     session_server::SERVICE_NAME,
@@ -60,6 +62,7 @@ pub const SERVICES: [&str; 8] = [
     election_server::SERVICE_NAME,
     cluster_server::SERVICE_NAME,
     maintenance_server::SERVICE_NAME,
+    auth_server::SERVICE_NAME,
 ];
 
 /// Handles the calls of all [`SERVICES`]. Each service has its own file.
@@ -75,7 +78,7 @@ pub struct Handlers {
 impl Handlers {
     /// Returns a node handle that acts on behalf of the client that sent `call`.
     fn node(&self, call: &RpcContext) -> Node {
-        self.node.on_behalf_of(call.origin())
+        self.node.on_behalf_of(call.origin(), call.caller().clone()).audited_as(call.audited())
     }
 }
 
@@ -104,6 +107,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
         .add_service(WatchServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(LockServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(ElectionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+        .add_service(AuthServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(ClusterServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(MaintenanceServer::new(handlers.clone()).max_decoding_message_size(bytes_max));
     let etcd = etcd::Etcd::new(node);
@@ -113,7 +117,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
         (Shortcut::new(kv, handlers, bytes_max), Shortcut::new(etcd.kv(), etcd.clone(), bytes_max));
     let others = add_reflection(others, bytes_max).prepare();
     let services = Services { kv, etcd: etcd.clone(), etcd_kv, others };
-    let grpc = RequestService::new(node.config(), services).counting(port.calls.clone());
+    let grpc = RequestService::new(node.config(), services).counting(port.calls.clone()).guarded_by(node);
     (Pages { grpc, node: node.clone(), port, etcd }, health)
 }
 

@@ -1,4 +1,4 @@
-//! Assigns every call an id and a deadline, and logs, counts and traces it.
+//! Assigns every call an id, a deadline and a caller, and logs, counts and traces it.
 //!
 //! [`RequestService`] reads the metadata when the headers arrive, and attaches an [`RpcContext`]
 //! for the handler. Every response carries the id in its metadata.
@@ -20,13 +20,16 @@ use tonic::{Status, body::Body};
 use tower::Service;
 
 use super::{
+    access,
     context::{REQUEST_ID_HEADER, RpcContext, Timeouts, discard_invalid_id, log_error, random_id},
     etcd, large,
     probes::calls::{Calls, RunningCall},
     refusal,
 };
 use crate::{
+    audit::{AuditedCall, Event, Line},
     config::Config,
+    node::Node,
     trace::{self, Tracer},
     transport::{self, CallMemory},
 };
@@ -38,13 +41,17 @@ const BACKSTOP: Duration = Duration::from_secs(1);
 /// The timeout for a call that waits for other clients, if the caller set no deadline.
 const WAITING_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
 
+type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
 /// Wraps the services of a member. It attaches an [`RpcContext`] to each request.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct RequestService<S> {
     inner: S,
     timeouts: Timeouts,
     calls: Arc<Calls>,
     message_bytes_max: usize,
+    /// Identifies the callers. Without it, every call comes from nobody.
+    guard: Option<Node>,
 }
 
 impl<S> RequestService<S> {
@@ -54,12 +61,18 @@ impl<S> RequestService<S> {
             timeouts: Timeouts::new(config),
             calls: Arc::new(Calls::new(Tracer::default())),
             message_bytes_max: super::message_bytes_max(&config.limits),
+            guard: None,
         }
     }
 
     /// Makes the service count its calls in `calls`.
     pub fn counting(self, calls: Arc<Calls>) -> RequestService<S> {
         RequestService { calls, ..self }
+    }
+
+    /// Makes the service identify its callers, and refuse those whom `node` does not allow the method.
+    pub fn guarded_by(self, node: &Node) -> RequestService<S> {
+        RequestService { guard: Some(node.clone()), ..self }
     }
 
     fn begin(&self, request: &mut Request<Body>) -> Result<RpcContext, (Error, String)> {
@@ -72,29 +85,33 @@ impl<S> RequestService<S> {
             // The client is unaware of request ids, so a proxy's id that does not suit us must not fail its call.
             discard_invalid_id(request.headers_mut());
         }
-        RpcContext::new(request.headers(), self.timeouts, memory)
+        let mut call = RpcContext::new(request.headers(), self.timeouts, memory)?;
+        if let Some(log) = self.guard.as_ref().and_then(Node::audit_log) {
+            call.set_audited(AuditedCall::new(log, request.uri().path(), call.source().address));
+        }
+        Ok(call)
     }
 }
 
 impl<S> Service<Request<Body>> for RequestService<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
     type Response = Response<Body>;
     type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+    type Future = Answering;
 
     fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(cx)
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let mut counted = self.calls.begin(request.uri().path(), request.headers());
+        let counted = self.calls.begin(request.uri().path(), request.headers());
         if let Some(counted) = &counted {
             request = request.map(|body| counted.receiving(body));
         }
-        let call = match self.begin(&mut request) {
+        let mut call = match self.begin(&mut request) {
             Ok(call) => call,
             Err((error, id)) => {
                 log_error(&id, &error);
@@ -102,6 +119,49 @@ where
                 return Box::pin(future::ready(Ok(finish(refusal, &id, counted))));
             }
         };
+        if let Some(node) = &self.guard
+            && let Err(refusal) = access::admit(node, request.uri().path(), request.headers(), &mut call)
+        {
+            return self.reconsider(node.clone(), refusal, request, call, counted);
+        }
+        self.handle(request, call, counted)
+    }
+}
+
+impl<S> RequestService<S>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S::Future: Send + 'static,
+{
+    /// Refuses a call, unless the refusal was only due to this member being behind.
+    fn reconsider(
+        &self,
+        node: Node,
+        refusal: Error,
+        request: Request<Body>,
+        mut call: RpcContext,
+        counted: Option<RunningCall>,
+    ) -> Answering {
+        let mut service = self.clone();
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let path = head.uri.path();
+            if let Err(error) = access::confirm(&node, path, &head.headers, &mut call, refusal).await {
+                call.log(&error);
+                return Ok(finish(refusal_for(path, error, call.id()).into_http(), call.id(), counted));
+            }
+            future::poll_fn(|cx| service.inner.poll_ready(cx)).await?;
+            service.handle(Request::from_parts(head, body), call, counted).await
+        })
+    }
+
+    /// Passes an admitted call to its handler.
+    fn handle(
+        &mut self,
+        mut request: Request<Body>,
+        call: RpcContext,
+        mut counted: Option<RunningCall>,
+    ) -> Answering {
         let end = match etcd::waits(request.uri().path()) {
             true => call.own_deadline().unwrap_or(call.deadline() + WAITING_MAX),
             false => call.deadline(),
@@ -113,6 +173,7 @@ where
         if let Some((method, _)) = &log {
             tracing::debug!(request_id = %id, method, "received");
         }
+        let mut line = audit_line(&call, request.uri().path());
         request.extensions_mut().insert(call);
         let span = counted.as_mut().and_then(|counted| counted.trace(&id));
         let response = timeout_at(end, trace::within(span, self.inner.call(request)));
@@ -121,6 +182,7 @@ where
                 Ok(response) => refusal::explain(large::attach(response?), &id),
                 Err(_) => timeout_response(&id),
             };
+            line.iter_mut().for_each(|line| line.answered(is_ok(&response)));
             if let Some((method, began)) = log {
                 let (ok, took_us) = (is_ok(&response), began.elapsed().as_micros() as u64);
                 tracing::debug!(request_id = %id, method, ok, took_us, "answered");
@@ -128,6 +190,13 @@ where
             Ok(finish(response, &id, counted))
         })
     }
+}
+
+/// Begins the audit log's line about a call that only root may make. If the call changes something, the node writes
+/// a better one.
+fn audit_line(call: &RpcContext, path: &str) -> Option<Box<Line>> {
+    let audited = call.audited().filter(|_| access::needs_root(path))?;
+    Some(audited.line(Event::Admin, call.caller().name(), call.id()).unless_described())
 }
 
 /// Returns the status for a call that is refused on arrival, in the form of the API that it belongs to.

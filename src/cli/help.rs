@@ -6,10 +6,11 @@ pub(super) const ABOUT: &str =
 pub(super) const TOP: &str = "\
 Exit codes:
   0  success
-  1  negative answer: key, lease or member not found, compare failed, guard failed, hashes differ
+  1  negative answer: key, lease, member, user or role not found, compare failed, guard failed, hashes differ
   2  usage error: invalid arguments or an invalid request
   3  server or network error
   4  this member was removed from the cluster (only from `serve`)
+  5  not logged in, or permission denied
 
 Errors are printed as one line on standard error; with -o json also as {\"error\": {…}} on \
 standard output.
@@ -119,6 +120,14 @@ old data is kept in DIR/before-recovery.
 Examples:
   quorate recover --data-dir data
   quorate recover --data-dir data --yes -o json";
+
+pub(super) const RESET_ROOT: &str = "\
+Run this on the machine of any member, as a user who may write to its data directory. The member must be \
+running and have a quorum. The new password is random, and is printed once. Nothing restarts, and \
+other users are not affected.
+
+Examples:
+  quorate reset-root --data-dir data";
 
 pub(super) const CERT: &str = "\
 Each command writes NAME.pem and the private key NAME-key.pem, which only you can read. To renew a \

@@ -10,6 +10,8 @@
 //! | membership changes | `members` |
 //! | client leases, and their expiry | `leases` |
 //! | a client that waits for a lock | `lock_calls` |
+//! | users, permissions and tokens | `auth` |
+//! | logins and passwords | `login` |
 //! | backups, and their schedule | `backup` |
 //! | compaction, snapshots and disk space | `maintenance` |
 //! | what the metrics report | `status` and `measures` |
@@ -17,6 +19,7 @@
 
 mod admission;
 mod applied;
+mod auth;
 mod backup;
 mod call;
 mod data_dir;
@@ -26,6 +29,7 @@ mod leader;
 mod leases;
 mod lifecycle;
 mod lock_calls;
+pub(crate) mod login;
 mod maintenance;
 mod measures;
 mod members;
@@ -45,13 +49,14 @@ use std::{
 };
 
 use quorate_client::{api::Api, env::Env};
-use quorate_store::state::{ReadError, StateReader, View};
+use quorate_store::state::{Caller, ReadError, StateReader, View};
 use quorate_types::{CallOptions, ClusterId, Error, Header, Limits, NodeId};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
 pub use self::admission::{Load, Origin, QueueLoad};
+pub use self::auth::root_reset::reset_root_password;
 pub use self::backup::ScheduledBackups;
 pub use self::data_dir::disaster_recovery::Survivor;
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
@@ -63,6 +68,7 @@ pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
     admission::Admission,
     applied::ApplyProgress,
+    auth::Tokens,
     backup::Backups,
     call::Call,
     data_dir::{bootstrap::Bootstrap, identity::DataDir},
@@ -70,11 +76,13 @@ use self::{
     leases::deadlines::Deadlines,
     lifecycle::Lifecycle,
     lock_calls::LockCalls,
+    login::Logins,
     measures::Measures,
     read::index::ReadIndex,
 };
 pub use crate::raft::format::LOG_FORMAT;
 use crate::{
+    audit::{AuditLog, AuditedCall},
     config::Config,
     raft::{
         log_store::LogStore,
@@ -109,6 +117,9 @@ pub struct Node {
     inner: Arc<Inner>,
     /// The sender of the requests that are made through this handle.
     origin: Origin,
+    caller: Caller,
+    /// The client's call, if the member has an audit log.
+    audited: Option<Arc<AuditedCall>>,
 }
 
 /// The components of a member. The methods that use a component are in that component's file.
@@ -133,6 +144,9 @@ struct Inner {
     read_index: ReadIndex,
     read_leases: Arc<ReadLeases>,
     admission: Admission,
+    tokens: Tokens,
+    logins: Logins,
+    audit_log: Option<Arc<AuditLog>>,
     /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,
     lock_calls: LockCalls,
@@ -159,12 +173,17 @@ pub(crate) struct WeakNode(Weak<Inner>);
 impl WeakNode {
     /// Returns the member, unless it has been shut down.
     pub fn running(&self) -> Option<Node> {
-        let node = Node { inner: self.0.upgrade()?, origin: Origin::Program };
+        let node = Node::trusted(self.0.upgrade()?);
         (!node.stopping().is_cancelled()).then_some(node)
     }
 }
 
 impl Node {
+    /// Returns a handle for the embedding program or the member itself.
+    fn trusted(inner: Arc<Inner>) -> Node {
+        Node { inner, origin: Origin::Program, caller: Caller::Trusted, audited: None }
+    }
+
     pub(crate) fn downgrade(&self) -> WeakNode {
         WeakNode(Arc::downgrade(&self.inner))
     }
@@ -174,14 +193,23 @@ impl Node {
         self.inner.lifecycle.stopping()
     }
 
-    /// Returns a handle for the requests of one client, so that admission control can give each
-    /// client its fair share.
-    pub(crate) fn on_behalf_of(&self, origin: Origin) -> Node {
-        Node { inner: self.inner.clone(), origin }
+    /// Returns a handle for the requests of one client, which get its permissions and its fair share.
+    pub(crate) fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
+        Node { inner: self.inner.clone(), origin, caller, audited: None }
+    }
+
+    /// Makes the audit log attribute this handle's requests to a client's call.
+    pub(crate) fn audited_as(mut self, call: Option<&Arc<AuditedCall>>) -> Node {
+        self.audited = call.cloned();
+        self
+    }
+
+    pub(crate) fn audit_log(&self) -> Option<&Arc<AuditLog>> {
+        self.inner.audit_log.as_ref()
     }
 
     fn begin(&self, options: CallOptions) -> Call {
-        self.inner.begin(options, self.origin)
+        Call { caller: self.caller.clone(), ..self.inner.begin(options, self.origin) }
     }
 
     /// This member's id.

@@ -19,13 +19,17 @@ use openraft::{
 };
 use quorate_client::env::{Env, blocking, is_simulated};
 use quorate_types::{ClusterId, Error, LogId, NodeId, mutant::Mutant};
-use tokio::{sync::Mutex as AsyncMutex, time::sleep};
+use tokio::{
+    sync::{Mutex as AsyncMutex, Notify},
+    time::sleep,
+};
 use tracing::{info, warn};
 
 use super::{
     Inner, Node,
-    admission::{Admission, Origin},
+    admission::Admission,
     applied::{ApplyProgress, Publisher},
+    auth::{self, Tokens},
     backup::Backups,
     data_dir::{
         bootstrap::Bootstrap,
@@ -40,6 +44,7 @@ use super::{
     leases::{deadlines::Deadlines, expirer},
     lifecycle::Lifecycle,
     lock_calls::{self, LockCalls},
+    login::Logins,
     maintenance::auto_compaction,
     measures::{Measures, measure_round_trips},
     members,
@@ -52,6 +57,7 @@ use super::{
     },
 };
 use crate::{
+    audit::AuditLog,
     config::{Config, explain_listening},
     raft::{
         format::{FENCED_FORMAT, LOG_FORMAT},
@@ -126,6 +132,7 @@ impl Node {
         let (env, tls) = tls::secure(env, &config)?;
         let dir = Arc::new(DataDir::open(&config, stores.clone())?);
         let config = join::join_if_needed(config, &dir, &env).await?;
+        let audit_log = AuditLog::configured(&config)?;
         let bootstrap = Arc::new(Bootstrap::open(&config, dir.clone())?);
         let lifecycle = Lifecycle::default();
         let context = Arc::new(OnceLock::new());
@@ -153,6 +160,7 @@ impl Node {
             config,
             dir,
             bootstrap,
+            audit_log,
             peer_tls: tls,
             peer_connections,
             lifecycle: lifecycle.clone(),
@@ -172,6 +180,7 @@ struct Starting {
     config: Config,
     dir: Arc<DataDir>,
     bootstrap: Arc<Bootstrap>,
+    audit_log: Option<Arc<AuditLog>>,
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
     lifecycle: Lifecycle,
@@ -209,7 +218,9 @@ impl Starting {
         let (state, compactor) = (recovered.machine.reader(), recovered.machine.compactor());
         let deadlines = Arc::new(Deadlines::default());
         let watches = Hub::new(state.clone(), self.config.limits.watches_max);
+        let auth_changed = Arc::new(Notify::new());
         let publisher = Publisher {
+            auth_changed: auth_changed.clone(),
             env: self.env.clone(),
             deadlines: deadlines.clone(),
             watches: watches.clone(),
@@ -255,6 +266,8 @@ impl Starting {
         let inner = Arc::new(Inner {
             admission: Admission::new(&self.config.limits),
             deadlines,
+            tokens: Tokens::default(),
+            logins: Logins::default(),
             lock_calls: LockCalls::default(),
             watches,
             backups: Backups::default(),
@@ -279,6 +292,7 @@ impl Starting {
             log,
             snapshots: recovered.snapshots,
             peer_clients,
+            audit_log: self.audit_log,
             peer_tls: self.peer_tls,
             peer_connections: self.peer_connections,
             members,
@@ -293,9 +307,10 @@ impl Starting {
         inner.accept_peers(context, guard);
         inner.initialize().await?;
         inner.spawn_tasks(quorum_reads, lease_reads, guard);
+        inner.lifecycle.spawn("permissions", auth::upkeep::follow_changes(inner.clone(), auth_changed));
         inner.spawn_maintenance(compactor, applied_bytes);
         info!(id = inner.config.id, cluster_id, "member started");
-        Ok(Node { inner, origin: Origin::Program })
+        Ok(Node::trusted(inner))
     }
 
     /// Returns whether this member is about to found a cluster with restored data. Fails if the configured
@@ -489,6 +504,10 @@ impl Inner {
         // Nothing reads the metrics of a simulation, and each message makes it slower.
         if !is_simulated() {
             lifecycle.spawn("round trips", measure_round_trips(self.clone()));
+        }
+        // A simulated member has no operator who could leave it a file.
+        if !is_simulated() {
+            lifecycle.spawn("root password", auth::root_reset::serve(self.clone()));
         }
         if self.config.local_reads {
             lifecycle.spawn("local reads", local::keep_lease(self.clone()));

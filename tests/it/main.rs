@@ -4,8 +4,10 @@
 
 mod alike;
 mod api;
+mod auth;
 mod bad_input;
 mod compatibility;
+mod credentials;
 mod etcd;
 mod large;
 mod library;

@@ -34,6 +34,7 @@ use tracing::info;
 use self::plan::{Current, Plan, check_syntax};
 pub use self::upkeep::{announce, complete_changes, stop_when_removed};
 use super::{Inner, Node, call::Call, data_dir::bootstrap::identify, leader::Leader, write};
+use crate::audit::AuditedCall;
 use crate::raft::{
     format::LOG_FORMAT,
     peer_clients::PeerClient,
@@ -88,12 +89,18 @@ impl Node {
         let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
         let there = |_, mut client: PeerClient| {
             let request = request.clone();
-            async move { client.change_members(request, &call.request_id, call.left()).await }
+            async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
         };
         let here = || node.change_members_here(&change, force, call);
+        let audit =
+            |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
+        let mut line = self.audited.as_ref().map(audit);
         // Wait for the answer even if the leader changes, because only the answer shows whether the change
         // took effect.
-        call.outcome("the membership change", node.call_leader(call, here, there)).await?
+        let changed =
+            call.outcome("the membership change", node.call_leader(call, here, there)).await.flatten();
+        line.iter_mut().for_each(|line| line.ended(&changed));
+        changed
     }
 }
 
@@ -107,6 +114,7 @@ impl Inner {
         call: &Call,
     ) -> Result<ChangedMembers, Error> {
         self.check_is_leader()?;
+        self.require_root(call).await?;
         let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
         let plan = self.current(|current| current.plan(change))?;
         if let MemberChange::Lead(to) = change {

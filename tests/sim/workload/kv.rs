@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_client::{Client, api::KvApi};
 use quorate_types::{
     CallOptions, Compare, CompareTarget, Consistency, Delete, Error, KeyRange, Level, Op as TxnOp, Operator,
-    Put, Range, Revision, Route, SortBy, Txn, WriteAnswer,
+    Put, ROOT, Range, Revision, Route, SortBy, Txn, WriteAnswer,
 };
 use rand::{RngExt, rngs::SmallRng};
 
@@ -22,6 +22,8 @@ const LEASE_READERS: u64 = 100;
 struct Worker {
     clients: Arc<Clients>,
     client: Client,
+    /// Only root may compact.
+    compactor: Client,
     number: u64,
     rng: SmallRng,
     sessions: bool,
@@ -72,7 +74,8 @@ impl Worker {
     fn new(clients: Arc<Clients>, number: u64) -> Worker {
         let sessions = number.is_multiple_of(2);
         let (client, rng) = (clients.client(sessions), clients.rng(number));
-        Worker { clients, client, number, rng, sessions, seen: 0, serial: 0 }
+        let compactor = if clients.plan.auth { clients.client_as(ROOT, false) } else { client.clone() };
+        Worker { clients, client, compactor, number, rng, sessions, seen: 0, serial: 0 }
     }
 
     async fn request(&mut self) {
@@ -152,7 +155,7 @@ impl Worker {
         let upto = self.seen.saturating_sub(20);
         if upto > 0 {
             let options = self.options();
-            let compacted = self.client.compact(upto, options).await;
+            let compacted = self.compactor.compact(upto, options).await;
             let outcome = compacted.err().map_or("ok", |error| Outcome::of(error).name());
             self.clients.world.cover_call("compact", outcome);
         }
