@@ -111,7 +111,9 @@ pub fn run(cli: Cli) -> LocalBoxFuture<'static, ExitCode> {
 
 async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
     let mut global = cli.global;
-    if global.uses_endpoints && matches!(cli.command, Command::Client(_) | Command::Backup(_)) {
+    if global.uses_endpoints
+        && matches!(cli.command, Command::Client(_) | Command::Access(_) | Command::Backup(_))
+    {
         // A user who names the endpoints on the command line does not count on etcdctl's variables.
         let is_relevant = |warning: &String| !global.endpoints_explicit || !warning.starts_with("ETCDCTL_");
         variable_warnings(false).into_iter().filter(is_relevant).for_each(note);
@@ -128,6 +130,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         Command::Serve(args) => serve::serve(*args, out).await,
         Command::Cluster(args) => cluster::run(args, global, out).await,
         Command::Client(command) => command.run(global, out).await,
+        Command::Access(command) => command.run(global, out).await,
         Command::Console(args) => quorate_console::console::run(args, global, out).await,
         #[cfg(feature = "lab")]
         Command::Playground(args) => quorate_console::playground::run(args, global, out).await,

@@ -36,8 +36,8 @@ use quorate_types::MemberChange;
 
 pub use self::{
     args::{
-        ClientCommand, GlobalArgs, GuardLockedArgs, MemberCommand, OutputForm, RunHealthCheckArgs,
-        RunLockedArgs, parsers::duration,
+        AccessCommand, ClientCommand, GlobalArgs, GuardLockedArgs, MemberCommand, OutputForm,
+        RunHealthCheckArgs, RunLockedArgs, parsers::duration,
     },
     context::Context,
     credentials::SECRET_VARIABLES,
@@ -68,15 +68,27 @@ impl ClientCommand {
             Self::Scan(args) => kv::scan(context, args).await,
             Self::Compact { revision } => kv::compact(context, revision).await,
             Self::Import(args) => import::run(context, args).await,
-            Self::User(command) => auth::user::run(context, command).await,
-            Self::Role(command) => auth::role::run(context, command).await,
-            Self::Auth(command) => auth::run(context, command).await,
             Self::Status { stages } => cluster::status(context, stages).await,
             Self::Members => cluster::members(context).await,
             Self::Member(command) => member::run(context, command).await,
             Self::TransferLeader { id } => member::change(context, MemberChange::Lead(id), false).await,
             Self::Upgrade => member::upgrade(context).await,
             Self::Hash { revision } => cluster::hash(context, revision).await,
+        }
+    }
+}
+
+impl AccessCommand {
+    /// Like [`ClientCommand::run`].
+    ///
+    /// # Errors
+    /// Fails if a password cannot be read, a call fails, or the answer cannot be printed.
+    pub async fn run(self, global: GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
+        let context = &mut Context::new(global, out, false)?;
+        match self {
+            Self::User(command) => auth::user::run(context, command).await,
+            Self::Role(command) => auth::role::run(context, command).await,
+            Self::Auth(command) => auth::run(context, command).await,
         }
     }
 }

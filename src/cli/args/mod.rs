@@ -3,7 +3,9 @@
 use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Parser, Subcommand};
-use quorate_commands::{ClientCommand, GlobalArgs, GuardLockedArgs, RunHealthCheckArgs, RunLockedArgs};
+use quorate_commands::{
+    AccessCommand, ClientCommand, GlobalArgs, GuardLockedArgs, RunHealthCheckArgs, RunLockedArgs,
+};
 use quorate_console::console::{self, ConsoleArgs};
 #[cfg(feature = "lab")]
 use quorate_console::playground::{self, PlaygroundArgs};
@@ -41,6 +43,8 @@ pub enum Command {
     Cluster(ClusterArgs),
     #[command(flatten)]
     Client(ClientCommand),
+    #[command(flatten)]
+    Access(AccessCommand),
     /// Show the members, keys, locks and leases of a cluster in a browser.
     #[command(after_help = console::HELP)]
     Console(ConsoleArgs),

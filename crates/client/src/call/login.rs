@@ -82,7 +82,7 @@ pub(crate) enum Tokens {
     /// The client has no credentials, or only a certificate.
     None,
     Fixed(Token),
-    Renewed(Mutex<Account>),
+    Renewed(Box<Mutex<Account>>),
 }
 
 /// A password, and the state of the logins with it.
@@ -122,7 +122,7 @@ impl Tokens {
             Some(Proof::Password { user, .. }) if user.is_empty() => {
                 return Err(Refusal::EmptyUserName.into());
             }
-            Some(Proof::Password { user, password }) => Tokens::Renewed(Mutex::new(Account {
+            Some(Proof::Password { user, password }) => Tokens::Renewed(Box::new(Mutex::new(Account {
                 user,
                 password,
                 current: None,
@@ -130,7 +130,7 @@ impl Tokens {
                 pending: None,
                 refused: None,
                 paused_until: None,
-            })),
+            }))),
         })
     }
 

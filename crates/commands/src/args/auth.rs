@@ -8,6 +8,21 @@ use quorate_types::Access;
 use super::{KeyArgs, parsers::one_of};
 use crate::help;
 
+/// The commands for users and roles.
+#[derive(Debug, Subcommand)]
+#[non_exhaustive]
+pub enum AccessCommand {
+    /// Add, list and delete users, and set their passwords and roles.
+    #[command(subcommand, after_help = help::USER)]
+    User(UserCommand),
+    /// Add, list and delete roles, and set what they allow.
+    #[command(subcommand, after_help = help::ROLE)]
+    Role(RoleCommand),
+    /// Turn authentication on or off, or log in.
+    #[command(subcommand, after_help = help::AUTH)]
+    Auth(AuthCommand),
+}
+
 /// Subcommands of `user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {

@@ -66,15 +66,6 @@ pub enum ClientCommand {
     /// Copy data from a running etcd cluster, and follow its changes until stopped.
     #[command(after_help = help::IMPORT)]
     Import(ImportArgs),
-    /// Add, list and delete users, and set their passwords and roles.
-    #[command(subcommand, after_help = help::USER)]
-    User(UserCommand),
-    /// Add, list and delete roles, and set what they allow.
-    #[command(subcommand, after_help = help::ROLE)]
-    Role(RoleCommand),
-    /// Turn authentication on or off, or log in.
-    #[command(subcommand, after_help = help::AUTH)]
-    Auth(AuthCommand),
     /// Show each member's role, log position, lag and sizes.
     #[command(after_help = help::STATUS)]
     Status {

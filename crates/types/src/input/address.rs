@@ -137,7 +137,7 @@ fn authority(text: &str) -> Result<&str, String> {
         return Err(format!("leave out {:?}", &text[at..]));
     }
     if text.contains('@') {
-        return Err("there are no users or passwords; leave out the part up to @".into());
+        return Err("an address has no users or passwords; leave out the part up to @".into());
     }
     if text.contains('=') {
         return Err("leave out the part up to =".into());
