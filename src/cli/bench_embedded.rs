@@ -9,7 +9,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use quorate_commands::{Failure, OutputForm, output};
+use quorate_commands::{Failure, OutputForm, output, signals::Signals};
 use quorate_lab::cli::EmbeddedRun;
 use quorate_types::{Error, Level};
 use serde::Serialize;
@@ -60,6 +60,8 @@ struct Report {
     leader: Comparison,
     /// The same at a follower with local reads, while the leader is written to.
     follower: Comparison,
+    /// The rate that those writes reached. They are made one at a time.
+    puts_per_s: f64,
     /// A put with local reads against one without.
     put: Comparison,
 }
@@ -69,14 +71,19 @@ pub(super) async fn run(
     form: OutputForm,
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
-    let report = measure(&run).await?;
+    let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
+    // Dropping the clusters deletes their data.
+    let report = tokio::select! {
+        report = measure(&run) => report?,
+        signal = signals.next() => return Err(Failure::new(3, format!("stopped by {signal}"))),
+    };
     if form == OutputForm::Json {
         output::json(out, &report)?;
         return Ok(ExitCode::SUCCESS);
     }
     let rows = [
         report.leader.row("lease against eventual, at the leader"),
-        report.follower.row(&format!("the same at a follower, {} puts/s", run.writes_per_s)),
+        report.follower.row(&format!("the same at a follower, {:.0} puts/s", report.puts_per_s)),
         report.put.row("put with local reads against none"),
     ];
     writeln!(out, "{}", output::table(&["", "P50", "BASELINE", "RATIO", "LOCAL"], rows.into_iter()))?;
@@ -95,11 +102,14 @@ async fn measure(run: &EmbeddedRun) -> Result<Report, Error> {
     compare_puts(&leaders, &value, run.warmup).await?;
     let each = run.duration / 3;
     let at_leader = compare_reads(&leaders[1], each).await?;
+    let (began, mut puts) = (Instant::now(), 0);
     let at_follower = tokio::select! {
         compared = compare_reads(&follower, each) => compared?,
-        error = keep_writing(&leaders[0], &value, run.writes_per_s) => return Err(error),
+        error = keep_writing(&leaders[0], &value, run.writes_per_s, &mut puts) => return Err(error),
     };
-    Ok(Report { leader: at_leader, follower: at_follower, put: compare_puts(&leaders, &value, each).await? })
+    let puts_per_s = f64::from(puts) / began.elapsed().as_secs_f64();
+    let put = compare_puts(&leaders, &value, each).await?;
+    Ok(Report { leader: at_leader, follower: at_follower, puts_per_s, put })
 }
 
 /// Compares reads from the lease with `eventual` ones.
@@ -143,8 +153,8 @@ async fn put(node: &Node, value: &[u8]) -> Result<Duration, Error> {
     Ok(began.elapsed())
 }
 
-/// Writes until a write fails.
-async fn keep_writing(node: &Node, value: &[u8], per_second: u32) -> Error {
+/// Writes until a write fails, and counts the writes in `puts`.
+async fn keep_writing(node: &Node, value: &[u8], per_second: u32, puts: &mut u32) -> Error {
     let mut ticks = interval(Duration::from_secs(1) / per_second);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     loop {
@@ -152,5 +162,6 @@ async fn keep_writing(node: &Node, value: &[u8], per_second: u32) -> Error {
         if let Err(error) = put(node, value).await {
             return error;
         }
+        *puts += 1;
     }
 }

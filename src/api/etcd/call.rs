@@ -130,6 +130,9 @@ pub fn with_evidence<T>(answer: T, evidence: &Evidence) -> Response<T> {
     let mut response = Response::new(answer);
     let metadata = response.metadata_mut();
     metadata.insert("quorate-level", from_static(evidence.level_served.name()));
+    if evidence.is_from_own_lease() {
+        metadata.insert("quorate-own-lease", from_static("true"));
+    }
     if let Some(age) = evidence.staleness_bound {
         let mut age = AsciiMetadataValue::from(age.as_nanos().div_ceil(1_000_000) as u64);
         // The value rarely repeats, so HPACK must not index it.

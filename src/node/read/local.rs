@@ -17,6 +17,9 @@ use crate::{
     },
 };
 
+/// The shortest pause between two requests for a grant that is about to end.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+
 impl Node {
     /// Reports this member's decisions about leases to the simulator.
     #[doc(hidden)]
@@ -99,6 +102,8 @@ pub async fn keep_lease(node: Arc<Inner>) -> Infallible {
             Leader::Other(id, peer) => _ = node.borrow_from(id, &peer).await,
             Leader::Unknown => {}
         }
-        sleep(node.config.heartbeat).await;
+        // The leader's timeouts, and so its lease, may be much shorter than this member's.
+        let in_time = node.read_leases.borrowed_for().map_or(Duration::MAX, |rest| (rest / 3).max(PAUSE_MIN));
+        sleep(node.config.heartbeat.min(in_time)).await;
     }
 }

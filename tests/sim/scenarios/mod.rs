@@ -288,12 +288,6 @@ impl Stage {
         self.order(move |sim| sim.partition(a, b)).await;
     }
 
-    /// Delays all messages between two members until the link is released.
-    pub async fn hold_link(&self, a: u64, b: u64) {
-        let (a, b) = (self.member(a).name(), self.member(b).name());
-        self.order(move |sim| sim.hold(a, b)).await;
-    }
-
     /// Delivers the delayed messages between two members, and those that follow.
     pub async fn release_link(&self, a: u64, b: u64) {
         let (a, b) = (self.member(a).name(), self.member(b).name());

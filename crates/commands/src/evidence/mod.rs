@@ -15,6 +15,7 @@ pub fn describe_read(evidence: &Evidence) -> String {
     };
     let mut parts =
         vec![format!("{served} via {} by member {served_by} ({})", mechanism.name(), role.name())];
+    parts.extend(evidence.is_from_own_lease().then(|| "from its own lease".to_owned()));
     parts.push(match evidence.leader_id {
         Some(leader) => format!("leader {leader}"),
         None => "no leader known".to_owned(),

@@ -5,7 +5,7 @@
 
 mod file;
 
-use std::{collections::BTreeSet, fmt::Display, ops, path::PathBuf};
+use std::{collections::BTreeSet, fmt::Display, path::PathBuf};
 
 use clap::{Arg, Args, builder::BoolishValueParser};
 use quorate_commands::byte_size::parse as byte_size;
@@ -86,8 +86,9 @@ pub struct ConfigFlags {
     join: Vec<String>,
     /// With --join: stay a read replica, without a vote
     #[arg(long, env = "QUORATE_LEARNER", value_parser = BoolishValueParser::new())]
-    #[serde(skip_serializing_if = "ops::Not::not")]
-    learner: bool,
+    #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true)]
+    learner: Option<bool>,
     /// With --join: id of the member to replace, which leaves as soon as the new member has caught up
     #[arg(long, env = "QUORATE_REPLACE", value_name = "ID")]
     replace: Option<u64>,
@@ -174,8 +175,9 @@ struct UserFlags {
     audit_log: Option<PathBuf>,
     /// With --audit-log: also log each write, with its keys but without its values
     #[arg(long, env = "QUORATE_AUDIT_WRITES", value_parser = BoolishValueParser::new())]
-    #[serde(skip_serializing_if = "ops::Not::not")]
-    audit_writes: bool,
+    #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true)]
+    audit_writes: Option<bool>,
 }
 
 /// Options for timeouts and clocks.
@@ -205,8 +207,9 @@ struct TimingFlags {
     staleness_interval: Option<String>,
     /// Answer lease reads without asking the leader; every write then waits for this member
     #[arg(long, env = "QUORATE_LOCAL_READS", value_parser = BoolishValueParser::new())]
-    #[serde(skip_serializing_if = "ops::Not::not")]
-    local_reads: bool,
+    #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    #[arg(hide_possible_values = true)]
+    local_reads: Option<bool>,
     /// Former name of --staleness-interval
     #[arg(long, env = "QUORATE_CERTIFICATE_INTERVAL", value_parser = duration, value_name = "TIME")]
     certificate_interval: Option<String>,
