@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_store::state::{Applied, Command, Outcome};
-use quorate_types::{Error, MemberChange, NodeId, Refusal};
+use quorate_types::{Error, MemberChange, NewMember, NodeId, Refusal};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
@@ -110,7 +110,22 @@ impl AuditedCall {
     /// Begins the line about a change of the members.
     pub fn member_change(self: &Arc<Self>, change: &MemberChange, user: Option<&str>, id: &str) -> Box<Line> {
         let mut line = self.line(Event::Admin, user, id);
-        line.add("change", cut(&format!("{change:?}")));
+        let (name, member) = match change {
+            MemberChange::Add(_) => ("add_member", None),
+            MemberChange::Promote(id) => ("promote_member", Some(id)),
+            MemberChange::Demote(id) => ("demote_member", Some(id)),
+            MemberChange::Remove(id) => ("remove_member", Some(id)),
+            MemberChange::Update { id, .. } => ("update_member", Some(id)),
+            MemberChange::Lead(id) => ("transfer_leader", Some(id)),
+            MemberChange::Upgrade => ("upgrade", None),
+        };
+        line.add("change", name);
+        line.details.extend(member.map(|id| ("of_member".to_owned(), (*id).into())));
+        if let MemberChange::Add(NewMember { peer_addr, .. }) | MemberChange::Update { peer_addr, .. } =
+            change
+        {
+            line.add("peer_addr", cut(peer_addr));
+        }
         line
     }
 
@@ -175,6 +190,14 @@ impl Line {
 
 impl Drop for Line {
     fn drop(&mut self) {
+        // Users of etcdctl write `name:password`, which a client may send as the name.
+        if self.event == Event::Login
+            && self.outcome != OK
+            && let Some(name) = &mut self.user
+            && let Some(colon) = name.find(':')
+        {
+            name.replace_range(colon + 1.., "…");
+        }
         let AuditedCall { log, method, address, has_line } = &*self.call;
         let is_redundant = self.is_superseded || (has_line.swap(true, Relaxed) && self.is_fallback);
         if is_redundant || self.sender().is_some_and(|sender| !log.allows(sender)) {

@@ -20,7 +20,10 @@ use quorate_types::{CallOptions, Error, ROOT, Secret};
 use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use crate::node::{Inner, Node, data_dir::identity::has_identity, login::hash_password};
+use crate::{
+    audit::AuditedCall,
+    node::{Inner, Node, data_dir::identity::has_identity, login::hash_password},
+};
 
 /// The file with the hash.
 const REQUEST: &str = "reset-root-request";
@@ -81,13 +84,17 @@ async fn await_answer(data_dir: &Path, hash: &str) -> String {
 /// Carries out the requests that appear in this member's data directory.
 pub async fn serve(node: Arc<Inner>) -> Infallible {
     let member = Node::trusted(node.clone());
+    // The command that left this request may have been interrupted, and then nobody would learn the password.
+    take(node.dir.join(REQUEST)).await;
     loop {
         sleep(POLL_INTERVAL).await;
         let Some(hash) = take(node.dir.join(REQUEST)).await else { continue };
         warn!("resetting the password of root, as a file in the data directory requests");
         let update = AuthUpdate::SetPassword { user: ROOT.to_owned(), password_hash: Some(hash.clone()) };
         let options = CallOptions { timeout: Some(COMMIT_TIMEOUT), ..CallOptions::default() };
-        let error = member.update_auth(update, options).await.err().map(|error| error.to_string());
+        let audited = node.audit_log.as_ref().map(|log| AuditedCall::new(log, "reset-root", None));
+        let updated = member.clone().audited_as(audited.as_ref()).update_auth(update, options).await;
+        let error = updated.err().map(|error| error.to_string());
         if let Err(error) = leave(node.dir.join(ANSWER), hash + &error.unwrap_or_default()).await {
             warn!(%error, "cannot answer the request to reset the password of root");
         }

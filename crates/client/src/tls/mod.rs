@@ -87,6 +87,11 @@ impl TlsFiles {
         (self != TlsFiles::default()).then_some(self)
     }
 
+    /// Returns the user whom the certificate names, if there is a certificate that can be read.
+    pub fn user(&self) -> Option<String> {
+        user_name(files::certificates(&self.cert).ok()?.first()?)
+    }
+
     fn read(&self) -> Result<Certificates, String> {
         let ca = if is_none(&self.ca) { Vec::new() } else { files::certificates(&self.ca)? };
         let identity = match (is_none(&self.cert), is_none(&self.key)) {

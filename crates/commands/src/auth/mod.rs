@@ -33,12 +33,20 @@ async fn enable(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     if !root.roles.iter().any(|role| role == ROOT) {
         apply(context, AuthChange::GrantRole { user: ROOT.into(), role: ROOT.into() }).await?;
     }
-    if !root.has_password && context.global.tls_cert.is_none() {
-        let why = "the user root has no password, and this connection has no certificate, so nobody might be able to \
-                   log in: run `quorate user passwd root`, or use root's certificate with --tls-cert";
+    if !root.has_password && !is_certified_as_root(context).await? {
+        let why = "the user root has no password, and this connection has no certificate of a user with the role root, \
+                   so nobody might be able to log in: run `quorate user passwd root`, or use root's certificate with --tls-cert";
         return Err(Failure::usage(why));
     }
     change(context, AuthChange::Enable, "authentication is enabled").await
+}
+
+async fn is_certified_as_root(context: &mut Context<'_>) -> Result<bool, Error> {
+    let Some(name) = context.global.tls().and_then(|files| files.user()) else { return Ok(false) };
+    match context.client.user(&name, context.options()).await {
+        Err(error) if error.refusal() == Some(Refusal::UserNotFound) => Ok(false),
+        user => Ok(user?.roles.iter().any(|role| role == ROOT)),
+    }
 }
 
 async fn status(context: &mut Context<'_>) -> Result<ExitCode, Failure> {

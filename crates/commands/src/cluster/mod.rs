@@ -310,6 +310,7 @@ fn require_one<T>(answers: Answers<T>) -> Result<(), Failure> {
     for error in answers.into_iter().filter_map(|(_, answer)| answer.err()) {
         match error {
             Error::Connection { endpoint, why, .. } => unreached.insert(endpoint, why),
+            error if error.refusal().is_some() => return Err(Failure { object: None, ..error.into() }),
             error => return Err(Failure::new(3, error)),
         };
     }
