@@ -32,9 +32,10 @@ fn subcommands(help: &str) -> impl Iterator<Item = &str> {
 
 fn flags(help: &str) -> impl Iterator<Item = &str> {
     let words = indented(help.lines(), &[2, 6]).map(|line| line.split(' '));
+    // A flag is listed as `-o,`, `--output` or `--learner[=<BOOL>]`.
     words
         .flat_map(|words| words.take_while(|word| word.starts_with('-')))
-        .map(|flag| flag.trim_end_matches(','))
+        .filter_map(|flag| flag.split([',', '[']).next())
 }
 
 /// The possible values of arguments, which are listed as `- name: description`.
