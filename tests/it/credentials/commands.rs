@@ -58,6 +58,8 @@ async fn users_and_roles_are_administered_and_refusals_have_their_exit_codes() {
     run(APP, "put app/a 1").expect(0);
     assert_eq!(run(APP, "get b -o json").expect(5).json()["error"]["reason"], "permission_denied");
     assert!(run(&[], "get app/a").expect(5).stderr.contains("--user"));
+    run(&[], "status").expect(5);
+    run(APP, "hash").expect(5);
     run(ROOT, "user add other --no-password --role mistyped").expect(1);
     run(ROOT, "user get other").expect(1);
     run(ROOT, "role add app").expect(2);
@@ -97,4 +99,19 @@ async fn a_password_has_several_ways_in_and_none_out_to_a_child() {
         assert!(done.stdout.contains("QUORATE_USER=app") && !done.stderr.contains("ignored"), "{done:?}");
         assert!(!done.stdout.contains("app's secret") && !done.stdout.contains(token.trim()), "{done:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_whose_user_is_deleted_learns_why_it_has_lost_its_lock() {
+    let cluster = start().await;
+    let deletes_app = format!(
+        "'{}' --endpoints {} --user root --password-file \"$0\" user delete app && sleep 600",
+        cli::command().get_program().display(),
+        cluster.client_addr(1),
+    );
+    let password = file(ROOT[1].1);
+    let mut lock = command(&cluster, APP, "lock app/lock --ttl 5s -- sh -c");
+    lock.arg(deletes_app).arg(password.path());
+    let done = cli::finish(lock).expect(4);
+    assert!(done.stderr.contains("cannot renew the lock") && done.stderr.contains("password"), "{done:?}");
 }

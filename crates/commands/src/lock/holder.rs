@@ -128,7 +128,11 @@ impl<'a> Holder<'a, '_> {
             // The lock expired while the command ran, so another client may have held it too.
             (_, Err(lost @ Error::LockLost { .. }), _) => End::Lost(Failure::lock_lost(&lost)),
             (Exit::Unhealthy, _, Some(health)) => End::Lost(health.failure()),
-            (Exit::LockLost | Exit::Unhealthy, ..) => {
+            (Exit::LockLost | Exit::Unhealthy, released, _) => {
+                // What refuses the release has refused the renewals too.
+                if let Some(error) = released.err().filter(|error| error.refusal().is_some()) {
+                    note(format_args!("cannot renew the lock: {error}"));
+                }
                 End::Lost(Failure::lock_lost(&Error::LockLost { owner_key, token, current_token: 0 }))
             }
             (Exit::Code(code), released, _) => {
