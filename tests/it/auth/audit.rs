@@ -15,6 +15,7 @@ async fn lines(audit_writes: bool) -> Vec<Value> {
         Fixture::start_with(|config| (config.audit_log, config.audit_writes) = (path.clone(), audit_writes));
     let Fixture { mut cluster, nobody, root, ann, .. } = fixture.await;
     nobody.call("Auth.Login", json!({ "user": "eve", "password": "a guess" })).await;
+    nobody.call("Auth.Login", json!({ "user": "eve:a guess", "password": "x" })).await;
     nobody.call("KV.Range", key("ann/a")).await;
     ann.call("KV.Put", json!({ "key": "ann/a", "value": "a value" })).await.served();
     ann.call("KV.Range", key("ann/a")).await.served();
@@ -42,6 +43,7 @@ fn summary(line: &Value) -> String {
 async fn logins_refusals_and_administration_get_one_line_each_and_writes_on_request() {
     let mut expected = vec![
         "login eve quorate.v1.Auth/Login login_failed",
+        "login eve:… quorate.v1.Auth/Login login_failed",
         "refused - etcdserverpb.KV/Range no_credentials",
         "write ann etcdserverpb.KV/Put ok",
         "refused ann quorate.v1.Kv/Pipeline permission_denied",
@@ -51,9 +53,9 @@ async fn logins_refusals_and_administration_get_one_line_each_and_writes_on_requ
     ];
     let all = lines(true).await;
     assert_eq!(all.iter().map(summary).collect::<Vec<_>>(), expected);
-    assert_eq!(all[2]["puts"], json!(["ann/a"]));
-    assert_eq!(["change", "of_user", "role"].map(|field| &all[5][field]), ["grant_role", "ann", "bob"]);
-    expected.remove(2);
+    assert_eq!(all[3]["puts"], json!(["ann/a"]));
+    assert_eq!(["change", "of_user", "role"].map(|field| &all[6][field]), ["grant_role", "ann", "bob"]);
+    expected.remove(3);
     assert_eq!(lines(false).await.iter().map(summary).collect::<Vec<_>>(), expected);
 }
 

@@ -64,6 +64,24 @@ async fn grpc_and_the_gateway_agree_on_a_certificate_until_and_after_its_user_is
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_root_without_a_password_must_enable_authentication_with_its_own_certificate() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path()).await;
+    issue(dir.path(), &[&["client", "root"], &["client", "ann"]]);
+    let run = |user, arguments: &[&str]| {
+        let TlsFiles { ca, cert, key } = files(dir.path(), user);
+        let mut command = cli::command();
+        command.args(["--endpoints", &cluster.endpoints()[0], "--timeout", "30s"]).args(arguments);
+        command.arg("--tls-ca").arg(ca).arg("--tls-cert").arg(cert).arg("--tls-key").arg(key);
+        cli::finish(command)
+    };
+    run("ann", &["user", "add", "root", "--no-password"]).expect(0);
+    assert!(run("ann", &["auth", "enable"]).expect(2).stderr.contains("quorate user passwd root"));
+    run("root", &["auth", "enable"]).expect(0);
+    run("ann", &["get", "key"]).expect(5);
+}
+
 /// GHSA-6vch-q96h-7gc3.
 #[tokio::test(flavor = "multi_thread")]
 async fn both_ports_give_up_a_handshake_that_stalls() {

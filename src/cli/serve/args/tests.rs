@@ -38,6 +38,17 @@ fn options_override_the_file_which_overrides_the_defaults() {
 }
 
 #[test]
+fn a_switch_overrides_the_file_in_both_directions() {
+    let (on, off) = (file("local_reads = true"), file("local_reads = false"));
+    let local_reads = |file: &tempfile::NamedTempFile, flags: &[&str]| {
+        let path = file.path().to_str().expect("UTF-8");
+        load(&[&["--config", path], flags].concat()).expect("loads").local_reads
+    };
+    assert!(local_reads(&on, &[]) && local_reads(&off, &["--local-reads"]));
+    assert!(!local_reads(&off, &[]) && !local_reads(&on, &["--local-reads=false"]));
+}
+
+#[test]
 fn without_arguments_the_member_forms_a_cluster_of_its_own() {
     assert_eq!(load(&[]).expect("loads"), Config::standalone(STANDALONE_DIR));
     let config = load(&["--data-dir", "data", "--heartbeat", "30ms"]).expect("loads");
