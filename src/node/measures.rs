@@ -16,7 +16,10 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::{Inner, Node, QueueLoad, call::Call};
 use crate::{
-    raft::traffic::PeerTraffic, stages::Histogram, trace::Tracer, transport::Connections,
+    raft::{read_lease::ReadLeases, traffic::PeerTraffic},
+    stages::Histogram,
+    trace::Tracer,
+    transport::Connections,
     watch::WATCHES_BYTES_MAX,
 };
 
@@ -76,6 +79,10 @@ impl Node {
 
     pub(crate) fn tracer(&self) -> &Tracer {
         &self.inner.tracer
+    }
+
+    pub(crate) fn read_leases(&self) -> &ReadLeases {
+        &self.inner.read_leases
     }
 
     /// Returns the traffic with each other member.

@@ -10,6 +10,7 @@ use futures::future::join_all;
 use quorate_client::env::{Moment, to_machine_time};
 use quorate_types::{NodeId, mutant::Mutant};
 use tokio::time::timeout;
+use tracing::warn;
 
 use super::{Cause, Event, Lease, Position, ReadLeases};
 use crate::raft::peer_clients::PeerClients;
@@ -22,12 +23,16 @@ pub(super) struct Grants {
     followers: BTreeMap<NodeId, Follower>,
     /// The highest position that the gate has let through. Nothing beyond it is committed.
     passed: Position,
+    /// How many grants the gate has had to outwait.
+    stalls: u64,
 }
 
 #[derive(Default)]
 struct Follower {
     received: Position,
     grant: Option<Grant>,
+    /// The last grant that was counted as a stall.
+    outwaited: Option<Grant>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -48,6 +53,18 @@ impl Grants {
     fn highest_received(&self) -> Position {
         self.followers.values().map(|follower| follower.received).max().unwrap_or_default()
     }
+
+    /// Counts and logs the grants that have held up `position` since `began`, and have ended without its receipt.
+    fn record_stalls(&mut self, position: Position, began: Moment) {
+        for (member, follower) in self.followers.iter_mut().filter(|(_, f)| f.received < position) {
+            if follower.grant.is_some_and(|grant| began < grant.ends) && follower.outwaited != follower.grant
+            {
+                follower.outwaited = follower.grant;
+                self.stalls += 1;
+                warn!(member, "writes have waited until the read lease of a silent member ended");
+            }
+        }
+    }
 }
 
 impl ReadLeases {
@@ -55,16 +72,31 @@ impl ReadLeases {
     pub async fn pass_gate(&self, member: NodeId, position: Position) {
         // The receipt is recorded first, because another member's acknowledgement may be waiting for it.
         self.record_receipt(member, position);
+        let began = self.env.now();
         self.wait(|grants, now| {
             let is_open = position <= grants.passed || Mutant::GateOpen.is_on();
             let closed_until = grants.last_end(now, |follower| !is_open && follower.received < position);
             if closed_until.is_none() {
+                if !is_open {
+                    grants.record_stalls(position, began);
+                }
                 grants.passed = grants.passed.max(position);
                 self.report(Event::Passed(position));
             }
             closed_until
         })
         .await;
+    }
+
+    /// How many members hold a grant of this one, so that writes wait for them.
+    pub fn borrowers(&self) -> usize {
+        let (now, grants) = (self.env.now(), self.grants.lock());
+        grants.followers.values().filter(|f| f.grant.is_some_and(|grant| now < grant.ends)).count()
+    }
+
+    /// How often writes have waited for the end of a grant.
+    pub fn stalls(&self) -> u64 {
+        self.grants.lock().stalls
     }
 
     fn record_receipt(&self, member: NodeId, position: Position) {

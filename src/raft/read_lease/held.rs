@@ -135,6 +135,11 @@ impl ReadLeases {
         held.exposed = held.exposed.max(position);
     }
 
+    /// Whether this member holds a lease, its own or a borrowed one.
+    pub fn is_held(&self) -> bool {
+        self.held.read().valid_at(self.env.now()).is_some()
+    }
+
     /// The rest of the grant that this member has borrowed, if it has one.
     pub fn borrowed_for(&self) -> Option<Duration> {
         let now = self.env.now();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::{Error, Level, Node, testing::Cluster};
 use tokio::time::{sleep, timeout};
 
-use crate::support::SOON;
+use crate::support::{SOON, eventually};
 
 /// Starts three members. Those with one of these ids read locally.
 async fn start(local: &[u64]) -> Result<Cluster, Error> {
@@ -27,6 +27,11 @@ async fn read_locally(node: &Node) -> Option<bytes::Bytes> {
         }
     };
     timeout(SOON, reading).await.expect("a local read")
+}
+
+fn metric(node: &Node, name: &str) -> f64 {
+    let page = node.metrics().to_string();
+    page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect("the metric")
 }
 
 #[tokio::test]
@@ -67,7 +72,28 @@ async fn a_write_outwaits_the_lease_of_a_member_that_is_cut_off() -> Result<(), 
     others.put("k", "new").timeout(SOON).await?;
     let late = reader.get("k").at(Level::Lease).timeout(Duration::from_millis(100)).await;
     assert!(late.is_err(), "the member cannot have the write: {late:?}");
+    assert_eq!(metric(&reader, "quorate_read_lease_held"), 0.0);
     cluster.heal(3);
     assert_eq!(read_locally(&reader).await, Some("new".into()));
+    Ok(())
+}
+
+#[tokio::test]
+async fn the_leader_counts_its_borrowers_and_the_stalls_that_they_cause() -> Result<(), Error> {
+    let cluster = start(&[1, 2, 3]).await?;
+    // On a loaded machine, a grant may end or the leader may change before the write.
+    eventually("a write outwaits a grant", SOON, async || {
+        let leader = cluster.leader().await.map_err(|error| error.to_string())?;
+        if metric(&leader, "quorate_read_lease_borrowers") < 2.0 {
+            return Err("a member has no grant".to_owned());
+        }
+        let (silent, before) = (leader.id() % 3 + 1, metric(&leader, "quorate_read_lease_stalls_total"));
+        cluster.isolate(silent);
+        let _ = leader.put("k", "v").await;
+        cluster.heal(silent);
+        let stalls = metric(&leader, "quorate_read_lease_stalls_total") - before;
+        if stalls > 0.0 { Ok(()) } else { Err("no stall".to_owned()) }
+    })
+    .await;
     Ok(())
 }

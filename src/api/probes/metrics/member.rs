@@ -20,6 +20,7 @@ pub fn add(samples: &mut Samples, node: &Node, status: &Status) {
     add_readiness(samples, Some(status));
     add_role(samples, node, status);
     add_log(samples, status);
+    add_read_leases(samples, node);
     add_data(samples, status);
     add_memory(samples, node, status);
     add_backups(samples, status);
@@ -62,6 +63,19 @@ fn add_log(samples: &mut Samples, status: &Status) {
     let help = "How many log entries a follower is behind, according to the leader";
     let lag = status.lag.iter().map(|lag| (label("member", lag.id), lag.entries as f64));
     samples.gauges("quorate_follower_lag", help, lag);
+}
+
+fn add_read_leases(samples: &mut Samples, node: &Node) {
+    let leases = node.read_leases();
+    samples.flag(
+        "quorate_read_lease_held",
+        "1 if the member holds a lease for local reads",
+        leases.is_held(),
+    );
+    let help = "The members with local reads for which this leader's writes wait";
+    samples.gauge("quorate_read_lease_borrowers", help, leases.borrowers() as f64);
+    let help = "How often writes have waited until the read lease of a silent member ended";
+    samples.counter("quorate_read_lease_stalls_total", help, leases.stalls());
 }
 
 fn add_data(samples: &mut Samples, status: &Status) {
