@@ -112,6 +112,6 @@ async fn a_holder_whose_user_is_deleted_learns_why_it_has_lost_its_lock() {
     let password = file(ROOT[1].1);
     let mut lock = command(&cluster, APP, "lock app/lock --ttl 5s -- sh -c");
     lock.arg(deletes_app).arg(password.path());
-    let done = cli::finish(lock).expect(4);
+    let done = cli::finish(lock).expect(3);
     assert!(done.stderr.contains("cannot renew the lock") && done.stderr.contains("password"), "{done:?}");
 }
