@@ -15,6 +15,9 @@
       takes. Fails if the restored state has a different hash.
   tls [--turns 3]
       The cost of puts and gets with and without mutual TLS, in alternating runs.
+  auth [--turns 15]
+      The cost of puts and gets with and without authentication, in alternating runs, and the latency
+      of a round of heartbeats during a flood of logins.
   overload [--clients N]
       Goodput of puts with a deadline of 300 ms: at its peak, with ten times the clients, and a second
       after the extra clients stop. --clients sets the load at the peak instead of searching for it.
@@ -29,7 +32,7 @@ afterwards. Results go to standard output as a Markdown table, progress to stand
 QUORATE_BIN selects the binary (default target/release/quorate). Needs only Python's standard
 library.
 """
-import argparse, json, os, re, shutil, signal, socket, statistics, subprocess, sys, tempfile, time
+import argparse, http.client, json, os, re, shutil, signal, socket, statistics, subprocess, sys, tempfile, time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -402,6 +405,60 @@ def tls(options):
         row(name, *map(round, rates), *(f"{us:.1f}" for us in cpu), f"{cpu[1] / cpu[0]:.2f}")
 
 
+def auth(options: argparse.Namespace) -> None:
+    # Credentials are ignored while authentication is off, and each command reads them from these variables.
+    os.environ["QUORATE_PASSWORD"] = os.environ["QUORATE_NEW_PASSWORD"] = os.urandom(16).hex()
+    workloads = {"put": ["put"], "get": ["get", "--route", "leader"]}
+    costs: dict[str, list[dict[str, float]]] = {name: [] for name in workloads}
+    with Cluster() as cluster:
+        for command in ["user add root", "role add bench", "role grant bench readwrite bench/ --prefix",
+                        "user add bench --role bench"]:
+            cluster.run(*command.split())
+        for turn in range(options.turns):
+            log(f"turn {turn + 1}")
+            for name, workload in workloads.items():
+                costs[name].append({})
+                for switch in ("enable", "disable")[::1 if turn % 2 else -1]:
+                    cluster.run("--user", "root", "auth", switch, check=False)
+                    assert cluster.run("auth", "status")["enabled"] == (switch == "enable")
+                    run = cluster.measured(*workload, "--plain", "--user", "bench", "--duration", "1s", "--warmup", "300ms")
+                    costs[name][-1][switch] = run["server_cpu_us_per_op"]
+        row("operation", "CPU µs, off", "CPU µs, on", "median of the ratios")
+        row(*["---"] * 4)
+        for name, turns in costs.items():
+            off, on = (statistics.median(turn[switch] for turn in turns) for switch in ("disable", "enable"))
+            row(name, f"{off:.1f}", f"{on:.1f}", f"{statistics.median(t['enable'] / t['disable'] for t in turns):.2f}")
+        cluster.run("--user", "root", "auth", "enable", check=False)
+        print()
+        login_flood(cluster)
+
+
+def login_flood(cluster: Cluster, guessers: int = 64, seconds: int = 10) -> None:
+    """Times linearizable gets at the leader, one at a time: each waits for a round of heartbeats."""
+    cluster.client_options += ["--user", "bench"]
+    leader, term, _ = cluster.status()
+
+    def guess(guesser: int, until: float) -> int:
+        # With an address for each guesser and a name for each guess, no limit spares the member a hash.
+        connection = http.client.HTTPConnection("127.0.0.1", cluster.base + leader, source_address=(f"127.0.1.{guesser}", 0))
+        guesses = 0
+        while time.time() < until:
+            connection.request("POST", "/v3/auth/authenticate", json.dumps({"name": f"u{guesses}", "password": str(guesser)}))
+            connection.getresponse().read()
+            guesses += 1
+        return guesses
+
+    row("guessers", "logins/s", "get p50 ms", "p99 ms", "max ms", "elections")
+    row(*["---"] * 6)
+    for count in (0, guessers):
+        load = cluster.bench("get", "--route", "leader", "--clients", 1, "--rate", 200, "--keys", 1, "--duration", f"{seconds}s")
+        began = time.time()
+        with ThreadPoolExecutor(guessers) as pool:
+            guesses = sum(pool.map(guess, range(1, count + 1), [began + seconds + 3] * count))
+        rate, gets = guesses / (time.time() - began), result(load)
+        row(count, round(rate), *(f"{gets[field]:.2f}" for field in ("p50_ms", "p99_ms", "max_ms")), cluster.status()[1] - term)
+
+
 def overload(options):
     with Cluster() as cluster:
         def goodput(clients, warmup="1s", duration="2s"):
@@ -480,6 +537,7 @@ def main():
     saving = commands.add_parser("backup")
     saving.add_argument("--keys", type=int, default=5_000_000)
     commands.add_parser("tls").add_argument("--turns", type=int, default=3)
+    commands.add_parser("auth").add_argument("--turns", type=int, default=15)
     commands.add_parser("overload").add_argument("--clients", type=int)
     commands.add_parser("soak").add_argument("--minutes", type=int, default=30)
     commands.add_parser("check").add_argument("--record", action="store_true")
