@@ -16,6 +16,8 @@ mod limits;
 mod lock_key;
 mod log_id;
 mod member;
+// A hook for the simulator, not part of the API: it gains a variant with each known bug.
+#[doc(hidden)]
 pub mod mutant;
 mod read;
 mod same;
