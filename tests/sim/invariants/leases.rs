@@ -10,7 +10,7 @@ use crate::{
 };
 
 /// How late an abandoned lease may expire once its TTL has elapsed and all faults are healed. This
-/// allows for elections, and for keep-alives that a fault has delayed.
+/// allows for elections, and for keep-alives that a fault has delayed. Slow links add their [`transfer_time`].
 const EXPIRY_DELAY_MAX: Duration = Duration::from_secs(8);
 
 /// A working cluster ends an abandoned lease within this many TTLs, plus [`WORKING_DELAY_MAX`]. A leader change
@@ -23,10 +23,18 @@ const WORKING_DELAY_MAX: Duration = Duration::from_secs(2);
 /// A cluster counts as working between two commits of the same term that are at most this far apart.
 const COMMIT_GAP_MAX: Duration = Duration::from_millis(400);
 
-pub fn check(history: &History, replayed: &Replayed, entries: &[LedgerEntry]) -> Vec<String> {
+pub fn check(
+    history: &History,
+    replayed: &Replayed,
+    entries: &[LedgerEntry],
+    bandwidth: Option<u64>,
+) -> Vec<String> {
     let violation = |leased: &Leased| {
         let why = match replayed.ended.get(&leased.id) {
-            Some(ended) => early(leased, *ended).or_else(|| late(leased, *ended, history.healed, entries))?,
+            Some(&ended) => early(leased, ended).or_else(|| {
+                let transfer = transfer_time(entries, history.healed, ended, bandwidth);
+                late(leased, ended, history.healed + transfer, entries)
+            })?,
             None => format!("abandoned at {:?}, never ended", leased.left_at),
         };
         Some(format!("leases: lease {} with TTL {:?}, {why}", leased.id, leased.ttl))
@@ -45,6 +53,15 @@ fn late(leased: &Leased, ended: Duration, healed: Duration, entries: &[LedgerEnt
     let is_late = ended > (left_at + ttl).max(healed) + EXPIRY_DELAY_MAX
         || !is_in_doubt && worked > ttl.mul_f64(TTLS_MAX) + WORKING_DELAY_MAX;
     is_late.then(|| format!("abandoned at {left_at:?}, ended late at {ended:?}, after {worked:?} of commits"))
+}
+
+/// The time that a slow link needs for the entries that were committed between `from` and `to`. Large values pile
+/// up in the log while nothing commits, and an expiry waits behind them.
+fn transfer_time(entries: &[LedgerEntry], from: Duration, to: Duration, bandwidth: Option<u64>) -> Duration {
+    let Some(bytes_per_second) = bandwidth else { return Duration::ZERO };
+    let within = entries.iter().filter(|entry| (from..=to).contains(&entry.committed));
+    let bytes: usize = within.map(|entry| entry.payload.len()).sum();
+    Duration::from_secs_f64(bytes as f64 / bytes_per_second as f64)
 }
 
 /// The time between `from` and `to` in which the cluster was working.

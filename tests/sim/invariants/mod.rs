@@ -25,13 +25,13 @@ pub fn check(clients: &Clients) {
         }
     };
     let history = clients.history();
-    let clocks = clients.plan.clocks;
+    let (clocks, bandwidth) = (clients.plan.clocks, clients.world.layout.bandwidth);
     let violations = [
         exactly_once::check(&history, &replayed),
         reads::check(&history, &replayed, clocks),
         reads::check_new_members(&history, &clients.world),
         fencing::check(&history, &replayed, clocks),
-        if clocks { leases::check(&history, &replayed, &entries) } else { Vec::new() },
+        if clocks { leases::check(&history, &replayed, &entries, bandwidth) } else { Vec::new() },
         refusals::check(&history),
         watches::check(&history, &replayed),
         checker::check(&history, clocks),
