@@ -5,7 +5,7 @@ ROUNDS  ?=
 NODES   ?= 3
 DIR     ?= .cluster
 # The last release: `make upgrade-test` starts from it, and `make record-release` records it.
-FROM    ?= 6f4b6e03
+FROM    ?= d703110e
 OLD     := $(CURDIR)/target/upgrade/$(FROM)
 # A build of that release. It is built from the history unless this variable names one.
 QUORATE_OLD_BIN ?= $(OLD)/target/debug/quorate

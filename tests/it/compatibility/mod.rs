@@ -14,3 +14,4 @@ mod release;
 mod rolling_upgrade;
 mod rust_api;
 mod stored_data;
+mod users;

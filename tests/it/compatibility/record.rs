@@ -23,10 +23,10 @@ use super::{
 use crate::support::{SOON, cli, eventually, load::put_many, node::NodeClient};
 
 /// Makes a member take a snapshot and purge its log after a few writes.
-const SNAPSHOT_SOON: [&str; 4] = ["--snapshot-log-bytes", "1KiB", "--log-entries-kept", "2"];
+pub const SNAPSHOT_SOON: [&str; 4] = ["--snapshot-log-bytes", "1KiB", "--log-entries-kept", "2"];
 
 /// The time to live of the leases and sessions, which must outlast any test.
-const TTL: Duration = Duration::from_secs(86_400);
+pub const TTL: Duration = Duration::from_secs(86_400);
 
 /// More keys than one command may delete in log format 2.
 const MANY: usize = 10_050;
@@ -43,6 +43,9 @@ async fn record_a_release() {
         record_one_member(&release, &program, set).await;
     }
     record_cluster(&release, &program).await;
+    if release.has_users() {
+        super::users::record(&release, &program).await;
+    }
     names::record(&release, &program, &source).await;
 }
 
@@ -134,7 +137,7 @@ async fn write_what_depends_on_the_rules(client: &Client) {
     client.put("last", "v").await.unwrap();
 }
 
-async fn write_until_purged(client: &Client) {
+pub async fn write_until_purged(client: &Client) {
     eventually("the log is purged", SOON, async || {
         client.put("filler", vec![b'f'; 1 << 10]).await.unwrap();
         tokio::time::sleep(Duration::from_millis(500)).await;
@@ -144,7 +147,7 @@ async fn write_until_purged(client: &Client) {
     .await;
 }
 
-async fn grant(client: &Client) -> LeaseId {
+pub async fn grant(client: &Client) -> LeaseId {
     let grant = Grant { id: 0, ttl: TTL, session: false };
     client.grant(grant, CallOptions::default()).await.unwrap().result.id
 }
@@ -159,12 +162,12 @@ async fn status(client: &Client) -> v1::StatusResponse {
     client.status(&client.endpoints()[0], CallOptions::default()).await.unwrap()
 }
 
-fn pack(release: &Release, set: DataSet, members: &Members) {
+pub fn pack(release: &Release, set: DataSet, members: &Members) {
     let mut tar = Command::new("tar");
     tar.args(["--owner=0", "--group=0", "--numeric-owner", "-czf"]).arg(release.archive(set));
     run(tar.arg("-C").arg(members.root()).args(members.ids().iter().map(u64::to_string)));
 }
 
-fn run(command: &mut Command) {
+pub fn run(command: &mut Command) {
     assert!(command.status().unwrap().success(), "{command:?}");
 }

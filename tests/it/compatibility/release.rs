@@ -30,6 +30,10 @@ pub const SLED: DataSet = DataSet { name: "sled", members: 1, log_store: "sled" 
 /// Three members that were killed. One of them has missed entries that the others have purged.
 pub const CLUSTER: DataSet = DataSet { name: "cluster", members: 3, log_store: "wal" };
 
+/// One member with local reads that was killed. It has users and roles, a lease that has partly run out, and a
+/// lock that was taken with a claim. Some of these are in its snapshot, and some only in its log.
+pub const USERS: DataSet = DataSet { name: "users", members: 1, log_store: "wal" };
+
 /// A release, named by its commit.
 #[derive(Clone, Debug)]
 pub struct Release(pub String);
@@ -50,6 +54,11 @@ impl Release {
 
     pub fn second() -> Release {
         Release("6f4b6e03".into())
+    }
+
+    /// Whether the release has log format 3, and so the set [`USERS`].
+    pub fn has_users(&self) -> bool {
+        self.0 != Release::first().0 && self.0 != Release::second().0
     }
 
     pub fn file(&self, name: &str) -> PathBuf {

@@ -13,7 +13,7 @@ use crate::support::{cluster::Cluster, http};
 /// Returns the strings in a release's source that could be paths.
 pub fn paths_in(source: &Path) -> Names {
     let read = |file: &str| fs::read_to_string(source.join("src/api").join(file)).unwrap_or_default();
-    let code = ["pages.rs", "etcd/gateway/health.rs", "etcd/gateway/routes.rs"].map(read).concat();
+    let code = ["pages.rs", "probes/pages.rs", "etcd/gateway/health.rs", "etcd/gateway/routes.rs"].map(read).concat();
     let is_path = |text: &&str| text.chars().all(|c| c.is_ascii_lowercase() || "/-".contains(c));
     let path = |text: &str| if text.starts_with('/') { text.to_owned() } else { format!("/v3/{text}") };
     code.split('"').filter(is_path).map(path).filter(|path| !path.ends_with('/')).collect()

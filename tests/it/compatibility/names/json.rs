@@ -56,6 +56,15 @@ const LAST: &[&[&str]] = &[
     &["recover", "--data-dir", "restored", "--yes"],
     &["check", "history.jsonl"],
     &["bench", "put", "--duration", "500ms", "--warmup", "0s", "--clients", "1", "--connections", "1"],
+    &["role", "add", "app"],
+    &["role", "grant", "app", "readwrite", "app/", "--prefix"],
+    &["role", "get", "app"],
+    &["role", "list"],
+    &["user", "add", "ann", "--no-password", "--role", "app"],
+    &["user", "get", "ann"],
+    &["user", "list"],
+    &["user", "delete", "ann"],
+    &["auth", "status"],
     &["transfer-leader"],
 ];
 
@@ -98,7 +107,7 @@ pub fn names(program: &Path, cluster: &Cluster) -> Names {
 /// Returns the path of every field in the output of a command, which has one value per line.
 fn fields(arguments: &[&str], output: &str) -> Names {
     let has_subcommands =
-        ["lease", "member", "backup"].contains(&arguments[0]) || arguments.contains(&"inspect");
+        ["lease", "member", "backup", "user", "role", "auth"].contains(&arguments[0]) || arguments.contains(&"inspect");
     let command = arguments[..1 + usize::from(has_subcommands)].join(" ");
     let mut names = Names::new();
     for value in serde_json::Deserializer::from_str(output).into_iter() {

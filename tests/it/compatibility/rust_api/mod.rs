@@ -1,11 +1,12 @@
-//! A program that was written against the public Rust API of 6f4b6e03. It must compile and run unchanged, so
+//! A program that was written against the public Rust API of each release. It must compile and run unchanged, so
 //! these files only grow: a later release adds the items that it introduces.
 //!
-//! `types` and `signatures` are checked by the compiler alone.
+//! The modules are checked by the compiler alone.
 
 mod lab;
 mod signatures;
 mod types;
+mod users_and_embedding;
 
 use std::time::Duration;
 

@@ -16,18 +16,18 @@ use quorate::{
 use quorate_client::pb::v1;
 use tokio_util::sync::CancellationToken;
 
-type Answer<T> = Result<T, Error>;
+pub type Answer<T> = Result<T, Error>;
 type Boxed<T> = Pin<Box<dyn Stream<Item = Answer<T>> + Send>>;
 
 /// Stands for any value of a type.
-fn any<T>() -> T {
+pub fn any<T>() -> T {
     unreachable!("nothing in this file runs")
 }
 
 /// Checks what a future yields, and that it can be sent to another thread.
-fn yields<T>(_: impl IntoFuture<Output = T, IntoFuture: Send>) {}
+pub fn yields<T>(_: impl IntoFuture<Output = T, IntoFuture: Send>) {}
 
-fn options() -> CallOptions {
+pub fn options() -> CallOptions {
     CallOptions::default()
 }
 
