@@ -1,15 +1,25 @@
 //! Reads the dates and the usages of a certificate, without verifying it.
-//!
-//! webpki has no accessors for these fields, but reports them while it checks a certificate. So the functions
-//! here run that check without any CA, and look at what it reports.
 
-use std::{
-    cell::Cell,
-    time::{Duration, SystemTime, UNIX_EPOCH},
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use rustls::pki_types::CertificateDer;
+use x509_cert::{
+    certificate::{CertificateInner, Raw, TbsCertificateInner},
+    der::{
+        Decode,
+        oid::db::rfc5280::{ID_KP_CLIENT_AUTH, ID_KP_SERVER_AUTH},
+    },
+    ext::pkix::ExtendedKeyUsage,
+    time::Time,
 };
 
-use rustls::pki_types::{CertificateDer, UnixTime};
-use webpki::{EndEntityCert, Error, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage};
+/// The signed fields of a certificate.
+type Fields = TbsCertificateInner<Raw>;
+
+/// Returns `None` if the certificate is malformed.
+pub(super) fn fields(certificate: &CertificateDer) -> Option<Fields> {
+    Some(CertificateInner::<Raw>::from_der(certificate).ok()?.tbs_certificate().clone())
+}
 
 /// The period in which a certificate is valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,9 +36,9 @@ impl Validity {
     /// Returns `None` if the certificate is malformed, or expires before it begins.
     pub(super) fn of_chain(chain: &[CertificateDer]) -> Option<Validity> {
         let (own, others) = chain.split_first()?;
-        let own = EndEntityCert::try_from(own).ok()?;
+        let own = fields(own)?;
         // A root certificate is never checked, even if the file contains it.
-        let others = others.iter().filter_map(|other| EndEntityCert::try_from(other).ok());
+        let others = others.iter().filter_map(fields);
         let intermediates: Vec<_> = others.filter(|other| other.subject() != other.issuer()).collect();
         let (mut validity, mut issuer) = (Validity::of(&own)?, own.issuer());
         for _ in &intermediates {
@@ -42,15 +52,11 @@ impl Validity {
         Some(validity)
     }
 
-    fn of(certificate: &EndEntityCert) -> Option<Validity> {
-        let at = |seconds| check(certificate, seconds, KeyUsage::server_auth());
-        let Some(Error::CertExpired { not_after, .. }) = at(u64::MAX) else { return None };
-        let not_before = match at(0) {
-            Some(Error::CertNotValidYet { not_before, .. }) => not_before.as_secs(),
-            _ => 0,
-        };
-        let time = |seconds| UNIX_EPOCH + Duration::from_secs(seconds);
-        Some(Validity { not_before: time(not_before), not_after: time(not_after.as_secs()) })
+    fn of(certificate: &Fields) -> Option<Validity> {
+        let time = |time: Time| UNIX_EPOCH + time.to_unix_duration();
+        let period = certificate.validity();
+        let (not_before, not_after) = (time(period.not_before), time(period.not_after));
+        (not_before <= not_after).then_some(Validity { not_before, not_after })
     }
 
     fn and(self, other: Validity) -> Validity {
@@ -86,38 +92,12 @@ impl Usage {
     /// Whether a certificate lists this very usage. A TLS handshake is less strict: it allows any usage if
     /// the certificate lists none.
     pub fn is_listed_in(self, certificate: &CertificateDer) -> bool {
-        let Ok(certificate) = EndEntityCert::try_from(certificate) else { return false };
-        let Some(Error::CertExpired { not_after, .. }) =
-            check(&certificate, u64::MAX, KeyUsage::server_auth())
-        else {
-            return false;
+        let wanted = match self {
+            Usage::Server => ID_KP_SERVER_AUTH,
+            Usage::Client => ID_KP_CLIENT_AUTH,
         };
-        let search = Search { usage: self, is_found: Cell::new(false) };
-        // The usages are checked only at a time when the certificate is valid.
-        check(&certificate, not_after.as_secs(), &search);
-        search.is_found.get()
+        let listed =
+            fields(certificate).and_then(|fields| fields.get_extension::<ExtendedKeyUsage>().ok()?);
+        listed.is_some_and(|(_critical, usages)| usages.0.contains(&wanted))
     }
-}
-
-/// Looks for a usage in the list that webpki passes to it.
-struct Search {
-    usage: Usage,
-    is_found: Cell<bool>,
-}
-
-impl ExtendedKeyUsageValidator for Search {
-    fn validate(&self, mut listed: KeyPurposeIdIter) -> Result<(), Error> {
-        let wanted = match self.usage {
-            Usage::Server => KeyUsage::SERVER_AUTH_REPR,
-            Usage::Client => KeyUsage::CLIENT_AUTH_REPR,
-        };
-        self.is_found.set(listed.any(|id| id.is_ok_and(|id| id.to_decoded_oid() == wanted)));
-        Ok(())
-    }
-}
-
-/// Returns webpki's first objection to a certificate at a Unix time.
-fn check(certificate: &EndEntityCert, seconds: u64, usage: impl ExtendedKeyUsageValidator) -> Option<Error> {
-    let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-    certificate.verify_for_usage(&[], &[], &[], time, usage, None, None).err()
 }
