@@ -1,5 +1,7 @@
 //! Checks recorded histories for consistency violations.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! `quorate check` and `quorate torture` use this crate.
 //!
 //! A [`History`] records client requests and the answers they received, with all times on one

@@ -1,5 +1,7 @@
 //! The client commands of `quorate`, such as `get`, `watch`, `lock` and `status`.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! They reach a cluster only through [`quorate_client`], so this crate needs neither openraft nor sled.
 //! `args` defines their arguments, and [`ClientCommand::run`] dispatches them. [`output`] prints the
 //! answers as text, JSON or a table. The root package adds `serve` and the other commands in `src/cli`.

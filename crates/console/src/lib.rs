@@ -1,5 +1,7 @@
 //! Quorate in a browser: `quorate console` and `quorate playground`.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! - [`server`] serves the page, and guards its API against other sites and other users.
 //! - [`console`] has the command `console` and its API, which is an ordinary client of the cluster.
 //! - `playground` has the command `playground`: a cluster of its own, with faults.

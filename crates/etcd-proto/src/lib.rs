@@ -1,5 +1,7 @@
 //! The messages and servers of etcd's v3 API. `make proto` generates them from `proto/etcd`.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! The services are implemented in `src/api/etcd` of the `quorate` package. The generated code has its own
 //! crate so that it is not recompiled after every edit to that package.
 

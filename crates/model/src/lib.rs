@@ -1,5 +1,7 @@
 //! The rules of read leases, as the steps of one member (docs/adr/0027-local-reads.md).
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! They have two users. `tests/model` combines them with Raft, clocks and faults, and checks every reachable
 //! state for a stale read. The simulator replays through them what real members do, so that the code cannot
 //! drift away from what was checked.

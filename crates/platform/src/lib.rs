@@ -1,6 +1,8 @@
 //! Everything that Quorate does differently on Linux and on macOS. This crate is internal: its API may change
 //! in any release.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! `linux` and `macos` define the same items. All other code uses only what both systems have. That includes
 //! syncs: on macOS, `File::sync_all` and `File::sync_data` use `F_FULLFSYNC`, which also flushes the cache of
 //! the drive, and sled calls `sync_all`.

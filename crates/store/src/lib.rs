@@ -1,6 +1,8 @@
 //! Everything that a member stores: the replicated state machine ([`state`]), the storage engine
 //! below it ([`storage`]) and the Raft log ([`log`]).
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! The state machine is deterministic, so that all members compute the same state from the same
 //! log. This crate therefore has no async runtime, clock, random numbers or unordered maps.
 #![warn(clippy::print_stdout, clippy::print_stderr)]

@@ -1,5 +1,7 @@
 //! Types shared by all Quorate crates: keys, revisions, consistency levels, limits and errors.
 //!
+//! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
+//!
 //! These types validate individual values. Only [`input`] performs I/O.
 
 mod alarm;
