@@ -15,7 +15,7 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test test-all model sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
 	million large bench bench-etcd bench-check failover growth soak patroni import-etcd etcd-failover upgrade-test record-release \
-	playground playground-picture package install-test check-macos haproxy prometheus
+	playground playground-picture optimized package install-test check-macos haproxy prometheus
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -52,9 +52,12 @@ check-macos: compiler ## Type-check the library and the program for macOS
 	@scripts/check-macos.sh
 
 # Those who install a package cannot add a feature, and traces cost nothing until they are turned on.
-package: FEATURES ?= otlp
-package: $(if $(QUORATE_BIN),,build) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
-	@scripts/package.sh
+optimized package: FEATURES ?= otlp
+optimized: compiler ## Build target/optimized/quorate, the program of the packages: make optimized [FEATURES=cloud,otlp]
+	$(CARGO) build --profile optimized --locked --bin quorate --features "$(FEATURES)"
+
+package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
+	@QUORATE_BIN=$(or $(QUORATE_BIN),target/optimized/quorate) scripts/package.sh
 
 install-test: compiler ## Install and embed the last commit as a user would; needs root: make install-test [PROFILE=quick]
 	@scripts/install-test.sh $(or $(PROFILE),release)

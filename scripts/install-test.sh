@@ -4,8 +4,8 @@
 # PROFILE is the Cargo profile of the program: release (default), or quick. The parts are, in this order:
 #   git       installs the program from the repository's URL, and tries it
 #   debian    packs that program, installs the package, tries it, and removes it; needs root
-#   embed     runs the README's example, with the README's dependencies
-#   crates    runs `cargo package --workspace`, and the example on these crates, without the README's [patch]
+#   embed     runs the README's example, with the README's dependencies, and again with the optional [patch]
+#   crates    runs `cargo package --workspace`, and the example on these crates
 # All builds share target/install-test. The program remains as target/install-test/root/bin/quorate.
 set -euo pipefail
 
@@ -173,7 +173,10 @@ run_example() {
 test_embed() {
     step "the README's example, from $URL"
     new_crate < <(readme_block toml | sed "s|git = \"[^\"]*\"|git = \"$URL\"|")
-    cargo tree --invert base2histogram --depth 0 | grep -F "$URL" || fail "the README's [patch] has no effect"
+    run_example
+    printf '[patch.crates-io]\nbase2histogram = { git = "%s" }\n' "$URL" >>Cargo.toml
+    cargo update base2histogram
+    cargo tree --invert base2histogram --depth 0 | grep -F "$URL" || fail "the [patch] has no effect"
     run_example
     good "a program embeds Quorate from its repository"
 }
@@ -181,7 +184,7 @@ test_embed() {
 # Prints the README's dependencies, with the unpacked crates standing in for a registry.
 packaged_dependencies() {
     local crate name
-    readme_block toml | sed -e '/^\[patch/,$d' -e 's|git = "[^"]*"|version = "*"|'
+    readme_block toml | sed 's|git = "[^"]*"|version = "*"|'
     echo '[patch.crates-io]'
     for crate in "$WORK"/crates/quorate-*; do
         name=$(basename "${crate%-*}")

@@ -12,7 +12,7 @@ fail() {
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 BIN=${QUORATE_BIN:-$ROOT/target/release/quorate}
-[ -f "$BIN" ] || fail "there is no program $BIN: run make build, or set QUORATE_BIN"
+[ -f "$BIN" ] || fail "there is no program $BIN: run make package, or set QUORATE_BIN"
 BIN=$(cd "$(dirname "$BIN")" && pwd)/$(basename "$BIN")
 VERSION=$("$BIN" --version | awk '$1 == "quorate" { print $2 }')
 [ -n "$VERSION" ] || fail "$BIN is not Quorate"

@@ -85,7 +85,7 @@ spec:
             matchLabels: { app: quorate }
       containers:
         - name: quorate
-          image: quorate:0.1.0
+          image: quorate:0.1.1
           args: [serve]
           env:
             - name: QUORATE_ID

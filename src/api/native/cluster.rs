@@ -38,6 +38,7 @@ fn response(
         state_bytes: status.state_bytes,
         free_disk_bytes: status.free_disk_bytes,
         version: env!("CARGO_PKG_VERSION").into(),
+        commit: env!("BUILD_COMMIT").into(),
         ready: status.ready,
         uptime_ms: status.uptime.as_millis() as u64,
         leader_contact_age_ms: status.leader_contact_age.map(|age| age.as_millis() as u64),

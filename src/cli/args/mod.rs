@@ -23,7 +23,7 @@ use crate::backup::Location;
 
 /// The parsed command line.
 #[derive(Debug, Parser)]
-#[command(name = "quorate", version, about = help::ABOUT, after_help = help::TOP)]
+#[command(name = "quorate", version = env!("BUILD_VERSION"), about = help::ABOUT, after_help = help::TOP)]
 #[command(subcommand_required = true, arg_required_else_help = true, max_term_width = 110)]
 pub struct Cli {
     #[command(flatten)]

@@ -105,7 +105,8 @@ pub async fn record(release: &Release, program: &Path) {
 async fn assert_has_the_users(members: &mut Members, release: &Release) -> Client {
     members.launch(1, &["--local-reads"]);
     let root = client_as(members, "root");
-    eventually("root logs in", SOON, async || root.get("filler").await.map_err(|error| error.to_string())).await;
+    eventually("root logs in", SOON, async || root.get("filler").await.map_err(|error| error.to_string()))
+        .await;
     assert_eq!(describe(&root).await, release.contents(USERS));
     for (name, other) in [("early", "late"), ("late", "early")] {
         let client = client_as(members, name);

@@ -175,7 +175,10 @@ fn status_row(endpoint: &str, status: &v1::StatusResponse, lag: Option<&u64>) ->
         ),
         humantime::format_duration(Duration::from_secs(status.uptime_ms / 1000)).to_string(),
         if status.ready { "yes" } else { "no" }.to_owned(),
-        status.version.clone(),
+        match status.commit.as_str() {
+            "" => status.version.clone(),
+            commit => format!("{} ({commit})", status.version),
+        },
     ]
 }
 

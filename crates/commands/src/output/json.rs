@@ -317,6 +317,7 @@ impl Serialize for StatusObject<'_> {
         object.serialize_entry("watch_bytes", &status.watch_bytes)?;
         object.serialize_entry("session_bytes", &status.session_bytes)?;
         object.serialize_entry("version", &status.version)?;
+        object.serialize_entry("commit", &Some(&status.commit).filter(|commit| !commit.is_empty()))?;
         object.serialize_entry("log_format", &status.log_format)?;
         object.serialize_entry("ready", &status.ready)?;
         object.serialize_entry("uptime_ms", &status.uptime_ms)?;

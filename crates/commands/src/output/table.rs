@@ -19,10 +19,10 @@ pub(super) fn render(head: &[&str], rows: impl Iterator<Item = Vec<String>>, ter
     table.set_header(head.to_vec());
     table.add_rows(rows);
     if terminal {
-        table.load_preset(presets::UTF8_FULL_CONDENSED);
+        table.load_style(presets::UTF8_FULL_CONDENSED);
         table.set_content_arrangement(ContentArrangement::Dynamic);
     } else {
-        table.load_preset(presets::NOTHING);
+        table.load_style(presets::NOTHING);
         table.set_content_arrangement(ContentArrangement::Disabled);
         for column in table.column_iter_mut() {
             column.set_padding((0, 2));

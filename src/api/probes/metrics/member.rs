@@ -48,8 +48,12 @@ fn add_role(samples: &mut Samples, node: &Node, status: &Status) {
         samples.gauge("quorate_leader_contact_age_seconds", help, age.as_secs_f64());
     }
     samples.gauge("quorate_uptime_seconds", "The time since the member started", status.uptime.as_secs_f64());
-    let build = [label("version", env!("CARGO_PKG_VERSION")), label("log_store", status.log_store)];
-    samples.info("quorate_build_info", "The version and log store type", build.concat());
+    let build = [
+        label("version", env!("CARGO_PKG_VERSION")),
+        label("log_store", status.log_store),
+        label("commit", env!("BUILD_COMMIT")),
+    ];
+    samples.info("quorate_build_info", "The version, the log store type and the commit", build.concat());
 }
 
 fn add_log(samples: &mut Samples, status: &Status) {

@@ -13,7 +13,9 @@ use crate::support::{cluster::Cluster, http};
 /// Returns the strings in a release's source that could be paths.
 pub fn paths_in(source: &Path) -> Names {
     let read = |file: &str| fs::read_to_string(source.join("src/api").join(file)).unwrap_or_default();
-    let code = ["pages.rs", "probes/pages.rs", "etcd/gateway/health.rs", "etcd/gateway/routes.rs"].map(read).concat();
+    let code = ["pages.rs", "probes/pages.rs", "etcd/gateway/health.rs", "etcd/gateway/routes.rs"]
+        .map(read)
+        .concat();
     let is_path = |text: &&str| text.chars().all(|c| c.is_ascii_lowercase() || "/-".contains(c));
     let path = |text: &str| if text.starts_with('/') { text.to_owned() } else { format!("/v3/{text}") };
     code.split('"').filter(is_path).map(path).filter(|path| !path.ends_with('/')).collect()
@@ -50,6 +52,14 @@ pub async fn metrics(cluster: &Cluster) -> Names {
         names.extend(page.lines().filter_map(metric).map(|name| format!("metric {name}")));
     }
     names
+}
+
+/// Adds each series without its last labels, because a later release may append a label.
+pub fn with_fewer_labels(metrics: Names) -> Names {
+    let shorter = |name: &String| -> Vec<String> {
+        name.match_indices(',').map(|(at, _)| format!("{}}}", &name[..at])).collect()
+    };
+    metrics.iter().flat_map(shorter).chain(metrics.clone()).collect()
 }
 
 fn metric(line: &str) -> Option<String> {

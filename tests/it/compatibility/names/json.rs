@@ -106,8 +106,8 @@ pub fn names(program: &Path, cluster: &Cluster) -> Names {
 
 /// Returns the path of every field in the output of a command, which has one value per line.
 fn fields(arguments: &[&str], output: &str) -> Names {
-    let has_subcommands =
-        ["lease", "member", "backup", "user", "role", "auth"].contains(&arguments[0]) || arguments.contains(&"inspect");
+    let has_subcommands = ["lease", "member", "backup", "user", "role", "auth"].contains(&arguments[0])
+        || arguments.contains(&"inspect");
     let command = arguments[..1 + usize::from(has_subcommands)].join(" ");
     let mut names = Names::new();
     for value in serde_json::Deserializer::from_str(output).into_iter() {

@@ -82,7 +82,7 @@ async fn every_json_field_route_and_metric_is_kept() {
     assert_kept(&["json"], &json::names(&cli::binary(), &cluster));
     let paths = released(&["route"]).into_iter().map(|route| route.replace("route ", ""));
     assert_kept(&["route"], &http::routes(&cluster, paths.collect()).await);
-    assert_kept(&["metric"], &http::metrics(&cluster).await);
+    assert_kept(&["metric"], &http::with_fewer_labels(http::metrics(&cluster).await));
 }
 
 #[test]

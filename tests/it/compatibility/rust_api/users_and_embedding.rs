@@ -26,7 +26,8 @@ fn settings(config: Config, builder: ClientBuilder) {
 }
 
 fn errors(error: Error, refusal: Refusal, limit: Limit, evidence: Evidence) {
-    let _: (Option<Refusal>, Option<Limit>, Option<Limit>) = (error.refusal(), error.limit(), Limit::named("n"));
+    let _: (Option<Refusal>, Option<Limit>, Option<Limit>) =
+        (error.refusal(), error.limit(), Limit::named("n"));
     let _: (&[Refusal], &[Limit], String) = (Refusal::ALL, Limit::ALL, limit.into());
     let _: [&'static str; 2] = [refusal.name(), limit.name()];
     let _: [Error; 2] = [refusal.because("why"), refusal.into()];
@@ -36,7 +37,8 @@ fn errors(error: Error, refusal: Refusal, limit: Limit, evidence: Evidence) {
 
 fn users(name: fn() -> String, secret: Secret, access: Access) {
     let _: [Access; 3] = [Access::Read, Access::Write, Access::ReadWrite];
-    let _: (bool, bool, &'static str, &str) = (access.reads(), access.writes(), access.name(), secret.expose());
+    let _: (bool, bool, &'static str, &str) =
+        (access.reads(), access.writes(), access.name(), secret.expose());
     let Permission { access, keys, .. } = Permission::new(access, "k");
     let _: (Access, KeyRange) = (access, keys);
     let user = User::new("ann", vec![name()], true);
@@ -64,7 +66,8 @@ fn traits() {
     fn data<T: Clone + Debug + Eq + Send + Sync>() {}
     fn name<T: Copy + Debug + Display + Eq + Hash>() {}
     fn metrics<T: Clone + Collector + Display>() {}
-    let _ = [data::<AuthChange>, data::<AuthStatus>, data::<Credentials>, data::<Permission>, data::<Refusal>];
+    let _ =
+        [data::<AuthChange>, data::<AuthStatus>, data::<Credentials>, data::<Permission>, data::<Refusal>];
     let _ = [data::<Role>, data::<Secret>, data::<User>, data::<typed::Pair<u64>>, data::<typed::Event<u64>>];
     let _ = [name::<Access>, name::<Limit>, metrics::<Metrics>];
 }

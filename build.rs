@@ -1,0 +1,46 @@
+//! Finds the commit that this build comes from, for `quorate --version`, `status` and the metrics.
+
+use std::{env, fs, path::Path, process::Command};
+
+/// Names the commit where the sources have no `.git`, as in a container build.
+const VARIABLE: &str = "QUORATE_BUILD_COMMIT";
+
+/// The number of digits that name a commit.
+const DIGITS: usize = 8;
+
+fn main() {
+    let commit =
+        env::var(VARIABLE).ok().filter(|name| !name.is_empty()).or_else(packaged).or_else(checked_out);
+    let commit = commit.unwrap_or_default();
+    let version = env!("CARGO_PKG_VERSION");
+    let long = if commit.is_empty() { version.to_owned() } else { format!("{version} ({commit})") };
+    println!("cargo::rustc-env=BUILD_COMMIT={commit}");
+    println!("cargo::rustc-env=BUILD_VERSION={long}");
+    println!("cargo::rerun-if-env-changed={VARIABLE}");
+}
+
+/// Reads the commit that `cargo package` has recorded.
+fn packaged() -> Option<String> {
+    let info = fs::read_to_string(".cargo_vcs_info.json").ok()?;
+    Some(info.split_once("\"sha1\": \"")?.1.get(..DIGITS)?.to_owned())
+}
+
+/// Asks git. Uncommitted changes add `-dirty`.
+fn checked_out() -> Option<String> {
+    // Without this check, a copy inside of another repository would report that repository's commit.
+    fs::metadata(".git").ok()?;
+    let mut watched = vec!["src".to_owned(), "bin".to_owned(), "crates".to_owned(), "Cargo.lock".to_owned()];
+    // A development build keeps the commit at which it was compiled, so that committing causes no rebuild.
+    if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        watched.extend(git(&["rev-parse", "--git-path", "logs/HEAD"]));
+    }
+    for path in watched.iter().filter(|path| Path::new(path).exists()) {
+        println!("cargo::rerun-if-changed={path}");
+    }
+    git(&["describe", "--always", "--dirty", "--exclude=*", &format!("--abbrev={DIGITS}")])
+}
+
+fn git(arguments: &[&str]) -> Option<String> {
+    let output = Command::new("git").args(arguments).output().ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+}
