@@ -74,7 +74,7 @@ fn traits() {
 
 fn servers(node: &Node, server: Server) {
     yields::<Result<Server, ServerError>>(node.serve());
-    let _: Result<Server, ServerError> = node.serve_on(any::<std::net::TcpListener>());
+    let _: Result<Server, ServerError> = node.serve_on(any::<tokio::net::TcpListener>());
     let _: [Metrics; 2] = [node.metrics(), server.metrics()];
     let _: (SocketAddr, Option<SocketAddr>) = (server.local_addr(), server.probes_addr());
     yields::<Result<(), ServerError>>(server.stop());
