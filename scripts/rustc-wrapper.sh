@@ -6,7 +6,7 @@
 # treat the targets of one package differently, so this script turns optimization off for those targets.
 case "${CARGO_PKG_NAME:-} $* " in
     # These tests are CPU-bound, so they stay optimized.
-    "quorate-check "* | "quorate-model "* | "quorate-store "*) ;;
+    *" --crate-name check "* | *" --crate-name model "* | *" --crate-name store "*) ;;
     *" opt-level=1 "*" --test "* | *" examples/"*" opt-level=1 "* | *" scripts/"*" opt-level=1 "*) exec "$@" -C opt-level=0 ;;
 esac
 exec "$@"

@@ -11,7 +11,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use quorate_types::error::panic_text;
 use tokio::sync::watch;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -91,19 +91,16 @@ impl Lifecycle {
     /// Runs a task until the member stops. If the task exits earlier, the member fails, and the task's
     /// output is the reason.
     pub fn spawn(&self, name: &'static str, task: impl Future<Output: Display> + Send + 'static) {
-        self.spawn_until_stop(name, task.map(|reason| Some(reason.to_string())));
+        self.spawn_until_stop(name, task.map(|reason| Some(reason.to_string())).boxed());
     }
 
     /// Runs a task that may finish before the member stops.
     pub fn spawn_finite(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
-        self.spawn_until_stop(name, task.map(|()| None));
+        self.spawn_until_stop(name, task.map(|()| None).boxed());
     }
 
-    fn spawn_until_stop(
-        &self,
-        name: &'static str,
-        task: impl Future<Output = Option<String>> + Send + 'static,
-    ) {
+    /// Takes a boxed task, so that tokio's machinery is compiled once for all of them.
+    fn spawn_until_stop(&self, name: &'static str, task: BoxFuture<'static, Option<String>>) {
         let stop = self.stop.clone();
         self.spawn_last(name, async move {
             tokio::select! {

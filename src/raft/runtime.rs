@@ -14,7 +14,7 @@ use std::{
     time::Duration,
 };
 
-use futures::FutureExt;
+use futures::{FutureExt, future::BoxFuture};
 use openraft::OptionalSend;
 use openraft_rt::{AsyncRuntime, Instant as _};
 use openraft_rt_tokio::TokioRuntime;
@@ -114,6 +114,17 @@ impl Sub<RaftInstant> for RaftInstant {
     }
 }
 
+/// Spawns a task that inherits the panic handler. The box lets all tasks share one copy of this code.
+fn spawn_reporting<T: Send + 'static>(task: BoxFuture<'static, T>) -> tokio::task::JoinHandle<T> {
+    let Ok(on_panic) = ON_PANIC.try_with(Arc::clone) else { return TokioRuntime::spawn(task) };
+    TokioRuntime::spawn(ON_PANIC.scope(on_panic.clone(), async move {
+        AssertUnwindSafe(task).catch_unwind().await.unwrap_or_else(|panic| {
+            on_panic(panic_text(&*panic));
+            resume_unwind(panic)
+        })
+    }))
+}
+
 impl AsyncRuntime for Runtime {
     type JoinError = <TokioRuntime as AsyncRuntime>::JoinError;
     type JoinHandle<T: OptionalSend + 'static> = <TokioRuntime as AsyncRuntime>::JoinHandle<T>;
@@ -132,14 +143,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        // Child tasks inherit the panic handler.
-        let Ok(on_panic) = ON_PANIC.try_with(Arc::clone) else { return TokioRuntime::spawn(future) };
-        TokioRuntime::spawn(ON_PANIC.scope(on_panic.clone(), async move {
-            AssertUnwindSafe(future).catch_unwind().await.unwrap_or_else(|panic| {
-                on_panic(panic_text(&*panic));
-                resume_unwind(panic)
-            })
-        }))
+        spawn_reporting(future.boxed())
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

@@ -34,6 +34,7 @@ use std::{
     process::ExitCode,
 };
 
+use futures::future::LocalBoxFuture;
 use quorate_types::MemberChange;
 
 pub use self::{
@@ -52,31 +53,38 @@ impl ClientCommand {
     ///
     /// # Errors
     /// Fails if the arguments contradict each other, a call fails, or the answer cannot be printed.
-    pub async fn run(self, global: GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-        // Opening a session costs more than a single write, so most commands do without one. A write with an
-        // unknown outcome is then reported as `maybe_committed` instead of being retried.
-        let needs_session = matches!(&self, Self::Lock(_) | Self::Elect(_) | Self::Import(_));
-        let context = &mut Context::new(global, out, needs_session)?;
-        match self {
-            Self::Get(args) => kv::get(context, args).await,
-            Self::Put(args) => kv::put(context, args).await,
-            Self::Del(args) => kv::del(context, args).await,
-            Self::Txn(args) => kv::txn(context, args).await,
-            Self::Watch(args) => watch::watch(context, args).await,
-            Self::Lease(command) => lease::run(context, command).await,
-            Self::Lock(args) => lock::lock(context, args).await,
-            Self::Elect(args) => lock::elect(context, args).await,
-            Self::Observe { name, after } => lock::observe(context, name, after).await,
-            Self::Scan(args) => kv::scan(context, args).await,
-            Self::Compact { revision } => kv::compact(context, revision).await,
-            Self::Import(args) => import::run(context, args).await,
-            Self::Status { stages } => cluster::status(context, stages).await,
-            Self::Members => cluster::members(context).await,
-            Self::Member(command) => member::run(context, command).await,
-            Self::TransferLeader { id } => member::change(context, MemberChange::Lead(id), false).await,
-            Self::Upgrade => member::upgrade(context).await,
-            Self::Hash { revision } => cluster::hash(context, revision).await,
-        }
+    pub fn run(
+        self,
+        global: GlobalArgs,
+        out: &mut dyn Write,
+    ) -> LocalBoxFuture<'_, Result<ExitCode, Failure>> {
+        // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
+        Box::pin(async move {
+            // Opening a session costs more than a single write, so most commands do without one. A write with an
+            // unknown outcome is then reported as `maybe_committed` instead of being retried.
+            let needs_session = matches!(&self, Self::Lock(_) | Self::Elect(_) | Self::Import(_));
+            let context = &mut Context::new(global, out, needs_session)?;
+            match self {
+                Self::Get(args) => kv::get(context, args).await,
+                Self::Put(args) => kv::put(context, args).await,
+                Self::Del(args) => kv::del(context, args).await,
+                Self::Txn(args) => kv::txn(context, args).await,
+                Self::Watch(args) => watch::watch(context, args).await,
+                Self::Lease(command) => lease::run(context, command).await,
+                Self::Lock(args) => lock::lock(context, args).await,
+                Self::Elect(args) => lock::elect(context, args).await,
+                Self::Observe { name, after } => lock::observe(context, name, after).await,
+                Self::Scan(args) => kv::scan(context, args).await,
+                Self::Compact { revision } => kv::compact(context, revision).await,
+                Self::Import(args) => import::run(context, args).await,
+                Self::Status { stages } => cluster::status(context, stages).await,
+                Self::Members => cluster::members(context).await,
+                Self::Member(command) => member::run(context, command).await,
+                Self::TransferLeader { id } => member::change(context, MemberChange::Lead(id), false).await,
+                Self::Upgrade => member::upgrade(context).await,
+                Self::Hash { revision } => cluster::hash(context, revision).await,
+            }
+        })
     }
 }
 
@@ -85,13 +93,20 @@ impl AccessCommand {
     ///
     /// # Errors
     /// Fails if a password cannot be read, a call fails, or the answer cannot be printed.
-    pub async fn run(self, global: GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-        let context = &mut Context::new(global, out, false)?;
-        match self {
-            Self::User(command) => auth::user::run(context, command).await,
-            Self::Role(command) => auth::role::run(context, command).await,
-            Self::Auth(command) => auth::run(context, command).await,
-        }
+    pub fn run(
+        self,
+        global: GlobalArgs,
+        out: &mut dyn Write,
+    ) -> LocalBoxFuture<'_, Result<ExitCode, Failure>> {
+        // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
+        Box::pin(async move {
+            let context = &mut Context::new(global, out, false)?;
+            match self {
+                Self::User(command) => auth::user::run(context, command).await,
+                Self::Role(command) => auth::role::run(context, command).await,
+                Self::Auth(command) => auth::run(context, command).await,
+            }
+        })
     }
 }
 

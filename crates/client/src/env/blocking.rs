@@ -19,6 +19,8 @@ pub fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) ->
         let done = catch_unwind(AssertUnwindSafe(work));
         return Either::Right(ready(done.map_err(|panic| BlockingError(panic_text(&*panic).to_owned()))));
     }
+    // With the box, tokio's machinery is compiled once for each result type instead of once for each caller.
+    let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     Either::Left(spawn_blocking(work).map_err(|error| BlockingError(error.to_string())))
 }
 

@@ -15,6 +15,7 @@ use std::{io::Write, process::ExitCode};
 
 use axum::{Router, routing::get};
 use clap::Args;
+use futures::future::LocalBoxFuture;
 use quorate_client::ClientBuilder;
 use quorate_commands::{Failure, GlobalArgs, OutputForm, output, signals::Signals};
 use quorate_types::Error;
@@ -77,17 +78,24 @@ pub struct ConsoleArgs {
 /// # Errors
 /// Fails if a client option is invalid, or the address is in use. An unreachable cluster is no error: the page
 /// reports it.
-pub async fn run(args: ConsoleArgs, global: GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-    let site = site(global.client()?, args.allow_writes)?;
-    let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
-    let server = Server::bind(&args.listen).await?;
-    match global.output {
-        OutputForm::Json => output::json(out, &json!({ "url": server.url() }))?,
-        OutputForm::Simple | OutputForm::Table => writeln!(out, "{}", server.url())?,
-    }
-    out.flush()?;
-    server.serve(site, signals.next()).await;
-    Ok(ExitCode::SUCCESS)
+pub fn run(
+    args: ConsoleArgs,
+    global: GlobalArgs,
+    out: &mut dyn Write,
+) -> LocalBoxFuture<'_, Result<ExitCode, Failure>> {
+    // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
+    Box::pin(async move {
+        let site = site(global.client()?, args.allow_writes)?;
+        let mut signals = Signals::new().map_err(|error| Failure::new(3, error))?;
+        let server = Server::bind(&args.listen).await?;
+        match global.output {
+            OutputForm::Json => output::json(out, &json!({ "url": server.url() }))?,
+            OutputForm::Simple | OutputForm::Table => writeln!(out, "{}", server.url())?,
+        }
+        out.flush()?;
+        server.serve(site, signals.next()).await;
+        Ok(ExitCode::SUCCESS)
+    })
 }
 
 /// Returns the tabs of the console, for the cluster that `client` reaches.

@@ -20,6 +20,7 @@ mod workload;
 use std::{io::Write, process::ExitCode, sync::Arc};
 
 use clap::{Args, builder::TypedValueParser};
+use futures::future::LocalBoxFuture;
 use quorate_client::ClientBuilder;
 use quorate_commands::{Failure, GlobalArgs, OutputForm, output, signals::Signals};
 use serde::Serialize;
@@ -68,34 +69,41 @@ struct Playground {
 ///
 /// # Errors
 /// Fails if the address is in use, or the members cannot be started.
-pub async fn run(args: PlaygroundArgs, global: GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-    let mut signals = Signals::all().map_err(|error| Failure::new(3, error))?;
-    let server = Server::bind(&args.listen).await?;
-    let scratch = Scratch::create().map_err(|error| {
-        Failure::new(3, format!("cannot prepare a temporary directory: {error}; check TMPDIR"))
-    })?;
-    let journal = SharedJournal::new(args.nodes);
-    let cluster = tokio::select! {
-        started = Cluster::start(args.nodes, &scratch, journal.clone()) => started?,
-        _ = signals.next() => return Ok(ExitCode::SUCCESS),
-    };
-    let playground =
-        Arc::new(Playground { cluster, journal, judge: Judge::default(), narrator: Narrator::default() });
-    let site = site(&playground)?;
-    announce(
-        &Addresses { url: server.url(), endpoints: playground.cluster.endpoints() },
-        global.output,
-        out,
-    )?;
-    let Playground { cluster, journal, judge, narrator } = &*playground;
-    tokio::select! {
-        () = server.serve(site, signals.next()) => {}
-        () = cluster.watch() => {}
-        () = workload::run(cluster, journal) => {}
-        () = judge.run(journal) => {}
-        () = narrator.run(&playground) => {}
-    }
-    Ok(ExitCode::SUCCESS)
+pub fn run(
+    args: PlaygroundArgs,
+    global: GlobalArgs,
+    out: &mut dyn Write,
+) -> LocalBoxFuture<'_, Result<ExitCode, Failure>> {
+    // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
+    Box::pin(async move {
+        let mut signals = Signals::all().map_err(|error| Failure::new(3, error))?;
+        let server = Server::bind(&args.listen).await?;
+        let scratch = Scratch::create().map_err(|error| {
+            Failure::new(3, format!("cannot prepare a temporary directory: {error}; check TMPDIR"))
+        })?;
+        let journal = SharedJournal::new(args.nodes);
+        let cluster = tokio::select! {
+            started = Cluster::start(args.nodes, &scratch, journal.clone()) => started?,
+            _ = signals.next() => return Ok(ExitCode::SUCCESS),
+        };
+        let playground =
+            Arc::new(Playground { cluster, journal, judge: Judge::default(), narrator: Narrator::default() });
+        let site = site(&playground)?;
+        announce(
+            &Addresses { url: server.url(), endpoints: playground.cluster.endpoints() },
+            global.output,
+            out,
+        )?;
+        let Playground { cluster, journal, judge, narrator } = &*playground;
+        tokio::select! {
+            () = server.serve(site, signals.next()) => {}
+            () = cluster.watch() => {}
+            () = workload::run(cluster, journal) => {}
+            () = judge.run(journal) => {}
+            () = narrator.run(&playground) => {}
+        }
+        Ok(ExitCode::SUCCESS)
+    })
 }
 
 fn site(playground: &Arc<Playground>) -> Result<Site, Failure> {

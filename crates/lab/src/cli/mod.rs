@@ -7,6 +7,7 @@ mod torture;
 use std::{io::Write, process::ExitCode, time::Duration};
 
 use clap::Subcommand;
+use futures::future::LocalBoxFuture;
 use quorate_commands::{Failure, GlobalArgs};
 
 pub use self::bench::EmbeddedRun;
@@ -45,13 +46,20 @@ impl LabCommand {
     }
 
     /// Runs the command, and returns its exit code.
-    pub async fn run(self, global: &GlobalArgs, out: &mut dyn Write) -> Result<ExitCode, Failure> {
-        match self {
-            LabCommand::Check(args) => check::check(&args, global, out),
-            LabCommand::Torture(args) => torture::torture(args, global, out).await,
-            LabCommand::Bench(args) => bench::bench(*args, global, out).await,
-            LabCommand::NoopServer { value_size } => bench::serve_noop(value_size, out).await,
-        }
+    pub fn run<'a>(
+        self,
+        global: &'a GlobalArgs,
+        out: &'a mut dyn Write,
+    ) -> LocalBoxFuture<'a, Result<ExitCode, Failure>> {
+        // Boxed, so that the commands are compiled here and not again in the crate that awaits them.
+        Box::pin(async move {
+            match self {
+                LabCommand::Check(args) => check::check(&args, global, out),
+                LabCommand::Torture(args) => torture::torture(args, global, out).await,
+                LabCommand::Bench(args) => bench::bench(*args, global, out).await,
+                LabCommand::NoopServer { value_size } => bench::serve_noop(value_size, out).await,
+            }
+        })
     }
 }
 
