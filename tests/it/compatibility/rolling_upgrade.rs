@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use quorate::{CallOptions, Client, ClientBuilder, Grant, KeyRange, LeaseApi};
+use quorate::{CallOptions, Client, ClientBuilder, Grant, KeyRange, LeaseApi, raft::format::LOG_FORMAT};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +27,10 @@ const LEASE_KEYS: usize = 10_200;
 
 fn connect(cluster: &Cluster) -> Client {
     ClientBuilder::new(cluster.endpoints()).timeout(SOON).build().unwrap()
+}
+
+fn log_format(cluster: &Cluster) -> u64 {
+    cluster.cli(&["status", "-o", "json"]).expect(0).json()[0]["log_format"].as_u64().unwrap()
 }
 
 /// Clients that take turns holding a lock, and count in a key that only the holder may write.
@@ -125,6 +129,7 @@ async fn no_request_fails_during_a_rolling_upgrade_and_rollback() {
     cluster.ids().into_iter().for_each(|id| cluster.launch_program(id, &old));
     cluster.wait_all_ready().await;
     let (client, writes, locks) = (connect(&cluster), SteadyLoad::start(&cluster), LockLoad::start(&cluster));
+    let has_older_format = log_format(&cluster) < u64::from(LOG_FORMAT);
     for program in [&new, &old, &new] {
         for id in cluster.ids() {
             writes.wait_for_progress().await;
@@ -136,21 +141,20 @@ async fn no_request_fails_during_a_rolling_upgrade_and_rollback() {
                 cluster
                     .cli(&["transfer-leader", if id == 1 { "1" } else { "3" }, "--timeout", "30s"])
                     .expect(0);
-                // Whichever version leads or is asked, the upgrade cannot be completed yet.
-                cluster.cli_at(1, &["upgrade"]).expect(3);
-                cluster.cli_at(3, &["upgrade"]).expect(3);
+                // Whichever version leads or is asked, a new log format cannot be turned on yet.
+                for asked in [1, 3] {
+                    cluster.cli_at(asked, &["upgrade"]).expect(if has_older_format { 3 } else { 0 });
+                }
                 revoke_a_large_lease(&client).await;
                 abandon_a_large_lease(&client).await;
             }
             assert_members_agree(&cluster, &client).await;
         }
     }
-    let log_format = || cluster.cli(&["status", "-o", "json"]).expect(0).json()[0]["log_format"].as_u64();
-    let before = log_format();
     cluster.cli(&["upgrade"]).expect(0);
     revoke_a_large_lease(&client).await;
     assert_members_agree(&cluster, &client).await;
     locks.verify(&client).await;
     writes.verify(&cluster).await;
-    assert_eq!(log_format(), Some(quorate::raft::format::LOG_FORMAT.into()), "it was {before:?}");
+    assert_eq!(log_format(&cluster), u64::from(LOG_FORMAT));
 }

@@ -117,9 +117,9 @@ macro_rules! with_api {
                 let ready: ReadyRequest<'_, $api> = api.ready().timeout(time);
                 yields::<Answer<()>>(ready);
                 let put: TtlPutRequest<'_, $api> = api.put("k", "v").ttl(time).prev_kv();
-                let _ = put.guarded(guard).timeout(time).request_id("id").into_future();
+                drop(put.guarded(guard).timeout(time).request_id("id").into_future());
                 let update: UpdateRequest<'_, $api> = api.update("k", |_: Option<Bytes>| "v");
-                let _ = update.timeout(time).into_future();
+                drop(update.timeout(time).into_future());
                 let _: TryUpdateRequest<'_, $api, Bytes, Error> = api.try_update("k", |old| Ok(old));
                 fn has_the_traits(_: &impl AuthApi) {}
                 has_the_traits(api);
