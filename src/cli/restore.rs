@@ -86,8 +86,9 @@ fn describe_point(restored: &RestoredCluster) -> String {
 pub(super) fn note_deleted_locks(restored: &RestoredCluster) {
     if restored.lock_entries_deleted > 0 {
         note(format!(
-            "deleted the holders and waiters of locks and elections ({}), because their grants may have ended",
-            restored.lock_entries_deleted
+            "deleted the holders and waiters of locks and elections ({}), because their grants may have ended:\n  {}",
+            restored.lock_entries_deleted,
+            restored.deleted_keys.join("\n  ")
         ));
     }
 }

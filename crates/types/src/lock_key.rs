@@ -6,7 +6,8 @@
 //!
 //! etcd's clients queue under `<name>/<lease>`. Such a key is an exclusive entry of the same queue.
 //!
-//! The state machine uses these definitions, so changing one of them needs a new log format.
+//! The state machine uses all of these definitions but [`LockKey::of_entry`] and [`LockKey::is_certain_entry`], so
+//! changing one of them needs a new log format.
 
 use std::ops::RangeInclusive;
 
@@ -66,15 +67,37 @@ impl LockKey {
     }
 
     /// Decodes a stored pair as a queue entry of either API. Returns `None` for other data.
+    ///
+    /// The key of an etcd client's entry ends with the id of its lease. A leader that resumes its election with a
+    /// new lease rewrites the entry, whose key then still has the id of the former lease.
     pub fn of_entry(pair: &KeyValue) -> Option<LockKey> {
-        LockKey::decode(&pair.key).or_else(|| LockKey::of_etcd_entry(pair))
+        match LockKey::decode(&pair.key) {
+            Some(native) => (pair.lease == native.session || pair.lease == 0).then_some(native),
+            None => LockKey::of_etcd_entry(pair, |digits| is_nearby_id(digits, pair.lease)),
+        }
     }
 
-    /// The key of an etcd client's entry ends with the id of its lease. A leader that resumes its election
-    /// with a new lease rewrites the entry, whose key then still has the id of the former lease.
-    fn of_etcd_entry(pair: &KeyValue) -> Option<LockKey> {
+    /// Like [`LockKey::of_entry`], but takes any long number for the id of a former lease. This also matches ordinary
+    /// keys that end with a time or a hash, so it must not decide who holds a lock or what is deleted.
+    pub fn of_possible_entry(pair: &KeyValue) -> Option<LockKey> {
+        let is_long = |digits: &str| GENERATED_DIGITS.contains(&digits.len());
+        LockKey::decode(&pair.key).or_else(|| LockKey::of_etcd_entry(pair, is_long))
+    }
+
+    /// Whether a pair is a queue entry beyond doubt. Its key must name its own lease, and not by coincidence: clients
+    /// choose small ids, and number their keys in the same way.
+    pub fn is_certain_entry(pair: &KeyValue) -> bool {
+        let is_long =
+            split_etcd_key(&pair.key).is_some_and(|(_, digits)| digits.len() >= *GENERATED_DIGITS.start());
+        let is_native = LockKey::decode(&pair.key).is_some();
+        pair.lease != 0
+            && LockKey::of_entry(pair).is_some()
+            && (is_native || is_long || pair.value.is_empty())
+    }
+
+    fn of_etcd_entry(pair: &KeyValue, is_former_lease: impl FnOnce(&str) -> bool) -> Option<LockKey> {
         let (name, digits) = split_etcd_key(&pair.key)?;
-        let is_resumed = pair.version > 1 && GENERATED_DIGITS.contains(&digits.len());
+        let is_resumed = pair.version > 1 && is_former_lease(digits);
         let is_entry = pair.lease != 0 && (is_resumed || spells(digits, pair.lease));
         (is_entry && !Mutant::EtcdEntriesIgnored.is_on()).then_some(LockKey {
             name,
@@ -118,6 +141,12 @@ fn split_etcd_key(key: &Bytes) -> Option<(Bytes, &str)> {
     is_number.then(|| (key.slice(..slash), number))
 }
 
+/// Whether `number` is the hexadecimal id of a lease that the cluster generated for an etcd client, not long before
+/// or after `lease`. Such ids count up, and are larger than all that Quorate's own API generates.
+fn is_nearby_id(number: &str, lease: LeaseId) -> bool {
+    lease >= 1 << 53 && LeaseId::from_str_radix(number, 16).is_ok_and(|id| id.abs_diff(lease) < 1 << 40)
+}
+
 /// Whether `number` is the id of `lease`, as some client of etcd writes it: hexadecimal or decimal, signed or
 /// unsigned.
 fn spells(number: &str, lease: LeaseId) -> bool {
@@ -140,10 +169,35 @@ mod tests {
         };
         assert!(entry("job/1a", 26, 1) && entry("job/26", 26, 1) && entry("job/000000000000001a", 26, 1));
         assert!(entry("job/-1a", -26, 1) && entry("job/ffffffffffffffe6", -26, 1));
-        assert!(entry("job/694d77aa9e38260f", 26, 2), "an election that was resumed with another lease");
+        assert!(
+            entry("job/4000000000000007", (1 << 62) + 90, 2),
+            "an election that was resumed with another lease"
+        );
+        for data in ["job/20261227084500", "job/9f86d081884c7d65", "job/10000000000007"] {
+            assert!(!entry(data, (1 << 52) + 9, 2) && !entry(data, (1 << 62) + 9, 2), "{data}");
+        }
         assert!(!entry("job/694d77aa9e38260f", 26, 1) && !entry("job/1b", 26, 2), "other data on a lease");
+        assert!(!entry("job/deadbeefdeadbeefx", 26, 1), "not its session");
         assert!(!entry("job/12345678901234567", 26, 2), "too long for a lease id");
         assert!(!entry("job/0", 0, 1) && !entry("job/", 26, 1) && !entry("job/a/1a", 26, 1));
+    }
+
+    #[test]
+    fn a_key_that_may_name_its_lease_by_coincidence_is_not_a_certain_entry() {
+        let is_certain = |key: &'static str, value: &'static str, lease| {
+            let (key, value) = (Bytes::from(key), Bytes::from(value));
+            LockKey::is_certain_entry(&KeyValue {
+                key,
+                value,
+                create_revision: 2,
+                mod_revision: 2,
+                version: 1,
+                lease,
+            })
+        };
+        assert!(is_certain("job/000000000000001ax", "holder", 26) && is_certain("job/1a", "", 26));
+        assert!(is_certain("job/4000000000000007", "leader", (1 << 62) + 7));
+        assert!(!is_certain("service/3", "up", 3) && !is_certain("job/000000000000001ax", "", 27));
     }
 
     #[test]

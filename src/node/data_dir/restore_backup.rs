@@ -71,6 +71,8 @@ pub struct RestoredCluster {
     pub leases_granted_again: u64,
     /// The number of holders and waiters that were taken out of the queues of locks and elections.
     pub lock_entries_deleted: u64,
+    /// Their keys, with bytes that are not printable ASCII escaped.
+    pub deleted_keys: Vec<String>,
 }
 
 /// Restores the backup at `source` into the empty data directory of `config`. This call blocks.
@@ -115,7 +117,7 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
         })
     })?;
     let Written { cluster_id, at, restored } = written;
-    let Restored { machine, leases_granted_again, lock_entries_deleted } = restored;
+    let Restored { machine, leases_granted_again, lock_entries_deleted, deleted_keys } = restored;
     let state = machine.reader();
     let begins_with = BackupSummary {
         cluster_id,
@@ -133,6 +135,7 @@ pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Resul
         restored_time_ms: time,
         leases_granted_again,
         lock_entries_deleted,
+        deleted_keys: deleted_keys.iter().map(|key| key.escape_ascii().to_string()).collect(),
     })
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_types::{
-    CallOptions, Compare, Consistency, Error, KeyRange, KeyValue, Op, Put, Range, Txn, TxnResult,
+    CallOptions, Compare, Consistency, Error, KeyRange, KeyValue, LeaseId, Op, Put, Range, Txn, TxnResult,
     WriteAnswer, error::printable,
 };
 use tokio::time::{Instant, sleep};
@@ -163,11 +163,13 @@ struct Update<'a, A> {
     key: Bytes,
     steps: Steps,
     conflicts: u32,
+    /// The key's lease, if the last attempt failed because that lease takes no writes.
+    ended_lease: Option<LeaseId>,
 }
 
 impl<'a, A: Api> Update<'a, A> {
     fn begin(api: &'a A, key: Bytes, options: CallOptions) -> Self {
-        Update { api, key, steps: Steps::begin(api, options), conflicts: 0 }
+        Update { api, key, steps: Steps::begin(api, options), conflicts: 0, ended_lease: None }
     }
 
     async fn run<T, E: From<Error>>(
@@ -193,7 +195,7 @@ impl<'a, A: Api> Update<'a, A> {
 
     /// Writes `value` if the key is still `old`. Returns `None` if it is not.
     async fn replace(
-        &self,
+        &mut self,
         old: Option<KeyValue>,
         value: Bytes,
     ) -> Result<Option<WriteAnswer<TxnResult>>, Error> {
@@ -205,10 +207,14 @@ impl<'a, A: Api> Update<'a, A> {
         };
         let put = Op::Put(Put { key, value, lease, prev_kv: false });
         let txn = Txn { compares: vec![unchanged], then_ops: vec![put], else_ops: Vec::new() };
+        self.ended_lease = None;
         match self.api.txn_with(txn, self.steps.guarded()).await {
             Ok(answer) => Ok(answer.result.succeeded.then_some(answer)),
-            // The key's lease has ended, and the key is about to be deleted.
-            Err(Error::LeaseNotFound(_)) => Ok(None),
+            // The key is about to be deleted with its lease. After a restore, that takes one more time to live.
+            Err(Error::LeaseNotFound(lease)) => {
+                self.ended_lease = Some(lease);
+                Ok(None)
+            }
             Err(error) => Err(error),
         }
     }
@@ -219,12 +225,13 @@ impl<'a, A: Api> Update<'a, A> {
         let longest = attempt.saturating_mul(1 << self.conflicts.min(DOUBLINGS_MAX)).min(PAUSE_MAX);
         let pause = longest.mul_f64(f64::from(self.api.env().random() as u32) / f64::from(u32::MAX));
         self.conflicts = self.conflicts.saturating_add(1);
-        self.steps.check_time(pause + attempt, || {
-            format!(
-                "other writers to leave key {} alone (conflicts: {})",
-                printable(&self.key),
-                self.conflicts
-            )
+        let key = printable(&self.key);
+        self.steps.check_time(pause + attempt, || match self.ended_lease {
+            Some(lease) => format!(
+                "key {key} to be deleted with its lease {lease}, which has ended or comes from a backup: put the key to \
+                 replace its lease"
+            ),
+            None => format!("other writers to leave key {key} alone (conflicts: {})", self.conflicts),
         })?;
         sleep(pause).await;
         Ok(())

@@ -30,7 +30,8 @@ impl<'a> Locks<'a> {
         pair: &KeyValue,
         is_imported: impl Fn(&KeyValue) -> bool,
     ) -> Result<(), Stop> {
-        let Some(LockKey { name, .. }) = LockKey::of_entry(pair).filter(|key| !key.name.is_empty()) else {
+        let Some(LockKey { name, .. }) = LockKey::of_possible_entry(pair).filter(|key| !key.name.is_empty())
+        else {
             return Ok(());
         };
         if self.imported.contains(&pair.key) {

@@ -65,6 +65,34 @@ async fn a_dead_holders_lease_runs_out_while_leaders_keep_changing_and_a_live_on
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_ordinary_key_with_a_time_to_live_holds_no_lock_and_is_restored() {
+    let (dir, one) = (tempfile::tempdir().expect("a directory"), || Spec { members: 1, ..Spec::default() });
+    let (file, old) = (dir.path().join("backup"), Cluster::start(one()).await);
+    let (client, keys) =
+        (client_of(&old, 1), ["orders/20261227084500", "orders/9f86d081884c7d65", "service/3"]);
+    for key in [keys[0], keys[0], keys[1], keys[1]] {
+        client.put(key, "paid").ttl(LONG).await.expect("a write");
+    }
+    grant(&client, 3, LONG).await;
+    client.put(keys[2], "up").lease(3).await.expect("a write");
+    let lock = client.lock("orders").wait(SOON).await.expect("the lock is free");
+    old.cli(&["backup", "save", file.to_str().expect("UTF-8")]).expect(0);
+
+    let mut new = Cluster::prepare(one()).await;
+    let deleted = new.restore(1, &file).expect(0).json()["deleted_keys"].clone();
+    assert_eq!(deleted, serde_json::json!([lock.owner_key().escape_ascii().to_string()]));
+    new.launch_all(&[]);
+    new.wait_all_ready().await;
+    let client = client_of(&new, 1);
+    for key in keys {
+        assert!(client.get(key).await.expect("a read").kv.is_some(), "{key} is gone");
+    }
+    let update =
+        client.update(keys[0], |_| "sent").timeout(Duration::from_secs(2)).await.expect_err("a refusal");
+    assert!(update.to_string().contains("comes from a backup"), "{update}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_grant_is_valid_after_a_restore() {
     let (dir, one) = (tempfile::tempdir().expect("a directory"), || Spec { members: 1, ..Spec::default() });
     let (file, old) = (dir.path().join("backup"), Cluster::start(one()).await);

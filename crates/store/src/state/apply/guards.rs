@@ -55,7 +55,8 @@ fn current_token(batch: &ApplyBatch, key: &Bytes) -> Option<Revision> {
     let name = LockKey::name_in(key)?;
     let found = batch.find_up_to(&LockKey::queue(&name), QUEUE_KEYS_MAX).unwrap_or_default();
     let is_entry = |(key, meta): &(Bytes, RecordMeta)| {
-        LockKey::of_entry(&meta.to_pair(key.clone(), Bytes::new())).is_some_and(|key| key.name == name)
+        LockKey::of_possible_entry(&meta.to_pair(key.clone(), Bytes::new()))
+            .is_some_and(|key| key.name == name)
     };
     let oldest = found.into_iter().filter(is_entry).map(|(_, meta)| meta).min_by_key(|meta| meta.create);
     let holder = oldest.filter(|meta| is_live(batch, meta));

@@ -49,6 +49,8 @@ pub struct Restored {
     pub leases_granted_again: u64,
     /// The number of holders and waiters that were taken out of the queues of locks and elections.
     pub lock_entries_deleted: u64,
+    /// Their keys.
+    pub deleted_keys: Vec<Bytes>,
 }
 
 impl StateMachine {
@@ -79,21 +81,22 @@ impl StateMachine {
         let leases_granted_again = grant_again(&mut leases, &index);
         drop(index);
         leases.apply(&LeaseOp::Restored { index: header.applied.map_or(0, |at| at.index) });
+        let deleted_keys = entries.0.iter().cloned().collect();
         // The deletions precede the compact revision, so that no watch of the new cluster sees them.
         let deletions =
             entries.delete(&*engine, header.compact_revision.saturating_sub(1).max(revision + 1))?;
         let machine = finish(engine, header, &leases, &RevisionTimes::default(), records.plus(deletions))?;
-        Ok(Restored { machine, leases_granted_again, lock_entries_deleted: deletions.count })
+        Ok(Restored { machine, leases_granted_again, lock_entries_deleted: deletions.count, deleted_keys })
     }
 }
 
-/// The keys that are entries in the queue of a lock, as of the last record.
+/// The keys that are certainly entries in the queue of a lock, as of the last record.
 #[derive(Default)]
 struct LockEntries(BTreeSet<Bytes>);
 
 impl LockEntries {
-    fn follow(&mut self, Record { meta, key, .. }: &Record) {
-        if meta.lease != 0 && LockKey::of_entry(&meta.to_pair(key.clone(), Bytes::new())).is_some() {
+    fn follow(&mut self, Record { meta, key, value }: &Record) {
+        if meta.lease != 0 && LockKey::is_certain_entry(&meta.to_pair(key.clone(), value.clone())) {
             // Copied, because a slice would keep its whole frame in memory.
             self.0.insert(Bytes::copy_from_slice(key));
         } else {
