@@ -27,6 +27,7 @@ use self::{
     failure::Failure,
     login::{LOGINS_MAX, Token, request_with},
     retry::{Kind, Retry},
+    routing::DOWN_FOR,
 };
 use super::{
     Client,
@@ -107,6 +108,7 @@ impl Client {
             let token = token.map_err(|error| attempts.most_informative(error.into()))?;
             let endpoint = self.next_endpoint(plan, &mut attempts)?;
             let time = retry::attempt_time(plan.kind, plan.remaining(), self.untried(plan, &attempts));
+            let began = Instant::now();
             let failure = match self.attempt(plan, &endpoint, time, token.as_ref(), message(), &send).await {
                 Ok(message) => {
                     self.inner.budget.refund();
@@ -125,6 +127,9 @@ impl Client {
                 continue;
             }
             self.view().learn_failure(&endpoint, &failure, Instant::now());
+            if began.elapsed() >= DOWN_FOR.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
+                self.view().avoid(&endpoint, Instant::now());
+            }
             self.prepare_retry(plan, &mut attempts, failure).await?;
         }
     }

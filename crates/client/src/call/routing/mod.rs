@@ -20,7 +20,10 @@ use super::{
 };
 
 /// How long an endpoint is ranked last after a failure.
-const DOWN_FOR: Duration = Duration::from_secs(1);
+pub(super) const DOWN_FOR: Duration = Duration::from_secs(1);
+
+/// How long calls avoid a member at most, after it has made several calls wait in vain.
+const AVOIDED_FOR_MAX: Duration = Duration::from_secs(32);
 
 /// The maximum number of advertised addresses to store. Raft groups have 3 to 7 members.
 const ADVERTISED_MAX: usize = 64;
@@ -60,6 +63,9 @@ struct Endpoint {
     member: Option<NodeId>,
     /// The endpoint is ranked last until this time. Set by a failure and cleared by the next answer.
     down_until: Option<Instant>,
+    /// Until when calls avoid the endpoint, and for how long that is. An answer does not end this: a member that is
+    /// cut off from the others still answers the calls that need no leader.
+    avoided: Option<(Instant, Duration)>,
     /// The round-trip time, or `None` if it has not been measured since the last failure.
     round_trip: Option<Duration>,
     breaker: Arc<Breaker>,
@@ -72,6 +78,7 @@ impl Endpoint {
             advertised: false,
             member: None,
             down_until: None,
+            avoided: None,
             round_trip: None,
             breaker: Arc::default(),
         }
@@ -177,7 +184,10 @@ impl ClusterView {
             (Route::Member(id), None) if !self.knows(id) => 1,
             (Route::Member(_), _) => return None,
         };
-        let down = endpoint.down_until.is_some_and(|until| now < until);
+        // The leader has no substitute, and is tried again sooner.
+        let is_needed = route == Route::Leader && is_leader;
+        let is_avoided = !is_needed && endpoint.avoided.is_some_and(|(until, _)| now < until);
+        let down = is_avoided || endpoint.down_until.is_some_and(|until| now < until);
         let count = self.endpoints.len();
         let distance = (index + count - self.next % count) % count;
         let failed = route == Route::Leader && endpoint.down_until.is_some();
@@ -337,6 +347,17 @@ impl ClusterView {
         if let Some(endpoint) = self.endpoint(address) {
             endpoint.down_until = Some(now + DOWN_FOR);
         }
+    }
+
+    /// Records that a call has waited in vain for `address`. Each such try is costly, so the pauses between them grow.
+    pub fn avoid(&mut self, address: &str, now: Instant) {
+        let Some(Endpoint { avoided, .. }) = self.endpoint(address) else { return };
+        let pause = match *avoided {
+            Some((until, _)) if now < until => return,
+            Some((until, pause)) if now < until + AVOIDED_FOR_MAX => AVOIDED_FOR_MAX.min(pause * 4),
+            _ => DOWN_FOR,
+        };
+        *avoided = Some((now + pause, pause));
     }
 
     /// Applies the leader hint from an error. Without a hint, the member at `address` is no longer considered

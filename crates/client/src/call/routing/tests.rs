@@ -241,3 +241,18 @@ fn a_member_that_is_too_stale_is_no_longer_the_nearest() {
     view.learn_error("c:1", &Error::TooStale { have: None, want: Duration::ZERO }, now());
     assert_eq!(order(&mut view, Route::Nearest), ["b:1", "a:1", "c:1"]);
 }
+
+#[test]
+fn reads_avoid_a_member_that_makes_them_wait_for_longer_and_longer() {
+    let (mut view, start) = (cluster(), now());
+    let mut tries = Vec::new();
+    for second in 0..100 {
+        let at = start + Duration::from_secs(second);
+        if (0..3).any(|_| view.pick(Route::Any, &BTreeSet::new(), at).as_deref() == Some("c:1")) {
+            view.avoid("c:1", at);
+            view.learn_up("c:1");
+            tries.push(second);
+        }
+    }
+    assert_eq!(tries, [0, 1, 5, 21, 53, 85]);
+}
