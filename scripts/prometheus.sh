@@ -214,6 +214,12 @@ delay_each_sync() {
         --attach "${PIDS[member$ALONE]}"
 }
 
+hang_the_disk() {
+    QUORATE_TEST_DISK=$DIR/sync-delay start_alone
+    echo 3600000 >"$DIR/sync-delay"
+    at "$ALONE" put greeting hello --timeout 1s 2>/dev/null || true
+}
+
 # Starts the single member with a certificate that is valid for this many days.
 start_with_certificate() {
     local tls=$DIR/tls$1
@@ -261,6 +267,8 @@ check_alerts() {
     expect QuorateBackupFailed quorate-alone replace_the_backup_directory_with_a_file
     expect QuorateDiskSlow quorate-alone delay_each_sync at "$ALONE" put greeting hello
     stop strace
+    expect QuorateMemberSick quorate-alone hang_the_disk
+    rm "$DIR/sync-delay"
     expect QuorateCertificateExpiresSoon quorate-alone use_a_certificate_for_five_days
     expect QuorateCertificateExpired quorate-alone use_an_expired_certificate
     expect QuorateCaExpiresSoon quorate-alone use_a_ca_for_twenty_days

@@ -116,7 +116,7 @@ pub use self::{
     api::Metrics,
     config::{Config, MemberAddr},
     discovery::discover,
-    node::{Node, ScheduledBackups, StateHash, Status},
+    node::{Node, ScheduledBackups, Sickness, SicknessCause, StateHash, Status},
     server::{Server, ServerError, run as serve},
 };
 

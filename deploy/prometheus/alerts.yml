@@ -68,6 +68,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used 80 % of its memory for keys"
           runbook: docs/runbook.md#full-index
+      - alert: QuorateMemberSick
+        expr: quorate_sick == 1
+        for: 30s
+        labels: { severity: warning }
+        annotations:
+          summary: "The {{ $labels.cause }} of {{ $labels.instance }} is stuck, or much slower than in the other members"
+          runbook: docs/runbook.md#sick-member
       - alert: QuorateDiskSlow
         expr: histogram_quantile(0.99, rate(quorate_stage_seconds_bucket{stage="log_sync"}[5m])) > 0.1
         for: 5m

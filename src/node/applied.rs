@@ -29,7 +29,7 @@ pub struct Publisher {
 
 impl CommitSink for Publisher {
     fn committed(&self, committed: Committed, view: &View, began: Instant) {
-        self.deadlines.update(&committed.leases, self.env.now());
+        self.deadlines.update(&committed.leases, self.deadlines.clock.read(self.env.now()));
         if committed.has_auth_changes {
             self.auth_changed.notify_one();
         }

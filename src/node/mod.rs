@@ -24,6 +24,7 @@ mod backup;
 mod call;
 mod data_dir;
 mod etcd;
+mod health;
 mod kv;
 mod leader;
 mod leases;
@@ -81,6 +82,7 @@ use self::{
     read::index::ReadIndex,
 };
 pub use crate::raft::format::LOG_FORMAT;
+pub use crate::raft::health::{Sickness, SicknessCause};
 use crate::{
     audit::{AuditLog, AuditedCall},
     config::Config,
@@ -149,6 +151,8 @@ struct Inner {
     audit_log: Option<Arc<AuditLog>>,
     /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,
+    /// The proposals that a renewal must wait for.
+    unapplied: leases::unapplied::Unapplied,
     lock_calls: LockCalls,
     watches: Hub,
     backups: Backups,
@@ -156,6 +160,9 @@ struct Inner {
     space: Arc<DiskSpace>,
     /// The followers' free disk space, tracked while this member is the leader.
     followers: Arc<FollowerSpace>,
+    defragmenter: maintenance::disk::reclaim::Defragmenter,
+    health: Arc<crate::raft::health::Health>,
+    vitals: health::Vitals,
     lifecycle: Lifecycle,
     contact: LeaderContact,
     stages: Arc<Stages>,

@@ -40,12 +40,13 @@ use super::{
         stores::{Disks, Stores},
         wiped,
     },
+    health::{self, Vitals},
     leader::contact::LeaderContact,
     leases::{deadlines::Deadlines, expirer},
     lifecycle::Lifecycle,
     lock_calls::{self, LockCalls},
     login::Logins,
-    maintenance::auto_compaction,
+    maintenance::{auto_compaction, disk::reclaim::Defragmenter},
     measures::{Measures, measure_round_trips},
     members,
     peers::NodeHandler,
@@ -61,6 +62,7 @@ use crate::{
     config::{Config, explain_listening},
     raft::{
         format::{FENCED_FORMAT, LOG_FORMAT},
+        health::Health,
         log_store::LogStore,
         members::Members,
         network::Network,
@@ -245,7 +247,9 @@ impl Starting {
         let promises = Arc::new(Promises::new(self.config.promise()));
         let silence_max = self.config.election_timeout_max * SILENT_TIMEOUTS;
         let followers = Arc::new(FollowerSpace::new(self.config.id, silence_max));
+        let (health, vitals) = (Arc::new(Health::new(&self.config)), Vitals::new(applier.batches()));
         let network = Network {
+            health: health.clone(),
             peer_clients: peer_clients.clone(),
             me: self.config.id,
             snapshots: recovered.snapshots.clone(),
@@ -263,7 +267,12 @@ impl Starting {
         let reads_max = self.config.limits.inflight_reads_max;
         let ((by_quorum, quorum_reads), (by_lease, lease_reads)) =
             (Batcher::new(reads_max), Batcher::new(reads_max));
+        let (defragmenter, defragmentations) = Defragmenter::new();
         let inner = Arc::new(Inner {
+            defragmenter,
+            health,
+            vitals,
+            unapplied: Default::default(),
             admission: Admission::new(&self.config.limits),
             deadlines,
             tokens: Tokens::default(),
@@ -308,7 +317,7 @@ impl Starting {
         inner.initialize().await?;
         inner.spawn_tasks(quorum_reads, lease_reads, guard);
         inner.lifecycle.spawn("permissions", auth::upkeep::follow_changes(inner.clone(), auth_changed));
-        inner.spawn_maintenance(compactor, applied_bytes);
+        inner.spawn_maintenance(compactor, applied_bytes, defragmentations);
         info!(id = inner.config.id, cluster_id, "member started");
         Ok(Node::trusted(inner))
     }
@@ -456,6 +465,7 @@ impl Inner {
             members: self.members.clone(),
             peer_clients: self.peer_clients.clone(),
             read_leases: self.read_leases.clone(),
+            health: self.health.clone(),
             promise: self.config.promise(),
             vote_guard_until: self.env.now() + guard,
             leader_contact: Box::new(move || {
@@ -489,6 +499,8 @@ impl Inner {
         lifecycle.spawn("quorum reads", self.clone().confirm_batches(Proof::Quorum, quorum_reads));
         lifecycle.spawn("lease reads", self.clone().confirm_batches(Proof::Lease, lease_reads));
         lifecycle.spawn_finite("vote guard", allow_elections(self.clone(), guard));
+        lifecycle.spawn("health", health::examine(self.clone()));
+        lifecycle.spawn("sick leader", health::give_way_when_sick(self.clone()));
         lifecycle.spawn("raft", watch_raft(self.clone()));
         lifecycle.spawn_finite("leader changes", log_leaders(self.clone()));
         lifecycle.spawn_finite("readiness", become_ready(self.clone()));
@@ -500,6 +512,7 @@ impl Inner {
         lifecycle.spawn_finite("former cluster", wiped::stop_when_called(self.clone()));
         lifecycle.spawn("watches", dispatch_events(self.clone()));
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));
+        lifecycle.spawn("lease clock", expirer::count_time(self.clone()));
         lifecycle.spawn("lock calls", lock_calls::withdraw_unneeded(self.clone()));
         // Nothing reads the metrics of a simulation, and each message makes it slower.
         if !is_simulated() {
@@ -529,7 +542,7 @@ fn as_flags(members: &BTreeMap<NodeId, Peer>) -> String {
 /// (hazard H2 in docs/adr/0002-openraft-alpha.md).
 async fn allow_elections(node: Arc<Inner>, guard: Duration) {
     sleep(guard).await;
-    node.raft.runtime_config().elect(true);
+    node.end_vote_guard();
     if let Err(error) = node.bootstrap.clear_former_promises() {
         // This is harmless: the next start merely waits longer than necessary before voting.
         warn!(%error, "cannot record that the promises of earlier runs have expired");

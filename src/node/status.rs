@@ -19,7 +19,10 @@ use super::{
     call::cooperate,
 };
 use crate::{
-    raft::types::{Joined, Peer, TypeConfig},
+    raft::{
+        health::Sickness,
+        types::{Joined, Peer, TypeConfig},
+    },
     stages::Stages,
     transport::Acceptor,
 };
@@ -73,8 +76,10 @@ pub struct Status {
     /// own disk.
     pub low_space: Option<Error>,
     /// Whether the member has recovered, and a quorum has confirmed its position. A leader is not ready
-    /// while it cannot reach a quorum.
+    /// while it cannot reach a quorum, and no member is while it is sick.
     pub ready: bool,
+    /// Set while the member is stuck, or much slower than a majority of the voters.
+    pub sickness: Option<Sickness>,
     /// The time since the member started.
     pub uptime: Duration,
     /// The time since the last message from the leader. On the leader, this is the time since a quorum
@@ -134,10 +139,11 @@ impl Node {
         let view = node.state.view();
         let committed = metrics.cluster_committed.map_or(0, |at| at.index());
         let first = metrics.purged.map_or(0, |at| at.index() + 1);
+        let sickness = node.health.sickness();
         Status {
             header: node.header(String::new(), &view),
             role: node.role(),
-            leader_id: metrics.current_leader,
+            leader_id: node.leader_id(),
             commit_index: node.committed.fetch_max(committed, Ordering::Relaxed).max(committed),
             first_log_index: first,
             last_log_index: metrics.last_log_index.unwrap_or(0),
@@ -153,7 +159,8 @@ impl Node {
             watch_bytes: node.watches.buffered_bytes() as u64,
             session_bytes: node.state.session_bytes(),
             low_space: node.low_space(),
-            ready: node.lifecycle.is_ready() && !node.is_cut_off_for(node.config.election_timeout_max),
+            ready: self.has_recovered_and_a_quorum() && sickness.is_none(),
+            sickness,
             uptime: node.env.now().since(node.contact.started),
             leader_contact_age: node.leader_contact_age(),
             lag: lag(&metrics),
@@ -161,6 +168,12 @@ impl Node {
             stages: node.stages.times(),
             backups: node.backups.scheduled(),
         }
+    }
+
+    /// Whether the member is ready, unless it is sick.
+    pub(crate) fn has_recovered_and_a_quorum(&self) -> bool {
+        let node = &self.inner;
+        node.lifecycle.is_ready() && !node.is_cut_off_for(node.config.election_timeout_max)
     }
 
     /// Returns the estimated memory use of the key index, in bytes.
@@ -267,7 +280,7 @@ impl Inner {
             peer_addr: Address::tidy(&peer.peer_addr),
             client_addr: Address::tidy(&peer.client_addr),
             voter: voters.contains(id),
-            is_leader: metrics.current_leader == Some(*id),
+            is_leader: self.leader_in(&metrics) == Some(*id),
             is_replica: peer.is_replica,
             replaces: peer.replaces,
             is_expected: peer.joined == Joined::Expected,

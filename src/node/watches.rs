@@ -204,6 +204,7 @@ impl Node {
     /// ```
     pub fn is_out_of_touch(&self) -> bool {
         self.inner.staleness(&self.inner.state.view()).is_none_or(|age| age > self.unconfirmed_time_max())
+            || self.inner.sickness_to_avoid().is_some()
     }
 
     /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
@@ -211,8 +212,11 @@ impl Node {
     pub(crate) fn lacks_leader(&self) -> bool {
         let node = &self.inner;
         let confirmed = node.read_index.staleness.newest().unwrap_or(node.contact.started);
-        node.is_recovered()
-            && node.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN)
+        let is_unconfirmed =
+            node.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN);
+        // A member that is stuck can follow no leader.
+        node.is_recovered() && is_unconfirmed
+            || node.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
     }
 
     fn unconfirmed_time_max(&self) -> Duration {

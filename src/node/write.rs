@@ -4,17 +4,23 @@
 use std::{mem, sync::Arc};
 
 use bytes::Bytes;
-use openraft::errors::{ClientWriteError, ForwardReason};
+use openraft::{
+    errors::{ClientWriteError, ForwardReason},
+    raft::ClientWriteResponse,
+};
 use quorate_client::env::blocking;
 use quorate_store::state::{self, Applied, Command, Forecast, Need, Operation, Outcome};
-use quorate_types::{CallOptions, Error, Header, Limit, NodeId, WriteAnswer, WriteEvidence};
-use tokio::time::Instant;
+use quorate_types::{CallOptions, Error, Header, Limit, NodeId, WriteAnswer, WriteEvidence, mutant::Mutant};
+use tokio::{
+    sync::oneshot,
+    time::{Instant, sleep},
+};
 use tracing::debug;
 
 use super::{Inner, Node, Origin, admission::Permit, call::Call, leader::Leader};
 use crate::{
     raft::{
-        codec::caller_bytes,
+        codec::{caller_bytes, log_id},
         space::{InFlight, Purpose},
         types::{Peer, Proposal, Responder, Response, Retained, TypeConfig},
         wire::ProposeRequest,
@@ -29,6 +35,12 @@ const UNCOUNTED_TOMBSTONE_BYTES: usize = 10 << 20;
 
 /// The ends of a command's ranges do not count as part of the request up to this size.
 const UNCOUNTED_END_BYTES: usize = 2 << 20;
+
+/// A forwarded write up to this size takes a leader no time, unless it is expensive.
+const SMALL_WRITE_BYTES: usize = 16 << 10;
+
+/// Raft's answer to a proposal.
+type Written = Result<ClientWriteResponse<TypeConfig>, ClientWriteError<TypeConfig>>;
 
 /// Why an attempt to propose failed.
 pub enum Attempt {
@@ -82,9 +94,12 @@ impl Node {
             line.applied(&proposed);
         }
         let Applied { outcome, revision, log_index, log_term, deduplicated } = proposed?;
-        if matches!(call.origin, Origin::EtcdClient(_)) && !node.applied.has(log_index) {
+        if matches!(call.origin, Origin::EtcdClient(_))
+            && !node.applied.has(log_index)
+            && !node.health.is_sick()
+        {
             // The write is committed, so it is acknowledged even if this wait times out.
-            let _ = Box::pin(node.applied.wait_for(log_index, &call)).await;
+            let _ = Box::pin(node.health.unless_stuck(node.applied.wait_for(log_index, &call))).await;
         }
         node.stages.record(Stage::Write, began.elapsed());
         if let Outcome::Refused(refusal) = outcome {
@@ -170,14 +185,12 @@ impl Inner {
         let began = Instant::now();
         let span = self.tracer.child("propose");
         let proposal = proposal.traced(span.context());
+        if let Some(tracked) = self.unapplied.track(&proposal.command().op) {
+            held = Some(Arc::new((tracked, held)));
+        }
         let (responder, result) = Responder::new(held, space);
-        let sent =
-            call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));
-        let stopped = |why: String| Attempt::Final(Error::UnknownOutcome(why));
-        sent.await.map_err(Attempt::Final)?.map_err(|fatal| stopped(fatal.to_string()))?;
-        let written = call.outcome("the write to be committed", result).await.map_err(Attempt::Final)?;
-        let written = written.map_err(|_| stopped("Raft has stopped".to_owned()))?;
-        match written.map_err(refused)?.data {
+        self.submit(proposal, responder, call).await?;
+        match self.await_result(result, call).await?.data {
             Response::Applied(applied) => {
                 self.stages.record(Stage::Propose, began.elapsed());
                 if let Some(lease) = revoked {
@@ -188,6 +201,43 @@ impl Inner {
             }
             Response::Internal => Err(Attempt::Final(Error::Protocol("a command returned no result".into()))),
         }
+    }
+
+    /// Proposes a small internal command if this member is the leader. Returns the entry's term as soon as it is
+    /// committed, even if a large command before it is still being applied.
+    pub async fn commit_internal(&self, command: Command, call: &Call) -> Result<u64, Attempt> {
+        let proposal = Proposal::new(command).map_err(|error| Attempt::Final(error.into()))?;
+        let (mut responder, result) =
+            Responder::new(None, self.accept(&proposal, 0).map_err(Attempt::NotAppended)?);
+        let committed = responder.committed();
+        self.submit(proposal, responder, call).await?;
+        tokio::select! {
+            biased;
+            Ok(at) = committed, if !Mutant::RenewalAwaitsApply.is_on() => Ok(log_id(at).term),
+            written = self.await_result(result, call) => Ok(log_id(written?.log_id).term),
+        }
+    }
+
+    async fn submit(
+        &self,
+        proposal: Proposal,
+        responder: Responder<Written>,
+        call: &Call,
+    ) -> Result<(), Attempt> {
+        let sent =
+            call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));
+        sent.await.map_err(Attempt::Final)?.map_err(unknown)
+    }
+
+    /// Waits until a proposal is applied. A member that is stuck gives up, so that the client can ask another one.
+    async fn await_result(
+        &self,
+        result: oneshot::Receiver<Written>,
+        call: &Call,
+    ) -> Result<ClientWriteResponse<TypeConfig>, Attempt> {
+        let written = call.outcome("the write to be committed", self.health.unless_stuck(result)).await;
+        let written = written.map_err(Attempt::Final)?.ok_or_else(|| unknown(self.sick_error()))?;
+        written.map_err(|_| unknown("Raft has stopped"))?.map_err(refused)
     }
 
     /// Proposes a command on behalf of a follower if this member is the leader. Never forwards it again.
@@ -217,7 +267,18 @@ impl Inner {
         span.set_kind(Kind::Client);
         span.set("quorate.leader", id);
         let sent = trace::within(span.context(), client.propose(request, &call.request_id, call.left()));
-        let reply = call.outcome("the leader's answer", sent).await.map_err(Attempt::Final)?;
+        let is_quick = proposal.size() <= SMALL_WRITE_BYTES && !proposal.command().op.is_expensive();
+        // A leader that hands over still answers the writes that it has. One that is paused or cut off does not.
+        let abandoned = async {
+            sleep(self.config.election_timeout_max * 2).await;
+            self.not_led_by(id).await;
+            sleep(self.config.heartbeat).await;
+        };
+        let reply = tokio::select! {
+            biased;
+            reply = call.outcome("the leader's answer", sent) => reply.map_err(Attempt::Final)?,
+            () = abandoned, if is_quick => return Err(unknown(format!("member {id} was replaced as the leader before it answered"))),
+        };
         reply.inspect_err(|error| span.fail(error.reason())).map_err(|error| forward_failed(id, error))
     }
 
@@ -281,6 +342,10 @@ impl Inner {
             + tombstone_bytes.saturating_sub(UNCOUNTED_TOMBSTONE_BYTES);
         self.space.accept(purpose, bytes).map_err(|shortage| shortage.on(self.config.id))
     }
+}
+
+fn unknown(why: impl ToString) -> Attempt {
+    Attempt::Final(Error::UnknownOutcome(why.to_string()))
 }
 
 /// Classifies a write error from openraft. `ForwardToLeader` means that nothing was appended.

@@ -4,6 +4,7 @@
 pub mod codec;
 pub mod envelope;
 pub mod format;
+pub mod health;
 pub mod link;
 pub mod log_store;
 pub mod members;
@@ -12,6 +13,7 @@ mod paced_file;
 pub mod peer_clients;
 pub mod promises;
 pub mod read_lease;
+pub mod rewrite;
 pub mod runtime;
 pub mod service;
 pub mod settings;

@@ -11,6 +11,10 @@ use crate::config::Config;
 /// The minimum number of entries to purge at once.
 const PURGE_BATCH: u64 = 512;
 
+/// How many commits may wait while a large command is applied. At this bound Raft's task waits too, and sends no
+/// heartbeats. Each takes a few hundred bytes.
+const UNAPPLIED_COMMITS_MAX: u64 = 1 << 18;
+
 /// Returns openraft's settings for a member.
 ///
 /// # Errors
@@ -34,9 +38,10 @@ pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
         snapshot_policy: SnapshotPolicy::Never,
         max_in_snapshot_log_to_keep: config.log_entries_kept,
         purge_batch_size: PURGE_BATCH.min(config.log_entries_kept.max(1)),
+        state_machine_channel_size: Some(UNAPPLIED_COMMITS_MAX),
         install_snapshot_timeout: 60_000,
-        quorum_loss_probe_interval: Some(millis(config.election_timeout_max * 2))
-            .filter(|_| !Mutant::QuorumUnprobed.is_on()),
+        // This would hold back only heartbeats. `raft/health/hearing` holds back appends too (hazard H13).
+        quorum_loss_probe_interval: None,
         ..Default::default()
     };
     wanted.validate().map_err(|error| Error::Invalid(format!("configuration: {error}")))

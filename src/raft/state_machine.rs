@@ -35,10 +35,12 @@ use tracing::{debug, info};
 
 use super::{
     codec::{self, CodecError, log_id},
+    health::Stopwatch,
     log_store::LogStore,
     members::Members,
+    rewrite::Rewrite,
     runtime::on_disk,
-    snapshots::{self, SnapshotFile, SnapshotStore, is_damage, meta},
+    snapshots::{SnapshotFile, SnapshotStore, is_damage, meta},
     spans::entry_span,
     types::{Entry, EntryPayload, RaftLogId, Response, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
@@ -63,6 +65,7 @@ pub struct Applier {
     generations: Arc<dyn Generations>,
     log: LogStore,
     snapshots: Arc<SnapshotStore>,
+    batches: Stopwatch,
 }
 
 /// Applies entries to the state, and publishes the changes.
@@ -110,7 +113,13 @@ impl Applier {
             sink,
             tracer: log.tracer().clone(),
         };
-        Applier { writer: Arc::new(Mutex::new(writer)), generations, log, snapshots }
+        Applier {
+            writer: Arc::new(Mutex::new(writer)),
+            generations,
+            log,
+            snapshots,
+            batches: Stopwatch::default(),
+        }
     }
 
     /// The members of the cluster, as of the last applied entry.
@@ -133,13 +142,25 @@ impl Applier {
         self.writer.lock().applied_bytes.clone()
     }
 
-    /// Rewrites the state into new files, and removes the old ones. Nothing is applied in the
-    /// meantime. After an error, the old files remain in use.
-    pub async fn rewrite(&mut self) -> io::Result<()> {
-        let (pinned, generations) = (self.writer.lock().machine.pin(), self.generations.clone());
-        let rewritten = on_disk(move || snapshots::copy(&pinned, &*generations)).await?;
-        let former = self.writer.lock().machine.replace(rewritten);
-        blocking(move || drop(former)).await.map_err(io::Error::other)
+    /// Times the batches that are applied.
+    pub fn batches(&self) -> Stopwatch {
+        self.batches.clone()
+    }
+
+    /// Begins to copy the state into new files. Entries are applied in the meantime.
+    pub async fn begin_rewrite(&self) -> io::Result<impl FnOnce() -> io::Result<Rewrite> + use<>> {
+        let generations = self.generations.clone();
+        let fresh = on_disk(move || generations.create_fresh().map_err(io::Error::other)).await?;
+        let (pinned, log) = (self.writer.lock().machine.pin(), self.log.clone());
+        Ok(move || Rewrite::copy(&pinned, fresh, log))
+    }
+
+    /// Applies the last entries to the copy, and replaces the state with it. After an error, the old files remain
+    /// in use. Returns the old state, which can be slow to drop.
+    pub async fn finish_rewrite(&mut self, rewrite: Rewrite) -> io::Result<RetiredState> {
+        let (applied, generations) = (self.writer.lock().machine.applied(), self.generations.clone());
+        let rewritten = on_disk(move || rewrite.adopt(applied, &*generations)).await?;
+        Ok(self.writer.lock().machine.replace(rewritten))
     }
 
     async fn apply_chunk(&mut self, chunk: Chunk) -> io::Result<()> {
@@ -152,6 +173,7 @@ impl Applier {
         let is_slow = chunk.iter().any(|(entry, _)| is_slow(&state, &entry.payload));
         let mut entries = chunk.into_iter();
         while !entries.as_slice().is_empty() {
+            let _lap = self.batches.begin(0);
             self.wait_for_capacity().await?;
             let responses;
             (responses, entries) = if is_slow {

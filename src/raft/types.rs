@@ -183,6 +183,7 @@ pub type Retained = Arc<dyn Any + Send + Sync>;
 /// Receives the result of a write from openraft.
 pub struct Responder<T> {
     result: oneshot::Sender<T>,
+    committed: Option<oneshot::Sender<RaftLogId>>,
     _held: Option<Retained>,
     space: InFlight,
 }
@@ -192,11 +193,24 @@ impl<T> Responder<T> {
     /// write, even if the caller stops waiting earlier.
     pub fn new(held: Option<Retained>, space: InFlight) -> (Responder<T>, oneshot::Receiver<T>) {
         let (result, receiver) = oneshot::channel();
-        (Responder { result, _held: held, space }, receiver)
+        (Responder { result, committed: None, _held: held, space }, receiver)
+    }
+
+    /// Returns a receiver for the position of the entry, which is sent before the entry is applied.
+    pub fn committed(&mut self) -> oneshot::Receiver<RaftLogId> {
+        let (sender, receiver) = oneshot::channel();
+        self.committed = Some(sender);
+        receiver
     }
 }
 
 impl<T: Send + 'static> openraft::raft::responder::Responder<TypeConfig, T> for Responder<T> {
+    fn on_commit(&mut self, at: RaftLogId) {
+        if let Some(committed) = self.committed.take() {
+            let _ = committed.send(at);
+        }
+    }
+
     fn on_complete(self, result: T) {
         // Release the reserved space before responding, because the caller's next write may need it.
         drop(self.space);

@@ -74,7 +74,7 @@ pub(super) async fn serve_port<IO>(
     let (config, connections) = (node.config(), port.connections.clone());
     let settings = settings(api::message_bytes_max(&config.limits), port.tls.clone());
     let (services, health) = api::services(&node, port).await;
-    let follow = health.clone().follow(node.readiness());
+    let follow = health.clone().follow(node.readiness(), node.sickness_changes());
     let stop = CancellationToken::new();
     let mut serving = pin!(transport::serve(connections.clone(), settings, services, incoming, stop.clone()));
     tokio::select! {

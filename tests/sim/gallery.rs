@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 54] = [
+const ALL: [Mutant; 59] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
     Mutant::SnapshotBeforeDurable,
@@ -74,6 +74,11 @@ const ALL: [Mutant; 54] = [
     Mutant::TransferWithoutRecall,
     Mutant::SoleVoterGrants,
     Mutant::LaggardRenewed,
+    Mutant::SickLeaderStays,
+    Mutant::SickMemberBorrows,
+    Mutant::RenewalAwaitsApply,
+    Mutant::OutageCounted,
+    Mutant::RenewalNeedsSpace,
 ];
 
 /// Number of seeds for each scenario.

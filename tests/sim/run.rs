@@ -36,6 +36,8 @@ pub struct Setup {
     /// Simulated time until all faults are healed.
     pub seconds: u64,
     pub faults: bool,
+    /// Whether a majority is healed early, and must serve while the other members stay broken.
+    pub progress: bool,
     /// Names of the faults that are disabled.
     pub without: &'static [String],
     pub parts: Parts,
@@ -81,6 +83,7 @@ impl Setup {
             },
             seconds: 30,
             faults: true,
+            progress: false,
             without: &[],
             parts: Parts::ALL,
             clocks: true,
@@ -91,6 +94,12 @@ impl Setup {
             dump_wire: false,
             exit_on_panic: false,
         }
+    }
+
+    /// Turns this into a run that checks progress. Its members stay the same, and its disks lose nothing that was
+    /// synced, because the majority must be whole.
+    pub fn for_progress(self) -> Setup {
+        Setup { progress: true, joiners: 0, grown: false, bandwidth: None, auth: false, seconds: 30, ..self }
     }
 
     fn layout(&self) -> Layout {
@@ -165,8 +174,17 @@ fn random(setup: &Setup) -> Report {
     let mut sim = build(&world, setup.seed);
     sim.client(CLIENTS, workload::run(clients.clone()));
     let healed = length.saturating_sub(Duration::from_secs(2));
-    let without = setup.without.iter().cloned().chain((!setup.faults).then(|| WIPE.to_owned())).collect();
-    let scope = Scope { ends: healed, without, clocks: setup.clocks };
+    let mut without: Vec<_> =
+        setup.without.iter().cloned().chain((!setup.faults).then(|| WIPE.to_owned())).collect();
+    if setup.progress {
+        without.extend(["lying", "flip-log", "flip-engine", "flip-snapshot"].map(str::to_owned));
+        let clients = clients.clone();
+        sim.client("progress", async move {
+            workload::progress::work(clients, healed).await;
+            Ok(())
+        });
+    }
+    let scope = Scope { ends: healed, without, clocks: setup.clocks, lasting: setup.progress };
     let mut nemesis = Nemesis::new(world.clone(), setup.seed, scope);
     let mut operator = Operator::new(world.clone(), setup.seed);
     let mut wipe = Wipe::new(world.clone(), setup.seed, setup.nodes);

@@ -68,7 +68,7 @@ const CELLS: [&str; 49] = [
     "register read ok",
 ];
 
-const FAULTS: [&str; 23] = [
+const FAULTS: [&str; 25] = [
     "isolated",
     "pair",
     "one-way",
@@ -80,6 +80,8 @@ const FAULTS: [&str; 23] = [
     "latent",
     "loss",
     "stalled",
+    "hung",
+    "starved",
     "down",
     "restart",
     "drifting",

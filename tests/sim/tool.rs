@@ -81,6 +81,9 @@ struct One {
     /// The members that have local reads on. Default: it depends on the seed.
     #[arg(long, value_enum)]
     local_reads: Option<LocalReads>,
+    /// Heals a majority early, leaves the other members broken, and requires that the clients are served.
+    #[arg(long)]
+    progress: bool,
     /// Disables a kind of fault. May be repeated.
     #[arg(long)]
     without: Vec<String>,
@@ -139,7 +142,7 @@ pub fn main() -> ExitCode {
 }
 
 fn setup(one: &One) -> Result<Setup, String> {
-    let default = Setup::of(one.seed);
+    let default = if one.progress { Setup::of(one.seed).for_progress() } else { Setup::of(one.seed) };
     let has = |part: &str| !one.leave_out.iter().any(|left_out| left_out == part);
     Ok(Setup {
         nodes: one.nodes.unwrap_or(default.nodes),
@@ -224,6 +227,8 @@ fn show(setup: &Setup, report: &Report, cells: bool, began: Instant) {
 /// Number of seeds in the fixed set, and how many of them one test runs.
 const SEEDS: u64 = 200;
 const SEEDS_PER_TEST: u64 = 10;
+/// Number of seeds that check progress.
+const PROGRESS_SEEDS: u64 = 2 * SEEDS_PER_TEST;
 
 /// Number of seeds with clocks beyond the allowed drift.
 const WILD_SEEDS: u64 = 15;
@@ -237,6 +242,12 @@ fn tests() -> Vec<Trial> {
         let seeds = first..first + SEEDS_PER_TEST;
         let name = format!("seeds_{first:03}_to_{:03}", seeds.end - 1);
         tests.push(Trial::test(name, move || seeds.clone().try_for_each(|seed| held(&Setup::of(seed)))));
+    }
+    for first in (1..=PROGRESS_SEEDS).step_by(SEEDS_PER_TEST as usize) {
+        let mut setups = (first..first + SEEDS_PER_TEST).map(|seed| Setup::of(seed).for_progress());
+        tests.push(Trial::test(format!("progress_{first:03}"), move || {
+            setups.try_for_each(|setup| held(&setup))
+        }));
     }
     tests.push(Trial::test("wild_clocks", || {
         (1..=WILD_SEEDS).try_for_each(|seed| held(&Setup { clocks: false, ..Setup::of(seed) }))

@@ -132,6 +132,16 @@ pub enum Mutant {
     SoleVoterGrants,
     /// A leader keeps renewing the grant of a member that no longer stores entries.
     LaggardRenewed,
+    /// A leader keeps its role although its disk hangs or crawls, or its processor is starved.
+    SickLeaderStays,
+    /// A member keeps reading locally although it is sick, so that writes wait for it.
+    SickMemberBorrows,
+    /// A renewal waits until the leader has applied all earlier entries, even those that have nothing to do with it.
+    RenewalAwaitsApply,
+    /// A leader counts the time without a quorum against leases.
+    OutageCounted,
+    /// A renewal needs a log entry that a full disk refuses.
+    RenewalNeedsSpace,
 }
 
 impl Mutant {

@@ -42,7 +42,7 @@ impl Etcd {
         if has_changed && !entry.set_value(value, call.without_session().write_options()?).await? {
             return Err(ELECTION_LOST);
         }
-        call.wait_on(entry.wait()).await?;
+        call.wait_on(self.node.unless_stuck(entry.wait())).await?;
         let response = CampaignResponse { header: Some(header(&entry.header)), leader: Some(leader) };
         let mut response = Response::new(response);
         response.metadata_mut().insert(FENCING_TOKEN, entry.created.into());

@@ -138,9 +138,10 @@ impl pb::maintenance_server::Maintenance for Etcd {
         Ok(response)
     }
 
-    /// Does nothing, because compaction already reclaims space.
-    async fn defragment(&self, _: Request<pb::DefragmentRequest>) -> Reply<pb::DefragmentResponse> {
-        Ok(Response::new(pb::DefragmentResponse::default()))
+    async fn defragment(&self, request: Request<pb::DefragmentRequest>) -> Reply<pb::DefragmentResponse> {
+        let (call, _) = Call::begin(request)?;
+        let done = async { self.node(&call).defragment(call.options()?).await };
+        call.reply(done.await.map(|()| pb::DefragmentResponse::default()).map_err(Into::into))
     }
 
     async fn hash(&self, request: Request<pb::HashRequest>) -> Reply<pb::HashResponse> {

@@ -51,6 +51,11 @@ fn response(
         watch_bytes: status.watch_bytes,
         session_bytes: status.session_bytes,
         log_format: status.log_format,
+        sickness: status.sickness.map(|sickness| v1::status_response::Sickness {
+            cause: sickness.cause.name().into(),
+            delay_ms: sickness.delay.as_millis() as u64,
+            description: sickness.to_string(),
+        }),
         low_space: status.low_space.map_or(String::new(), |why| why.to_string()),
         backups: Some(backups(status.backups)),
     }

@@ -1,7 +1,7 @@
 //! `quorate.v1.Lock`: runs the client library's lock recipe on the member, for clients in other
 //! languages.
 
-use futures::{StreamExt, TryFutureExt};
+use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
 use quorate_client::{
     pb::{convert, v1},
     recipes::lock::{self, CleanUp},
@@ -35,6 +35,10 @@ impl Handlers {
             .map_ok(lock::Waiter::into_stream)
             .try_flatten_stream()
             .map(move |progress| progress.map(|progress| convert::lock::progress(progress, now.header(""))));
+        let progress =
+            stream::try_unfold((progress.boxed(), self.node(call)), async |(mut progress, node)| {
+                Ok(node.unless_stuck(progress.try_next()).await?.map(|next| (next, (progress, node))))
+            });
         Ok(call.clone().items(lock::THE_LOCK, progress))
     }
 }

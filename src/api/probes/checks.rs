@@ -15,11 +15,12 @@ const SILENT_TIMEOUTS: u32 = 3;
 
 /// The checks of `/livez`. None of them depends on the load or on other members, because a failure makes a
 /// supervisor restart the member.
-pub const LIVENESS: &[Check] = &[Check::Member, Check::StateReadable];
+pub const LIVENESS: &[Check] = &[Check::Member, Check::Progress, Check::StateReadable];
 
 /// The checks of `/readyz`. Those that may have to wait come last.
 pub const READINESS: &[Check] = &[
     Check::Member,
+    Check::Health,
     Check::Recovery,
     Check::Leader,
     Check::DataCorruption,
@@ -32,6 +33,10 @@ pub const READINESS: &[Check] = &[
 pub enum Check {
     /// The member has not failed.
     Member,
+    /// The member's disk or state has not been stuck for long.
+    Progress,
+    /// The member is not sick.
+    Health,
     Recovery,
     Leader,
     /// etcd's check of liveness. A member that cannot read its state fails, so no read is needed to tell.
@@ -50,6 +55,8 @@ impl Check {
     pub fn name(self) -> &'static str {
         match self {
             Check::Member => "member",
+            Check::Progress => "progress",
+            Check::Health => "health",
             Check::Recovery => "recovery",
             Check::Leader => "leader",
             Check::StateReadable | Check::SerializableRead => "serializable_read",
@@ -68,7 +75,10 @@ impl Check {
 
     /// Returns the line that reports a result. etcd's checks have etcd's form, which scripts search for.
     pub fn line(self, result: &Result<(), String>) -> String {
-        let (name, is_own) = (self.name(), matches!(self, Check::Member | Check::Recovery | Check::Leader));
+        let (name, is_own) = (
+            self.name(),
+            matches!(self, Check::Member | Check::Progress | Check::Health | Check::Recovery | Check::Leader),
+        );
         match (result, is_own) {
             (Ok(()), true) => format!("[+] {name}: ok\n"),
             (Err(why), true) => format!("[-] {name}: {why}\n"),
@@ -81,9 +91,12 @@ impl Check {
         let expect = |holds: bool, why: &str| if holds { Ok(()) } else { Err(why.to_owned()) };
         match self {
             Check::Member | Check::StateReadable => node.failed().now_or_never().map_or(Ok(()), Err),
-            Check::Recovery => {
-                expect(node.status_now().ready, "the member has not recovered or cannot reach a quorum")
-            }
+            Check::Progress => node.lasting_hang().map_or(Ok(()), |why| Err(why.to_string())),
+            Check::Health => node.status_now().sickness.map_or(Ok(()), |why| Err(why.to_string())),
+            Check::Recovery => expect(
+                node.has_recovered_and_a_quorum(),
+                "the member has not recovered or cannot reach a quorum",
+            ),
             Check::Leader => expect(hears_leader(node), "no recent contact with a leader"),
             Check::DataCorruption => {
                 let is_sound = node.alarms().iter().all(|(alarm, _)| *alarm != Alarm::Corrupt);

@@ -32,11 +32,20 @@ impl Health {
 
     /// Keeps the status in sync with `ready`. When the sender of `ready` is dropped, sets the
     /// status to `NOT_SERVING` and returns.
-    pub async fn follow(self, mut ready: watch::Receiver<bool>) {
+    pub async fn follow(
+        self,
+        mut ready: watch::Receiver<bool>,
+        mut sickness: watch::Receiver<Option<crate::node::Sickness>>,
+    ) {
         loop {
-            let serving = *ready.borrow_and_update();
+            let serving = *ready.borrow_and_update() && sickness.borrow_and_update().is_none();
             self.set(serving).await;
-            if ready.changed().await.is_err() {
+            let changed = tokio::select! {
+                biased;
+                changed = ready.changed() => changed,
+                changed = sickness.changed() => changed,
+            };
+            if changed.is_err() {
                 return self.set(false).await;
             }
         }
@@ -103,7 +112,8 @@ mod tests {
         assert!(!serving(&service, "").await);
 
         let (ready, readiness) = watch::channel(true);
-        let following = tokio::spawn(health.clone().follow(readiness));
+        let (_health, sickness) = watch::channel(None);
+        let following = tokio::spawn(health.clone().follow(readiness, sickness));
         let request = Request::new(HealthCheckRequest { service: SERVICES[0].into() });
         let mut watching = service.watch(request).await.expect("watching").into_inner();
         while !serving(&service, SERVICES[2]).await {

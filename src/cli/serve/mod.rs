@@ -46,6 +46,9 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     telemetry::log_panics();
     doubts.iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let config = config.admit().map_err(Failure::usage)?;
+    if let Some(file) = std::env::var_os(env::DISK_VARIABLE) {
+        env::follow_disk_file(file.into());
+    }
     if let Some(file) = std::env::var_os(env::CLOCK_VARIABLE) {
         env::follow_clock_file(file.into());
     }

@@ -23,19 +23,11 @@ use super::{
 use crate::{
     backup::Location,
     config::{Config, MemberAddr},
-    raft::{
-        codec::{decode_membership, from_record},
-        members::Members,
-        snapshots,
-        state_machine::apply_entry,
-    },
+    raft::{codec::decode_membership, log_store::LogStore, rewrite::Rewrite},
 };
 
 /// The file that holds the survivor's state, in [`RECOVERY`].
 const BACKUP: &str = "backup";
-
-/// The number of log bytes to read at once.
-const CHUNK_BYTES: usize = 4 << 20;
 
 /// The data of a stopped member.
 pub struct Survivor {
@@ -125,19 +117,8 @@ fn save(
     remove_dir(work)?;
     fs::create_dir(work)?;
     let copies = Disks.generations(config, &work.join("state"));
-    let mut machine = snapshots::copy(&recovered.machine.pin(), &*copies)?;
-    let (log, members) = (recovered.log, Members::default());
-    members.replace(machine.membership()).map_err(io::Error::other)?;
-    let end = log.state().last.map_or(0, |last| last.index + 1);
-    let next = |applied: Option<LogId>| applied.map_or(0, |at| at.index + 1);
-    while next(machine.applied()) < end {
-        let mut batch = machine.begin();
-        for record in log.read(next(machine.applied())..end, CHUNK_BYTES)? {
-            let entry = from_record(record).map_err(io::Error::other)?;
-            apply_entry(&members, &mut batch, entry)?;
-        }
-        machine.commit(batch).map_err(io::Error::other)?;
-    }
+    let (log, fresh) = (LogStore::new(recovered.log, 0), copies.create_fresh().map_err(io::Error::other)?);
+    let machine = Rewrite::copy(&recovered.machine.pin(), fresh, log.clone())?.adopt(log.last(), &*copies)?;
     log.close()?;
     let mut file = BufWriter::new(File::create(work.join(BACKUP))?);
     file.write_all(&backup::head(identity.cluster_id))?;

@@ -64,13 +64,6 @@ impl LeadershipChanges {
         let _ = timeout_at(until, self.changed()).await;
     }
 
-    /// Waits until the member `id` is no longer the leader.
-    pub async fn not_led_by(&mut self, id: NodeId) {
-        while self.metrics.borrow_and_update().current_leader == Some(id) {
-            self.changed().await;
-        }
-    }
-
     /// Waits for the next change. Never resolves once Raft has stopped.
     async fn changed(&mut self) {
         if self.metrics.changed().await.is_err() {
@@ -83,7 +76,7 @@ impl Inner {
     pub fn leader(&self) -> Leader {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
-        match metrics.current_leader {
+        match self.leader_in(&metrics) {
             Some(id) if id == self.config.id && metrics.state == ServerState::Leader => Leader::Me,
             Some(id) if id == self.config.id => Leader::Unknown,
             Some(id) => {
@@ -101,7 +94,11 @@ impl Inner {
     }
 
     pub fn leader_id(&self) -> Option<NodeId> {
-        self.raft.server_metrics().borrow_watched().current_leader
+        self.leader_in(&self.raft.server_metrics().borrow_watched())
+    }
+
+    pub fn leader_in(&self, metrics: &RaftServerMetrics<TypeConfig>) -> Option<NodeId> {
+        self.health.leader_since(metrics.vote.leader_id.term).or(metrics.current_leader)
     }
 
     /// The leader's id and client address, if known.
@@ -134,7 +131,10 @@ impl Inner {
     }
 
     pub fn role(&self) -> MemberRole {
-        match self.raft.server_metrics().borrow_watched().state {
+        let state = self.raft.server_metrics().borrow_watched().state;
+        match state {
+            // Raft is waiting for the disk, and has not noticed its successor.
+            ServerState::Leader if self.health.is_sick() && !self.leads() => MemberRole::Follower,
             ServerState::Leader => MemberRole::Leader,
             ServerState::Follower => MemberRole::Follower,
             ServerState::Candidate => MemberRole::Candidate,
@@ -162,10 +162,21 @@ impl Inner {
         leader: NodeId,
         answer: impl Future<Output = Result<Result<T, Error>, Error>>,
     ) -> Result<T, Error> {
-        let mut changes = self.leadership_changes();
         tokio::select! {
             answer = answer => answer.flatten(),
-            () = changes.not_led_by(leader) => Err(Error::NoLeader),
+            () = self.not_led_by(leader) => Err(Error::NoLeader),
+        }
+    }
+
+    /// Waits until the member `id` is no longer the leader.
+    pub async fn not_led_by(&self, id: NodeId) {
+        let mut changes = self.leadership_changes();
+        while self.leader_id() == Some(id) {
+            match self.health.is_sick() {
+                // Raft may not announce the change.
+                true => changes.next(Instant::now() + self.config.heartbeat).await,
+                false => changes.changed().await,
+            }
         }
     }
 

@@ -34,7 +34,7 @@ impl Node {
     }
 
     /// Hands leadership to a reachable voter, and returns the id of the new leader. It prefers a voter that
-    /// has caught up and has enough disk space.
+    /// has caught up, is healthy and has enough disk space.
     /// Requests that need a leader are retried internally during the transfer, so callers normally see only a
     /// delay. This member remains a voter and may be elected again.
     ///
@@ -71,7 +71,11 @@ impl Inner {
     /// Hands leadership to the voter `to`, or to the best successor, and waits until another member takes
     /// over or the wait times out. A timeout is not an error.
     pub async fn hand_over(&self, to: Option<NodeId>, deadline: Instant) -> Result<(), Error> {
-        let successor = self.successor(to)?;
+        self.transfer_to(self.successor(to)?, deadline).await
+    }
+
+    /// Like [`Inner::hand_over`], for a successor that has been chosen already.
+    pub async fn transfer_to(&self, successor: NodeId, deadline: Instant) -> Result<(), Error> {
         info!(successor, "handing over leadership");
         // The transfer itself also waits for the grants, but gives up before that of a dead member has ended.
         let _ = timeout_at(deadline, self.read_leases.recall(&self.peer_clients)).await;
@@ -113,7 +117,7 @@ impl Inner {
     }
 
     /// Chooses the next leader: `to` if given, provided that it has caught up, or else the best voter.
-    /// Voters are ranked by whether they have caught up, then by disk space, then by the length of their log.
+    /// Voters are ranked by whether they have caught up, then by health, disk space and the length of their log.
     /// Only voters that answered within the last election timeout qualify. Fails if this member is not the
     /// leader.
     pub fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
@@ -130,12 +134,15 @@ impl Inner {
             if !self.is_caught_up(&metrics, to, self.config.election_timeout_max) {
                 return Err(lagging_error(to));
             }
+            if self.health.is_known_sick(to) {
+                return Err(Error::ChangeRefused(format!("member {to} is sick: see `quorate status`")));
+            }
         }
         let is_reachable = |id: &NodeId| has_answered(&metrics, *id, self.config.election_timeout_max);
         let others = metrics.replication.iter().flatten();
         let others = others.filter(|(id, _)| **id != metrics.id && voters.contains(id) && is_reachable(id));
         let is_caught_up = |id| self.is_caught_up(&metrics, id, self.config.election_timeout_max);
-        let fitness = |id| (is_caught_up(id), self.followers.headroom(id));
+        let fitness = |id| (is_caught_up(id), !self.health.is_known_sick(id), self.followers.headroom(id));
         match others.max_by_key(|(id, matched)| (fitness(**id), matched.as_ref().map(|at| at.index()))) {
             Some((id, _)) => Ok(*id),
             None if to.is_none() && voters.len() < 2 => {

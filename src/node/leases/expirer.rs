@@ -6,6 +6,7 @@
 
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
+use quorate_client::env::{Moment, blocking};
 use quorate_store::state::{Applied, Expire, ExpiredLease, LeaseProgress, Operation};
 use quorate_types::{Error, mutant::Mutant};
 use tokio::time::{Instant, sleep};
@@ -13,7 +14,7 @@ use tracing::{debug, info};
 
 use crate::{
     node::{Inner, write::Attempt},
-    raft::format::CLAIMS_FORMAT,
+    raft::{format::CLAIMS_FORMAT, space::Purpose},
 };
 
 /// How often to check for expired leases and for a leader change.
@@ -38,23 +39,25 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 pub async fn run(node: Arc<Inner>) -> Infallible {
     let mut changes = node.leadership_changes();
     loop {
-        let has_worked = match node.leading_term() {
-            Some(term) if node.deadlines.term() == Some(term) => node.propose_due(term).await,
-            Some(term) => node.start_deadlines(term).await,
-            None => {
-                node.deadlines.stop();
-                false
-            }
-        };
-        if has_worked {
-            sleep(PROPOSAL_DELAY).await;
+        if let Some(term) = node.leading_term()
+            && node.start_deadlines(term).await
+        {
+            // An expiry waits until it is applied, which must not hold up the renewals of idle leases.
+            tokio::join!(biased; node.record_progress(term), node.expire_due(term));
+            let table = node.deadlines.stop();
+            drop(blocking(move || drop(table)));
             continue;
         }
-        tokio::select! {
-            biased;
-            () = node.deadlines.resumption_requested() => {}
-            () = changes.next(Instant::now() + POLL_INTERVAL) => {}
-        }
+        changes.next(Instant::now() + POLL_INTERVAL).await;
+    }
+}
+
+/// Keeps the clock of leases running, except while this member leads and cannot renew them.
+pub async fn count_time(node: Arc<Inner>) -> Infallible {
+    loop {
+        let unserved_for = node.unserved_for().filter(|_| !Mutant::OutageCounted.is_on());
+        node.deadlines.clock.tick(node.env.now(), unserved_for);
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -63,63 +66,97 @@ impl Inner {
         self.leads().then(|| self.term())
     }
 
+    /// The reading of the clock on which leases run out.
+    pub(super) fn lease_now(&self) -> Moment {
+        self.deadlines.clock.read(self.env.now())
+    }
+
+    /// If this member leads but refuses renewals, returns how long it may have failed to notice.
+    fn unserved_for(&self) -> Option<Duration> {
+        let (term, silence_max) = (self.leading_term()?, self.config.election_timeout_max * 2);
+        match self.deadlines.term() == Some(term) {
+            true => self.is_cut_off_for(silence_max).then_some(silence_max),
+            false => Some(Duration::ZERO),
+        }
+    }
+
     /// Starts tracking deadlines once this member has applied everything that was committed before its term.
     /// All renewals by earlier leaders precede this moment. Returns whether it has started.
     async fn start_deadlines(&self, term: u64) -> bool {
-        self.deadlines.stop();
         let Ok(confirmed) = self.confirm_by_quorum().await else { return false };
         let call = self.begin_internal(TIMEOUT);
-        let is_current =
-            self.applied.wait_for(confirmed.index, &call).await.is_ok() && confirmed.term == term;
-        if is_current {
-            self.deadlines.start(term, self.env.now(), || self.state.lease_times());
-            info!(term, "tracking lease deadlines");
+        if self.applied.wait_for(confirmed.index, &call).await.is_err() || confirmed.term != term {
+            return false;
         }
-        is_current
+        let (deadlines, state, now) = (self.deadlines.clone(), self.state.clone(), self.lease_now());
+        let starting = blocking(move || deadlines.start(term, now, || state.lease_times()));
+        let has_started = starting.await.is_ok();
+        info!(term, "tracking lease deadlines");
+        has_started
     }
 
-    /// Proposes the progress and the expiries that are due. Returns whether there were any.
-    async fn propose_due(&self, term: u64) -> bool {
-        let progress = self.take_progress();
-        if let Some(progress) = &progress {
-            self.record_progress(progress).await;
+    /// Records the progress of leases in the log, for as long as this member is the leader in `term`.
+    async fn record_progress(&self, term: u64) {
+        let mut changes = self.leadership_changes();
+        while self.leading_term() == Some(term) {
+            if let Some(progress) = self.take_progress() {
+                self.commit_progress(&progress).await;
+                sleep(PROPOSAL_DELAY).await;
+                continue;
+            }
+            tokio::select! {
+                biased;
+                () = self.deadlines.resumption_requested() => {}
+                () = changes.next(Instant::now() + POLL_INTERVAL) => {}
+            }
         }
-        let expired = self.take_expired();
-        if expired.is_empty() {
-            return progress.is_some();
-        }
-        self.expire_leases(expired, term).await;
-        true
     }
 
     fn take_progress(&self) -> Option<LeaseProgress> {
         if self.members.log_format() < CLAIMS_FORMAT || Mutant::LeaseRestartsWithLeader.is_on() {
             return None;
         }
+        // A mark makes the next renewal need a log entry. That entry is never refused, so marks stop early.
+        let has_space = self.space.check(Purpose::Keep).is_ok()
+            && self.followers.check(Purpose::Keep, || self.voters()).is_ok();
+        let may_mark = has_space || Mutant::RenewalNeedsSpace.is_on();
         // Read the index first: the deadlines then include every lease that was granted up to it.
         let applied_index = self.applied.progress.borrow().applied?.index;
-        Some(LeaseProgress { applied_index, ..self.deadlines.take_progress(self.env.now())? })
+        Some(LeaseProgress { applied_index, ..self.deadlines.take_progress(self.lease_now(), may_mark)? })
     }
 
-    /// Proposes the progress until it is committed or this member is no longer the leader in its term. Nothing
-    /// else is proposed in the meantime, so a lease is never resumed before it is marked as idle.
-    async fn record_progress(&self, progress: &LeaseProgress) {
+    /// Proposes the progress until it is committed or this member is no longer the leader in its term. No other
+    /// progress is proposed in the meantime, so a lease is never resumed before it is marked as idle.
+    async fn commit_progress(&self, progress: &LeaseProgress) {
         while self.leading_term() == Some(progress.term) {
-            match self.propose_while_leading(Operation::LeaseProgress(progress.clone())).await {
-                Ok(applied) if applied.log_term == progress.term => {
-                    return self.deadlines.resume(&progress.resumed);
-                }
+            let call = self.begin_internal(TIMEOUT);
+            let command = call.command(Operation::LeaseProgress(progress.clone()));
+            match self.while_leading(self.commit_internal(command, &call)).await {
+                Ok(term) if term == progress.term => return self.deadlines.resume(&progress.resumed),
                 Ok(_) => {}
                 Err(attempt) => debug!(error = %Error::from(attempt), "cannot record the progress of leases"),
             }
             sleep(POLL_INTERVAL).await;
         }
-        self.deadlines.stop();
+    }
+
+    /// Expires the leases that are due, for as long as this member is the leader in `term`.
+    async fn expire_due(&self, term: u64) {
+        let mut changes = self.leadership_changes();
+        while self.leading_term() == Some(term) {
+            let expired = self.take_expired();
+            if expired.is_empty() {
+                changes.next(Instant::now() + POLL_INTERVAL).await;
+            } else {
+                self.expire_leases(expired, term).await;
+                sleep(PROPOSAL_DELAY).await;
+            }
+        }
     }
 
     fn take_expired(&self) -> Vec<ExpiredLease> {
         let (mut leases, mut keys) = (0, 0);
-        self.deadlines.take_expired(self.env.now(), |lease| {
+        self.deadlines.take_expired(self.lease_now(), |lease| {
             keys += self.state.lease_key_count(lease);
             leases += 1;
             leases == 1 || (leases <= LEASES_MAX && keys <= KEYS_MAX)
@@ -147,28 +184,27 @@ impl Inner {
             }
             sleep(POLL_INTERVAL).await;
         }
-        self.deadlines.stop();
     }
 
     /// Proposes the expiry of `leases` once.
     async fn propose_expiry(&self, leases: Vec<ExpiredLease>, term: u64) -> Result<Applied, Attempt> {
         let expire = Operation::Expire(Expire { leases, term });
+        let call = self.begin_internal(TIMEOUT);
         if Mutant::ExpiredByOldLeader.is_on() {
-            let call = self.begin_internal(TIMEOUT);
             return self.propose(call.command(expire), &call).await.map_err(Attempt::Final);
         }
-        self.propose_while_leading(expire).await
+        self.while_leading(self.propose_internal(call.command(expire), &call)).await
     }
 
-    /// Proposes an operation once. Returns early, with an unknown outcome, if another member becomes the
-    /// leader.
-    async fn propose_while_leading(&self, op: Operation) -> Result<Applied, Attempt> {
-        let mut changes = self.leadership_changes();
-        let call = self.begin_internal(TIMEOUT);
+    /// Awaits a proposal. Returns early, with an unknown outcome, if another member becomes the leader.
+    async fn while_leading<T>(
+        &self,
+        proposing: impl Future<Output = Result<T, Attempt>>,
+    ) -> Result<T, Attempt> {
         tokio::select! {
             biased;
-            applied = self.propose_internal(call.command(op), &call) => applied,
-            () = changes.not_led_by(self.config.id) => Err(Attempt::Final(Error::NoLeader)),
+            done = proposing => done,
+            () = self.not_led_by(self.config.id) => Err(Attempt::Final(Error::NoLeader)),
         }
     }
 }

@@ -4,6 +4,7 @@
 pub mod deadlines;
 pub mod expirer;
 mod ids;
+pub mod unapplied;
 
 use std::time::Duration;
 
@@ -12,7 +13,7 @@ use quorate_client::api::LeaseApi;
 use quorate_store::state::{Denial, GrantLease, LeaseKeys, LeaseRecord, Need, Operation, Outcome, View};
 use quorate_types::{
     CallOptions, Error, Grant, Granted, Header, KeptAlive, KeyRange, LeaseId, LeaseInfo, LeaseList,
-    LeaseSummary, Level, Revoked, WriteAnswer, mutant::Mutant,
+    LeaseSummary, Level, LogId, Revoked, WriteAnswer, mutant::Mutant,
 };
 use tokio::{task::yield_now, time::sleep};
 use tracing::debug;
@@ -68,6 +69,7 @@ impl LeaseApi for Node {
         let node = &self.inner;
         let call = self.enter(options).await?;
         let _permit = node.admission.read(&call)?;
+        node.check_is_fit_to_read(&call)?;
         let LeaseTime { read_index, remaining } =
             node.lease_time(LeaseRequest { lease, renew: false }, &call).await?;
         node.applied.wait_for(read_index.index, &call).await?;
@@ -200,19 +202,41 @@ impl Inner {
         let LeaseRequest { lease, renew } = request;
         let confirming = self.read_index.by_quorum.join(&call.request_id);
         let read_index = call.within("a quorum to confirm the leader", confirming).await??;
-        self.applied.wait_for(read_index.index, call).await?;
-        self.state.check(&call.caller, if renew { Need::RenewLease(lease) } else { Need::Identity })?;
-        if !renew {
-            // Clients take a missing lease to mean that its keys are gone.
-            call.within("the lease's keys to be deleted", self.lease_ended(lease)).await?;
-            let remaining = self.deadlines.remaining(lease, read_index.term, self.env.now())?;
-            return Ok(LeaseTime { read_index, remaining });
+        let remaining = match renew {
+            true => self.renew_here(lease, read_index, call).await?,
+            false => self.remaining_here(lease, read_index, call).await?,
+        };
+        Ok(LeaseTime { read_index, remaining })
+    }
+
+    async fn remaining_here(&self, lease: LeaseId, confirmed: LogId, call: &Call) -> Result<Duration, Error> {
+        self.applied.wait_for(confirmed.index, call).await?;
+        self.state.check(&call.caller, Need::Identity)?;
+        // Clients take a missing lease to mean that its keys are gone.
+        call.within("the lease's keys to be deleted", self.lease_ended(lease)).await?;
+        self.deadlines.remaining(lease, confirmed.term, self.lease_now())
+    }
+
+    /// Renews a lease. It waits for entries to be applied only if they can change the answer.
+    async fn renew_here(&self, lease: LeaseId, confirmed: LogId, call: &Call) -> Result<Duration, Error> {
+        let now = self.lease_now();
+        let renew = || {
+            self.state.check(&call.caller, Need::RenewLease(lease))?;
+            self.deadlines.renew(lease, confirmed.term, now)
+        };
+        let must_wait = self.unapplied.affects(lease) || Mutant::RenewalAwaitsApply.is_on();
+        // Even a renewal that must wait extends the deadline first, so that the wait cannot end the lease.
+        let mut renewed = renew();
+        if must_wait || renewed.is_err() {
+            self.applied.wait_for(confirmed.index, call).await?;
+            renewed = renew();
         }
         loop {
-            match self.deadlines.renew(lease, read_index.term, call.began)? {
-                Some(remaining) => return Ok(LeaseTime { read_index, remaining }),
-                None => call.within("the log to renew or expire the lease", sleep(PENDING_POLL)).await?,
+            if let Some(ttl) = renewed? {
+                return Ok(ttl);
             }
+            call.within("the log to renew or expire the lease", sleep(PENDING_POLL)).await?;
+            renewed = self.deadlines.renew(lease, confirmed.term, now);
         }
     }
 

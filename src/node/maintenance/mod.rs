@@ -21,13 +21,22 @@ use super::{
 
 impl Inner {
     /// Starts the background tasks. `applied_bytes` counts the bytes applied since the last snapshot.
-    pub fn spawn_maintenance(self: &Arc<Self>, compactor: Compactor, applied_bytes: Arc<AtomicU64>) {
+    pub fn spawn_maintenance(
+        self: &Arc<Self>,
+        compactor: Compactor,
+        applied_bytes: Arc<AtomicU64>,
+        defragmentations: disk::reclaim::Requests,
+    ) {
         let lifecycle = &self.lifecycle;
         lifecycle.spawn("staleness bounds", renew_staleness_bound(self.clone()));
-        lifecycle.spawn("snapshots", disk::take_snapshots(self.clone(), applied_bytes.clone()));
+        lifecycle.spawn("snapshots", disk::take_snapshots(self.clone(), applied_bytes));
         lifecycle.spawn("log sync", flush::sync_log(self.clone()));
         lifecycle.spawn("disk check", disk::watch(self.clone()));
-        lifecycle.spawn("file rewrite", disk::rewrite_files(self.clone(), applied_bytes));
+        lifecycle.spawn(
+            "file rewrite",
+            disk::reclaim::reclaim_space(self.clone(), compactor.clone(), defragmentations),
+        );
+        lifecycle.spawn("data directory", disk::presence::watch_directory(self.clone()));
         lifecycle.spawn("state flush", flush::flush_state(self.clone()));
         lifecycle.spawn("compaction", compaction::compact(self.clone(), compactor));
         if let Some(directory) = self.config.backup_location() {

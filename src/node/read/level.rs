@@ -27,6 +27,9 @@ impl Inner {
         self.check_route(consistency.route)?;
         let level = consistency.level;
         let local_index = self.local_read_index(level);
+        if local_index.is_none() && !matches!(level, Level::Eventual | Level::LeaderLocal) {
+            self.check_is_fit_to_read(call)?;
+        }
         let (level_served, mechanism, read_index) = match level {
             _ if local_index.is_some() => (Level::Lease, Mechanism::LeaderLease, local_index),
             Level::Linearizable => {
@@ -106,7 +109,8 @@ impl Inner {
         }
         if let Some(index) = read_index {
             if !self.applied.has(index) {
-                self.applied.wait_for(index, call).await?;
+                let applied = Box::pin(self.health.unless_stuck(self.applied.wait_for(index, call))).await;
+                applied.ok_or_else(|| self.sick_error())??;
                 waited.apply = self.env.now().since(proved);
             }
             self.stages.record(Stage::CatchUp, waited.apply);

@@ -99,6 +99,8 @@ pub async fn keep_lease(node: Arc<Inner>) -> Infallible {
         match node.leader() {
             _ if !node.lifecycle.is_ready() => {}
             Leader::Me => node.read_leases.keep_fresh(),
+            // Writes would wait for this member.
+            Leader::Other(..) if node.health.is_sick() && !Mutant::SickMemberBorrows.is_on() => {}
             Leader::Other(id, peer) => _ = node.borrow_from(id, &peer).await,
             Leader::Unknown => {}
         }

@@ -8,7 +8,7 @@ use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMemb
 
 use super::*;
 use crate::{
-    node::maintenance::disk::REWRITE_BYTES_MIN,
+    node::maintenance::disk::reclaim::REWRITE_BYTES_MIN,
     raft::space::{Headroom, Purpose},
 };
 

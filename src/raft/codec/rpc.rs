@@ -32,6 +32,7 @@ impl From<AppendEntriesRequest> for pb::AppendRequest {
             entries: request.entries.iter().map(Into::into).collect(),
             // Added by `PeerNetwork`.
             acknowledged: None,
+            majority_delay_us: None,
         }
     }
 }
@@ -55,8 +56,8 @@ impl From<AppendEntriesResponse> for pb::AppendReply {
             AppendEntriesResponse::Conflict => Reply::Conflict(true),
             AppendEntriesResponse::HigherVote(vote) => Reply::HigherVote(vote.into()),
         };
-        // `PeerService` fills in `promise_ms` and `low_space`.
-        pb::AppendReply { result: Some(result), promise_ms: 0, low_space: None }
+        // `PeerService` fills in the other fields.
+        pb::AppendReply { result: Some(result), ..Default::default() }
     }
 }
 

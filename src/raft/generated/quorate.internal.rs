@@ -503,6 +503,10 @@ pub struct AppendRequest {
     /// does not have this entry has lost part of its log and must stop.
     #[prost(message, optional, tag = "5")]
     pub acknowledged: ::core::option::Option<LogId>,
+    /// The delay that a majority of the voters stays within. A member that is much slower is sick.
+    /// Unset if the leader does not know it.
+    #[prost(uint64, optional, tag = "6")]
+    pub majority_delay_us: ::core::option::Option<u64>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AppendReply {
@@ -513,6 +517,9 @@ pub struct AppendReply {
     /// Set while a request of the largest size would cut into the disk reserve of the member.
     #[prost(message, optional, tag = "7")]
     pub low_space: ::core::option::Option<LowSpace>,
+    /// Unset by releases that do not measure it.
+    #[prost(message, optional, tag = "8")]
+    pub health: ::core::option::Option<HealthReport>,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3, 4, 5")]
     pub result: ::core::option::Option<append_reply::Result>,
 }
@@ -531,6 +538,14 @@ pub mod append_reply {
         #[prost(bool, tag = "5")]
         PartialNone(bool),
     }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HealthReport {
+    /// How long the slowest of the member's disk, state and processor makes work wait.
+    #[prost(uint64, tag = "1")]
+    pub delay_us: u64,
+    #[prost(bool, tag = "2")]
+    pub is_sick: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LowSpace {

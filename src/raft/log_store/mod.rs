@@ -26,6 +26,7 @@ use openraft::{
     storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage},
 };
 use parking_lot::Mutex;
+use quorate_client::env::delay_sync;
 use quorate_store::log::{Completion, RaftLog};
 use quorate_types::{LogId, NodeId, mutant::Mutant};
 use tokio::{sync::oneshot, task::coop::consume_budget, time::Instant};
@@ -33,6 +34,7 @@ use tokio::{sync::oneshot, task::coop::consume_budget, time::Instant};
 use self::{cache::EntryCache, durable::Unsynced};
 use super::{
     codec::{self, log_id, log_vote, raft_log_id, raft_vote},
+    health::Stopwatch,
     read_lease::{Cause, ReadLeases},
     snapshots::SnapshotStore,
     spans::entry_span,
@@ -56,6 +58,7 @@ pub struct LogStore {
     on_vote: Option<OnVote>,
     read_leases: Option<Arc<ReadLeases>>,
     stages: Arc<Stages>,
+    syncs: Stopwatch,
     tracer: Tracer,
 }
 
@@ -86,6 +89,7 @@ impl LogStore {
             on_vote: None,
             read_leases: None,
             stages: Arc::default(),
+            syncs: Stopwatch::default(),
             tracer: Tracer::default(),
         }
     }
@@ -105,6 +109,7 @@ impl LogStore {
     pub fn with_write_times(self, times: Arc<Histogram>) -> Self {
         self.log.time_commits(Box::new(move |commit| {
             let began = Instant::now();
+            delay_sync();
             commit();
             times.record_time(began.elapsed());
         }));
@@ -152,6 +157,18 @@ impl LogStore {
     /// Waits until everything that was written before this call is on disk.
     pub async fn barrier(&self) -> io::Result<()> {
         completed(|done| self.log.sync(done)).await
+    }
+
+    /// Times the writes of entries and votes, until they are on disk.
+    pub fn syncs(&self) -> &Stopwatch {
+        &self.syncs
+    }
+
+    /// Starts a sync that changes nothing, to measure the disk.
+    pub fn probe(&self) {
+        let lap = self.syncs.begin(0);
+        // The periodic sync reports a log that has failed.
+        let _ = self.log.probe(Box::new(move |_| drop(lap)));
     }
 
     /// Purges the log up to `last`, which a snapshot from the leader covers, and waits until the
@@ -237,7 +254,7 @@ impl LogStore {
 
     /// Reads the entries of `range`, up to the last one in the log. Stops after `bytes_max`, but
     /// returns at least one entry.
-    fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+    pub(super) fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         if let Some(entries) = self.recent.lock().cache.read(&range, bytes_max) {
             return Ok(entries);
         }
@@ -326,6 +343,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.void_lease(Cause::Vote);
+        let _lap = self.syncs.begin(0);
         match Mutant::VoteNotPersisted.is_on() {
             true => self.log.save_vote(log_vote(*vote), Box::new(drop))?,
             false => completed(|done| self.log.save_vote(log_vote(*vote), done)).await?,
@@ -362,8 +380,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let (began, stages) = (Instant::now(), self.stages.clone());
         let spans: Vec<_> =
             entries.iter().filter_map(|entry| entry_span(&self.tracer, "sync log", entry)).collect();
+        let records: Vec<_> = entries.iter().map(codec::to_record).collect();
+        let lap = self.syncs.begin(records.iter().map(|record| record.payload.len()).sum());
         let done = move |result: io::Result<()>| {
-            drop(spans);
+            drop((spans, lap));
             if result.is_ok() {
                 stages.record(Stage::LogSync, began.elapsed());
             }
@@ -374,7 +394,6 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let Some(first) = entries.first().map(|entry| entry.log_id.index()) else {
             return self.log.sync(Box::new(done));
         };
-        let records = entries.iter().map(codec::to_record).collect();
         let last = first + entries.len() as u64 - 1;
         let mut recent = self.recent.lock();
         let done = recent.unsynced.append(first, done);

@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_types::mutant::Mutant;
 use tokio::time::Instant;
 
-use super::{PeerNetwork, garbled};
+use super::{PeerNetwork, garbled, unreachable};
 use crate::raft::{
     codec,
     read_lease::Position,
@@ -26,9 +26,16 @@ impl PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest,
     ) -> Result<AppendEntriesResponse, RPCError> {
+        if self.network.health.hearing.is_silent() {
+            return Err(unreachable("this leader hears no quorum, and lets the others elect another"));
+        }
         let is_in_sequence = self.sent_upto.take().is_some_and(|upto| Some(upto) == rpc.prev_log_id);
         let acknowledged = self.network.peer_clients.last_acknowledged(self.target, rpc.vote.leader_id.term);
-        let request = pb::AppendRequest { acknowledged: acknowledged.map(Into::into), ..rpc.into() };
+        let request = pb::AppendRequest {
+            acknowledged: acknowledged.map(Into::into),
+            majority_delay_us: self.network.health.majority_delay().map(|delay| delay.as_micros() as u64),
+            ..rpc.into()
+        };
         if !is_in_sequence
             && request.encoded_len() >= ASK_FIRST_BYTES
             && !Mutant::AppendDeadlineFixed.is_on()
@@ -51,13 +58,12 @@ impl PeerNetwork {
         &mut self,
         request: &pb::AppendRequest,
     ) -> Result<Option<AppendEntriesResponse>, RPCError> {
-        let pb::AppendRequest { vote, prev, commit, acknowledged, .. } = *request;
-        let after = |prev| pb::AppendRequest { vote, prev, commit, acknowledged, entries: Vec::new() };
+        let after = |prev| pb::AppendRequest { prev, entries: Vec::new(), ..*request };
         let has_all = self.append(after(end_of(request))).await?;
         if !matches!(has_all, AppendEntriesResponse::Conflict) {
             return Ok(Some(has_all));
         }
-        let can_append = self.append(after(prev)).await?;
+        let can_append = self.append(after(request.prev)).await?;
         Ok(Some(can_append).filter(|response| !response.is_success()))
     }
 
@@ -72,6 +78,7 @@ impl PeerNetwork {
         let reply = self.exchange(request).await?;
         self.record_promise(reply.promise_ms, sent);
         self.network.followers.record(self.target, reply.low_space.map(Into::into));
+        self.network.health.record_report(self.target, reply.health);
         let response = codec::append_reply(reply).map_err(garbled)?;
         let stored = match &response {
             AppendEntriesResponse::Success => last.map(Into::into),

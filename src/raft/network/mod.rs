@@ -23,6 +23,7 @@ use tonic::{Code, Status};
 use self::snapshot::{check_rejected, send_snapshot};
 use super::{
     codec::{self, CodecError},
+    health::Health,
     peer_clients::{PeerClient, PeerClients, RequestStream},
     promises::Promises,
     read_lease::{Cause, ReadLeases},
@@ -48,6 +49,7 @@ pub struct Network {
     pub read_leases: Arc<ReadLeases>,
     /// The disk space reported by other members.
     pub followers: Arc<FollowerSpace>,
+    pub health: Arc<Health>,
     /// How long a small append may go without progress. openraft suggests one heartbeat interval, but the
     /// follower replies only after syncing, which can take longer (hazard H6 in ADR 0002). Heartbeats still
     /// time out after one heartbeat interval, because openraft enforces that limit itself.

@@ -34,6 +34,7 @@ use self::{counted::Counted, validate::Validator};
 use super::{
     codec,
     envelope::{self, Envelope, request_id, timeout, trace_context},
+    health::Health,
     link::pace_response,
     log_store::LogStore,
     members::{MemberStatus, Members},
@@ -137,6 +138,7 @@ pub struct PeerContext<L> {
     /// This member's own connections, which pace large answers.
     pub peer_clients: Arc<PeerClients>,
     pub read_leases: Arc<ReadLeases>,
+    pub health: Arc<Health>,
     /// How long this member refuses to vote for another candidate after hearing from its leader.
     pub promise: Duration,
     /// Before this moment the member must not vote, because a promise that it made to a leader before
@@ -290,6 +292,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
         context
             .check_candidate(caller.from, &request)
             .map_err(|why| self.refusals.refuse(Some(caller), why))?;
+        context.health.hearing.record(caller.from);
         if !request.leadership_transfer && self.env.now() < context.vote_guard_until {
             return Err(Status::unavailable(format!(
                 "member {} restarted less than one lease period ago and cannot vote yet",
@@ -318,7 +321,9 @@ async fn append<L: LeaderHandler>(
 ) -> Result<pb::AppendReply, Status> {
     let context = running(&context)?;
     let acknowledged = request.acknowledged.map(RaftLogId::from);
+    let majority_delay_us = request.majority_delay_us;
     let append = context.validator(from).append(request).map_err(Status::invalid_argument)?;
+    context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
     if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {
         return Err(refuse(context.leader.has_forgotten(acknowledged)));
     }
@@ -333,8 +338,8 @@ async fn append<L: LeaderHandler>(
     if response.is_success() {
         (context.leader_contact)();
     }
-    let low_space = context.space.report().map(Into::into);
-    Ok(pb::AppendReply { promise_ms: context.promise_ms(), low_space, ..response.into() })
+    let (low_space, health) = (context.space.report().map(Into::into), Some(context.health.report()));
+    Ok(pb::AppendReply { promise_ms: context.promise_ms(), low_space, health, ..response.into() })
 }
 
 /// Returns the client's request id, and call options with this id and the remaining time.

@@ -14,7 +14,10 @@ use std::{
     fs::{self, File},
     io::{self, BufReader, Read},
     path::{Path, PathBuf},
-    sync::atomic::{AtomicBool, AtomicU64, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
     thread,
 };
 
@@ -25,7 +28,7 @@ use quorate_store::{
         Corruption, Membership, PinnedSnapshot, StateMachine,
         snapshot::{self, SnapshotError},
     },
-    storage::Generations,
+    storage::{Engine, Generations},
 };
 use quorate_types::LogId;
 use tracing::error;
@@ -103,15 +106,14 @@ fn load(snapshot: impl Read, generations: &dyn Generations) -> io::Result<StateM
     Ok(machine)
 }
 
-/// Copies a state to a new generation and makes that generation current. No snapshot file is written,
-/// because there may be no space for one.
-pub fn copy(pinned: &PinnedSnapshot, generations: &dyn Generations) -> io::Result<StateMachine> {
+/// Copies a state to an empty engine. No snapshot file is written, because there may be no space for one.
+pub fn copy(pinned: &PinnedSnapshot, engine: Arc<dyn Engine>) -> io::Result<StateMachine> {
     let (reader, mut writer) = io::pipe()?;
     thread::scope(|scope| {
         // If loading fails, the reader is dropped and this thread exits. If writing fails, the
         // snapshot is incomplete, and loading fails.
         scope.spawn(move || pinned.write(&mut writer));
-        load(BufReader::new(reader), generations)
+        StateMachine::load(engine, BufReader::new(reader)).map_err(read_error)
     })
 }
 

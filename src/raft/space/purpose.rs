@@ -6,20 +6,22 @@
 //! |---|---|---|
 //! | adds data, or is large | all | an eighth, at most 16 MiB |
 //! | is a small delete, lease revocation or no-op | half, at most 64 MiB | an eighth, at most 16 MiB |
-//! | compacts more history, or ages or expires leases | a quarter, at most 32 MiB | an eighth, at most 16 MiB |
+//! | compacts more history | a quarter, at most 32 MiB | an eighth, at most 16 MiB |
+//! | expires leases | an eighth, at most 16 MiB | an eighth, at most 16 MiB |
+//! | records the progress of leases | nothing | nothing |
 //! | updates, demotes or upgrades members | half, at most 64 MiB | nothing |
 //! | adds a member, or records the addresses that it announces | an eighth, at most 16 MiB | nothing |
 //! | is a leader's first entry, or promotes or removes a member | nothing | nothing |
 //!
 //! A follower stores whatever the leader has accepted, because it cannot skip an entry: if it refused
 //! a delete, the compaction after it could not free any space. Followers therefore need less free space than
-//! the leader does for any command, so the leader starts refusing commands first.
+//! the leader does for any client's command, so the leader starts refusing commands first.
 //!
 //! The last part of the reserve is for files that keep growing even after writes are refused: the log has
 //! segments of up to 16 MiB, and the state is written a few seconds later than the log.
 
 use quorate_store::state::{AuthUpdate, Command, EtcdOp, Operation, View};
-use quorate_types::{Op, Txn};
+use quorate_types::{Op, Txn, mutant::Mutant};
 
 use super::{MEASURE_BYTES, Unit};
 use crate::raft::types::{AppendEntriesRequest, Entry, EntryPayload, Proposal};
@@ -38,9 +40,9 @@ const EIGHTH_BYTES_MAX: u64 = 16 << 20;
 /// An entry's effect on disk usage. The variants are ordered by the free space that they need.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Purpose {
-    /// Raft needs the entry to establish a leader or change the membership.
+    /// Raft needs the entry to establish a leader or change the membership, or a renewal waits for it.
     Lead,
-    /// A follower is storing an entry that the leader has already accepted, or a member is joining.
+    /// A follower is storing an entry that the leader has already accepted, a member is joining, or leases expire.
     Follow,
     /// The entry frees space. The number of such entries is bounded by the amount of data to remove.
     Reclaim,
@@ -58,8 +60,10 @@ impl Purpose {
         let stores_answer = session.is_some();
         match op {
             _ if proposal.size() > SMALL_BYTES_MAX => Purpose::Add,
-            // A lease that can expire must also be renewable, and a renewal may need a log entry.
-            Operation::Expire(_) | Operation::LeaseProgress(_) => Purpose::Reclaim,
+            Operation::Expire(_) => Purpose::Follow,
+            Operation::LeaseProgress(_) if Mutant::RenewalNeedsSpace.is_on() => Purpose::Keep,
+            // A renewal may need this entry. On a full disk, the leader proposes it for nothing else.
+            Operation::LeaseProgress(_) => Purpose::Lead,
             // A compaction with a session or a guard may be refused when it is applied. A client could repeat
             // it indefinitely, growing the log without freeing any space.
             Operation::Compact(_) if session.is_some() || !guards.is_empty() => Purpose::Keep,
@@ -94,6 +98,11 @@ impl Purpose {
     /// size for each copied value instead could keep a follower from ever accepting a long append.
     pub fn of_append(append: &AppendEntriesRequest) -> (Purpose, usize) {
         let sized = |entry: &Entry| match &entry.payload {
+            EntryPayload::Normal(proposal)
+                if matches!(proposal.command().op, Operation::LeaseProgress(_)) =>
+            {
+                (Purpose::Lead, 0)
+            }
             EntryPayload::Normal(proposal) => (Purpose::Follow, proposal.size()),
             EntryPayload::Blank | EntryPayload::Membership(_) => (Purpose::Lead, 0),
         };

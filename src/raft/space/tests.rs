@@ -50,7 +50,7 @@ fn only_small_commands_that_add_nothing_may_use_the_reserve() {
         (Operation::Revoke(1), None, Purpose::Keep),
         (Operation::Time { unix_ms: 1 }, None, Purpose::Keep),
         (Operation::Compact(9), None, Purpose::Reclaim),
-        (Operation::Expire(Expire { leases: Vec::new(), term: 1 }), None, Purpose::Reclaim),
+        (Operation::Expire(Expire { leases: Vec::new(), term: 1 }), None, Purpose::Follow),
         (compares_with(vec![0; 100], vec![Op::Delete(delete(false))]), None, Purpose::Keep),
         (compares_with(vec![0; 100], vec![nested]), None, Purpose::Add),
         (compares_with(vec![0; 100], vec![range()]), None, Purpose::Keep),

@@ -33,7 +33,10 @@ async fn probes_report_whether_a_member_is_alive_and_ready() {
     assert_eq!(request(&cluster, 1, "GET", "/livez").await, (200, "ok\n".to_owned()));
     assert_eq!(answer_with(&cluster, 1, "/readyz?sync", 200).await, "ok\n");
     let checks = answer_with(&cluster, 2, "/readyz?verbose", 200).await;
-    assert!(checks.starts_with("[+] member: ok\n[+] recovery: ok\n[+] leader: ok\n"), "{checks}");
+    assert!(
+        checks.starts_with("[+] member: ok\n[+] health: ok\n[+] recovery: ok\n[+] leader: ok\n"),
+        "{checks}"
+    );
     let (code, text) = request(&cluster, 1, "GET", "/console").await;
     assert!(code == 404 && text.contains("/readyz"), "{code} {text}");
     assert_eq!(request(&cluster, 1, "POST", "/quorate.v1.Kv/Range").await.0, 405);

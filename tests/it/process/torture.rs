@@ -215,3 +215,12 @@ fn invalid_options_are_refused_with_a_reason() {
         assert!(refused.stderr.contains(why), "{arguments:?}: {}", refused.stderr);
     }
 }
+
+#[test]
+fn a_cluster_serves_while_a_member_is_sick() {
+    let arguments =
+        ["--nemesis", "disk-hang,disk-slow,starve", "--workload", "register,lock", "--rate", "50"];
+    let (done, answer, _) = torture(&[&arguments[..], &["--duration", "35s", "--seed", "3"]].concat());
+    done.expect(0);
+    assert!(answer["faults_by_kind"]["disk-hang"][1].as_u64() >= Some(1), "{answer:#}");
+}

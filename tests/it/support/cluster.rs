@@ -312,7 +312,7 @@ impl Cluster {
         self.spawn(id, command);
     }
 
-    fn spawn(&mut self, id: NodeId, command: Command) {
+    pub fn spawn(&mut self, id: NodeId, command: Command) {
         let member = self.member(id);
         assert!(member.process.is_none(), "member {id} is already running");
         member.process = Some(Process::start(command, member.dir.path()).expect("the program starts"));

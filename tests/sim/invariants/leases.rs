@@ -69,6 +69,8 @@ fn working_time(entries: &[LedgerEntry], from: Duration, to: Duration) -> Durati
     let pairs = entries.iter().zip(entries.iter().skip(1));
     let within = pairs
         .filter(|(one, next)| one.at.term == next.at.term && from <= one.committed && next.committed <= to);
-    let gaps = within.map(|(one, next)| next.committed.saturating_sub(one.committed));
+    let gaps = within
+        .filter(|(_, next)| !next.is_unserved)
+        .map(|(one, next)| next.committed.saturating_sub(one.committed));
     gaps.filter(|gap| *gap <= COMMIT_GAP_MAX).sum()
 }

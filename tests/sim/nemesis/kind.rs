@@ -21,6 +21,11 @@ pub enum Kind {
     Loss,
     /// Delays each sync. The member may crash when the fault ends.
     Stalled { id: u64, by: Duration },
+    /// No sync returns until the fault ends.
+    Hung { id: u64 },
+    /// The member gets little processor time. The simulator cannot slow a host down, so the member is told that its
+    /// timers are late, and its messages are delayed.
+    Starved { id: u64 },
     /// The member is down.
     Down { id: u64 },
     /// The member shuts down gracefully, and is restarted as soon as it has stopped.
@@ -55,7 +60,7 @@ impl Kind {
     pub fn is_network_fault(&self) -> bool {
         match self {
             Kind::Cut { .. } | Kind::Held { .. } | Kind::Delayed { .. } | Kind::Loss => true,
-            kind => matches!(kind, Kind::Suspended { .. }),
+            kind => matches!(kind, Kind::Suspended { .. } | Kind::Starved { .. }),
         }
     }
 
@@ -63,6 +68,8 @@ impl Kind {
     pub fn part(&self) -> Option<(u64, Part)> {
         match self {
             Kind::Stalled { id, .. }
+            | Kind::Hung { id }
+            | Kind::Starved { id }
             | Kind::Down { id }
             | Kind::Restarting { id }
             | Kind::Failing { id, .. }
@@ -83,6 +90,8 @@ impl Kind {
             Kind::Delayed { .. } => "latent",
             Kind::Loss => "loss",
             Kind::Stalled { .. } => "stalled",
+            Kind::Hung { .. } => "hung",
+            Kind::Starved { .. } => "starved",
             Kind::Down { .. } => "down",
             Kind::Restarting { .. } => "restart",
             Kind::Failing { what: Broken::Log(_), .. } => "failing-log",
@@ -103,7 +112,7 @@ impl Kind {
 /// Draws a random fault. If `clocks` is true, clock faults stay within the allowed drift.
 pub fn draw(rng: &mut SmallRng, names: &[String], clocks: bool) -> Kind {
     let id = rng.random_range(1..=names.len() as u64);
-    match rng.random_range(0..29) {
+    match rng.random_range(0..31) {
         0..10 => network_fault(rng, names, id),
         10..12 => Kind::Stalled { id, by: ms(rng.random_range(30..600)) },
         12..15 => Kind::Down { id },
@@ -120,10 +129,31 @@ pub fn draw(rng: &mut SmallRng, names: &[String], clocks: bool) -> Kind {
             let rates = [0.0, 0.3, 0.9, 1.2, 3.0];
             Kind::Wild { id, rate: *rates.choose(rng).unwrap_or(&0.0), jump: ms(rng.random_range(0..4000)) }
         }
+        29 => Kind::Hung { id },
+        30 => Kind::Starved { id },
         25 | 26 => Kind::Lying { id },
         27 | 28 => Kind::Restarting { id },
         22 => Kind::Drifting { id, rate: rng.random_range(0.976..1.024) },
         _ => Kind::Transfer,
+    }
+}
+
+/// Draws a fault that member `id` can have for good, while the others must go on serving.
+pub fn draw_lasting(rng: &mut SmallRng, names: &[String], id: u64) -> Kind {
+    let one = format!("n{id}");
+    let others = names.iter().filter(|name| **name != one);
+    let outgoing = others.clone().map(|to| (one.clone(), to.clone()));
+    let incoming = others.map(|from| (from.clone(), one.clone()));
+    match rng.random_range(0..12) {
+        0 | 1 => Kind::Hung { id },
+        2 | 3 => Kind::Stalled { id, by: ms(rng.random_range(200..1500)) },
+        4 | 5 => Kind::Starved { id },
+        6 => Kind::Down { id },
+        7 => Kind::Suspended { id },
+        8 => Kind::Cut { name: "isolated", links: outgoing.chain(incoming).collect() },
+        9 => Kind::Cut { name: "mute", links: outgoing.collect() },
+        10 => Kind::Cut { name: "deaf", links: incoming.collect() },
+        _ => Kind::Cut { name: "one-peer", links: outgoing.skip(1).chain(incoming.skip(1)).collect() },
     }
 }
 

@@ -64,6 +64,7 @@ fn wanted(faults: &[&Kind], a: &str, b: &str) -> Link {
             Kind::Held { a: one, b: other } => link.held |= is_between(one, other),
             Kind::Suspended { id } => link.held |= [a, b].contains(&&*format!("n{id}")),
             Kind::Delayed { a: one, b: other, most } if is_between(one, other) => link.most = *most,
+            Kind::Starved { id } if [a, b].contains(&&*format!("n{id}")) => link.most = link.most.max(ms(40)),
             Kind::Loss => link.lossy = true,
             _ => {}
         }

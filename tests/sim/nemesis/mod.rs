@@ -11,11 +11,15 @@ mod wipe;
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{
+    RngExt, SeedableRng,
+    rngs::SmallRng,
+    seq::{IndexedRandom, SliceRandom},
+};
 use turmoil::Sim;
 
 use self::{
-    kind::{Kind, Part, draw},
+    kind::{Kind, Part, draw, draw_lasting},
     links::Links,
 };
 pub use self::{
@@ -41,6 +45,8 @@ pub struct Scope {
     pub without: Vec<String>,
     /// Whether clocks stay within the allowed drift.
     pub clocks: bool,
+    /// Whether the random faults end at [`CALM_FROM`], while a minority stays broken until the end.
+    pub lasting: bool,
 }
 
 /// An active fault.
@@ -48,6 +54,14 @@ struct Fault {
     kind: Kind,
     ends: Duration,
 }
+
+/// In a run with lasting faults, no other fault is active from this time on.
+pub const CALM_FROM: Duration = Duration::from_secs(9);
+/// The lasting faults begin before this time.
+pub const BROKEN_BY: Duration = Duration::from_secs(17);
+
+/// How late the timers of a starved member are.
+const STARVED_BY: Duration = Duration::from_millis(100);
 
 /// Starts and ends faults.
 pub struct Nemesis {
@@ -60,14 +74,18 @@ pub struct Nemesis {
     /// minority.
     damaged: BTreeSet<u64>,
     next: Duration,
+    /// When the lasting faults begin, until they have.
+    breaks_at: Option<Duration>,
     healed: bool,
 }
 
 impl Nemesis {
     pub fn new(world: Arc<World>, seed: u64, scope: Scope) -> Nemesis {
+        let mut rng = SmallRng::seed_from_u64(seed ^ 0xfa17);
         Nemesis {
             world,
-            rng: SmallRng::seed_from_u64(seed ^ 0xfa17),
+            breaks_at: scope.lasting.then(|| BROKEN_BY - ms(rng.random_range(0..12_000))),
+            rng,
             scope,
             active: Vec::new(),
             links: Links::default(),
@@ -92,7 +110,19 @@ impl Nemesis {
         let has_stopped =
             |kind: &Kind| matches!(kind, Kind::Restarting { id } if world.member(*id).node().is_none());
         self.end(sim, |fault| fault.ends <= now || has_stopped(&fault.kind));
-        if now >= self.next {
+        for fault in &self.active {
+            // A restart makes a new node.
+            if let Kind::Starved { id } = fault.kind {
+                self.starve(id, STARVED_BY);
+            }
+        }
+        if self.breaks_at.take_if(|at| now >= *at).is_some() {
+            self.break_a_minority(sim);
+        }
+        if self.scope.lasting && now >= CALM_FROM {
+            let ends = self.scope.ends;
+            self.end(sim, |fault| fault.ends < ends);
+        } else if now >= self.next {
             self.next = now + ms(self.rng.random_range(200..2500));
             if self.active.len() < ACTIVE_FAULTS_MAX {
                 self.begin(sim);
@@ -133,11 +163,39 @@ impl Nemesis {
             _ => ms(self.rng.random_range(100..5000)),
         };
         self.world.cover(format!("fault {}", kind.name()));
+        self.activate(sim, kind, lasts);
+    }
+
+    /// Gives the largest possible minority a fault each, until the end of the run. Most often the leader is among them.
+    fn break_a_minority(&mut self, sim: &mut Sim<'_>) {
+        self.end_all(sim);
+        let names = self.names();
+        let mut ids: Vec<u64> = (1..=names.len() as u64).collect();
+        ids.shuffle(&mut self.rng);
+        if self.rng.random_bool(0.7) {
+            ids.sort_by_key(|id| !self.world.member(*id).leads());
+        }
+        ids.truncate((names.len() - 1) / 2);
+        for id in ids {
+            let kind = draw_lasting(&mut self.rng, &names, id);
+            self.world.cover(format!("lasting {}", kind.name()));
+            self.world.member(id).break_for_good();
+            self.activate(sim, kind, self.scope.ends - sim.elapsed());
+        }
+    }
+
+    fn activate(&mut self, sim: &mut Sim<'_>, kind: Kind, lasts: Duration) {
         self.note(sim, &format!("{kind:?} for {lasts:?}"));
-        self.inject(sim, &kind);
+        self.inject(sim, &kind, lasts);
         self.active.push(Fault { kind, ends: sim.elapsed() + lasts });
         self.set_links(sim);
         self.publish_faults();
+    }
+
+    fn starve(&self, id: u64, by: Duration) {
+        if let Some(node) = self.world.member(id).node() {
+            node.simulate_starvation(by);
+        }
     }
 
     /// Whether a fault is enabled, and compatible with the active ones.
@@ -161,9 +219,12 @@ impl Nemesis {
     }
 
     /// Applies a new fault. Its effects on the network are applied separately.
-    fn inject(&mut self, sim: &mut Sim<'_>, kind: &Kind) {
+    fn inject(&mut self, sim: &mut Sim<'_>, kind: &Kind, lasts: Duration) {
         let now = sim.elapsed();
         match kind {
+            Kind::Hung { id } => self.world.member(*id).disk.hang(true),
+            Kind::Starved { id } => self.starve(*id, STARVED_BY),
+            Kind::Down { id } if now + lasts == self.scope.ends => self.crash(sim, *id, false),
             Kind::Stalled { id, by } => self.world.member(*id).disk.stall(*by),
             Kind::Drifting { id, rate } => self.world.member(*id).clock.set_rate(*rate, now),
             Kind::Wild { id, rate, jump } => {
@@ -229,6 +290,8 @@ impl Nemesis {
                 }
                 self.world.member(id).disk.stall(Duration::ZERO);
             }
+            Kind::Hung { id } => self.world.member(id).disk.hang(false),
+            Kind::Starved { id } => self.starve(id, Duration::ZERO),
             Kind::Drifting { id, .. } | Kind::Wild { id, .. } => {
                 self.world.member(id).clock.set_rate(1.0, now);
             }

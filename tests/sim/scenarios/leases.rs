@@ -76,14 +76,13 @@ fn leave(stage: &Stage, leased: Leased, alive_from: impl IntoIterator<Item = Dur
 /// A lease runs out on an isolated leader's clock while the holder keeps it alive through the new leader.
 /// Then the old leader is reconnected.
 ///
-/// The leader records the countdown after each tenth of the TTL, and would wait for that commit forever. It is
-/// therefore isolated in the last tenth, which must be long enough for an election.
+/// The leader stops its clock once it notices that it is isolated, so the lease must run out before that.
 async fn expired_by_an_old_leader(stage: Arc<Stage>) {
     let old = stage.leader(None).await;
     let (here, there) = (stage.client_of(&[old]), stage.client_of(&stage.others(old)));
     let ttl = 12 * TTL;
     let leased = grant(&stage, &here, ttl).await;
-    tokio::time::sleep(ttl - ms(850)).await;
+    tokio::time::sleep(ttl - ms(500)).await;
     stage.isolate(old).await;
     let kept = keep(&stage, &there, leased.id, now() + Duration::from_millis(2500)).await;
     stage.join(old).await;
@@ -98,18 +97,20 @@ async fn expired_by_an_old_leader(stage: Arc<Stage>) {
 /// keep-alives.
 ///
 /// The log would order a keep-alive after the expiry if the lease were marked as idle. To prevent the mark, the
-/// leader is kept busy with that of a shorter lease.
+/// leader is kept busy with that of an older lease.
 async fn stalled_expiry(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let down = stage.others(leader)[0];
     let client = stage.client_of(&[leader]);
     stage.crash(down, Loss::Some, false).await;
+    grant(&stage, &client, TTL * 4).await;
+    tokio::time::sleep(TTL * 2 - ms(430)).await;
     let leased = grant(&stage, &client, TTL).await;
-    grant(&stage, &client, TTL / 2).await;
     tokio::time::sleep(ms(100)).await;
-    stage.member(leader).disk.stall(TTL);
+    // Just beyond the timeout of the expiry. A longer stall would make the leader give way.
+    stage.member(leader).disk.stall(ms(5750));
     tokio::time::sleep(TTL / 2).await;
-    stage.member(leader).disk.stall(Duration::from_secs(8));
+    stage.member(leader).disk.stall(Duration::ZERO);
     tokio::time::sleep(TTL).await;
     let (lease, until) = (leased.id, now() + Duration::from_secs(8));
     let keeping = (0..8u64).map(|number| {

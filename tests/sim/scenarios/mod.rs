@@ -12,6 +12,7 @@ mod local_reads;
 mod lock_calls;
 mod locks;
 mod members;
+mod progress;
 mod reads;
 mod snapshots;
 mod storage;
@@ -80,6 +81,7 @@ pub fn all() -> Vec<Scenario> {
         joint::scenarios(),
         local_reads::scenarios(),
         leases::scenarios(),
+        progress::scenarios(),
         locks::scenarios(),
         lock_calls::scenarios(),
         members::scenarios(),

@@ -7,6 +7,7 @@ mod kv;
 mod large;
 mod leases;
 mod locks;
+pub mod progress;
 mod registers;
 mod watches;
 

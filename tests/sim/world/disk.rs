@@ -86,6 +86,7 @@ pub struct SimDisk {
 struct State {
     driver: Option<Arc<Queue>>,
     stall: Duration,
+    hangs: bool,
     /// Replaces the random duration of a sync.
     sync_time: Option<Duration>,
     rng: SmallRng,
@@ -105,6 +106,7 @@ impl SimDisk {
         let state = State {
             driver: None,
             stall: Duration::ZERO,
+            hangs: false,
             sync_time: None,
             rng: SmallRng::seed_from_u64(seed),
             broken: None,
@@ -148,6 +150,15 @@ impl SimDisk {
     /// Adds `by` to the duration of each sync.
     pub fn stall(&self, by: Duration) {
         self.state().stall = by;
+    }
+
+    /// Keeps syncs from returning, or lets them return again.
+    pub fn hang(&self, hangs: bool) {
+        self.state().hangs = hangs;
+    }
+
+    pub fn hangs(&self) -> bool {
+        self.state().hangs
     }
 
     /// Makes each sync take exactly this long, and begin within a millisecond.
@@ -296,6 +307,9 @@ impl SimDisk {
             };
             if queued > 0 && !takes.is_zero() {
                 tokio::time::sleep(takes).await;
+            }
+            while queued > 0 && self.state().hangs {
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             let driver = self.state().driver.clone();
             if let Some(driver) = driver {

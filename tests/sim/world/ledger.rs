@@ -55,6 +55,8 @@ pub struct Entry {
     pub payload: Bytes,
     /// When the entry was first known to be committed.
     pub committed: Duration,
+    /// Whether the followers committed it for a leader whose disk hangs. Such a leader answers nobody.
+    pub is_unserved: bool,
     by: u64,
 }
 
@@ -132,7 +134,8 @@ impl Ledger {
         }
         self.trace.event(&format!("n{id}"), format!("commits {index} of term {}", record.at.term));
         let voters = voters_of(&record);
-        let entry = Entry { at: record.at, payload: record.payload, committed: now(), by: id };
+        let is_unserved = world.member(id).disk.hangs();
+        let entry = Entry { at: record.at, payload: record.payload, committed: now(), is_unserved, by: id };
         let mut inner = self.inner();
         if let Some(voters) = voters {
             inner.voters.insert(index, voters);

@@ -9,6 +9,7 @@ mod lookups;
 mod net;
 mod simulation;
 mod skew;
+mod slow_disk;
 
 use std::sync::Arc;
 
@@ -17,6 +18,8 @@ pub use self::clock::{Clock, Moment, SystemClock};
 pub use self::net::{BoxIo, CONNECT_TIMEOUT, Incoming, Listener, Net, Tcp};
 pub use self::simulation::{is_simulated, random, simulate};
 pub use self::skew::{CLOCK_VARIABLE, follow_clock_file, skewed, to_machine_time};
+#[doc(hidden)]
+pub use self::slow_disk::{DISK_VARIABLE, delay_sync, follow_disk_file};
 
 /// A clock, a network and a source of random numbers. Cheap to clone.
 #[derive(Clone)]

@@ -84,11 +84,18 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
     let object = |endpoint, status| StatusObject { endpoint, status };
     print(context, &answers, object, if stages { stages_table } else { status_table })?;
     if context.global.output != OutputForm::Json {
+        print_sickness(context.out, &answers)?;
         print_low_space(context.out, &answers)?;
         print_failed_backups(context.out, &answers)?;
     }
     require_one(answers)?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn print_sickness(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    let statuses = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    let mut sick = statuses.filter_map(|status| Some((status.id, status.sickness.as_ref()?)));
+    sick.try_for_each(|(id, sickness)| writeln!(out, "member {id} is sick: {}", sickness.description))
 }
 
 /// Prints which members are low on disk space, and whether writes are refused because of it.

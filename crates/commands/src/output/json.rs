@@ -311,6 +311,10 @@ impl Serialize for StatusObject<'_> {
         object.serialize_entry("state_bytes", &status.state_bytes)?;
         object.serialize_entry("free_disk_bytes", &status.free_disk_bytes)?;
         object.serialize_entry("low_space", &Some(&status.low_space).filter(|why| !why.is_empty()))?;
+        let sickness = status.sickness.as_ref().map(|v1::status_response::Sickness { cause, delay_ms, description }| {
+            serde_json::json!({ "cause": cause, "delay_ms": delay_ms, "description": description })
+        });
+        object.serialize_entry("sickness", &sickness)?;
         object.serialize_entry("backups", &status.backups.as_ref().map(BackupsObject::new))?;
         object.serialize_entry("client_connections", &status.client_connections)?;
         object.serialize_entry("client_bytes", &status.client_bytes)?;

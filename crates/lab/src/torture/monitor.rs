@@ -121,6 +121,12 @@ impl Monitor {
         self.members.get(&id).map(String::as_str).ok_or_else(unknown)
     }
 
+    /// Creates a client that starts with all members but `id`, and opens no session.
+    pub(crate) fn new_client_without(&self, id: NodeId) -> Result<Client, Error> {
+        let others = self.members.iter().filter(|(other, _)| **other != id).map(|(_, endpoint)| endpoint);
+        self.builder(others).sessions(false).build()
+    }
+
     /// Returns the underlying client.
     pub fn client(&self) -> &Client {
         &self.client

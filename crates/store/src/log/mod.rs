@@ -129,6 +129,11 @@ pub trait RaftLog: Send + Sync + 'static {
     /// Reports when everything submitted so far is durable.
     fn sync(&self, done: Completion) -> io::Result<()>;
 
+    /// Like [`RaftLog::sync`], but reaches the disk even if nothing has changed.
+    fn probe(&self, done: Completion) -> io::Result<()> {
+        self.sync(done)
+    }
+
     /// Reads the entries in `range` in order, up to the last one that exists.
     ///
     /// Stops once `bytes_max` of payload have been read, but returns at least one entry if there is any.

@@ -161,6 +161,13 @@ impl Compactor {
         })
     }
 
+    /// Whether the records that were superseded as of `revision` are gone. Waits for a running step.
+    pub fn has_finished(&self, revision: Revision) -> bool {
+        let core = self.shared.core();
+        let progress = core.progress.lock();
+        progress.next.is_none() && progress.target >= revision
+    }
+
     /// Breaks the holds on compacted revisions. The scans that own those holds fail at the next page.
     pub fn break_holds(&self) {
         let core = self.shared.core();

@@ -104,10 +104,12 @@ enum Next {
 impl Multiplexer {
     fn new(etcd: Etcd, call: Call, requests: Messages<pb::WatchRequest>) -> Multiplexer {
         let (leader_lost, closed) = (etcd.leader_lost(&call), etcd.node.watches_closed());
+        let node = etcd.node.clone();
         let ended = async move {
             tokio::select! {
                 () = closed => Error::ShuttingDown,
                 () = leader_lost => Error::NoLeader,
+                Err(sick) = node.unless_stuck(std::future::pending::<Result<(), _>>()) => sick,
             }
         };
         Multiplexer {

@@ -11,6 +11,7 @@ use super::{
     ClientPort,
     samples::{Samples, label},
 };
+use crate::node::SicknessCause;
 use crate::{
     node::{Node, Status},
     transport::Acceptor,
@@ -40,6 +41,14 @@ pub fn add_readiness(samples: &mut Samples, status: Option<&Status>) {
 
 fn add_role(samples: &mut Samples, node: &Node, status: &Status) {
     samples.flag("quorate_is_learner", "1 if the member cannot vote", status.role == MemberRole::Learner);
+    let is_cause = |cause| status.sickness.is_some_and(|sickness| sickness.cause == cause);
+    let causes =
+        SicknessCause::ALL.iter().map(|cause| (label("cause", cause.name()), f64::from(is_cause(*cause))));
+    samples.gauges(
+        "quorate_sick",
+        "1 if this part of the member is stuck, or much slower than the majority",
+        causes,
+    );
     samples.gauge("quorate_term", "The current Raft term", status.header.term as f64);
     let changes = node.measures().leader_changes.load(Relaxed);
     samples.counter("quorate_leader_changes_total", "How often the member has learned of a leader", changes);

@@ -1,10 +1,11 @@
-//! The deadlines of client leases. Only the leader tracks them, on its own clock.
+//! The deadlines of client leases. Only the leader tracks them. All moments here are readings of its [`ServiceClock`].
 //!
 //! A new leader starts tracking once it has applied the first entry of its term. It continues the countdowns
 //! that the log has recorded ([`progress`]), and gives every other lease its full time to live. From then on,
 //! each commit updates the table. A former leader may still track deadlines, but cannot expire a lease: its
 //! proposals carry its old term, so the state machine ignores them.
 
+mod clock;
 mod progress;
 
 use std::{
@@ -18,7 +19,7 @@ use quorate_store::state::{ExpiredLease, LeaseChange, LeaseProgress, LeaseRecord
 use quorate_types::{Error, LeaseId};
 use tokio::sync::Notify;
 
-use self::progress::Progress;
+use self::{clock::ServiceClock, progress::Progress};
 
 /// How much of the time since the last recorded reading of the lease clock a new leader counts. It covers an
 /// election. A longer outage is not counted, because no client could renew its lease during it.
@@ -28,7 +29,10 @@ const UNRECORDED_MAX: Duration = Duration::from_secs(1);
 /// leases in the cluster.
 #[derive(Default)]
 pub struct Deadlines {
+    pub clock: ServiceClock,
     table: Mutex<Option<Table>>,
+    /// The changes that were committed while the table is being built. Locked before `table`.
+    backlog: Mutex<Option<Vec<(LeaseChange, Moment)>>>,
     /// When this member applied the last reading of the lease clock, in any role.
     last_reading: Mutex<Option<Moment>>,
     resumption_requested: Notify,
@@ -61,28 +65,22 @@ impl Deadlines {
         self.table.lock().as_ref().map(|table| table.term)
     }
 
-    /// Starts tracking the leases that `times` returns. The closure runs under the lock that
-    /// [`Deadlines::update`] takes, so no commit can be missed while the table is being built.
+    /// Starts tracking the leases that `times` returns. With many leases this takes long, so call it on a thread
+    /// that may block. Commits go on in the meantime, and none is missed.
     pub fn start(&self, term: u64, now: Moment, times: impl FnOnce() -> LeaseTimes) {
-        let mut table = self.table.lock();
+        *self.backlog.lock() = Some(Vec::new());
         let LeaseTimes { clock_ms, leases } = times();
         let unrecorded = self.last_reading.lock().map_or(Duration::ZERO, |applied| now.since(applied));
         let clock = Duration::from_millis(clock_ms) + unrecorded.min(UNRECORDED_MAX);
-        let progress = Progress::new(now, clock);
-        let mut started = Table { term, leases: BTreeMap::new(), queue: BTreeSet::new(), progress };
-        for LeaseTime { record, idle_since_ms, is_restored } in leases {
-            let LeaseRecord { lease, ttl_ms, granted_at, .. } = record;
-            let ttl = Duration::from_millis(ttl_ms);
-            let idle = idle_since_ms.map(|since_ms| clock.saturating_sub(Duration::from_millis(since_ms)));
-            let at = now + ttl.saturating_sub(idle.unwrap_or_default());
-            started.set(lease, Deadline { at, ttl, granted_at, expiring: false, is_restored });
-            started.progress.inherit(lease, ttl, idle.is_some());
-        }
-        *table = Some(started);
+        let mut table = Table::inherit(term, now, clock, &leases);
+        let mut backlog = self.backlog.lock();
+        backlog.take().into_iter().flatten().for_each(|(change, at)| table.apply(change, at));
+        *self.table.lock() = Some(table);
     }
 
-    pub fn stop(&self) {
-        *self.table.lock() = None;
+    /// Stops tracking leases. Returns the table, which can be slow to drop.
+    pub fn stop(&self) -> Option<impl Send + use<>> {
+        self.table.lock().take()
     }
 
     /// Applies the changes of a commit.
@@ -93,22 +91,11 @@ impl Deadlines {
         if changes.contains(&LeaseChange::Clock) {
             *self.last_reading.lock() = Some(now);
         }
-        let mut table = self.table.lock();
-        let Some(table) = table.as_mut() else { return };
-        for change in changes {
-            match *change {
-                LeaseChange::Granted { lease, ttl_ms, granted_at } => {
-                    let ttl = Duration::from_millis(ttl_ms);
-                    let (expiring, is_restored) = (false, false);
-                    table.set(lease, Deadline { at: now + ttl, ttl, granted_at, expiring, is_restored });
-                    table.progress.grant(lease, ttl, now);
-                }
-                LeaseChange::Ended { lease } => {
-                    table.remove(lease);
-                    table.progress.remove(lease);
-                }
-                LeaseChange::Clock => {}
-            }
+        let mut backlog = self.backlog.lock();
+        if let Some(backlog) = backlog.as_mut() {
+            backlog.extend(changes.iter().map(|change| (*change, now)));
+        } else if let Some(table) = self.table.lock().as_mut() {
+            changes.iter().for_each(|change| table.apply(*change, now));
         }
     }
 
@@ -150,10 +137,11 @@ impl Deadlines {
 
     /// Returns what the log should record now, if anything. The caller must get it committed in this term, and
     /// then call [`Deadlines::resume`], before it calls this method again.
-    pub fn take_progress(&self, now: Moment) -> Option<LeaseProgress> {
+    /// Without `may_mark`, it only resumes leases.
+    pub fn take_progress(&self, now: Moment, may_mark: bool) -> Option<LeaseProgress> {
         let mut table = self.table.lock();
         let table = table.as_mut()?;
-        Some(LeaseProgress { term: table.term, ..table.progress.take(now)? })
+        Some(LeaseProgress { term: table.term, ..table.progress.take(now, may_mark)? })
     }
 
     /// Records that the log has resumed these leases, so that keep-alives can renew them.
@@ -208,6 +196,37 @@ fn tracked_in(term: u64, table: &mut Option<Table>) -> Result<&mut Table, Error>
 }
 
 impl Table {
+    /// Takes over the leases of earlier leaders. `clock` is the reading of the lease clock at `now`.
+    fn inherit(term: u64, now: Moment, clock: Duration, times: &[LeaseTime]) -> Table {
+        let deadline = |&LeaseTime { record, idle_since_ms, is_restored }: &LeaseTime| {
+            let LeaseRecord { lease, ttl_ms, granted_at, .. } = record;
+            let ttl = Duration::from_millis(ttl_ms);
+            let idle = idle_since_ms.map(|since_ms| clock.saturating_sub(Duration::from_millis(since_ms)));
+            let at = now + ttl.saturating_sub(idle.unwrap_or_default());
+            (lease, Deadline { at, ttl, granted_at, expiring: false, is_restored })
+        };
+        // Collecting builds a tree in one pass, which is many times faster than inserting.
+        let leases: BTreeMap<_, _> = times.iter().map(deadline).collect();
+        let queue = leases.iter().map(|(lease, deadline)| (deadline.at, *lease)).collect();
+        Table { term, leases, queue, progress: Progress::inherit(now, clock, times) }
+    }
+
+    fn apply(&mut self, change: LeaseChange, now: Moment) {
+        match change {
+            LeaseChange::Granted { lease, ttl_ms, granted_at } => {
+                let ttl = Duration::from_millis(ttl_ms);
+                let (expiring, is_restored) = (false, false);
+                self.set(lease, Deadline { at: now + ttl, ttl, granted_at, expiring, is_restored });
+                self.progress.grant(lease, ttl, now);
+            }
+            LeaseChange::Ended { lease } => {
+                self.remove(lease);
+                self.progress.remove(lease);
+            }
+            LeaseChange::Clock => {}
+        }
+    }
+
     /// Returns the deadline of a lease, unless it is ending ([`LeaseRecord::is_ending`]).
     fn deadline(&self, lease: LeaseId) -> Result<Deadline, Error> {
         let found = self.leases.get(&lease).filter(|deadline| !deadline.ttl.is_zero());

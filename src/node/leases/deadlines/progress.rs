@@ -12,7 +12,7 @@ use std::{
 };
 
 use quorate_client::env::Moment;
-use quorate_store::state::{IdleLease, LeaseProgress};
+use quorate_store::state::{IdleLease, LeaseProgress, LeaseTime};
 use quorate_types::LeaseId;
 
 /// The maximum number of leases that one log entry marks, and that it resumes.
@@ -49,25 +49,20 @@ struct Tracked {
 }
 
 impl Progress {
-    pub fn new(now: Moment, clock: Duration) -> Progress {
+    /// Tracks the leases that earlier leaders have granted.
+    pub fn inherit(now: Moment, clock: Duration, times: &[LeaseTime]) -> Progress {
+        let ttl = |time: &LeaseTime| Duration::from_millis(time.record.ttl_ms);
+        let tracked = |time: &LeaseTime| Tracked { ttl: ttl(time), renewed: now, idle_at: now };
+        let marked = |is_marked| times.iter().filter(move |time| time.idle_since_ms.is_some() == is_marked);
         Progress {
             started: now,
             clock_at_start: clock,
             last_reading: None,
-            leases: BTreeMap::new(),
-            unmarked: BTreeSet::new(),
-            idle: BTreeSet::new(),
+            leases: times.iter().map(|time| (time.record.lease, tracked(time))).collect(),
+            unmarked: marked(false).map(|time| (now, time.record.lease)).collect(),
+            idle: marked(true).map(|time| (ttl(time), time.record.lease)).collect(),
             resuming: BTreeSet::new(),
         }
-    }
-
-    /// Tracks a lease that an earlier leader has granted.
-    pub fn inherit(&mut self, lease: LeaseId, ttl: Duration, is_marked: bool) {
-        self.leases.insert(lease, Tracked { ttl, renewed: self.started, idle_at: self.started });
-        match is_marked {
-            true => self.idle.insert((ttl, lease)),
-            false => self.unmarked.insert((self.started, lease)),
-        };
     }
 
     pub fn grant(&mut self, lease: LeaseId, ttl: Duration, now: Moment) {
@@ -113,10 +108,11 @@ impl Progress {
 
     /// Returns what is due to be recorded, without the term and the applied index. The idle leases count as
     /// marked from now on, because their mark may be committed at any time.
-    pub fn take(&mut self, now: Moment) -> Option<LeaseProgress> {
-        let idle: Vec<_> = std::iter::from_fn(|| self.mark_next(now)).take(LEASES_MAX).collect();
+    pub fn take(&mut self, now: Moment, may_mark: bool) -> Option<LeaseProgress> {
+        let marks_max = if may_mark { LEASES_MAX } else { 0 };
+        let idle: Vec<_> = std::iter::from_fn(|| self.mark_next(now)).take(marks_max).collect();
         let resumed: Vec<_> = self.resuming.iter().copied().take(LEASES_MAX).collect();
-        if idle.is_empty() && resumed.is_empty() && !self.is_reading_due(now) {
+        if idle.is_empty() && resumed.is_empty() && !(may_mark && self.is_reading_due(now)) {
             return None;
         }
         self.last_reading = Some(now);

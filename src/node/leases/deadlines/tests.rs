@@ -115,7 +115,7 @@ fn an_idle_lease_is_renewed_only_after_the_log_has_resumed_it() {
     let deadlines = Deadlines::default();
     start_with_idle_lease(&deadlines, at(100));
     assert_eq!(deadlines.renew(1, 7, at(101)), Ok(None));
-    let progress = deadlines.take_progress(at(101)).unwrap();
+    let progress = deadlines.take_progress(at(101), true).unwrap();
     assert_eq!((progress.term, progress.clock_ms, &progress.resumed[..]), (7, 7000, &[1][..]));
     assert_eq!(deadlines.renew(1, 7, at(101)), Ok(None), "the entry is not committed yet");
     deadlines.resume(&progress.resumed);
@@ -127,11 +127,27 @@ fn nothing_is_recorded_while_a_lease_is_renewed_in_time() {
     let deadlines = tracking(&[]);
     deadlines.update(&[LeaseChange::Granted { lease: 1, ttl_ms: 9000, granted_at: 1 }], at(100));
     for second in [103, 106, 109] {
-        assert_eq!(deadlines.take_progress(at(second)), None);
+        assert_eq!(deadlines.take_progress(at(second), true), None);
         assert!(deadlines.renew(1, 7, at(second)).unwrap().is_some());
     }
-    let marked = deadlines.take_progress(at(114)).unwrap();
+    let marked = deadlines.take_progress(at(114), true).unwrap();
     assert_eq!((marked.clock_ms, marked.idle[0].since_ms), (14_000, 9000));
-    assert_eq!(deadlines.take_progress(at(114)), None);
-    assert_eq!(deadlines.take_progress(at(115)).unwrap().clock_ms, 15_000);
+    assert_eq!(deadlines.take_progress(at(114), true), None);
+    assert_eq!(deadlines.take_progress(at(115), true).unwrap().clock_ms, 15_000);
+}
+
+/// Regression: commits, and with them heartbeats, waited while a new leader took over many leases.
+#[test]
+fn commits_go_on_while_the_leases_are_taken_over() {
+    let deadlines = Deadlines::default();
+    let record = LeaseRecord { lease: 1, ttl_ms: 1000, session: false, granted_at: 1 };
+    deadlines.start(7, at(100), || {
+        let granted = LeaseChange::Granted { lease: 2, ttl_ms: 1000, granted_at: 2 };
+        deadlines.update(&[LeaseChange::Ended { lease: 1 }, granted], at(101));
+        LeaseTimes {
+            clock_ms: 0,
+            leases: vec![LeaseTime { record, idle_since_ms: None, is_restored: false }],
+        }
+    });
+    assert_eq!(take(&deadlines, at(102), |_| true), [2]);
 }

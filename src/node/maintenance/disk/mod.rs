@@ -1,7 +1,9 @@
-//! Background tasks that keep disk space free. They take snapshots so that the log can be purged, and reclaim
-//! space when it runs low.
+//! Background tasks that keep disk space free. They take snapshots so that the log can be purged, and `reclaim`
+//! the space of deleted data. `presence` stops a member whose data directory is gone.
 
 mod handover;
+pub mod presence;
+pub mod reclaim;
 
 use std::{
     convert::Infallible,
@@ -40,16 +42,6 @@ const LOW_LOG_BYTES: u64 = 16 << 20;
 
 /// An upper bound on the size of changes not yet written to the engine's files.
 const BUFFERED_BYTES_MAX: u64 = 8 << 20;
-
-/// How often to check whether the snapshot or the state should be rewritten.
-const REWRITE_INTERVAL: Duration = Duration::from_secs(5);
-/// The pause after a rewrite check, as a multiple of the check's duration. A check reads the whole state.
-const REWRITE_PAUSE_FACTOR: u32 = 10;
-/// A snapshot or a state smaller than this on disk is not worth rewriting.
-pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
-
-/// The maximum size of a rewritten state, as a multiple of the size of its snapshot.
-const REWRITTEN_SIZE_MAX: u64 = 2;
 
 impl Inner {
     /// Returns the error for writes that add data if disk space is low, either on this member or, if it is
@@ -101,76 +93,36 @@ pub async fn watch(node: Arc<Inner>) -> Infallible {
     }
 }
 
-/// While space is tight, rewrites the snapshot and the state if they are at least twice as large as
-/// necessary. Deleted and compacted data stays in an old snapshot, and leaves holes in the state's files that
-/// only the engine itself can reuse.
-///
-/// A member cannot apply entries while it rewrites its state, so a leader with other voters skips that step.
-/// It hands over leadership once a follower has space, and rewrites its state afterwards.
-pub async fn rewrite_files(node: Arc<Inner>, applied_bytes: Arc<AtomicU64>) -> Infallible {
-    loop {
-        let began = Instant::now();
-        if node.space.is_tight()
-            && let Err(why) = node.rewrite_if_sparse(applied_bytes.load(Ordering::Relaxed)).await
-        {
-            warn!(%why, "cannot rewrite files to free disk space");
-        }
-        sleep(REWRITE_INTERVAL.max(began.elapsed() * REWRITE_PAUSE_FACTOR)).await;
-    }
-}
-
 impl Inner {
-    /// Rewrites either the snapshot or the state. There may be no space for both copies at once.
-    async fn rewrite_if_sparse(&self, log_bytes: u64) -> Result<(), String> {
-        // A new snapshot replaces both the old one and the log that was written since.
-        let replaced = self.snapshot_bytes() + log_bytes;
-        let files = if self.is_leader_with_followers() { 0 } else { self.state.size() };
-        if replaced.max(files) < REWRITE_BYTES_MIN {
-            return Ok(());
-        }
-        let state = self.state.clone();
-        let size = blocking(move || state.snapshot_size()).await.map_err(|panic| panic.to_string())?;
-        let size = size.map_err(|error| error.to_string())?;
-        let is_sparse = |bytes| bytes >= REWRITE_BYTES_MIN && size <= bytes / 2;
-        let fits = |bytes| !self.snapshots.is_writing() && self.space.check_snapshot(bytes).is_ok();
-        if is_sparse(replaced) && fits(with_margin(size)) {
-            info!(replaced, size, "taking a snapshot to free disk space");
-            self.raft.trigger().snapshot().await.map_err(|fatal| fatal.to_string())?;
-        } else if is_sparse(files) && fits(size * REWRITTEN_SIZE_MAX) {
-            info!(files, size, "rewriting the state to free disk space");
-            let rewritten = self.raft.with_state_machine(|applier| Box::pin(applier.rewrite())).await;
-            rewritten.map_err(|fatal| fatal.to_string())?.map_err(|error| error.to_string())?;
-        }
-        Ok(())
-    }
-
     /// The size of the newest snapshot, or 0 if there is none.
     fn snapshot_bytes(&self) -> u64 {
         self.snapshots.newest().ok().flatten().map_or(0, |file| file.size())
     }
 
-    fn is_leader_with_followers(&self) -> bool {
-        self.leads() && self.voters().iter().any(|set| set.len() > 1)
-    }
-
     /// If this member is the leader, returns a voter that has more headroom and could take over.
     fn successor_with_space(&self) -> Option<NodeId> {
         let own = self.space.headroom();
-        let successor = self.successor(None).ok().filter(|id| self.followers.headroom(*id) > own)?;
+        let successor = self
+            .successor(None)
+            .ok()
+            .filter(|id| self.followers.headroom(*id) > own && !self.health.is_known_sick(*id))?;
         let metrics = self.raft.metrics().borrow_watched().clone();
         let is_caught_up = self.is_caught_up(&metrics, successor, self.config.election_timeout_max);
         let has_space = self.space.check(Purpose::Follow).is_ok();
         (is_caught_up && self.followers.can_follow_successor(&self.voters(), has_space)).then_some(successor)
     }
 
+    /// The last index that the newest snapshot covers, and the last one that was purged from the log.
+    fn snapshot_and_purged(&self) -> (Option<u64>, Option<u64>) {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        (metrics.snapshot.map(|at| at.index()), metrics.purged.map(|at| at.index()))
+    }
+
     /// Removes all log entries that the newest snapshot covers, including those normally retained for lagging
     /// followers.
     async fn purge_log(&self) {
-        let (snapshot, purged) = {
-            let metrics = self.raft.metrics();
-            let metrics = metrics.borrow_watched();
-            (metrics.snapshot.map(|at| at.index()), metrics.purged.map(|at| at.index()))
-        };
+        let (snapshot, purged) = self.snapshot_and_purged();
         if let Some(upto) = snapshot.filter(|upto| purged.is_none_or(|purged| purged < *upto)) {
             // This fails only if Raft has stopped.
             let _ = self.raft.trigger().purge_log(upto).await;

@@ -241,7 +241,7 @@ impl Inner {
     }
 
     async fn ask_raft(&self, option: LinearizerOption, unproved: Error) -> Result<LogId, Error> {
-        match self.raft.get_read_log_id(option).await {
+        match self.health.unless_stuck(self.raft.get_read_log_id(option)).await.ok_or(Error::NoLeader)? {
             Ok((read, _)) => Ok(log_id(*read.log_id())),
             Err(RaftError::APIError(LinearizableReadError::QuorumNotEnough(_))) => Err(unproved),
             Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(_))) => Err(self.not_leader()),
@@ -270,8 +270,7 @@ impl ReadIndexHandler for NodeHandler {
             // openraft answers without waiting if it has heard from a quorum within the lease period, which
             // is almost always the case.
             let at_once = LinearizerOption::new(None, false).with_wait_timeout(Duration::ZERO);
-            let confirmed = node.raft.get_read_log_id(at_once).await;
-            match confirmed.map(|(read, _)| log_id(*read.log_id())) {
+            match node.ask_raft(at_once, Error::NoQuorum).await {
                 Ok(read_index) if read_index.term == voted_term => return Ok(read_index),
                 _ => {}
             }

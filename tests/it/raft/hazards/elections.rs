@@ -122,7 +122,16 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
         let (snapshots, promises) = (snapshots.clone(), promises(&config));
         let (peer_clients, followers) = (Arc::new(peer_clients), followers(&config));
         let read_leases = read_leases(&config);
-        Network { peer_clients, me: 1, snapshots, promises, read_leases, followers, append_timeout: SOON }
+        Network {
+            peer_clients,
+            me: 1,
+            snapshots,
+            promises,
+            read_leases,
+            followers,
+            health: super::fixture::health(&config),
+            append_timeout: SOON,
+        }
     };
     let (protected, _dir) = start_isolated(&config, network()).await;
     let (unprotected, _other) = start_isolated(&config, DefaultPreVote(network())).await;

@@ -13,6 +13,7 @@ use openraft::{
 use quorate::{
     config::{Config, MemberAddr},
     raft::{
+        health::Health,
         log_store::LogStore,
         promises::Promises,
         read_lease::ReadLeases,
@@ -63,6 +64,10 @@ pub fn peers(config: &Config) -> BTreeMap<u64, Peer> {
 /// The leases of a member that holds none, and has granted none.
 pub fn read_leases(config: &Config) -> Arc<ReadLeases> {
     Arc::new(ReadLeases::new(Env::real(), config))
+}
+
+pub fn health(config: &Config) -> Arc<Health> {
+    Arc::new(Health::new(config))
 }
 
 /// An empty record of the other members' lease promises.

@@ -107,6 +107,7 @@ impl PeerCaller {
             ..pb::Entry::default()
         };
         let request = pb::AppendRequest {
+            majority_delay_us: None,
             vote: Some(pb::Vote { term, node_id: self.envelope.from, committed: true }),
             prev: Some(prev),
             commit: None,

@@ -220,6 +220,7 @@ impl Follower {
         let members = applier.members().expect("an empty state");
         let peer_clients = PeerClients::new(1, CLUSTER, Env::real().net(), BTreeMap::new());
         let network = Network {
+            health: super::fixture::health(&config),
             peer_clients: Arc::new(peer_clients),
             me: 1,
             snapshots: snapshots.clone(),
@@ -232,6 +233,7 @@ impl Follower {
         let raft = Raft::new(1, Arc::new(settings), network, log.clone(), applier).await.expect("raft");
         while_syncing(&disk, append(&raft, 0)).await;
         let context = PeerContext {
+            health: super::fixture::health(&config),
             raft: raft.clone(),
             log,
             snapshots,

@@ -47,7 +47,7 @@ pub struct Member {
     pub clock: Arc<SimClock>,
     layout: Layout,
     /// Whether the member uses wide-area network timings. This is true for even-numbered seeds.
-    wide: bool,
+    pub wide: bool,
     dir: PathBuf,
     world: OnceLock<Weak<World>>,
     state: Mutex<State>,
@@ -56,6 +56,8 @@ pub struct Member {
 #[derive(Default)]
 struct State {
     incarnation: u32,
+    /// Whether the member has a fault that lasts until the end of the run.
+    is_broken_for_good: bool,
     node: Option<Node>,
     /// The runtime of the member's host.
     runtime: Option<Handle>,
@@ -170,6 +172,20 @@ impl Member {
         let mut state = self.state();
         state.changes.push_back((change, force));
         state.change.notify_one();
+    }
+
+    /// Whether the member runs, and believes that it is the leader.
+    pub fn leads(&self) -> bool {
+        let listed = self.node().map(|node| node.members()).unwrap_or_default();
+        listed.iter().any(|listed| listed.id == self.id && listed.is_leader)
+    }
+
+    pub fn break_for_good(&self) {
+        self.state().is_broken_for_good = true;
+    }
+
+    pub fn is_broken_for_good(&self) -> bool {
+        self.state().is_broken_for_good
     }
 
     /// Gives the member a new peer address on every subsequent start.

@@ -60,6 +60,10 @@ impl RaftLog for WatchedLog {
         self.log.purge(upto)
     }
 
+    fn probe(&self, done: Completion) -> std::io::Result<()> {
+        self.log.probe(done)
+    }
+
     fn sync(&self, done: Completion) -> std::io::Result<()> {
         self.log.sync(done)
     }

@@ -2877,12 +2877,27 @@ pub struct StatusResponse {
     /// is itself low on space. Empty if there is enough space.
     #[prost(string, tag = "30")]
     pub low_space: ::prost::alloc::string::String,
+    /// Set while the member is sick: it is stuck, or much slower than a majority of the voters.
+    #[prost(message, optional, tag = "31")]
+    pub sickness: ::core::option::Option<status_response::Sickness>,
     /// The periodic backups that this member has taken since it started.
     #[prost(message, optional, tag = "40")]
     pub backups: ::core::option::Option<status_response::Backups>,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Sickness {
+        /// What is slow: "disk", "state" or "processor".
+        #[prost(string, tag = "1")]
+        pub cause: ::prost::alloc::string::String,
+        /// How long that makes work wait.
+        #[prost(uint64, tag = "2")]
+        pub delay_ms: u64,
+        /// A sentence for people.
+        #[prost(string, tag = "3")]
+        pub description: ::prost::alloc::string::String,
+    }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Backups {
         #[prost(uint64, tag = "1")]

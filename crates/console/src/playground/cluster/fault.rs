@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 /// The rate of a slow clock. It stretches the leader's lease enough for a person to watch it being wrong.
 pub const SLOW_CLOCK_RATE: f64 = 0.1;
 
+/// How long a sync waits during [`Fault::DiskHang`], unless the fault ends.
+pub const HANG: Duration = Duration::from_hours(24 * 365);
+
 /// What [`Fault::Delay`] adds in each direction.
 const DELAY: Duration = Duration::from_millis(50);
 
@@ -30,6 +33,8 @@ pub enum Fault {
     Isolate { member: NodeId },
     /// The member's clock runs at [`SLOW_CLOCK_RATE`].
     SlowClock { member: NodeId },
+    /// The syncs of the member's log do not return.
+    DiskHang { member: NodeId },
     /// A link is cut in both directions.
     Cut { a: NodeId, b: NodeId },
     /// A link is cut in one direction.
@@ -54,7 +59,11 @@ impl Fault {
     pub fn members(self) -> Vec<NodeId> {
         use Fault::*;
         match self {
-            Kill { member } | Pause { member } | Isolate { member } | SlowClock { member } => vec![member],
+            Kill { member }
+            | Pause { member }
+            | Isolate { member }
+            | SlowClock { member }
+            | DiskHang { member } => vec![member],
             Cut { a, b } | Delay { a, b } | OneWay { from: a, to: b } => vec![a, b],
             Regions => Vec::new(),
         }
@@ -72,7 +81,9 @@ impl Fault {
                 let pairs = ids.iter().flat_map(|from| ids.iter().map(move |to| (*from, *to)));
                 pairs.filter(|(from, to)| from != to).map(|pair| (pair, distance(pair))).collect()
             }
-            Fault::Kill { .. } | Fault::Pause { .. } | Fault::SlowClock { .. } => Vec::new(),
+            Fault::Kill { .. } | Fault::Pause { .. } | Fault::SlowClock { .. } | Fault::DiskHang { .. } => {
+                Vec::new()
+            }
         }
     }
 
@@ -83,6 +94,7 @@ impl Fault {
             Fault::Pause { member } => (FaultKind::Pause, format!("n{member} paused")),
             Fault::Isolate { member } => (FaultKind::Partition, format!("n{member} cut off")),
             Fault::SlowClock { member } => (FaultKind::Clock, format!("n{member}'s clock slow")),
+            Fault::DiskHang { member } => (FaultKind::Slow, format!("n{member}'s disk hangs")),
             Fault::Cut { a, b } => (FaultKind::Partition, format!("n{a}–n{b} cut")),
             Fault::OneWay { from, to } => (FaultKind::OneWay, format!("n{from}→n{to} cut")),
             Fault::Delay { a, b } => (FaultKind::Slow, format!("n{a}–n{b} delayed")),

@@ -148,6 +148,7 @@ impl Cluster {
                 self.lift(&mut lab, Fault::Pause { member })?;
             }
             Fault::SlowClock { member } => lab.set_clock(member, fault::SLOW_CLOCK_RATE, Duration::ZERO)?,
+            Fault::DiskHang { member } => lab.delay_syncs(member, fault::HANG)?,
             _ => {}
         }
         let on_links = fault.on_links(&self.ids()).into_iter();
@@ -229,6 +230,7 @@ impl Cluster {
             _ if !self.has(fault) => return Ok(()),
             Fault::Kill { member } => lab.launch(member)?,
             Fault::Pause { member } => lab.resume(member),
+            Fault::DiskHang { member } => lab.delay_syncs(member, Duration::ZERO)?,
             Fault::SlowClock { member } => lab.set_clock(member, 1.0, Duration::ZERO)?,
             _ => {}
         }

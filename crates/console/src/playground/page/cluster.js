@@ -84,7 +84,7 @@ function memberView(id, place, leaseMs, current) {
     update(member) {
       const frame = current();
       const name = roleOf(frame, member);
-      const faults = Object.entries({ isolate: "cut off", "slow-clock": "slow clock" });
+      const faults = Object.entries({ isolate: "cut off", "slow-clock": "slow clock", "disk-hang": "disk hangs" });
       const names = faults.filter(([kind]) => has(frame, { kind, member: id })).map(([, words]) => words);
       const lease = member.lease_left_ms > 0 ? `lease ${(member.lease_left_ms / 1000).toFixed(1)} s` : "lease expired";
       role.textContent = name;

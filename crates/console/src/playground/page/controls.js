@@ -28,6 +28,7 @@ export function openMemberMenu(button, frame, member) {
     item("Restart", "Kill it, and start it again at once", restart),
   ];
   openMenu(button, `Member n${member}`, [
+    toggle(frame, { kind: "disk-hang", member }, "Hang its disk", "Repair its disk", "Its syncs do not return; a leader then gives way"),
     toggle(frame, { kind: "isolate", member }, "Cut off", "Reconnect", "Clients still reach it, but no member does"),
     toggle(frame, { kind: "slow-clock", member }, "Slow its clock", "Repair its clock", "Ten times too slow"),
     ...(has(frame, kill) ? [] : ifRunning),

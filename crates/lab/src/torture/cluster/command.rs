@@ -2,7 +2,7 @@
 
 use std::{fs, os::unix::process::CommandExt, process::Command};
 
-use quorate_client::env::CLOCK_VARIABLE;
+use quorate_client::env::{CLOCK_VARIABLE, DISK_VARIABLE};
 use quorate_commands::launcher::{Addrs, Bootstrap};
 use quorate_types::NodeId;
 
@@ -47,6 +47,7 @@ impl Cluster {
             certificates.add_to(&mut command);
         }
         command.env(CLOCK_VARIABLE, member.dir.path().join(CLOCK_FILE));
+        command.env(DISK_VARIABLE, member.dir.path().join(super::DISK_FILE));
         if let Some(group) = self.group {
             command.process_group(group.cast_signed());
         }

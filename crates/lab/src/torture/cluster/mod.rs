@@ -31,6 +31,8 @@ const READY_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The file from which a member reads its clock skew. It is in the member's directory.
 const CLOCK_FILE: &str = "clock";
+/// The file from which a member reads the delay of its syncs.
+const DISK_FILE: &str = "sync-delay";
 
 /// The member that can be replaced: the first founder. Its replacements get new ids from the cluster. They
 /// keep its directory and addresses, and this module keeps calling them by the founder's id.
@@ -210,6 +212,15 @@ impl Cluster {
         written.and_then(|()| fs::rename(new, file)).map_err(TortureError::io("cannot set a clock"))
     }
 
+    /// Makes each sync of a member's log wait for `delay`. A shorter delay also ends the wait of the current sync.
+    ///
+    /// # Errors
+    /// Fails if the member's file for this cannot be written.
+    pub fn delay_syncs(&self, id: NodeId, delay: Duration) -> Result<(), TortureError> {
+        let written = fs::write(self.dir(id).path().join(DISK_FILE), delay.as_millis().to_string());
+        written.map_err(TortureError::io("cannot slow down a disk"))
+    }
+
     /// A member's direct client and peer addresses, which bypass the proxies.
     ///
     /// # Errors
@@ -342,7 +353,7 @@ impl Cluster {
         }
     }
 
-    fn process(&self, id: NodeId) -> Option<&Process> {
+    pub(super) fn process(&self, id: NodeId) -> Option<&Process> {
         self.members.get(&id)?.process.as_ref()
     }
 

@@ -64,6 +64,8 @@ fn against_drill(drill: Drill) -> &'static str {
     match drill {
         Drill::Bandwidth => "etcd does not promise progress on slow links",
         Drill::Wipe => "etcd does not promise to detect a wiped disk",
+        Drill::DiskHang | Drill::DiskSlow => "only Quorate's syncs can be delayed",
+        Drill::Starve => "etcd does not promise to replace a starved leader",
     }
 }
 

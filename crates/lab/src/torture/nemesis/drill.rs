@@ -26,24 +26,34 @@ pub enum Drill {
     /// Wipes a member's disk in a cluster that has grown from one member. The member must not serve a second
     /// cluster, and is then replaced.
     Wipe,
+    /// Makes a member's syncs hang. The others must serve, and no lease that is renewed in time may end.
+    DiskHang,
+    /// Makes each sync of a member take 300 ms, with the same requirements.
+    DiskSlow,
+    /// Leaves a member 3 % of the time to run, with the same requirements.
+    Starve,
 }
 
 impl Drill {
     /// The drills that `--nemesis all` selects.
-    pub const ALL: &[Drill] = &[Drill::Bandwidth, Drill::Wipe];
+    pub const ALL: &[Drill] =
+        &[Drill::Bandwidth, Drill::Wipe, Drill::DiskHang, Drill::DiskSlow, Drill::Starve];
 
     /// The name on the command line and in the summary.
     pub fn name(self) -> &'static str {
         match self {
             Drill::Bandwidth => "bandwidth",
             Drill::Wipe => "wipe",
+            Drill::DiskHang => "disk-hang",
+            Drill::DiskSlow => "disk-slow",
+            Drill::Starve => "starve",
         }
     }
 
     /// The kind under which this drill is recorded in the history.
     fn fault_kind(self) -> FaultKind {
         match self {
-            Drill::Bandwidth => FaultKind::Slow,
+            Drill::Bandwidth | Drill::DiskHang | Drill::DiskSlow | Drill::Starve => FaultKind::Slow,
             Drill::Wipe => FaultKind::Corrupt,
         }
     }
@@ -91,6 +101,7 @@ impl FaultInjector {
             (Err(why), _) => Err(why),
             (Ok(_), Drill::Bandwidth) => Ok(self.limit_bandwidth(rng).await),
             (Ok(_), Drill::Wipe) => self.wipe(rng).await.map_err(|error| error.to_string()),
+            (Ok(_), Drill::DiskHang | Drill::DiskSlow | Drill::Starve) => self.sicken(drill, rng).await,
         };
         let Injected { what, nodes, landed, breaks } = injected.unwrap_or_else(|why| {
             let what = format!("the {drill} drill was not completed: {why}");

@@ -13,6 +13,7 @@ mod members;
 mod network;
 mod plan;
 mod processes;
+mod sickness;
 mod wipe;
 
 use std::{

@@ -407,6 +407,16 @@ impl RaftLog for QueuedLog {
         self.queue.submit(None, Some(done))
     }
 
+    /// Writes the vote again. The lock keeps it from overtaking a newer one.
+    fn probe(&self, done: Completion) -> io::Result<()> {
+        let mut inner = self.queue.inner.lock();
+        let vote = inner.view.state().vote;
+        // If the log has ended, `sync` reports that.
+        let _ = inner.accept(vote.map(Op::Vote));
+        drop(inner);
+        self.sync(done)
+    }
+
     fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Record>> {
         self.queue.read(range, bytes_max)
     }

@@ -1,0 +1,73 @@
+//! The clock on which leases run out. It stands still while no client can renew a lease: while the leader has no
+//! quorum, has yet to take the leases over, or does not run at all.
+//!
+//! It never runs faster than the machine's clock, so no lease ends early.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_client::env::Moment;
+
+/// Of a longer time between two ticks, only this much counts. The process was paused for the rest.
+const STEP_MAX: Duration = Duration::from_millis(250);
+
+#[derive(Default)]
+pub struct ServiceClock(Mutex<Option<Tick>>);
+
+#[derive(Clone, Copy)]
+struct Tick {
+    at: Moment,
+    reading: Moment,
+    is_running: bool,
+    /// Time that was counted before an outage was noticed. The clock skips as much afterwards.
+    owed: Duration,
+}
+
+impl Tick {
+    /// How much of the time until `now` counts, if none is owed.
+    fn served(&self, now: Moment) -> Duration {
+        if self.is_running { now.since(self.at).min(STEP_MAX) } else { Duration::ZERO }
+    }
+
+    fn reading_at(&self, now: Moment) -> Moment {
+        self.reading + self.served(now).saturating_sub(self.owed)
+    }
+}
+
+impl ServiceClock {
+    /// Returns the reading at `now` on the machine's clock.
+    pub fn read(&self, now: Moment) -> Moment {
+        self.0.lock().map_or(now, |tick| tick.reading_at(now))
+    }
+
+    /// Decides whether the time until the next tick counts. `unserved_for` is set if it does not, and says how long
+    /// ago renewals became impossible.
+    pub fn tick(&self, now: Moment, unserved_for: Option<Duration>) {
+        let mut last = self.0.lock();
+        let tick = last.unwrap_or(Tick { at: now, reading: now, is_running: true, owed: Duration::ZERO });
+        let counted_in_vain = unserved_for.filter(|_| tick.is_running).unwrap_or_default();
+        let owed = tick.owed.saturating_sub(tick.served(now)).max(counted_in_vain);
+        *last =
+            Some(Tick { at: now, reading: tick.reading_at(now), is_running: unserved_for.is_none(), owed });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outages_and_pauses_do_not_count() {
+        let (clock, at) = (ServiceClock::default(), |ms| Moment::from_origin(Duration::from_millis(ms)));
+        let ticks = |times: std::ops::RangeInclusive<u64>, unserved_for| {
+            times.step_by(50).for_each(|ms| clock.tick(at(ms), unserved_for));
+        };
+        ticks(0..=1650, None);
+        assert_eq!(clock.read(at(1680)), at(1680));
+        ticks(1700..=8950, Some(Duration::from_millis(700)));
+        ticks(9000..=10_000, None);
+        assert_eq!(clock.read(at(10_000)), at(2000), "the quorum was lost from 1 s to 9 s");
+        clock.tick(at(60_000), None);
+        assert_eq!(clock.read(at(60_000)), at(2250), "the process was paused");
+    }
+}
