@@ -29,13 +29,15 @@ compiler:
 build: compiler ## Build target/release/quorate: make build [FEATURES=cloud,otlp]
 	$(CARGO) build --release --locked --bin quorate $(if $(FEATURES),--features $(FEATURES))
 
-check: deps ## Check without changing anything: format, clippy, documentation, scripts, JavaScript, dependencies, deploy/, macOS
+check: deps ## Check without changing anything: format, clippy, documentation, scripts, Python, JavaScript, dependencies, deploy/, macOS
 	$(CARGO) fmt --all -- --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
 	$(CARGO) clippy --locked --features cloud,otlp --lib -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --workspace --exclude quorate-codegen --lib
 	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh deploy/debian/p* .ci/run; fi
+	if command -v ruff >/dev/null; then ruff check --no-cache scripts/failover; fi
+	if command -v mypy >/dev/null; then mypy --strict --cache-dir target/mypy scripts/failover; fi
 	@scripts/browser.sh check
 	@scripts/check-deploy.sh
 	@scripts/check-macos.sh
@@ -188,9 +190,8 @@ bench: build ## Run each workload briefly on a local cluster of three members: m
 bench-check: build ## Compare the CPU time per operation with a no-op server, and fail if the ratio has grown
 	scripts/measure.py check
 
-failover: build ## Measure how long writes stop after the leader is killed, and after it is shut down
-	scripts/measure.py failover --signal KILL
-	scripts/measure.py failover --signal TERM
+failover: build ## Give one member a lasting fault, and compare how etcd and Quorate serve: make failover [ARGS='--members leader']
+	@scripts/failover.sh $(ARGS)
 
 growth: build ## Measure how the cost grows with data and clients, during concurrent work, and at startup
 	scripts/measure.py growth $(ARGS)

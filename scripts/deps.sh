@@ -59,6 +59,11 @@ if [ -x "$tools/bin/pip" ] && ! [ -x "$tools/bin/kubernetes-validate" ]; then
         echo "note: kubernetes-validate could not be installed: the Kubernetes manifests are not checked"
 fi
 
+if [ -x "$tools/bin/pip" ] && ! [ -x "$tools/bin/mypy" ]; then
+    "$tools/bin/pip" install --quiet --disable-pip-version-check ruff mypy ||
+        echo "note: ruff and mypy could not be installed: Python is not checked"
+fi
+
 command -v shellcheck >/dev/null 2>&1 || debian shellcheck ||
     echo "note: shellcheck could not be installed: shell scripts are not checked"
 
