@@ -184,13 +184,13 @@ impl ClusterView {
             (Route::Member(id), None) if !self.knows(id) => 1,
             (Route::Member(_), _) => return None,
         };
-        // The leader has no substitute, and is tried again sooner.
-        let is_needed = route == Route::Leader && is_leader;
-        let is_avoided = !is_needed && endpoint.avoided.is_some_and(|(until, _)| now < until);
-        let down = is_avoided || endpoint.down_until.is_some_and(|until| now < until);
+        let is_avoided = endpoint.avoided.is_some_and(|(until, _)| now < until);
+        let is_down = endpoint.down_until.is_some_and(|until| now < until);
+        // All followers make calls wait during an election. A leader that is down must still rank after them.
+        let down = is_down || is_avoided && route != Route::Leader;
         let count = self.endpoints.len();
         let distance = (index + count - self.next % count) % count;
-        let failed = route == Route::Leader && endpoint.down_until.is_some();
+        let failed = route == Route::Leader && (is_avoided || endpoint.down_until.is_some());
         let round_trip = endpoint.round_trip.filter(|_| route == Route::Nearest).unwrap_or(Duration::MAX);
         Some(Rank { down, tier, round_trip, advertised: endpoint.advertised, failed, distance })
     }

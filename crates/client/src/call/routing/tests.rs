@@ -256,3 +256,11 @@ fn reads_avoid_a_member_that_makes_them_wait_for_longer_and_longer() {
     }
     assert_eq!(tries, [0, 1, 5, 21, 53, 85]);
 }
+
+#[test]
+fn followers_that_waited_for_an_election_rank_before_the_silent_leader() {
+    let mut view = cluster();
+    view.learn_error("b:1", &unreachable(), now());
+    ["a:1", "c:1"].into_iter().for_each(|follower| view.avoid(follower, now()));
+    assert_eq!(order(&mut view, Route::Leader), ["a:1", "c:1", "b:1"]);
+}
