@@ -4,7 +4,7 @@ use std::{convert::Infallible, future::pending, sync::Arc, time::Duration};
 
 use quorate_types::mutant::Mutant;
 use tokio::time::{Instant, sleep};
-use tracing::{info, warn};
+use tracing::warn;
 
 use crate::node::Inner;
 
@@ -30,13 +30,11 @@ pub async fn give_way_when_sick(node: Arc<Inner>) -> Infallible {
         {
             warn!(%why, successor, "this leader is sick, and gives way");
             // A starved leader sees every follower as behind. If the successor really is, the others elect another.
-            match node.transfer_to(successor, Instant::now() + node.handover_timeout()).await {
-                Ok(()) => pauses.begin(),
-                Err(error) => {
-                    info!(%error, "cannot hand leadership to a healthy member yet");
-                    sleep(node.config.election_timeout_max).await;
-                }
+            if node.transfer_to(successor, Instant::now() + node.handover_timeout()).await.is_err() {
+                // Raft has stopped, and so does the member.
+                return pending().await;
             }
+            pauses.begin();
         }
         sleep(node.health.patience.interval()).await;
     }

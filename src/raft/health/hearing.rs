@@ -10,7 +10,7 @@ use std::{
 use parking_lot::Mutex;
 use quorate_types::{NodeId, mutant::Mutant};
 
-use super::Patience;
+use super::{Patience, longest_in_quorum};
 use crate::raft::space::VoterSets;
 
 #[derive(Default)]
@@ -43,12 +43,8 @@ impl Hearing {
             }
         };
         *unheard = voters.iter().flatten().map(|id| (*id, after_interval(*id))).collect();
-        let of_majority = voters.iter().filter_map(|voters| {
-            let mut times: Vec<_> = voters.iter().map(|id| unheard[id]).collect();
-            times.sort();
-            times.get(voters.len() / 2).copied()
-        });
-        let deaf_for = of_majority.max().and_then(|time| time.checked_sub(patience.report_age_max));
+        let of_quorum = longest_in_quorum(voters, |id| unheard.get(id).copied());
+        let deaf_for = of_quorum.and_then(|time| time.checked_sub(patience.report_age_max));
         let phase = deaf_for.map(|time| time.as_millis() / patience.silent_for.as_millis());
         self.is_silent.store(phase.is_some_and(|phase| phase % 2 == 0), Relaxed);
     }

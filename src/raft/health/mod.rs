@@ -148,13 +148,7 @@ impl Health {
             true => Some(known.own_delay),
             false => self.recent(&known, *id).map(|report| Duration::from_micros(report.delay_us)),
         };
-        let of_majority = voters.iter().map(|voters| {
-            let mut delays: Vec<_> = voters.iter().filter_map(delay_of).collect();
-            delays.sort();
-            delays.get(voters.len() / 2).copied()
-        });
-        let slowest = of_majority.collect::<Option<Vec<_>>>().and_then(|delays| delays.into_iter().max());
-        known.majority_delay = slowest.map(|delay| (delay, Instant::now()));
+        known.majority_delay = longest_in_quorum(voters, delay_of).map(|delay| (delay, Instant::now()));
     }
 
     /// Whether a follower has recently said that it is sick.
@@ -173,6 +167,16 @@ impl Health {
         let (report, at) = known.followers.get(&member)?;
         (at.elapsed() <= self.patience.report_age_max).then_some(*report)
     }
+}
+
+/// The shortest time that a majority of each voter set stays within. `None` if too few voters have a time.
+fn longest_in_quorum(voters: &VoterSets, time_of: impl Fn(&NodeId) -> Option<Duration>) -> Option<Duration> {
+    let of_majority = voters.iter().map(|voters| {
+        let mut times: Vec<_> = voters.iter().filter_map(&time_of).collect();
+        times.sort();
+        times.get(voters.len() / 2).copied()
+    });
+    of_majority.collect::<Option<Vec<_>>>()?.into_iter().max()
 }
 
 #[cfg(test)]

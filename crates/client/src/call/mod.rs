@@ -128,7 +128,7 @@ impl Client {
             }
             self.view().learn_failure(&endpoint, &failure, Instant::now());
             if began.elapsed() >= DOWN_FOR.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
-                self.view().avoid(&endpoint, Instant::now());
+                self.view().avoid(&endpoint, began.elapsed(), Instant::now());
             }
             self.prepare_retry(plan, &mut attempts, failure).await?;
         }

@@ -349,14 +349,16 @@ impl ClusterView {
         }
     }
 
-    /// Records that a call has waited in vain for `address`. Each such try is costly, so the pauses between them grow.
-    pub fn avoid(&mut self, address: &str, now: Instant) {
+    /// Records that a call has `waited` in vain for `address`. The pause before the next try is several times as long,
+    /// and grows with each further one.
+    pub fn avoid(&mut self, address: &str, waited: Duration, now: Instant) {
         let Some(Endpoint { avoided, .. }) = self.endpoint(address) else { return };
-        let pause = match *avoided {
+        let base = match *avoided {
             Some((until, _)) if now < until => return,
-            Some((until, pause)) if now < until + AVOIDED_FOR_MAX => AVOIDED_FOR_MAX.min(pause * 4),
-            _ => DOWN_FOR,
+            Some((until, pause)) if now < until + AVOIDED_FOR_MAX => pause.max(waited),
+            _ => waited,
         };
+        let pause = base.saturating_mul(4).clamp(DOWN_FOR, AVOIDED_FOR_MAX);
         *avoided = Some((now + pause, pause));
     }
 

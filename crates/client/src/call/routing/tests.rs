@@ -249,18 +249,18 @@ fn reads_avoid_a_member_that_makes_them_wait_for_longer_and_longer() {
     for second in 0..100 {
         let at = start + Duration::from_secs(second);
         if (0..3).any(|_| view.pick(Route::Any, &BTreeSet::new(), at).as_deref() == Some("c:1")) {
-            view.avoid("c:1", at);
+            view.avoid("c:1", Duration::from_secs(1), at);
             view.learn_up("c:1");
             tries.push(second);
         }
     }
-    assert_eq!(tries, [0, 1, 5, 21, 53, 85]);
+    assert_eq!(tries, [0, 4, 20, 52, 84]);
 }
 
 #[test]
 fn followers_that_waited_for_an_election_rank_before_the_silent_leader() {
     let mut view = cluster();
     view.learn_error("b:1", &unreachable(), now());
-    ["a:1", "c:1"].into_iter().for_each(|follower| view.avoid(follower, now()));
+    ["a:1", "c:1"].into_iter().for_each(|follower| view.avoid(follower, DOWN_FOR, now()));
     assert_eq!(order(&mut view, Route::Leader), ["a:1", "c:1", "b:1"]);
 }
