@@ -73,7 +73,7 @@ fix: ## Format the code, and apply the fixes that clippy suggests
 
 # The tests that `make test` leaves to `make test-all`: most of the simulator, and processes under long load.
 LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) \
-	+ (binary(it) & test(/^(raft::openraft_suite|process::(bench|chaos|leases|locks::(counter|ends)|overload|recency|runbook|slow_links|snapshot|torture|watch))::/))
+	+ (binary(it) & test(/^(raft::openraft_suite|process::(bench|chaos|leases|locks::(counter|ends|once)|overload|recency|runbook|slow_links|snapshot|torture|watch))::/))
 HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
 NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 

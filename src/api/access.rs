@@ -33,6 +33,7 @@ fn required(path: &str) -> Option<Required> {
         ("quorate.v1.Kv", "Compact") => Root,
         ("quorate.v1.Watch", "Watch") => User,
         ("quorate.v1.Lease", "Grant" | "Revoke" | "KeepAlive" | "TimeToLive" | "List") => User,
+        ("quorate.v1.LeasedKv", "Txn") => User,
         ("quorate.v1.Session", "Open" | "KeepAlive" | "Close") => User,
         ("quorate.v1.Lock", "Acquire" | "TryAcquire" | "Release" | "Inspect") => User,
         ("quorate.v1.Election", "Campaign" | "Proclaim" | "Leader" | "Observe" | "Resign") => User,

@@ -12,6 +12,7 @@ pub mod context;
 mod deadline;
 pub mod etcd;
 mod large;
+mod metadata;
 mod native;
 mod probes;
 mod refusal;
@@ -32,6 +33,7 @@ use quorate_client::pb::{
         election_server::{self, ElectionServer},
         kv_server::{self, KvServer},
         lease_server::{self, LeaseServer},
+        leased_kv_server::{self, LeasedKvServer},
         lock_server::{self, LockServer},
         maintenance_server::{self, MaintenanceServer},
         session_server::{self, SessionServer},
@@ -53,9 +55,10 @@ pub use self::{
 use crate::{node::Node, transport::Connections};
 
 /// The full names of all services in the package `quorate.v1`.
-pub const SERVICES: [&str; 9] = [
+pub const SERVICES: [&str; 10] = [
     kv_server::SERVICE_NAME,
     lease_server::SERVICE_NAME,
+    leased_kv_server::SERVICE_NAME,
     session_server::SERVICE_NAME,
     watch_server::SERVICE_NAME,
     lock_server::SERVICE_NAME,
@@ -103,6 +106,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
     let (health, health_service) = Health::new().await;
     let others = Routes::new(health_service.max_decoding_message_size(bytes_max))
         .add_service(LeaseServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+        .add_service(LeasedKvServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(SessionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(WatchServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(LockServer::new(handlers.clone()).max_decoding_message_size(bytes_max))

@@ -22,7 +22,7 @@ use tower::Service;
 use super::{
     access,
     context::{REQUEST_ID_HEADER, RpcContext, Timeouts, discard_invalid_id, log_error, random_id},
-    etcd, large,
+    etcd, large, metadata,
     probes::calls::{Calls, RunningCall},
     refusal,
 };
@@ -86,6 +86,8 @@ impl<S> RequestService<S> {
             discard_invalid_id(request.headers_mut());
         }
         let mut call = RpcContext::new(request.headers(), self.timeouts, memory)?;
+        metadata::check_names(request.uri().path(), request.headers())
+            .map_err(|error| (error, call.id().to_owned()))?;
         if let Some(log) = self.guard.as_ref().and_then(Node::audit_log) {
             call.set_audited(AuditedCall::new(log, request.uri().path(), call.source().address));
         }

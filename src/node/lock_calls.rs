@@ -91,6 +91,20 @@ impl RunningCall {
         txn: Txn,
         options: CallOptions,
     ) -> Result<WriteAnswer<TxnResult>, Error> {
+        let answer = self.write(is_granted, txn, options).await?;
+        // A stored response belongs to an earlier call, and has not claimed the entry for this one.
+        if answer.write.deduplicated {
+            self.write(false, Txn::default(), CallOptions::default()).await?;
+        }
+        Ok(answer)
+    }
+
+    async fn write(
+        &mut self,
+        is_granted: bool,
+        txn: Txn,
+        options: CallOptions,
+    ) -> Result<WriteAnswer<TxnResult>, Error> {
         let had_claim = mem::replace(&mut self.has_claim, true);
         self.call.claimant.is_granted |= is_granted;
         let call =
@@ -108,14 +122,7 @@ impl EntryClaim for RunningCall {
         txn: Txn,
         options: CallOptions,
     ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
-        Box::pin(async move {
-            let answer = self.claim(false, txn, options).await?;
-            // A stored response belongs to an earlier call, and has not claimed the entry for this one.
-            if answer.write.deduplicated {
-                self.claim(false, Txn::default(), CallOptions::default()).await?;
-            }
-            Ok(answer)
-        })
+        Box::pin(self.claim(false, txn, options))
     }
 
     fn confirm(

@@ -49,9 +49,14 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{api::Api, env::Env};
+use quorate_client::{
+    api::{Api, KvApi, LeaseApi},
+    env::Env,
+};
 use quorate_store::state::{Caller, ReadError, StateReader, View};
-use quorate_types::{CallOptions, ClusterId, Error, Header, Limits, NodeId};
+use quorate_types::{
+    CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, WriteAnswer,
+};
 use tokio::sync::{Mutex as AsyncMutex, watch};
 use tokio_util::sync::CancellationToken;
 use tracing::error;
@@ -334,6 +339,17 @@ impl Api for Node {
 
     fn confirm_ready(&self) -> bool {
         self.inner.lifecycle.is_ready()
+    }
+
+    async fn leased_txn(&self, grant: Grant, txn: Txn) -> Result<WriteAnswer<TxnResult>, Error> {
+        let (grant, txn) =
+            (self.grant(grant, CallOptions::default()), self.txn_with(txn, CallOptions::default()));
+        if self.inner.leads() {
+            return tokio::join!(biased; grant, txn).1;
+        }
+        // Two writes that are forwarded at once can reach the leader in either order.
+        grant.await?;
+        txn.await
     }
 }
 

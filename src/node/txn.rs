@@ -75,7 +75,10 @@ impl Node {
         let evaluated = plan.clone();
         let evaluate =
             move |state: &_, is_cancelled: &dyn Fn() -> bool| evaluated.evaluate(state, &view, is_cancelled);
-        let results = node.read_slowly(queue, permit, &call, evaluate).await?;
+        let results = match node.state.has_slow_reads() || node.state.is_expensive(&command.op) {
+            true => node.read_slowly(queue, permit, &call, evaluate).await?,
+            false => evaluate(&node.state, &|| false).map_err(|error| node.unreadable(error))?,
+        };
         let evidence = node.evidence(proof, &view, is_at_revision, &call);
         let header = node.header(call.request_id.clone(), &view);
         let (log_index, log_term) = view.applied.map_or((0, 0), |at| (at.index, at.term));

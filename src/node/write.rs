@@ -166,7 +166,7 @@ impl Inner {
     pub async fn propose_here(&self, proposal: Proposal, call: &Call) -> Result<Applied, Attempt> {
         let mut held = call.permit.as_ref().map(Permit::held);
         let op = &proposal.command().op;
-        let (is_expensive, mut tombstone_bytes) = (op.is_expensive(), 0);
+        let (is_expensive, mut tombstone_bytes) = (self.state.is_expensive(op), 0);
         if is_expensive || self.state.may_read_slowly(op) {
             // The rare steps are boxed, so that they do not inflate the future of every write.
             let turn = Box::pin(self.admission.slow_write(call)).await.map_err(Attempt::Final)?;
@@ -267,7 +267,8 @@ impl Inner {
         span.set_kind(Kind::Client);
         span.set("quorate.leader", id);
         let sent = trace::within(span.context(), client.propose(request, &call.request_id, call.left()));
-        let is_quick = proposal.size() <= SMALL_WRITE_BYTES && !proposal.command().op.is_expensive();
+        let is_quick =
+            proposal.size() <= SMALL_WRITE_BYTES && !self.state.is_expensive(&proposal.command().op);
         // A leader that hands over still answers the writes that it has. One that is paused or cut off does not.
         let abandoned = async {
             sleep(self.config.election_timeout_max * 2).await;

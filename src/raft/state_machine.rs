@@ -170,13 +170,15 @@ impl Applier {
             self.log.wait_durable(last.log_id()).await?;
         }
         let state = self.writer.lock().machine.reader();
-        let is_slow = chunk.iter().any(|(entry, _)| is_slow(&state, &entry.payload));
-        let mut entries = chunk.into_iter();
+        let (mut entries, mut is_any_slow) = (chunk.into_iter(), false);
         while !entries.as_slice().is_empty() {
+            // The last batch may have filled a range of a later entry.
+            is_any_slow =
+                is_any_slow || entries.as_slice().iter().any(|(entry, _)| is_slow(&state, &entry.payload));
             let _lap = self.batches.begin(0);
             self.wait_for_capacity().await?;
             let responses;
-            (responses, entries) = if is_slow {
+            (responses, entries) = if is_any_slow {
                 let writer = self.writer.clone();
                 on_disk(move || writer.lock().apply_batch(entries)).await?
             } else {
@@ -282,7 +284,7 @@ fn is_slow(state: &StateReader, payload: &EntryPayload) -> bool {
         Operation::Revoke(lease) => is_large(*lease),
         Operation::Expire(expire) => expire.leases.iter().any(|expired| is_large(expired.lease)),
         Operation::Put(put) if !put.prev_kv => false,
-        op => op.is_expensive() || state.has_slow_reads(),
+        op => state.is_expensive(op) || state.has_slow_reads(),
     }
 }
 

@@ -341,4 +341,11 @@ pub trait Api: KvApi + LeaseApi + WatchApi + Clone + 'static {
     fn confirm_ready(&self) -> bool {
         true
     }
+
+    /// Grants a lease with an id of the caller's choice, and runs a transaction that uses it, in one round of
+    /// replication. After a refusal, make the two writes separately: the member may lack this shortcut.
+    #[doc(hidden)]
+    fn leased_txn(&self, _grant: Grant, _txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+        async { Err(Error::Protocol("a lease must be granted before it is used".into())) }
+    }
 }

@@ -339,6 +339,10 @@ impl api::Api for Client {
         timeout.unwrap_or(self.inner.settings.timeout)
     }
 
+    fn leased_txn(&self, grant: Grant, txn: Txn) -> impl api::AsyncResult<WriteAnswer<TxnResult>> {
+        self.send_leased_txn(grant, txn)
+    }
+
     /// Refills the retry budget. The wait may have spent it, and the first calls could then not fail over.
     fn confirm_ready(&self) -> bool {
         self.inner.budget.refill();

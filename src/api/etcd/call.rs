@@ -29,6 +29,8 @@ use crate::api::context::RpcContext;
 const CONSISTENCY: &str = "quorate-consistency";
 const SESSION: &str = "quorate-session";
 const GUARD: &str = "quorate-guard-bin";
+/// The metadata that a request can have.
+pub const METADATA: [&str; 3] = [CONSISTENCY, SESSION, GUARD];
 /// The metadata key for the fencing token of an acquired lock or a won election.
 pub const FENCING_TOKEN: &str = "quorate-fencing-token";
 

@@ -28,7 +28,6 @@ use quorate_store::state::Need;
 use quorate_types::{CallOptions, Error, Header, NodeId};
 use tonic::service::Routes;
 
-pub use self::gate::{refusal, serves};
 use self::{
     call::Call,
     pb::{
@@ -37,6 +36,10 @@ use self::{
     },
     v3electionpb::election_server::ElectionServer,
     v3lockpb::lock_server::LockServer,
+};
+pub use self::{
+    call::METADATA,
+    gate::{refusal, serves},
 };
 use crate::node::{Node, Origin};
 

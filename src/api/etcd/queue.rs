@@ -12,7 +12,7 @@ use quorate_client::{
 };
 use quorate_types::{
     CallOptions, Compare, CompareTarget, Error, Grant, Guard, Header, KeyRange, KeyValue, LeaseId, Level, Op,
-    OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult, Watch, WatchUpdate, WriteAnswer,
+    OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult, Watch, WatchUpdate,
 };
 use tokio::{
     runtime::Handle,
@@ -76,6 +76,8 @@ pub struct Entry {
     is_waiting: bool,
     /// Whether a retry would use the same lease, and so find this entry.
     is_shared: bool,
+    /// Whether the queue was empty. The write that created the entry has then claimed the grant too.
+    found_free: bool,
     runtime: Handle,
 }
 
@@ -97,17 +99,22 @@ impl Entry {
         }
         let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
         let put = Put { key: key.clone(), value, lease, prev_kv: false };
-        let txn = Txn {
+        let join = Txn {
             compares: vec![is_entry(key.clone(), 0)],
-            then_ops: vec![Op::Put(put)],
+            then_ops: vec![Op::Put(put.clone())],
             else_ops: vec![Op::get(key.clone())],
         };
+        let is_empty = Compare { keys: keys(name), ..is_entry(key.clone(), 0) };
+        let txn =
+            Txn { compares: vec![is_empty], then_ops: vec![Op::Put(put)], else_ops: vec![Op::Txn(join)] };
         let mut claim = node.claim_entry(key.clone());
-        let answer = write(&node, &mut claim, txn, options).await?;
-        let old = answer.result.results.into_iter().find_map(|result| match result {
-            OpResult::Range(mut found) => found.kvs.pop(),
-            _ => None,
-        });
+        let answer = match &mut claim {
+            Some(claim) => claim.confirm(txn, options).await?,
+            None => node.txn_with(txn, options).await?,
+        };
+        // A stored response says nothing about the queue as it is now.
+        let found_free = answer.result.succeeded && !answer.write.deduplicated;
+        let old = found_pair(answer.result);
         Ok(Entry {
             node,
             keys: keys(name),
@@ -118,6 +125,7 @@ impl Entry {
             is_waiting: old.is_none() && claim.is_none(),
             claim,
             is_shared,
+            found_free,
             old_value: old.map(|old| old.value),
             runtime: Handle::current(),
         })
@@ -128,7 +136,11 @@ impl Entry {
         let put = Put { key: self.key.clone(), value, lease: self.lease, prev_kv: false };
         let compares = vec![is_entry(self.key.clone(), self.created)];
         let txn = Txn { compares, then_ops: vec![Op::Put(put)], else_ops: Vec::new() };
-        Ok(write(&self.node, &mut self.claim, txn, options).await?.result.succeeded)
+        let answer = match &mut self.claim {
+            Some(claim) => claim.enter(txn, options).await?,
+            None => self.node.txn_with(txn, options).await?,
+        };
+        Ok(answer.result.succeeded)
     }
 
     /// Waits until this entry is the oldest, across leader changes.
@@ -157,6 +169,9 @@ impl Entry {
 
     /// Takes the lock if this entry is the oldest. Otherwise waits until that may have changed.
     async fn advance(&mut self) -> Result<Option<Header>, Error> {
+        if self.found_free {
+            return Ok(Some(self.granted(self.header.clone())));
+        }
         let (header, blocker) = self.blocker().await?;
         if let Some(blocker) = blocker {
             return self.wait_for_deletion(blocker, header.revision, POLL_INTERVAL).await.map(|()| None);
@@ -165,9 +180,14 @@ impl Entry {
             let guards = vec![Guard { owner_key: self.key.clone(), fencing_token: self.created }];
             claim.confirm(Txn::default(), CallOptions { guards, ..CallOptions::default() }).await?;
         }
+        Ok(Some(self.granted(header)))
+    }
+
+    /// Leaves the entry to the client.
+    fn granted(&mut self, header: Header) -> Header {
         self.claim.take().into_iter().for_each(EntryClaim::keep);
         self.is_waiting = false;
-        Ok(Some(header))
+        header
     }
 
     /// Returns the entry before this one, or `None` if this one is the oldest.
@@ -244,17 +264,13 @@ impl Entry {
     }
 }
 
-/// Runs a transaction that creates or changes an entry, and keeps the call's claim on it.
-async fn write(
-    node: &Node,
-    claim: &mut Option<Box<dyn EntryClaim>>,
-    txn: Txn,
-    options: CallOptions,
-) -> Result<WriteAnswer<TxnResult>, Error> {
-    match claim {
-        Some(claim) => claim.enter(txn, options).await,
-        None => node.txn_with(txn, options).await,
-    }
+/// Returns the pair that a transaction has read, at any depth.
+fn found_pair(result: TxnResult) -> Option<KeyValue> {
+    result.results.into_iter().find_map(|result| match result {
+        OpResult::Range(mut found) => found.kvs.pop(),
+        OpResult::Txn(nested) => found_pair(nested),
+        _ => None,
+    })
 }
 
 /// Repeats a deletion until it succeeds, cannot succeed, or has failed [`DELETE_ATTEMPTS`] times.

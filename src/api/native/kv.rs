@@ -6,7 +6,7 @@ use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use quorate_client::{
     ScanAnswer,
-    api::KvApi,
+    api::{KvApi, LeaseApi},
     pb::{convert, v1},
 };
 use quorate_store::state::Operation;
@@ -72,6 +72,30 @@ impl Handlers {
             return self.read_only_txn(txn, options, call).await;
         }
         let answer = self.node(call).txn_with(txn, options).await?;
+        check_written(call, txn_bytes(&answer.result))?;
+        Ok(answer.into())
+    }
+
+    /// Runs a transaction directly after the grant of its lease.
+    async fn leased_txn(
+        &self,
+        request: v1::LeasedTxnRequest,
+        call: &RpcContext,
+    ) -> Result<v1::TxnResponse, Error> {
+        let (grant, node) = (convert::required("grant", request.grant)?, self.node(call));
+        let (txn, options) = self.txn_of(convert::required("txn", request.txn)?, call)?;
+        let grant_options = call.write_options(grant.write_options.clone())?;
+        // The grant is polled first, so it enters the log first. If it fails, so does a put with its lease.
+        let (granted, answer) =
+            tokio::join!(biased; node.grant(grant.into(), grant_options), node.txn_with(txn, options));
+        if let (Ok(granted), Err(error)) = (granted, &answer)
+            && !error.retryable()
+            && !error.maybe_committed()
+        {
+            // A refused call leaves no lease behind. If this fails, the lease expires.
+            let _ = node.revoke(granted.result.id, CallOptions::default()).await;
+        }
+        let answer = answer?;
         check_written(call, txn_bytes(&answer.result))?;
         Ok(answer.into())
     }
@@ -165,6 +189,14 @@ impl Handlers {
             }
         });
         Ok(stream::once(async { Ok(head) }).chain(chunks).boxed())
+    }
+}
+
+#[tonic::async_trait]
+impl v1::leased_kv_server::LeasedKv for Handlers {
+    async fn txn(&self, request: Request<v1::LeasedTxnRequest>) -> Reply<v1::TxnResponse> {
+        let (call, request) = RpcContext::split(request)?;
+        call.respond(self.leased_txn(request, &call).await)
     }
 }
 

@@ -1,12 +1,18 @@
 //! `quorate.v1.Lock`: runs the client library's lock recipe on the member, for clients in other
 //! languages.
 
-use futures::{StreamExt, TryFutureExt, TryStreamExt, stream};
+use std::time::Duration;
+
+use futures::{
+    Stream, StreamExt, TryFutureExt, TryStreamExt,
+    stream::{self, BoxStream},
+};
 use quorate_client::{
     pb::{convert, v1},
     recipes::lock::{self, CleanUp},
 };
-use quorate_types::{Acquire, Error, Guard, LockKey};
+use quorate_types::{Acquire, Error, Guard, LockKey, LockProgress};
+use tokio::time::timeout;
 use tonic::Request;
 
 use crate::{
@@ -14,9 +20,29 @@ use crate::{
     node::Node,
 };
 
+/// How often a waiting client hears its position.
+const REPEAT_INTERVAL: Duration = Duration::from_secs(1);
+
 /// Chooses how a failed call leaves the queue.
 fn clean_up(node: &Node, acquire: &Acquire) -> CleanUp {
     node.claim_entry(LockKey::requested_by(acquire)).map_or(CleanUp::Entry, CleanUp::Claim)
+}
+
+/// Repeats the last position, so that a client can tell a long wait from a member that is paused or cut off.
+fn with_repeats(
+    progress: BoxStream<'static, Result<LockProgress, Error>>,
+    node: Node,
+) -> impl Stream<Item = Result<LockProgress, Error>> {
+    stream::try_unfold((progress, node, None), async |(mut progress, node, last): (_, Node, Option<_>)| {
+        let next = loop {
+            match timeout(REPEAT_INTERVAL, node.unless_stuck(progress.try_next())).await {
+                Ok(next) => break next?,
+                Err(_) if last.is_some() && !node.is_out_of_touch() => break last,
+                Err(_) => {}
+            }
+        };
+        Ok(next.map(|next| (next.clone(), (progress, node, Some(next)))))
+    })
 }
 
 impl Handlers {
@@ -31,14 +57,9 @@ impl Handlers {
         let (node, now) = (self.node(call), self.node(call));
         let clean_up = clean_up(&node, &acquire);
         let queue = async move { lock::acquire_with(&node, acquire, clean_up, options).await };
-        let progress = queue
-            .map_ok(lock::Waiter::into_stream)
-            .try_flatten_stream()
-            .map(move |progress| progress.map(|progress| convert::lock::progress(progress, now.header(""))));
-        let progress =
-            stream::try_unfold((progress.boxed(), self.node(call)), async |(mut progress, node)| {
-                Ok(node.unless_stuck(progress.try_next()).await?.map(|next| (next, (progress, node))))
-            });
+        let progress = queue.map_ok(lock::Waiter::into_stream).try_flatten_stream().boxed();
+        let progress = with_repeats(progress, self.node(call))
+            .map_ok(move |progress| convert::lock::progress(progress, now.header("")));
         Ok(call.clone().items(lock::THE_LOCK, progress))
     }
 }

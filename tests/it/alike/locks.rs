@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate::{
     Error, LockMode,
-    recipes::{LockOptions, Recipes, election, lock},
+    recipes::{LockOptions, Recipes, election, lock, once},
 };
 
 use super::start;
@@ -75,4 +75,28 @@ async fn bad_requests_fail_in_the_call() {
     assert_refused(store.lock("job").ttl(Duration::ZERO).await, "invalid", "lease_ttl_min");
     assert_refused(store.lock("job").mode(LockMode::Permits(0)).await, "invalid", "permits is 0");
     assert_refused(store.lock("job").mode(LockMode::Permits(u32::MAX)).await, "too_large", "permits_max");
+}
+
+#[tokio::test]
+async fn a_job_runs_once_per_period_and_again_after_a_failure() -> Result<(), Error> {
+    let (store, _member) = start().await;
+    let century = Duration::from_hours(100 * 365 * 24);
+    let failure = Error::Invalid("no paper".into());
+    let failed = store.lock("job").once_per(century, async |_| Err::<(), _>(failure.clone())).await;
+    assert_eq!(failed, Err(failure));
+    let run = |host: &'static str| {
+        let store = store.clone();
+        async move {
+            let work = async |tenure| store.put("printed", host).guarded(&tenure).await.map(|_| host);
+            store.lock("job").value(host).once_per(century, work).await
+        }
+    };
+    let mut runners = Vec::new();
+    for host in ["a", "b", "c"].map(|host| tokio::spawn(run(host))) {
+        runners.extend(host.await.expect("no panic")?);
+    }
+    let last = once::last_run(&store, &"job".into(), options()).await?.expect("a run");
+    assert!(matches!(runners[..], [host] if last.value == host), "{runners:?}");
+    assert_eq!(last.state, once::RunState::Succeeded);
+    Ok(())
 }

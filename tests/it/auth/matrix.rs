@@ -84,6 +84,14 @@ fn native_rows(Held { session, lock, election, .. }: &Held) -> Vec<Row> {
         ("v1.Election.Leader", Ann, json!({ "name": "ann/vote" })),
         ("v1.Election.Observe", Ann, json!({ "name": "ann/vote" })),
         ("v1.Election.Resign", Ann, election.clone()),
+        (
+            "LeasedKv.Txn",
+            Ann,
+            json!({
+                "grant": { "id": 77, "ttl_ms": 600_000 },
+                "txn": { "txn": { "then_ops": [{ "put": { "key": "ann/leased" } }] } },
+            }),
+        ),
         ("Session.Open", AnyUser, json!({ "ttl_ms": 600_000 })),
         ("Session.KeepAlive", Ann, json!({ "id": session })),
         ("Session.Close", Ann, json!({ "session_id": session })),

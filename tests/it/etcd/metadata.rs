@@ -4,6 +4,7 @@
 use tonic::{Request, Response, Status, client::Grpc, metadata::MetadataMap};
 
 use prost_reflect::DynamicMessage;
+use quorate_client::pb::v1;
 
 use super::text::{self, Codec, Names};
 use crate::api::server::{self, Member};
@@ -48,6 +49,25 @@ async fn a_read_says_how_fresh_it_is_and_can_ask_for_any_level() {
     let behind = [("quorate-consistency", "eventual; route=follower")];
     let refused = send(&member, "KV.Range key='a'", &behind).await.expect_err("no follower");
     assert_eq!(text(refused.metadata(), "quorate-reason"), Some("wrong_route"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_guard_that_would_not_be_checked_is_refused() {
+    let member = server::start().await;
+    for name in ["quorate-guard", "quorate_guard", "quorate-fencing-token"] {
+        let refused = send(&member, "KV.Put key='a' value='1'", &[(name, "1:m")]).await.expect_err(name);
+        assert!(
+            refused.message().contains(name) && refused.message().contains("quorate-guard-bin"),
+            "{refused}"
+        );
+    }
+    let mut native = Request::new(v1::PutRequest { key: "a".into(), ..Default::default() });
+    native.metadata_mut().insert_bin("quorate-guard-bin", tonic::metadata::MetadataValue::from_bytes(b"1:m"));
+    let refused =
+        v1::kv_client::KvClient::new(member.channel.clone()).put(native).await.expect_err("a refusal");
+    assert_eq!(refused.code(), tonic::Code::InvalidArgument);
+    let read = send(&member, "KV.Range key='a'", &[]).await.expect("a read");
+    assert!(!read.get_ref().has_field_by_name("kvs"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

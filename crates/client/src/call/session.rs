@@ -89,15 +89,15 @@ impl Session {
         state.open.is_empty() && !std::mem::replace(&mut state.ended, true)
     }
 
-    /// Allocates the next sequence number. `None` if the window is full or the session has ended.
-    fn next_number(self: &Arc<Self>) -> Option<SequenceNumber> {
+    /// Allocates `count` sequence numbers, and returns the first. `None` if the window is full or the session has ended.
+    fn next_number(self: &Arc<Self>, count: u64) -> Option<SequenceNumber> {
         let mut state = self.state.lock();
-        let seq = state.last + 1;
+        let (seq, last) = (state.last + 1, state.last + count);
         let oldest = state.open.first().copied().unwrap_or(seq);
-        if state.ended || seq - oldest >= WINDOW {
+        if state.ended || last - oldest >= WINDOW {
             return None;
         }
-        state.last = seq;
+        state.last = last;
         state.open.insert(seq);
         state.used = true;
         Some(SequenceNumber { session: self.clone(), seq })
@@ -127,12 +127,16 @@ impl Drop for SequenceNumber {
 }
 
 impl Client {
-    /// Allocates a sequence number, opening a session first if necessary. Waits while the window is full.
+    /// Allocates `count` consecutive sequence numbers, opening a session first if necessary. Waits while the window is full.
     ///
     /// # Errors
     /// `Overloaded` if the window stays full until the deadline; `Deadline` and others if no session can be
     /// opened.
-    pub(crate) async fn sequence_number(&self, deadline: Instant) -> Result<SequenceNumber, Error> {
+    pub(crate) async fn sequence_number(
+        &self,
+        count: u64,
+        deadline: Instant,
+    ) -> Result<SequenceNumber, Error> {
         loop {
             let session = self.session(deadline).await?;
             // Register for notifications before checking the window, so that a write that finishes right
@@ -140,7 +144,7 @@ impl Client {
             let closed = session.closed.notified();
             tokio::pin!(closed);
             closed.as_mut().enable();
-            if let Some(number) = session.next_number() {
+            if let Some(number) = session.next_number(count) {
                 return Ok(number);
             }
             if !session.is_usable() {
@@ -251,7 +255,7 @@ mod tests {
     #[test]
     fn responses_are_acknowledged_up_to_the_oldest_open_write() {
         let session = Session::new(7);
-        let next = || session.next_number().expect("the window is not full");
+        let next = || session.next_number(1).expect("the window is not full");
         let (first, second) = (next(), next());
         assert_eq!(second.for_attempt(), SessionSeq { id: 7, seq: 2, ack_below: 1 });
         drop(first);
@@ -267,23 +271,23 @@ mod tests {
     #[test]
     fn a_session_is_not_closed_during_a_write() {
         let session = Session::new(7);
-        let open = session.next_number().expect("the window is not full");
+        let open = session.next_number(1).expect("the window is not full");
         assert!(!session.end_if_unused());
         drop(open);
         assert!(session.end_if_unused());
-        assert!(session.next_number().is_none(), "the session is closed");
+        assert!(session.next_number(1).is_none(), "the session is closed");
         assert!(!session.end_if_unused(), "it is closed only once");
     }
 
     #[test]
     fn a_write_that_stays_open_blocks_others_once_the_window_is_full() {
         let session = Session::new(7);
-        let stuck = session.next_number().expect("the window is not full");
+        let stuck = session.next_number(1).expect("the window is not full");
         for _ in 1..WINDOW {
-            drop(session.next_number().expect("the window is not full"));
+            drop(session.next_number(1).expect("the window is not full"));
         }
-        assert!(session.next_number().is_none());
+        assert!(session.next_number(1).is_none());
         drop(stuck);
-        assert!(session.next_number().is_some());
+        assert!(session.next_number(1).is_some());
     }
 }

@@ -66,7 +66,7 @@ impl Backoff {
 
 /// Whether the same read or watch may succeed later. A member shutdown is a temporary error only for callers
 /// that fail over to another member.
-fn is_temporary(error: &Error, fails_over: bool) -> bool {
+pub(super) fn is_temporary(error: &Error, fails_over: bool) -> bool {
     match error {
         Error::NoLeader
         | Error::NoQuorum

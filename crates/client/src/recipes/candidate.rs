@@ -35,7 +35,7 @@ pub(super) async fn lead<A: Api, T, W: Future<Output = Result<T, Error>>>(
             () = &mut stop => Ok(None),
             // Inside the block, `work` is not even called if the tenure is already over.
             output = tenure.run(async { work(tenure.clone()).await }) => {
-                output.unwrap_or_else(|| Err(lost(&tenure))).map(Some)
+                output.unwrap_or_else(|| Err(tenure.lost_error())).map(Some)
             }
         };
         guard.end().await;
@@ -53,10 +53,6 @@ pub(super) async fn lead<A: Api, T, W: Future<Output = Result<T, Error>>>(
             () = &mut stop => return Ok(None),
         }
     }
-}
-
-fn lost<A: Api>(tenure: &Tenure<A>) -> Error {
-    Error::LockLost { owner_key: tenure.guard().owner_key, token: tenure.token(), current_token: 0 }
 }
 
 fn log_failure(progress: Result<&LockProgress, &Error>) {

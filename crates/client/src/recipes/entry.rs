@@ -9,8 +9,9 @@
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use quorate_types::{
-    Acquire, CallOptions, Compare, CompareTarget, Error, Guard, KeyRange, Level, LockKey, LockMode, Op,
-    OpResult, Operator, Put, Range, Revision, Txn, TxnResult, WriteAnswer, error::printable, mutant::Mutant,
+    Acquire, CallOptions, Compare, CompareTarget, Error, Guard, Header, KeyRange, Level, LockKey, LockMode,
+    Op, OpResult, Operator, Put, Range, Revision, Txn, TxnResult, WriteAnswer, error::printable,
+    mutant::Mutant,
 };
 use tokio::{runtime::Handle, time::sleep};
 
@@ -44,6 +45,7 @@ pub trait EntryClaim: Send + Sync {
     ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>>;
 
     /// Runs a transaction and, if it succeeds, claims the entry for a call that is about to report the grant.
+    /// Otherwise the call claims it as a waiting one.
     fn confirm(
         &mut self,
         txn: Txn,
@@ -66,6 +68,9 @@ pub(super) struct OwnEntry<A: Api> {
     pub token: Revision,
     /// The version that this call wrote when it joined.
     version: u64,
+    /// The header of the write that created the entry, if the queue was empty then. The entry holds the lock, and
+    /// needs no confirmation.
+    pub found_free: Option<Header>,
     state: State,
     /// `None` once there is nothing to clean up.
     clean_up: Option<CleanUp>,
@@ -88,6 +93,29 @@ enum State {
 }
 
 impl<A: Api> OwnEntry<A> {
+    fn new(api: &A, acquire: Acquire, clean_up: CleanUp) -> Self {
+        OwnEntry {
+            api: api.clone(),
+            key: LockKey::requested_by(&acquire),
+            acquire,
+            token: 0,
+            version: 1,
+            found_free: None,
+            state: State::Absent,
+            clean_up: Some(clean_up),
+            runtime: Handle::current(),
+        }
+    }
+
+    /// Takes charge of the entry of a lease that no other call uses. The transaction that created the entry has
+    /// succeeded if the queue was empty.
+    pub fn written(api: &A, acquire: Acquire, answer: WriteAnswer<TxnResult>) -> Self {
+        let mut entry = OwnEntry::new(api, acquire, CleanUp::Lease);
+        (entry.token, entry.state) = (answer.header.revision, State::Queued);
+        entry.found_free = answer.result.succeeded.then_some(answer.header);
+        entry
+    }
+
     /// Creates the session's entry, or takes over the one that it has.
     pub async fn join(
         api: &A,
@@ -95,16 +123,10 @@ impl<A: Api> OwnEntry<A> {
         clean_up: CleanUp,
         options: CallOptions,
     ) -> Result<Self, Error> {
-        let mut entry = OwnEntry {
-            api: api.clone(),
-            key: LockKey::requested_by(&acquire),
-            acquire,
-            token: 0,
-            version: 1,
-            state: State::Absent,
-            clean_up: Some(clean_up),
-            runtime: Handle::current(),
-        };
+        let mut entry = OwnEntry::new(api, acquire, clean_up);
+        if entry.create_with_claim(options.clone()).await? {
+            return Ok(entry);
+        }
         // If the entry of an earlier call is cleaned up at the same time, the next round creates a new one.
         let mut refusals = 0;
         while refusals < 2 {
@@ -124,10 +146,32 @@ impl<A: Api> OwnEntry<A> {
         Err(foreign_keys(&entry.acquire))
     }
 
+    /// Creates the entry of a call that runs on a member. If the queue is empty, the same write claims the grant.
+    /// Returns false for other calls, and if the session has an entry already.
+    async fn create_with_claim(&mut self, options: CallOptions) -> Result<bool, Error> {
+        let (then_ops, else_ops) = (vec![self.put()], vec![Op::Txn(self.creation())]);
+        let Some(CleanUp::Claim(claim)) = &mut self.clean_up else { return Ok(false) };
+        let txn = Txn { compares: vec![queue_is_empty(&self.acquire.name)], then_ops, else_ops };
+        let WriteAnswer { header, result, .. } = claim.confirm(txn, options).await?;
+        if !result.succeeded
+            && !matches!(&result.results[..], [OpResult::Txn(creation)] if creation.succeeded)
+        {
+            return Ok(false);
+        }
+        (self.token, self.state) = (header.revision, State::Queued);
+        self.found_free = result.succeeded.then_some(header);
+        Ok(true)
+    }
+
+    /// The transaction that creates the entry, unless the session has one.
+    fn creation(&self) -> Txn {
+        let compares = own_keys(&self.acquire).map(|keys| created(keys, Operator::Equal, 0)).into();
+        Txn { compares, then_ops: vec![self.put()], else_ops: Vec::new() }
+    }
+
     /// Creates the entry. Returns false if the session has one already.
     async fn create(&mut self, after: Revision, options: CallOptions) -> Result<bool, Error> {
-        let compares = own_keys(&self.acquire).map(|keys| created(keys, Operator::Equal, 0)).into();
-        let txn = Txn { compares, then_ops: vec![self.put()], else_ops: Vec::new() };
+        let txn = self.creation();
         // Set before the write: the entry may exist even if this future is dropped.
         (self.state, self.version) = (State::Requested { after }, 1);
         let answer = self.enter(txn, options).await;
@@ -160,6 +204,11 @@ impl<A: Api> OwnEntry<A> {
         }
     }
 
+    /// The revision at which this call created the entry, or 0 if it found the entry.
+    pub fn created_at(&self) -> Revision {
+        if self.state == State::Queued { self.token } else { 0 }
+    }
+
     /// Records that the entry had to wait after this call joined. So no earlier call holds the lock with it.
     pub fn found_blocked(&mut self) {
         self.state = State::Queued;
@@ -171,7 +220,8 @@ impl<A: Api> OwnEntry<A> {
     /// # Errors
     /// `LockLost` if the entry is gone.
     pub async fn confirm(&mut self) -> Result<(), Error> {
-        let is_needed = matches!(self.clean_up, Some(CleanUp::Entry | CleanUp::Claim(_)));
+        let is_needed =
+            self.found_free.is_none() && matches!(self.clean_up, Some(CleanUp::Entry | CleanUp::Claim(_)));
         let mut backoff = Backoff::default();
         while is_needed && !Mutant::LockToDeadSession.is_on() {
             match self.try_to_confirm().await {
@@ -370,6 +420,11 @@ fn foreign_keys(acquire: &Acquire) -> Error {
         "unrelated keys exist under the lock's prefix {}: delete them, or rename the lock",
         printable(&prefix)
     ))
+}
+
+/// Holds if there is no key where the lock's entries would be.
+pub(super) fn queue_is_empty(name: &[u8]) -> Compare {
+    created(LockKey::queue(name), Operator::Equal, 0)
 }
 
 fn created(keys: KeyRange, operator: Operator, revision: Revision) -> Compare {

@@ -13,8 +13,11 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    Tenure, candidate,
+    Tenure,
+    arrival::{Arrival, arrive},
+    candidate,
     election::{self, LeaderStream},
+    entry::OwnEntry,
     keeper::KeptLease,
     lock::{self, CleanUp, Waiter},
 };
@@ -112,12 +115,13 @@ pub trait Recipes: Api {
         mut on_progress: impl FnMut(&LockProgress) + Send,
     ) -> impl AsyncResult<LockGuard<Self>> {
         async move {
-            let lease = KeptLease::grant(self, options.ttl, CallOptions::default()).await?;
-            let LockOptions { name, mode, value, wait, .. } = options;
-            let acquire = Acquire { name, session: lease.id(), mode, value };
+            let wait = options.wait;
+            let Arrival { lease, acquire, written } = arrive(self, options).await?;
             let acquired = async {
-                let mut waiter =
-                    lock::acquire_with(self, acquire, CleanUp::Lease, CallOptions::default()).await?;
+                let mut waiter = match written {
+                    Some(answer) => Waiter::new(self, OwnEntry::written(self, acquire, answer)),
+                    None => lock::acquire_with(self, acquire, CleanUp::Lease, CallOptions::default()).await?,
+                };
                 tokio::select! {
                     held = granted(&mut waiter, &mut on_progress) => held,
                     () = lease.ended() => Err(Error::LeaseNotFound(lease.id())),

@@ -55,7 +55,7 @@ pub struct KeptLease<A: Api> {
     shared: Arc<SharedLease<A>>,
     runtime: Handle,
     revoke_on_drop: bool,
-    _tasks: AbortOnDropHandle<()>,
+    tasks: Option<AbortOnDropHandle<()>>,
 }
 
 /// The state of a lease that its owner, its background task and its [`Tenure`](super::Tenure)s share.
@@ -114,6 +114,11 @@ impl<A: Api> KeptLease<A> {
     /// # Ok(()) }
     /// ```
     pub fn keep(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
+        KeptLease::requested(api, granted, sent).kept_from(sent)
+    }
+
+    /// Takes charge of a lease whose grant is on its way. It is revoked if it is dropped, but not kept alive yet.
+    pub(super) fn requested(api: &A, granted: Granted, sent: Moment) -> KeptLease<A> {
         let Granted { id, ttl } = granted;
         let shared = Arc::new(SharedLease {
             api: api.clone(),
@@ -123,9 +128,14 @@ impl<A: Api> KeptLease<A> {
             lost: CancellationToken::new(),
             ended: CancellationToken::new(),
         });
-        let runtime = Handle::current();
-        let tasks = AbortOnDropHandle::new(runtime.spawn(keep_until_lost(shared.clone(), sent)));
-        KeptLease { shared, runtime, revoke_on_drop: true, _tasks: tasks }
+        KeptLease { shared, runtime: Handle::current(), revoke_on_drop: true, tasks: None }
+    }
+
+    /// Starts the keep-alives of a lease that was requested at `sent`.
+    pub(super) fn kept_from(mut self, sent: Moment) -> KeptLease<A> {
+        self.tasks =
+            Some(AbortOnDropHandle::new(self.runtime.spawn(keep_until_lost(self.shared.clone(), sent))));
+        self
     }
 
     /// The id of the lease.

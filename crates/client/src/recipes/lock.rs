@@ -196,7 +196,7 @@ pub(super) fn check_name(name: &Bytes) -> Result<(), Error> {
     if name.is_empty() { Err(Error::Invalid("the name is empty".into())) } else { Ok(()) }
 }
 
-fn check(acquire: &Acquire, permits_max: u32) -> Result<(), Error> {
+pub(super) fn check(acquire: &Acquire, permits_max: u32) -> Result<(), Error> {
     check_name(&acquire.name)?;
     if acquire.session == 0 {
         return Err(Error::Invalid("the session is 0: open a session or grant a lease first".into()));

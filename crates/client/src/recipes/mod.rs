@@ -4,6 +4,8 @@
 //! - [`lock`] and [`election`]: the operations on that queue, for callers that manage their own
 //!   leases.
 //! - `entry` and `waiter`: how a call joins the queue, waits in it, and leaves it.
+//! - `arrival`: the first write of a lock that has a lease of its own.
+//! - [`once`]: a job that runs once per period.
 //! - `keeper`: leases that are kept alive in the background.
 //! - `guard`: the high-level API ([`Recipes`]).
 //! - `candidate` and `tenure`: the loop that stays in an election, and what it passes to the leader's work.
@@ -15,6 +17,7 @@
 //! An operation that can fail before its first request begins with `consume_budget`, so that a loop of such
 //! failures still yields to the tasks of an embedded member.
 
+mod arrival;
 pub(crate) mod backoff;
 mod candidate;
 pub mod election;
@@ -22,6 +25,7 @@ mod entry;
 mod guard;
 mod keeper;
 pub mod lock;
+pub mod once;
 mod queue;
 mod tenure;
 mod waiter;

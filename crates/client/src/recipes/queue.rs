@@ -33,6 +33,8 @@ pub(super) struct Query {
     pub name: Bytes,
     /// Revision to read at. 0 reads the newest.
     pub revision: Revision,
+    /// If this is not 0, the read is not linearizable: any state that has this revision will do.
+    pub min_revision: Revision,
     /// Skips entries created after this revision. 0 reads all.
     pub created_until: Revision,
     /// Whether to read values.
@@ -92,7 +94,7 @@ pub(super) struct Queue {
     pub more: bool,
 }
 
-/// Reads the queue of a lock, linearizably and at one revision. Other keys under the same prefix
+/// Reads the queue of a lock at one revision. Other keys under the same prefix
 /// are skipped. A queue that does not fit into one answer is read page by page. If its revision is
 /// compacted in the meantime, the read starts again.
 ///
@@ -117,7 +119,11 @@ async fn read_once<A: KvApi>(api: &A, query: &Query, options: &CallOptions) -> R
         max_create_revision: query.created_until,
         ..Range::new(LockKey::queue(&query.name))
     };
-    let mut answer = api.range_with(range.clone(), Level::Linearizable.into(), options.clone()).await?;
+    let level = match query.min_revision {
+        0 => Level::Linearizable,
+        min_revision => Level::Session { min_revision },
+    };
+    let mut answer = api.range_with(range.clone(), level.into(), options.clone()).await?;
     let mut queue = Queue { header: answer.header.clone(), entries: Vec::new(), skipped: 0, more: false };
     if query.newest.is_some() {
         let mut newest = answer.result.kvs;

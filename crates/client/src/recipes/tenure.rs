@@ -43,6 +43,15 @@ impl<A: Api> Tenure<A> {
         Tenure { lease, guard }
     }
 
+    pub(super) fn api(&self) -> &A {
+        &self.lease.api
+    }
+
+    /// The error of work that was dropped because the tenure has ended.
+    pub(super) fn lost_error(&self) -> Error {
+        Error::LockLost { owner_key: self.guard.owner_key.clone(), token: self.token(), current_token: 0 }
+    }
+
     /// The fencing token. Later leaders have larger ones.
     pub fn token(&self) -> Revision {
         self.guard.fencing_token

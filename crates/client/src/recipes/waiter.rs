@@ -5,6 +5,9 @@
 //! thundering herd), which then reads the queue again. It reads only the entries just ahead of its own, so a
 //! handover costs the same in a queue of any length. As a consequence, a waiter learns its position only when
 //! it reads the queue, not each time an entry far ahead leaves.
+//!
+//! The reads after the waiter's own write and after a deletion need no quorum. Any state that includes that change
+//! existed at some moment during the call, so a grant that is read from it is linearizable.
 
 use bytes::Bytes;
 use futures::{
@@ -51,6 +54,8 @@ pub struct Waiter<A: Api> {
     entry: OwnEntry<A>,
     /// The watches that wait for the blocker to be deleted.
     wait: Option<Wait>,
+    /// The revision of the change that the next read of the queue must see. If it is 0, that read is linearizable.
+    changed_at: Revision,
     /// The position most recently returned by [`Waiter::next`].
     reported: Option<u64>,
     /// The backoff between attempts to restart failed watches.
@@ -77,8 +82,12 @@ impl<A: Api> Waiter<A> {
         clean_up: CleanUp,
         options: CallOptions,
     ) -> Result<Waiter<A>, Error> {
-        let entry = OwnEntry::join(api, acquire, clean_up, options).await?;
-        Ok(Waiter { api: api.clone(), entry, wait: None, reported: None, backoff: Backoff::default() })
+        Ok(Waiter::new(api, OwnEntry::join(api, acquire, clean_up, options).await?))
+    }
+
+    pub(super) fn new(api: &A, entry: OwnEntry<A>) -> Waiter<A> {
+        let (changed_at, backoff) = (entry.created_at(), Backoff::default());
+        Waiter { api: api.clone(), entry, wait: None, changed_at, reported: None, backoff }
     }
 
     /// Takes the lock if nothing blocks this waiter, and otherwise leaves the queue.
@@ -127,7 +136,9 @@ impl<A: Api> Waiter<A> {
                 let woken = wait.woken().await;
                 self.wait = None;
                 match woken {
-                    Woken::ReadQueue => self.backoff = Backoff::default(),
+                    Woken::ReadQueue { changed_at } => {
+                        (self.changed_at, self.backoff) = (changed_at, Backoff::default())
+                    }
                     Woken::OwnEntryDeleted => return Err(self.why_deleted().await),
                     Woken::WatchFailed(error) => self.backoff.pause_after(&self.api, error).await?,
                 }
@@ -197,7 +208,11 @@ impl<A: Api> Waiter<A> {
 
     /// Reads the entries just ahead of the waiter. If none of them blocks it, reads all entries ahead of it.
     async fn standing(&mut self) -> Result<Standing, Error> {
-        let all = Query { created_until: self.entry.token, ..Query::new(&self.entry.acquire.name) };
+        if let Some(header) = self.entry.found_free.clone() {
+            return Ok(Standing { header, blocker: None, position: 0, is_complete: true });
+        }
+        let (created_until, min_revision) = (self.entry.token, std::mem::take(&mut self.changed_at));
+        let all = Query { created_until, min_revision, ..Query::new(&self.entry.acquire.name) };
         let newest = Query { newest: Some(NEWEST_ENTRIES), ..all.clone() };
         let standing = self.standing_in(&newest).await?;
         match standing {
@@ -207,7 +222,16 @@ impl<A: Api> Waiter<A> {
     }
 
     async fn standing_in(&mut self, query: &Query) -> Result<Standing, Error> {
-        let read = || queue::read(&self.api, query, CallOptions::default());
+        let (api, linearizable) = (&self.api, &Query { min_revision: 0, ..query.clone() });
+        let read = || async move {
+            match queue::read(api, query, CallOptions::default()).await {
+                // The member lags.
+                Err(Error::WaitTimeout { .. }) => {
+                    queue::read(api, linearizable, CallOptions::default()).await
+                }
+                read => read,
+            }
+        };
         let Queue { header, entries, skipped, .. } = retry(&self.api, read).await?;
         let is_own =
             |entry: &Entry| entry.kv.key == self.entry.key && entry.kv.create_revision == self.entry.token;
@@ -266,8 +290,10 @@ impl<A: Api> Waiter<A> {
 
 /// Why a wait ended.
 enum Woken {
-    /// The lock may be free, or a poll is due.
-    ReadQueue,
+    /// The lock may be free since a deletion at `changed_at`. That is 0 if a poll is due, or the watch has ended.
+    ReadQueue {
+        changed_at: Revision,
+    },
     OwnEntryDeleted,
     WatchFailed(Error),
 }
@@ -289,23 +315,27 @@ impl Wait {
     /// Resolves when the wait ends. Cancel-safe.
     async fn woken(&mut self) -> Woken {
         loop {
+            let mut changed_at = 0;
             tokio::select! {
                 biased;
                 update = self.own_deletion.next() => match deleted_keys(update) {
-                    Ok(keys) if keys.contains(&self.own_key) && !Mutant::LockToDeadSession.is_on() => {
+                    Ok((keys, _)) if keys.contains(&self.own_key) && !Mutant::LockToDeadSession.is_on() => {
                         return Woken::OwnEntryDeleted;
                     }
                     Ok(_) => {}
                     Err(woken) => return woken,
                 },
                 update = self.deletions.next() => match deleted_keys(update) {
-                    Ok(keys) => self.deletions_left = self.deletions_left.saturating_sub(self.count(&keys)),
+                    Ok((keys, revision)) => {
+                        self.deletions_left = self.deletions_left.saturating_sub(self.count(&keys));
+                        changed_at = revision;
+                    }
                     Err(woken) => return woken,
                 },
-                () = sleep_until(self.poll_at) => return Woken::ReadQueue,
+                () = sleep_until(self.poll_at) => return Woken::ReadQueue { changed_at: 0 },
             }
             if self.deletions_left == 0 {
-                return Woken::ReadQueue;
+                return Woken::ReadQueue { changed_at };
             }
         }
     }
@@ -316,15 +346,19 @@ impl Wait {
     }
 }
 
-/// Returns the deleted keys of an update. If the watch has ended, or its next revision is
+/// Returns the deleted keys of an update, and its last revision. If the watch has ended, or its next revision is
 /// compacted, the queue must be read again.
-fn deleted_keys(update: Option<Result<WatchUpdate, Error>>) -> Result<Vec<Bytes>, Woken> {
+fn deleted_keys(update: Option<Result<WatchUpdate, Error>>) -> Result<(Vec<Bytes>, Revision), Woken> {
     match update {
         Some(Ok(WatchUpdate::Events { events, .. })) => {
-            Ok(events.into_iter().filter(|event| event.deleted).map(|event| event.kv.key).collect())
+            let revision = events.last().map_or(0, |event| event.kv.mod_revision);
+            Ok((
+                events.into_iter().filter(|event| event.deleted).map(|event| event.kv.key).collect(),
+                revision,
+            ))
         }
-        Some(Ok(_)) => Ok(Vec::new()),
-        None | Some(Err(Error::Compacted { .. })) => Err(Woken::ReadQueue),
+        Some(Ok(_)) => Ok((Vec::new(), 0)),
+        None | Some(Err(Error::Compacted { .. })) => Err(Woken::ReadQueue { changed_at: 0 }),
         Some(Err(error)) => Err(Woken::WatchFailed(error)),
     }
 }

@@ -8,7 +8,7 @@ use quorate_types::{Error, LockMode};
 use super::Answer;
 use crate::{
     api::{Api, AsyncResult},
-    recipes::{Leadership, LockGuard, LockOptions, Recipes, Tenure},
+    recipes::{Leadership, LockGuard, LockOptions, Recipes, Tenure, once},
 };
 
 /// A request that waits for a lock or for leadership and resolves to the guard `G`.
@@ -86,6 +86,35 @@ impl<A: Api> LockRequest<'_, A> {
     pub fn mode(mut self, mode: LockMode) -> Self {
         self.lock.mode = mode;
         self
+    }
+
+    /// Runs `work` under the lock, unless it has already succeeded in this period, here or on another machine.
+    /// Returns `None` if it has.
+    ///
+    /// While another machine runs the job, the call waits, and takes over if that machine dies or its job fails.
+    /// `work` is dropped if the lock is lost. The period is the one in which the call begins, by this machine's
+    /// clock: a day begins at local midnight, and a week on Monday. docs/locks.md has the details.
+    ///
+    /// ```no_run
+    /// # async fn example(store: &quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// # use std::time::Duration;
+    /// let report = async |tenure| store.put("report", "sent").guarded(&tenure).await;
+    /// if store.lock("nightly").once_per(Duration::from_secs(24 * 3600), report).await?.is_none() {
+    ///     println!("today's report has been sent already");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The error of `work`, or of [`Recipes::lock_with`]. `LockLost` if the lock is lost before the success is
+    /// recorded, in which case the job may run again. `Invalid` unless the lock is exclusive and the period is a
+    /// whole number of seconds, or if the last success lies far in the future.
+    pub async fn once_per<T, E: From<Error>, W: Future<Output = Result<T, E>>>(
+        self,
+        period: Duration,
+        work: impl FnOnce(Tenure<A>) -> W,
+    ) -> Result<Option<T>, E> {
+        once::run(self.api, self.lock, period, work).await
     }
 }
 

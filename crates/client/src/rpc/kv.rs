@@ -3,8 +3,8 @@
 use std::future::Future;
 
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, Header, KeyValue, Op, Put, Range, RangeAnswer,
-    Revision, Route, Txn, TxnResult, WriteAnswer,
+    CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Op, Put, Range,
+    RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
 };
 use tonic::{Request, Response, Status};
 
@@ -18,7 +18,7 @@ use crate::{
     },
     pb::{
         convert::{self, answer},
-        v1,
+        v1::{self, leased_kv_client::LeasedKvClient},
     },
 };
 
@@ -133,11 +133,48 @@ impl Client {
         self.write(options, request, send, convert).await
     }
 
+    /// Implements [`Api::leased_txn`](crate::api::Api::leased_txn).
+    pub(crate) fn send_leased_txn(&self, grant: Grant, txn: Txn) -> impl AsyncResult<WriteAnswer<TxnResult>> {
+        boxed(async move {
+            let send =
+                |to: Transport, request| async move { LeasedKvClient::new(to.channel).txn(request).await };
+            let request = |write_options: Option<v1::WriteOptions>| {
+                // With a seq of its own, a late copy of the grant cannot revive a lease that has ended.
+                let mut of_grant = write_options.clone();
+                of_grant
+                    .iter_mut()
+                    .flat_map(|options| &mut options.session)
+                    .for_each(|session| session.seq += 1);
+                v1::LeasedTxnRequest {
+                    grant: Some(v1::LeaseGrantRequest { write_options: of_grant, ..grant.into() }),
+                    txn: Some(v1::TxnRequest { txn: Some(txn.clone().into()), write_options }),
+                }
+            };
+            self.write_several(2, CallOptions::default(), request, send, answer::txn).await
+        })
+    }
+
     /// Sends a write. The write takes a sequence number from the client's session, unless the caller provides
     /// one or sessions are disabled. A `WrongCluster` error means that the endpoint belongs to a different
     /// cluster, and that the write was applied there.
     pub(crate) async fn write<M, A, S, F, T>(
         &self,
+        options: CallOptions,
+        message: impl Fn(Option<v1::WriteOptions>) -> M,
+        send: S,
+        convert: impl Fn(A) -> Result<WriteAnswer<T>, Error>,
+    ) -> Result<WriteAnswer<T>, Error>
+    where
+        S: Fn(Transport, Request<M>) -> F,
+        F: Future<Output = Result<Response<A>, Status>>,
+    {
+        self.write_several(1, options, message, send, convert).await
+    }
+
+    /// Sends a request that contains `count` writes. `message` receives the first of their sequence numbers.
+    async fn write_several<M, A, S, F, T>(
+        &self,
+        count: u64,
         options: CallOptions,
         message: impl Fn(Option<v1::WriteOptions>) -> M,
         send: S,
@@ -153,7 +190,7 @@ impl Client {
         let plan = self.plan(kind, Route::Leader, options.clone())?;
         let answered = loop {
             let number = match uses_own_session {
-                true => Some(self.sequence_number(plan.deadline).await?),
+                true => Some(self.sequence_number(count, plan.deadline).await?),
                 false => None,
             };
             let message = || {

@@ -93,11 +93,16 @@ impl Operation {
     /// Whether the operation contains a range of keys. Such an operation does bounded work, but can take much
     /// longer than an operation on individual keys.
     pub fn has_ranges(&self) -> bool {
+        self.any_keys(&mut |keys, _| is_range(keys))
+    }
+
+    /// Whether `is` holds for the keys of any compare, delete or read. It also receives the revision that is read.
+    pub(crate) fn any_keys(&self, is: &mut dyn FnMut(&KeyRange, Revision) -> bool) -> bool {
         match self {
-            Operation::Delete(delete) => is_range(&delete.keys),
-            Operation::Txn(txn) => txn_has_ranges(txn),
-            Operation::Claim(claim) => txn_has_ranges(&claim.txn),
-            Operation::EtcdTxn(txn) => txn.has_ranges(),
+            Operation::Delete(delete) => is(&delete.keys, 0),
+            Operation::Txn(txn) => any_keys_in(txn, is),
+            Operation::Claim(claim) => any_keys_in(&claim.txn, is),
+            Operation::EtcdTxn(txn) => txn.any_keys(is),
             _ => false,
         }
     }
@@ -131,13 +136,13 @@ fn txn_puts(txn: &Txn) -> bool {
     })
 }
 
-fn txn_has_ranges(txn: &Txn) -> bool {
-    txn.compares.iter().any(|compare| is_range(&compare.keys))
+fn any_keys_in(txn: &Txn, is: &mut dyn FnMut(&KeyRange, Revision) -> bool) -> bool {
+    txn.compares.iter().any(|compare| is(&compare.keys, 0))
         || txn.ops().any(|op| match op {
             Op::Put(_) => false,
-            Op::Delete(delete) => is_range(&delete.keys),
-            Op::Range(range) => is_range(&range.keys),
-            Op::Txn(nested) => txn_has_ranges(nested),
+            Op::Delete(delete) => is(&delete.keys, 0),
+            Op::Range(range) => is(&range.keys, range.revision),
+            Op::Txn(nested) => any_keys_in(nested, is),
         })
 }
 

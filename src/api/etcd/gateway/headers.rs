@@ -37,7 +37,8 @@ fn metadata_name(header: &HeaderName) -> Option<HeaderName> {
     let prefixed = header.as_str().strip_prefix(METADATA_PREFIX);
     let name = prefixed.unwrap_or(header.as_str());
     let is_etcds = prefixed.is_some() && (REQUIRE_LEADER == name || API_VERSION == name || name == "token");
-    (is_etcds || name.starts_with(OWN) || FORWARDED.contains(&name)).then(|| name.parse().ok())?
+    (is_etcds || name.starts_with(OWN) || name.starts_with("quorate_") || FORWARDED.contains(&name))
+        .then(|| name.parse().ok())?
 }
 
 /// Converts a timeout that has more digits than gRPC allows into milliseconds. etcd's gateway accepts any number.

@@ -174,3 +174,22 @@ async fn the_calls_of_a_member_that_dies_or_restarts_leave_the_queue() {
         queue_is(&client, &[1]).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_free_lock_takes_one_log_entry() {
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let client = client_of(&cluster, 1);
+    let index = async || client.put("k", "v").await.expect("a write").write.log_index;
+    for api in [Api::Native, Api::Etcd] {
+        // The member writes entries of its own from time to time.
+        let mut fewest = u64::MAX;
+        for lease in 1..=3 {
+            grant_all(&client, [lease]).await;
+            let before = index().await;
+            assert!(is_granted(call(&cluster, 1, api, lease)).await);
+            fewest = fewest.min(index().await - before - 1);
+            revoke(&client, lease).await;
+        }
+        assert_eq!(fewest, 1, "{api:?}");
+    }
+}

@@ -29,6 +29,16 @@ async fn next<T>(stream: &mut tonic::Streaming<T>) -> T {
     next.expect("no error").expect("the stream is open")
 }
 
+/// Skips the positions, which the member repeats.
+async fn after_queued(stream: &mut tonic::Streaming<v1::LockAcquireResponse>) -> Progress {
+    loop {
+        match next(stream).await.progress.expect("progress") {
+            Progress::Queued(_) => {}
+            granted => return granted,
+        }
+    }
+}
+
 fn error(status: &Status) -> Error {
     from_status(status, "member", RequestKind::Read)
 }
@@ -55,6 +65,11 @@ async fn a_lock_can_be_awaited_acquired_inspected_and_released() {
         panic!("expected to be queued")
     };
     assert_eq!(queued.position, 1);
+    assert_eq!(
+        next(&mut waiting).await.progress,
+        Some(Progress::Queued(queued)),
+        "the member shows that it is there"
+    );
     let third = acquire(session(&channels[2]).await);
     let mut cancelled = locks[2].acquire(third).await.expect("a stream").into_inner();
     next(&mut cancelled).await;
@@ -77,9 +92,7 @@ async fn a_lock_can_be_awaited_acquired_inspected_and_released() {
         write_options: None,
     };
     locks[2].release(release.clone()).await.expect("the lock is held");
-    let Some(Progress::Granted(next_held)) = next(&mut waiting).await.progress else {
-        panic!("expected a grant")
-    };
+    let Progress::Granted(next_held) = after_queued(&mut waiting).await else { panic!("expected a grant") };
     assert!(next_held.fencing_token > held.fencing_token);
     let lost = locks[2].release(release).await.expect_err("already released");
     let (owner_key, token) = (held.owner_key, held.fencing_token);
@@ -144,7 +157,7 @@ async fn a_lock_wait_is_limited_only_by_the_clients_deadline() {
     lock.release(v1::LockReleaseRequest { owner_key, fencing_token, write_options: None })
         .await
         .expect("held");
-    let Some(Progress::Granted(_)) = next(&mut long).await.progress else { panic!("expected a grant") };
+    let Progress::Granted(_) = after_queued(&mut long).await else { panic!("expected a grant") };
 }
 
 #[tokio::test]

@@ -15,7 +15,7 @@ use quorate_types::{
 };
 
 use super::{ANSWER_BYTES_MAX, Abort, Execution, budget::Budget, validate};
-use crate::state::{Operation, Refusal, command::is_range};
+use crate::state::{Operation, Refusal};
 
 /// A transaction with etcd's semantics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -132,15 +132,14 @@ impl EtcdTxn {
         })
     }
 
-    /// Whether the transaction contains a range of keys, like [`crate::state::Operation::has_ranges`].
-    pub(crate) fn has_ranges(&self) -> bool {
-        let in_compares = self.compares.iter().any(|compare| is_range(&compare.keys));
-        in_compares
+    /// Like [`Operation::any_keys`].
+    pub(crate) fn any_keys(&self, is: &mut dyn FnMut(&KeyRange, Revision) -> bool) -> bool {
+        self.compares.iter().any(|compare| is(&compare.keys, 0))
             || self.ops().any(|op| match op {
                 EtcdOp::Put(_) => false,
-                EtcdOp::Delete(delete) => is_range(&delete.keys),
-                EtcdOp::Range(range) => is_range(&range.range.keys),
-                EtcdOp::Txn(nested) => nested.has_ranges(),
+                EtcdOp::Delete(delete) => is(&delete.keys, 0),
+                EtcdOp::Range(read) => is(&read.range.keys, read.range.revision),
+                EtcdOp::Txn(nested) => nested.any_keys(is),
             })
     }
 

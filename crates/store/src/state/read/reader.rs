@@ -7,7 +7,9 @@ use std::{
 };
 
 use bytes::Bytes;
-use quorate_types::{Alarm, KeyRange, KeyValue, LeaseId, Limits, NodeId, Range, RangeResult, Revision};
+use quorate_types::{
+    Alarm, KeyRange, KeyValue, LeaseId, Limits, NodeId, Range, RangeResult, Revision, SortBy,
+};
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
@@ -21,6 +23,7 @@ use crate::state::{
     auth::rules,
     core::{Core, SharedCore, Walk},
     format::block::{Record, RecordId, RecordReader},
+    index::Deleted,
     leases::{LeaseRecord, LeaseTimes},
     snapshot::{PinnedSnapshot, SnapshotError},
     times::RevisionTimes,
@@ -158,13 +161,30 @@ impl StateReader {
     /// Returns whether [`StateReader::range`] is expected to take only microseconds, so that it can run on an
     /// async runtime's thread.
     pub fn is_cheap(&self, range: &Range) -> bool {
-        let Some(key) = range.keys.single() else { return false };
         let core = self.shared.core();
-        !core.engine.has_slow_reads() || !may_need_engine(&core, key, range.revision)
+        match range.keys.single() {
+            Some(key) => !core.engine.has_slow_reads() || !may_need_engine(&core, key, range.revision),
+            None => {
+                let reads_values = !range.count_only && (!range.keys_only || range.sort_by == SortBy::Value);
+                !reads_values && FewKeys::default().include(&core, &range.keys, range.revision)
+            }
+        }
+    }
+
+    /// Returns whether an operation can take much longer on the present state than one on single keys. It cannot if
+    /// its ranges have only a few keys, as those of a lock do.
+    pub fn is_expensive(&self, op: &Operation) -> bool {
+        if !op.is_expensive() {
+            return false;
+        }
+        let (core, mut few) = (self.shared.core(), FewKeys::default());
+        op.copied_values() > 0
+            || core.engine.has_slow_reads()
+            || op.any_keys(&mut |keys, revision| !few.include(&core, keys, revision))
     }
 
     /// Returns whether applying an operation to the current state may need a slow engine read for a single
-    /// key's value. Ranges and copied values are covered by [`Operation::is_expensive`].
+    /// key's value. Ranges and copied values are covered by [`StateReader::is_expensive`].
     pub fn may_read_slowly(&self, op: &Operation) -> bool {
         let core = self.shared.core();
         core.engine.has_slow_reads()
@@ -368,6 +388,30 @@ impl StateReader {
                 result => return result,
             }
         }
+    }
+}
+
+/// Counts the keys of a request's ranges, for as long as they are few.
+#[derive(Default)]
+struct FewKeys {
+    keys: usize,
+    bytes: usize,
+}
+
+impl FewKeys {
+    const KEYS_MAX: usize = 128;
+    const BYTES_MAX: usize = 32 << 10;
+
+    /// Adds the keys of a range, and returns whether they are still few. The keys of an earlier revision never are,
+    /// because they are found among all deleted ones.
+    fn include(&mut self, core: &Core, keys: &KeyRange, revision: Revision) -> bool {
+        let published = core.published.read();
+        let mut found = published.index.range(keys, None, published.index.revision, Deleted::Skip);
+        revision == 0
+            && found.all(|(key, _)| {
+                (self.keys, self.bytes) = (self.keys + 1, self.bytes + key.len());
+                self.keys <= Self::KEYS_MAX && self.bytes <= Self::BYTES_MAX
+            })
     }
 }
 

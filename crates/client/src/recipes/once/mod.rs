@@ -1,0 +1,163 @@
+//! A job that runs once per period, on one of several machines.
+//!
+//! Each machine works out the period from its own clock, the one that its scheduler reads too. So machines that
+//! start the job at the same time of day agree on the period, however far their clocks are apart. The runner holds
+//! the lock of the job's name, and records its run in the key `<name>.last-run`.
+//!
+//! Start with [`LockRequest::once_per`](crate::requests::LockRequest::once_per).
+
+mod period;
+mod record;
+
+use std::{future::Future, time::Duration};
+
+use bytes::Bytes;
+use chrono::{DateTime, FixedOffset, Local, TimeDelta};
+use quorate_types::{CallOptions, Error, KeyRange, Level, LockMode, Put, Range, error::printable};
+
+use self::period::Period;
+pub use self::record::{LastRun, RunState};
+use super::{
+    LockOptions, Recipes, Tenure,
+    backoff::{Backoff, can_heal},
+    lock::check_name,
+};
+use crate::api::Api;
+
+/// A success that lies this far in the future, and more than a period, shows that a clock is wrong.
+const SKEW_MAX: TimeDelta = TimeDelta::minutes(15);
+
+/// Reads the last run of the job `name`. Returns `None` if it has never run.
+///
+/// # Errors
+/// `Invalid` for an empty name, or if the key holds other data; any error from a linearizable read.
+pub async fn last_run<A: Api>(api: &A, name: &Bytes, options: CallOptions) -> Result<Option<LastRun>, Error> {
+    check_name(name)?;
+    let range = Range::new(KeyRange::key(key_of(name)));
+    let found = api.range_with(range, Level::Linearizable.into(), options).await?.result.kvs.pop();
+    let foreign =
+        |key| Error::Invalid(format!("{key} is not the record of a run: delete it, or rename the lock"));
+    found.map(|kv| LastRun::decode(&kv.value).ok_or_else(|| foreign(printable(&kv.key)))).transpose()
+}
+
+/// The record is not under `<name>/`, because etcd's clients wait for every key there.
+fn key_of(name: &[u8]) -> Bytes {
+    [name, b".last-run"].concat().into()
+}
+
+fn now() -> DateTime<FixedOffset> {
+    Local::now().fixed_offset()
+}
+
+/// One machine's try to run the job, for the period in which the try began.
+#[doc(hidden)]
+pub struct Turn {
+    name: Bytes,
+    value: Bytes,
+    period: Period,
+    began: DateTime<FixedOffset>,
+}
+
+/// Whether the job has yet to succeed in a period.
+#[doc(hidden)]
+pub enum Due {
+    Yes(Option<LastRun>),
+    No(LastRun),
+}
+
+impl Turn {
+    /// # Errors
+    /// `Invalid` unless the period is a whole number of seconds, and at least one.
+    pub fn begin(options: &LockOptions, period: Duration) -> Result<Turn, Error> {
+        let (name, value) = (options.name.clone(), options.value.clone());
+        Ok(Turn { name, value, period: Period::new(period)?, began: now() })
+    }
+
+    /// # Errors
+    /// Those of [`last_run`]. `Invalid` if a clock is so wrong that the job would be skipped for several periods.
+    pub async fn is_due<A: Api>(&self, api: &A) -> Result<Due, Error> {
+        let last = last_run(api, &self.name, CallOptions::default()).await?;
+        let Some((success, run)) = last.as_ref().and_then(|run| Some((run.last_success?, run))) else {
+            return Ok(Due::Yes(last));
+        };
+        if success - now() > self.period.length().max(SKEW_MAX) {
+            return Err(Error::Invalid(format!(
+                "the job last succeeded at {success}, but this machine's clock shows {}: correct the clock that is \
+                 wrong, and if it was the runner's, delete the key {}",
+                now(),
+                printable(&key_of(&self.name))
+            )));
+        }
+        let is_done = self.period.number_of(success) >= self.period.number_of(self.began);
+        Ok(if is_done { Due::No(run.clone()) } else { Due::Yes(last) })
+    }
+
+    /// Records that the job starts under `tenure`. `last` is what [`Turn::is_due`] has found under it.
+    ///
+    /// # Errors
+    /// `LockLost`, or a refusal of the write.
+    pub async fn start<A: Api>(&self, tenure: &Tenure<A>, last: Option<LastRun>) -> Result<LastRun, Error> {
+        let last_success = last.and_then(|last| last.last_success);
+        let run = LastRun::begin(tenure.token(), self.value.clone(), now(), last_success);
+        self.record(tenure, &run).await.map(|()| run)
+    }
+
+    /// Records how the job has ended.
+    ///
+    /// # Errors
+    /// The same as for [`Turn::start`].
+    pub async fn finish<A: Api>(
+        &self,
+        tenure: &Tenure<A>,
+        run: LastRun,
+        succeeded: bool,
+    ) -> Result<(), Error> {
+        self.record(tenure, &run.end(now(), succeeded.then_some(self.began))).await
+    }
+
+    /// Writes the record, and tries again for as long as the lock is held.
+    async fn record<A: Api>(&self, tenure: &Tenure<A>, run: &LastRun) -> Result<(), Error> {
+        let (api, mut backoff) = (tenure.api(), Backoff::default());
+        let put = Put { key: key_of(&self.name), value: run.encode(), ..Put::default() };
+        loop {
+            let options = CallOptions { guards: vec![tenure.guard()], ..CallOptions::default() };
+            match api.put_with(put.clone(), options).await {
+                Err(lost @ Error::LockLost { .. }) => return Err(lost),
+                Err(error) if can_heal(&error, api.fails_over()) && tenure.is_held() => {
+                    backoff.pause(api, &error).await;
+                }
+                written => return written.map(drop),
+            }
+        }
+    }
+}
+
+/// Implements [`LockRequest::once_per`](crate::requests::LockRequest::once_per).
+pub(crate) async fn run<A: Api, T, E: From<Error>, W: Future<Output = Result<T, E>>>(
+    api: &A,
+    options: LockOptions,
+    period: Duration,
+    work: impl FnOnce(Tenure<A>) -> W,
+) -> Result<Option<T>, E> {
+    if options.mode != LockMode::Exclusive {
+        return Err(Error::Invalid(format!("once_per needs an exclusive lock, not {}", options.mode)).into());
+    }
+    let turn = Turn::begin(&options, period)?;
+    if let Due::No(_) = turn.is_due(api).await? {
+        return Ok(None);
+    }
+    let guard = api.lock_with(options).await?;
+    let tenure = guard.tenure();
+    let outcome = async {
+        let Due::Yes(last) = turn.is_due(api).await? else { return Ok(None) };
+        let run = turn.start(&tenure, last).await?;
+        let output =
+            tenure.run(async { work(tenure.clone()).await }).await.ok_or_else(|| tenure.lost_error())?;
+        let recorded = turn.finish(&tenure, run, output.is_ok()).await;
+        let output = output?;
+        Ok(recorded.map(|()| Some(output))?)
+    };
+    let outcome = outcome.await;
+    guard.end().await;
+    outcome
+}

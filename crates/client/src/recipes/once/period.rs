@@ -1,0 +1,74 @@
+//! Divides the calendar into periods.
+
+use std::time::Duration;
+
+use chrono::{DateTime, FixedOffset, TimeDelta};
+use quorate_types::Error;
+
+/// Periods are counted from the first Monday of 1970, so that a week begins on a Monday.
+const ORIGIN_SECONDS: i64 = 4 * 24 * 3600;
+
+/// Periods up to this length follow UTC, so that they go on during the hour that repeats in autumn. Longer ones follow
+/// local time, so that a job at a fixed time of day stays in its period when the clocks change.
+const UTC_SECONDS_MAX: i64 = 3600;
+
+#[derive(Clone, Copy)]
+pub(super) struct Period {
+    seconds: u32,
+}
+
+impl Period {
+    pub fn new(length: Duration) -> Result<Period, Error> {
+        match u32::try_from(length.as_secs()) {
+            Ok(seconds @ 1..) if length.subsec_nanos() == 0 => Ok(Period { seconds }),
+            _ => Err(Error::Invalid(format!(
+                "the period is {}: it must be a whole number of seconds, from 1s to 100 years",
+                humantime::format_duration(length)
+            ))),
+        }
+    }
+
+    pub fn length(self) -> TimeDelta {
+        TimeDelta::seconds(self.seconds.into())
+    }
+
+    /// The number of the period that contains `time`.
+    pub fn number_of(self, time: DateTime<FixedOffset>) -> i64 {
+        let length = i64::from(self.seconds);
+        let offset = if length > UTC_SECONDS_MAX { time.offset().local_minus_utc() } else { 0 };
+        (time.timestamp() + i64::from(offset) - ORIGIN_SECONDS).div_euclid(length)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn periods_between(period: &str, first: &str, second: &str) -> i64 {
+        let period = Period::new(humantime::parse_duration(period).unwrap()).unwrap();
+        period.number_of(second.parse().unwrap()) - period.number_of(first.parse().unwrap())
+    }
+
+    #[test]
+    fn a_day_begins_at_local_midnight_and_a_week_on_monday() {
+        assert_eq!(periods_between("1d", "2027-01-04T00:00:00+09:00", "2027-01-04T23:59:59-08:00"), 0);
+        assert_eq!(periods_between("1d", "2027-01-04T23:59:59+01:00", "2027-01-05T00:00:00+01:00"), 1);
+        assert_eq!(periods_between("7d", "2027-01-04T00:00:00Z", "2027-01-10T23:59:59Z"), 0);
+        assert_eq!(periods_between("7d", "2027-01-03T23:59:59Z", "2027-01-04T00:00:00Z"), 1);
+    }
+
+    #[test]
+    fn daylight_saving_time_neither_skips_nor_repeats_a_run() {
+        // Both of these midnights in London are on the same day in UTC.
+        assert_eq!(periods_between("1d", "2027-03-28T00:00:00+00:00", "2027-03-29T00:00:00+01:00"), 1);
+        assert_eq!(periods_between("1d", "2027-10-31T02:30:00+02:00", "2027-10-31T02:30:00+01:00"), 0);
+        assert_eq!(periods_between("1h", "2027-10-31T02:30:00+02:00", "2027-10-31T02:30:00+01:00"), 1);
+    }
+
+    #[test]
+    fn a_period_is_a_whole_number_of_seconds() {
+        for millis in [0, 500, 1500, u64::MAX] {
+            assert!(Period::new(Duration::from_millis(millis)).is_err(), "{millis}");
+        }
+    }
+}
