@@ -117,9 +117,12 @@ Examples:
 
 pub(super) const LOCK: &str = "\
 COMMAND runs in its own process group while the lock is held, with QUORATE_LOCK_KEY and \
-QUORATE_FENCING_TOKEN in its environment. If the lock is about to expire, or if quorate is \
-stopped, killed or told to terminate, the group gets SIGTERM and then SIGKILL, before \
-another client can acquire the lock.
+QUORATE_FENCING_TOKEN in its environment. If the lock is being lost, or if quorate is \
+stopped, killed or told to terminate, COMMAND and all that it has started get SIGTERM. SIGKILL follows after \
+--kill-after, and before the lock expires. If the lock is revoked, they are killed at once.
+
+With --once-per, the first host that tries in a period runs COMMAND. The others wait for it, and then say so and exit \
+with 0. If COMMAND fails or its host dies, the next host runs it.
 
 When COMMAND exits, the lock stays held for the processes that it left running. After --grace they get \
 SIGTERM, and 3 s later SIGKILL. A process that reads a pipe, such as gzip in `tee >(gzip > FILE)`, may go on \
@@ -136,6 +139,7 @@ within --wait, 3 if the lock was lost, the service is unhealthy or the cluster c
 
 Examples:
   quorate lock backup -- ./backup.sh
+  quorate lock nightly --once-per 1d -- ./report.sh
   quorate lock backup --wait 0s --busy-exit-code 75 -- ./backup.sh
   quorate lock backup --health pg_isready --health-external -- ./backup.sh
   quorate lock reports --permits 3 --ttl 30s -- ./report.sh

@@ -45,7 +45,7 @@ pub use self::{
     context::Context,
     credentials::SECRET_VARIABLES,
     failure::Failure,
-    lock::{health::run_health_check, supervisor},
+    lock::{health::run_health_check, job::supervisor},
 };
 
 impl ClientCommand {

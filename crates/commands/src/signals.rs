@@ -31,9 +31,31 @@ const TERMINATING: [(Signal, &str); 11] = [
     (Signal::PROF, "SIGPROF"),
 ];
 
+/// The default time between SIGTERM and SIGKILL for a child.
+pub(crate) const GRACE: Duration = Duration::from_secs(10);
+
+/// A signal and its name.
+pub(crate) type Wanted = (Signal, &'static str);
+
+/// The signals that programs take as an order to reload or to reopen their files.
+const FORWARDABLE: [Wanted; 5] = [
+    (Signal::HUP, "SIGHUP"),
+    (Signal::QUIT, "SIGQUIT"),
+    (Signal::USR1, "SIGUSR1"),
+    (Signal::USR2, "SIGUSR2"),
+    (Signal::WINCH, "SIGWINCH"),
+];
+
+/// Parses the name of a signal that can be passed on to a command, such as `HUP` or `SIGHUP`.
+pub(crate) fn forwardable(text: &str) -> Result<Wanted, String> {
+    let name = text.to_uppercase();
+    let is_named = |(_, known): &Wanted| *known == name || known.strip_prefix("SIG") == Some(&name);
+    FORWARDABLE.into_iter().find(is_named).ok_or_else(|| "expected HUP, QUIT, USR1, USR2 or WINCH".to_owned())
+}
+
 /// A signal listener. Once it is created, the signals that it handles no longer terminate the process.
 pub struct Signals {
-    received: Vec<(&'static str, unix::Signal)>,
+    received: Vec<(Wanted, unix::Signal)>,
     /// The time at which [`Signals::next`] last returned.
     last: Option<Instant>,
 }
@@ -47,25 +69,48 @@ impl Signals {
     /// Receives every catchable signal that would terminate the process, except for SIGHUP if the
     /// process was started with SIGHUP ignored, as under `nohup`.
     pub fn all() -> io::Result<Signals> {
+        Signals::all_but(&[])
+    }
+
+    /// Like [`Signals::all`], but the signals in `others` do nothing unless another listener receives them.
+    pub(crate) fn all_but(others: &[Wanted]) -> io::Result<Signals> {
         let hangup_ignored = is_signal_ignored(Signal::HUP);
-        Signals::receive(|signal| signal != Signal::HUP || !hangup_ignored)
+        // The handlers stay installed after the listener is dropped.
+        Signals::of(others)?;
+        let is_other = |signal| others.iter().any(|(other, _)| *other == signal);
+        Signals::receive(|signal| !is_other(signal) && (signal != Signal::HUP || !hangup_ignored))
+    }
+
+    /// Receives the signals that stop a process group if one of its processes uses the terminal from the background.
+    pub(crate) fn of_terminal_access() -> io::Result<Signals> {
+        Signals::of(&[(Signal::TTIN, "SIGTTIN"), (Signal::TTOU, "SIGTTOU")])
     }
 
     /// Receives the terminating signals for which `wanted` returns true.
     pub fn receive(wanted: impl Fn(Signal) -> bool) -> io::Result<Signals> {
-        let mut received = Vec::new();
-        let terminating = TERMINATING.iter().chain(OWN_TERMINATING_SIGNALS);
-        for &(signal, name) in terminating.filter(|(signal, _)| wanted(*signal)) {
-            received.push((name, unix::signal(SignalKind::from_raw(signal.as_raw()))?));
+        Signals::of(TERMINATING.iter().chain(OWN_TERMINATING_SIGNALS).filter(|(signal, _)| wanted(*signal)))
+    }
+
+    pub(crate) fn of<'a>(wanted: impl IntoIterator<Item = &'a Wanted>) -> io::Result<Signals> {
+        let mut received: Vec<(Wanted, _)> = Vec::new();
+        for &(signal, name) in wanted {
+            if received.iter().all(|((other, _), _)| *other != signal) {
+                received.push(((signal, name), unix::signal(SignalKind::from_raw(signal.as_raw()))?));
+            }
         }
         Ok(Signals { received, last: None })
+    }
+
+    /// Waits for the next signal, even if it repeats the last one. Cancel-safe.
+    pub(crate) async fn next_of_any(&mut self) -> Wanted {
+        poll_fn(|cx| self.poll_next(cx)).await
     }
 
     /// Waits for the next signal, and returns its name. Skips signals that merely repeat the last
     /// one. Cancel-safe.
     pub async fn next(&mut self) -> &'static str {
         loop {
-            let name = poll_fn(|cx| self.poll_next(cx)).await;
+            let (_, name) = self.next_of_any().await;
             if self.last.is_none_or(|last| last.elapsed() >= REPEAT_INTERVAL) {
                 self.last = Some(Instant::now());
                 return name;
@@ -73,10 +118,10 @@ impl Signals {
         }
     }
 
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<&'static str> {
-        for (name, signal) in &mut self.received {
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Wanted> {
+        for (wanted, signal) in &mut self.received {
             if signal.poll_recv(cx).is_ready() {
-                return Poll::Ready(name);
+                return Poll::Ready(*wanted);
             }
         }
         Poll::Pending

@@ -10,17 +10,16 @@ use std::{
 use futures::StreamExt;
 use quorate_client::api::WatchApi;
 use quorate_types::{Error, Revision, Watch, WatchEvent, WatchUpdate};
-use rustix::process::{Pid, kill_process};
+use rustix::process::{Pid, Signal, kill_process};
 use tokio::{task::spawn_blocking, time::sleep};
 
 use super::{
     Context, Failure,
     args::{OutputForm, WatchArgs},
     credentials::withhold,
-    lock::child::{GRACE, terminate},
     note,
     output::{self, EventObject, ProgressObject},
-    signals::Signals,
+    signals::{GRACE, Signals},
 };
 
 /// Maximum size of a key or value in a command's environment, in bytes, because operating systems
@@ -140,16 +139,21 @@ async fn run_command(
     let (exit, interrupted) = tokio::select! {
         exit = &mut exit => (exit, false),
         _ = signals.next() => {
-            let give_up = async {
-                tokio::select! {
-                    () = sleep(GRACE) => {}
-                    _ = signals.next() => {}
+            // Fails only if the command has just exited.
+            let _ = kill_process(pid, Signal::TERM);
+            let exited = tokio::select! {
+                exit = &mut exit => Some(exit),
+                () = sleep(GRACE) => None,
+                _ = signals.next() => None,
+            };
+            match exited {
+                Some(exit) => (exit, true),
+                None => {
+                    let _ = kill_process(pid, Signal::KILL);
+                    note("sent SIGKILL to the command: still running after SIGTERM");
+                    (exit.await, true)
                 }
-            };
-            let send = |signal| {
-                let _ = kill_process(pid, signal);
-            };
-            (terminate(&mut exit, send, give_up).await, true)
+            }
         }
     };
     let status = exit.map_err(io::Error::other).flatten().map_err(failed)?;

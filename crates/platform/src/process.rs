@@ -2,7 +2,10 @@
 
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::{
+    io::Errno,
+    process::{Pid, Signal, kill_process, test_kill_process},
+};
 
 /// A process, as it was when it was looked up. The methods read its current state.
 #[derive(Clone, Debug)]
@@ -16,6 +19,8 @@ pub struct Process {
     pub parent: Option<Pid>,
     /// The process group, if this process can see its leader.
     pub group: Option<Pid>,
+    /// The session, if this process can see its leader.
+    pub session: Option<Pid>,
     /// Whether the process has exited, and waits for its parent to reap it. macOS does not list such processes.
     pub is_zombie: bool,
     /// Whether all threads have exited. Until then, a zombie still holds its files and ports.
@@ -37,6 +42,11 @@ impl Process {
     /// Sends a signal. A process that has exited, or that belongs to another user, does not get it.
     pub fn signal(&self, signal: Signal) {
         let _ = kill_process(self.pid, signal);
+    }
+
+    /// Whether this process lacks the permission to send a signal to the other, which has another user.
+    pub fn refuses_signals(&self) -> bool {
+        test_kill_process(self.pid) == Err(Errno::PERM)
     }
 
     /// Whether the environment has a variable of this name.

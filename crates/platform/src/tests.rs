@@ -27,7 +27,7 @@ fn a_process_is_described_until_it_is_reaped() -> io::Result<()> {
     assert_eq!(process.arguments(), ["sh", "-c", "echo started; read line"]);
     assert!(!process.has_variable("MAR"));
     assert!(process.resident_bytes() > Some(0));
-    assert!(Process::in_session().iter().any(|other| (other.pid, other.started) == (pid, process.started)));
+    assert!(Process::all().iter().any(|other| (other.pid, other.started) == (pid, process.started)));
 
     process.signal(Signal::STOP);
     let deadline = Instant::now() + Duration::from_secs(60);

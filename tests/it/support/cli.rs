@@ -94,7 +94,7 @@ impl Watchdog {
     pub fn over(pid: u32) -> Watchdog {
         let (finished, waits) = std::sync::mpsc::sync_channel(1);
         let thread = std::thread::spawn(move || {
-            let late = waits.recv_timeout(HANG_TIMEOUT).is_err();
+            let late = waits.recv_timeout(HANG_TIMEOUT) == Err(std::sync::mpsc::RecvTimeoutError::Timeout);
             if late {
                 super::cluster::signal(pid, rustix::process::Signal::KILL);
             }

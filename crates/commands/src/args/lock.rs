@@ -5,6 +5,7 @@ use std::{ffi::OsString, num::NonZeroU32, time::Duration};
 use clap::{Args, Subcommand, builder::NonEmptyStringValueParser};
 
 use super::parsers::positive_duration;
+use crate::signals::{self, GRACE, Wanted};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
@@ -25,6 +26,11 @@ pub struct LockArgs {
     /// Value stored with the lock and shown by `lock inspect`.
     #[arg(long, value_name = "VALUE")]
     pub value: Option<OsString>,
+    /// Run COMMAND only if it has not yet succeeded in this period, on any host. A day (1d) begins at midnight, by
+    /// this host's clock.
+    #[arg(long, value_parser = positive_duration, value_name = "PERIOD")]
+    #[arg(conflicts_with_all = ["shared", "permits"])]
+    pub once_per: Option<Duration>,
     #[command(flatten)]
     pub hold: HoldArgs,
 }
@@ -32,7 +38,7 @@ pub struct LockArgs {
 /// Subcommands of `lock`.
 #[derive(Debug, Subcommand)]
 pub enum LockCommand {
-    /// Show the holders and waiters of a lock; exit code 1 if there are none.
+    /// Show the holders and waiters of a lock, and its last run; exit code 1 if nobody holds it.
     Inspect {
         /// Name of the lock.
         #[arg(value_name = "NAME")]
@@ -56,12 +62,25 @@ pub struct HoldArgs {
     /// get more time while they work.
     #[arg(long, value_parser = super::parsers::duration, default_value = "10s", value_name = "TIME")]
     pub grace: Duration,
+    /// Time between SIGTERM and SIGKILL when COMMAND is interrupted [default: 10s, or --grace if that is longer]
+    #[arg(long, value_parser = super::parsers::duration, value_name = "TIME")]
+    pub kill_after: Option<Duration>,
+    /// Pass these signals on to COMMAND, and keep the lock: HUP, QUIT, USR1, USR2 or WINCH.
+    #[arg(long, value_parser = signals::forwardable, value_delimiter = ',', value_name = "SIGNAL,…")]
+    pub forward_signal: Vec<Wanted>,
     /// Command to run while holding the lock. Without one, print the key and token, and hold the
     /// lock until interrupted.
     #[arg(last = true, value_name = "COMMAND")]
     pub command: Vec<OsString>,
     #[command(flatten)]
     pub health: HealthArgs,
+}
+
+impl HoldArgs {
+    /// The time between SIGTERM and SIGKILL while the lock can be renewed.
+    pub fn time_to_exit(&self) -> Duration {
+        self.kill_after.unwrap_or(self.grace.max(GRACE))
+    }
 }
 
 /// Options that tie a lock to the health of a service.
@@ -126,6 +145,9 @@ pub struct GuardLockedArgs {
     /// Time to live of the lock.
     #[arg(long, value_parser = super::parsers::duration, value_name = "TIME")]
     pub ttl: Duration,
+    /// Longest time between SIGTERM and SIGKILL.
+    #[arg(long, value_parser = super::parsers::duration, default_value = "10s", value_name = "TIME")]
+    pub kill_after: Duration,
     /// Process group of the command.
     #[arg(long, value_name = "PID")]
     pub group: i32,

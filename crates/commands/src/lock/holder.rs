@@ -1,20 +1,29 @@
 //! Holds a lock until the command exits or, without a command, until a signal arrives. With `--http`, acquires
 //! the lock again each time it is lost.
 
-use std::{io, process::ExitCode, time::Duration};
+use std::{future::pending, io, process::ExitCode, time::Duration};
 
+use futures::FutureExt;
 use quorate_client::{
     Client,
-    recipes::{LockGuard, LockOptions},
+    recipes::{
+        LockGuard, LockOptions,
+        once::{Due, Turn},
+    },
 };
 use quorate_types::{Error, Guard, Held};
+use rustix::process::Signal;
 use tokio::time::sleep;
 
 use super::{
     acquire::{Missed, Request},
-    child::{self, Exit, Interruption},
     health::{Health, unhealthy},
     http::LeaderEndpoint,
+    job::{
+        self, Exit, Interruption,
+        terminal::{Terminal, die_of_ctrl_c},
+    },
+    last_run,
 };
 use crate::{
     Context, Failure,
@@ -28,17 +37,26 @@ use crate::{
 /// The pause between a loss and the next campaign. It bounds how often the command is restarted.
 const CAMPAIGN_PAUSE: Duration = Duration::from_millis(250);
 
-/// Runs `lock` or `elect`.
+/// Runs `lock` or `elect`. With a `turn`, the command runs only if it is due.
 pub(super) async fn hold(
     context: &mut Context<'_>,
     options: LockOptions,
     args: HoldArgs,
     endpoint: Option<LeaderEndpoint>,
+    turn: Option<Turn>,
 ) -> Result<ExitCode, Failure> {
     let service = Service { health: Health::new(&args), endpoint };
-    let mut holder = Holder { context, options, args: &args, signals: Signals::all()?, service };
+    let signals = Signals::all_but(&args.forward_signal)?;
+    let mut interrupt = Signals::receive(|signal| signal == Signal::INT)?;
+    let mut holder = Holder { context, options, args: &args, signals, service, turn, took_ctrl_c: false };
     let outcome = holder.run().await;
+    let took_ctrl_c = holder.took_ctrl_c;
     holder.close().await;
+    // Without a command, Ctrl-C is the regular way to release the lock.
+    let got_ctrl_c = !args.command.is_empty() && interrupt.next().now_or_never().is_some();
+    if outcome.is_ok() && (took_ctrl_c || got_ctrl_c && Terminal::open().is_own()) {
+        die_of_ctrl_c(took_ctrl_c);
+    }
     outcome
 }
 
@@ -56,12 +74,21 @@ struct Holder<'a, 'c> {
     args: &'a HoldArgs,
     signals: Signals,
     service: Service<'a>,
+    turn: Option<Turn>,
+    /// Whether Ctrl-C has reached only the command.
+    took_ctrl_c: bool,
 }
 
 impl<'a> Holder<'a, '_> {
     async fn run(&mut self) -> Result<ExitCode, Failure> {
         // A listener of its own remembers a signal that `self.signals` has spent on hurrying a command's end.
-        let mut told_to_stop = Signals::all()?;
+        let mut told_to_stop = Signals::all_but(&self.args.forward_signal)?;
+        if let Some(turn) = &self.turn
+            && let Due::No(run) = turn.is_due(&self.context.client).await?
+        {
+            last_run::report_skip(&run);
+            return Ok(ExitCode::SUCCESS);
+        }
         loop {
             let guard = match self.request().acquire().await {
                 Ok(guard) => guard,
@@ -85,10 +112,15 @@ impl<'a> Holder<'a, '_> {
         self.service.endpoint.is_some()
     }
 
+    /// A job that another host is running is no failure.
+    fn busy_exit_code(&self) -> Option<u8> {
+        self.args.busy_exit_code.or(self.turn.as_ref().map(|_| 0))
+    }
+
     fn request(&mut self) -> Request<'_, 'a> {
         Request {
             outlasts_outages: self.campaigns_again(),
-            confirms_busy: self.args.busy_exit_code.is_some(),
+            confirms_busy: self.busy_exit_code().is_some(),
             client: &self.context.client,
             options: &self.options,
             signals: &mut self.signals,
@@ -98,7 +130,7 @@ impl<'a> Holder<'a, '_> {
 
     /// Says why the lock was not acquired, and returns the exit code.
     fn report(&self, missed: Missed) -> Result<ExitCode, Failure> {
-        match (missed, self.args.busy_exit_code) {
+        match (missed, self.busy_exit_code()) {
             (Missed::Failed(failure), _) => Err(failure),
             (Missed::Interrupted(signal), _) => {
                 note(format_args!("interrupted by {signal} while waiting for the lock"));
@@ -110,7 +142,10 @@ impl<'a> Holder<'a, '_> {
                 Err(Error::deadline("the cluster to say whether the lock is free").into())
             }
             (Missed::Busy | Missed::Unanswered, code) => {
-                note("timed out waiting for the lock");
+                note(match self.turn {
+                    Some(_) => "skipped: another host is running the command",
+                    None => "timed out waiting for the lock",
+                });
                 Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
             }
         }
@@ -118,10 +153,22 @@ impl<'a> Holder<'a, '_> {
 
     /// Runs the command under the lock, and then releases the lock, even if the command has failed.
     async fn hold(&mut self, guard: LockGuard<Client>) -> Result<End, Failure> {
-        let exit = match self.args.command.is_empty() {
-            true => self.hold_until_signal(&guard).await,
-            false => self.run_command(&guard).await,
+        let held = async {
+            match self.args.command.is_empty() {
+                true => self.hold_until_signal(&guard).await,
+                false => self.run_if_due(&guard).await,
+            }
         };
+        // This marks the lock as lost as soon as its entry is gone.
+        let watched = async {
+            guard.tenure().run(pending::<()>()).await;
+            pending().await
+        };
+        let exit = tokio::select! {
+            exit = held => exit,
+            never = watched => never,
+        };
+        self.took_ctrl_c = matches!(exit, Ok(Exit::CtrlC));
         let Guard { owner_key, fencing_token: token } = guard.guard();
         let released = self.release(guard).await;
         Ok(match (exit?, released, &self.service.health) {
@@ -135,11 +182,11 @@ impl<'a> Holder<'a, '_> {
                 }
                 End::Lost(Failure::lock_lost(&Error::LockLost { owner_key, token, current_token: 0 }))
             }
-            (Exit::Code(code), released, _) => {
+            (exit, released, _) => {
                 if let Err(error) = released {
                     note(format_args!("cannot release the lock, so it will expire: {error}"));
                 }
-                End::Finished(ExitCode::from(code))
+                End::Finished(exit.code().map_or(ExitCode::FAILURE, ExitCode::from))
             }
         })
     }
@@ -149,12 +196,35 @@ impl<'a> Holder<'a, '_> {
         let lost = guard.lost();
         Ok(tokio::select! {
             () = lost.cancelled() => Exit::LockLost,
-            interruption = self.service.monitor(guard) => match interruption {
-                Interruption::Unhealthy => Exit::Unhealthy,
-                _ => Exit::LockLost,
-            },
+            () = self.service.unhealthy(guard) => Exit::Unhealthy,
             _ = self.signals.next() => Exit::Code(0),
         })
+    }
+
+    /// Runs the command. With `--once-per`, records the run, or skips it if another host has just succeeded.
+    async fn run_if_due(&mut self, guard: &LockGuard<Client>) -> Result<Exit, Failure> {
+        let Some(turn) = self.turn.take() else { return self.run_command(guard).await };
+        let tenure = guard.tenure();
+        let run = match turn.is_due(&self.context.client).await? {
+            Due::Yes(last) => turn.start(&tenure, last).await?,
+            Due::No(run) => {
+                last_run::report_skip(&run);
+                return Ok(Exit::Code(0));
+            }
+        };
+        let exit = self.run_command(guard).await;
+        // A command that exits with 0 on SIGTERM has not done its work.
+        let succeeded = matches!(exit, Ok(Exit::Code(0)));
+        if succeeded || guard.is_held() {
+            let recorded = turn.finish(&tenure, run, succeeded).await;
+            if let Some(error) = recorded.err().filter(|_| succeeded) {
+                let why = format!(
+                    "the command succeeded, but it may run again, because that was not recorded: {error}"
+                );
+                return Err(Failure::new(3, why));
+            }
+        }
+        exit
     }
 
     async fn run_command(&mut self, guard: &LockGuard<Client>) -> Result<Exit, Failure> {
@@ -164,11 +234,11 @@ impl<'a> Holder<'a, '_> {
                 biased;
                 // If this process was paused, the supervisor has ended the command. That is a loss, and must not
                 // pass for the command's own exit.
-                () = child::expiring(guard), if campaigns_again => Interruption::LockExpiring,
-                interruption = self.service.monitor(guard) => interruption,
+                () = job::expiring(guard), if campaigns_again => Interruption::LockExpiring,
+                () = self.service.unhealthy(guard) => Interruption::Unhealthy,
             }
         };
-        child::run_locked(self.args, self.context.global.output, guard, &mut self.signals, monitor).await
+        job::run_locked(self.args, self.context.global.output, guard, &mut self.signals, monitor).await
     }
 
     async fn release(&mut self, guard: LockGuard<Client>) -> Result<(), Error> {
@@ -201,25 +271,17 @@ struct Service<'a> {
 }
 
 impl Service<'_> {
-    /// Announces the leadership until the service is unhealthy or the leadership ends. Dropping the future
-    /// ends the announcement too, so the endpoint stops answering with 200 before the lock is released.
-    async fn monitor(&mut self, guard: &LockGuard<Client>) -> Interruption {
-        let tenure = guard.tenure();
-        let healthy = async {
-            if let Some(health) = &mut self.health
-                && !health.is_external
-                && !health.started().await
-            {
-                return Interruption::Unhealthy;
-            }
-            let _announcement = self.endpoint.as_ref().map(|endpoint| endpoint.announce(tenure.clone()));
-            unhealthy(self.health.as_mut()).await;
-            Interruption::Unhealthy
-        };
-        match self.endpoint {
-            Some(_) => tenure.run(healthy).await.unwrap_or(Interruption::LockExpiring),
-            None => healthy.await,
+    /// Announces the leadership, and resolves when the service is unhealthy. Dropping the future ends the
+    /// announcement too, so the endpoint stops answering with 200 before the lock is released.
+    async fn unhealthy(&mut self, guard: &LockGuard<Client>) {
+        if let Some(health) = &mut self.health
+            && !health.is_external
+            && !health.started().await
+        {
+            return;
         }
+        let _announcement = self.endpoint.as_ref().map(|endpoint| endpoint.announce(guard.tenure()));
+        unhealthy(self.health.as_mut()).await;
     }
 }
 

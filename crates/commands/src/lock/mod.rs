@@ -1,25 +1,25 @@
 //! `lock`, `elect` and `observe`.
 //!
-//! `acquire` waits for a lock, and `holder` holds it while `child` runs the command. `health` runs the checks
-//! of `--health`, and `http` answers for `--http`.
+//! `acquire` waits for a lock, and `holder` holds it while `job` runs the command. `health` runs the checks
+//! of `--health`, `http` answers for `--http`, and `last_run` describes a run of `--once-per`.
 
 mod acquire;
-pub mod child;
-pub mod descendants;
 pub mod health;
 mod holder;
 mod http;
-pub mod leftovers;
-pub mod supervisor;
-pub mod terminal;
+pub mod job;
+pub mod last_run;
 
 use std::{ffi::OsString, io, os::unix::ffi::OsStringExt, process::ExitCode};
 
 use futures::StreamExt;
-use quorate_client::recipes::{LockOptions, election, lock};
-use quorate_types::{ElectionLeader, LockEntry, LockMode, LockState, Revision};
+use quorate_client::recipes::{
+    LockOptions, election, lock,
+    once::{self, Turn},
+};
+use quorate_types::{ElectionLeader, Error, LockEntry, LockMode, LockState, Revision};
 
-use self::{holder::hold, http::LeaderEndpoint};
+use self::{holder::hold, http::LeaderEndpoint, last_run::LastRunObject};
 use super::{
     Context, Failure,
     args::{ElectArgs, HoldArgs, LockArgs, LockCommand, OutputForm},
@@ -38,9 +38,14 @@ pub(super) async fn lock(context: &mut Context<'_>, args: LockArgs) -> Result<Ex
         (false, Some(permits)) => LockMode::Permits(permits),
         (false, None) => LockMode::Exclusive,
     };
+    if args.once_per.is_some() && args.hold.command.is_empty() {
+        return Err(Failure::usage("--once-per needs a command: add `-- COMMAND`"));
+    }
+    let value = args.value.or_else(|| args.once_per.and_then(|_| nix::unistd::gethostname().ok()));
     // clap requires a name unless there is a subcommand.
-    let options = options(args.name.unwrap_or_default(), mode, args.value.unwrap_or_default(), &args.hold);
-    hold(context, options, args.hold, None).await
+    let options = options(args.name.unwrap_or_default(), mode, value.unwrap_or_default(), &args.hold);
+    let turn = args.once_per.map(|period| Turn::begin(&options, period)).transpose()?;
+    hold(context, options, args.hold, None, turn).await
 }
 
 pub(super) async fn elect(context: &mut Context<'_>, args: ElectArgs) -> Result<ExitCode, Failure> {
@@ -49,7 +54,7 @@ pub(super) async fn elect(context: &mut Context<'_>, args: ElectArgs) -> Result<
         Some(address) => Some(LeaderEndpoint::bind(address).await?),
         None => None,
     };
-    hold(context, options, args.hold, endpoint).await
+    hold(context, options, args.hold, endpoint, None).await
 }
 
 fn options(name: OsString, mode: LockMode, value: OsString, hold: &HoldArgs) -> LockOptions {
@@ -61,15 +66,26 @@ async fn inspect(context: &mut Context<'_>, name: OsString) -> Result<ExitCode, 
     let name = name.into_vec().into();
     let state = lock::inspect(&context.client, &name, context.options()).await?;
     let code = success_if(!state.entries.is_empty());
+    let run = match once::last_run(&context.client, &name, context.options()).await {
+        // The key is the application's own, or this user may see only the queue.
+        Err(Error::Invalid(_) | Error::TooLarge { .. }) => None,
+        run => run?,
+    };
+    let is_held =
+        |run: &once::LastRun| state.entries.iter().any(|entry| entry.kv.create_revision == run.token);
     if context.global.output == OutputForm::Json {
+        let last_run = run.map(|run| LastRunObject::new(&run, is_held(&run)));
         let LockState { header, entries, more } = state;
         let entries = entries.into_iter().map(LockEntryObject::from).collect();
-        output::json(context.out, &AnswerObject::new(header, LockQueueObject { entries, more }))?;
+        output::json(context.out, &AnswerObject::new(header, LockQueueObject { entries, more, last_run }))?;
     } else {
         let head = ["STATE", "TOKEN", "MODE", "LEASE", "VALUE", "KEY"];
         context.print_rows(&head, state.entries.iter().map(row))?;
         if state.more {
             note(format_args!("showing the first {}; there are more", state.entries.len()));
+        }
+        if let Some(run) = run {
+            writeln!(context.out, "{}", last_run::line(&run, is_held(&run)))?;
         }
     }
     Ok(code)

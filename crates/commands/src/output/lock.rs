@@ -4,6 +4,7 @@ use quorate_types::{ElectionLeader, LeaseId, LockEntry, LockMode};
 use serde::{Serialize, Serializer, ser::SerializeStruct};
 
 use super::{BytesField, PairObject};
+use crate::lock::last_run::LastRunObject;
 
 /// The result of `lock` and `elect` without a command.
 #[derive(Serialize)]
@@ -19,15 +20,19 @@ pub struct LockQueueObject {
     pub entries: Vec<LockEntryObject>,
     /// Whether more waiters follow the last one.
     pub more: bool,
+    pub last_run: Option<LastRunObject>,
 }
 
 impl Serialize for LockQueueObject {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let mut object = serializer.serialize_struct("LockQueueObject", 3)?;
+        let mut object = serializer.serialize_struct("LockQueueObject", 4)?;
         object.serialize_field("entries", &self.entries)?;
         // The first release printed the entries under this name.
         object.serialize_field("places", &self.entries)?;
         object.serialize_field("more", &self.more)?;
+        if let Some(run) = &self.last_run {
+            object.serialize_field("last_run", run)?;
+        }
         object.end()
     }
 }

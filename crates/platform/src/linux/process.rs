@@ -11,20 +11,16 @@ use std::{
     time::Duration,
 };
 
-use nix::unistd::getsid;
 use rustix::{param::clock_ticks_per_second, process::Pid};
 
 use super::{descriptor_path, field, read_lossy, size_field};
 use crate::Process;
 
 impl Process {
-    /// Lists the processes of this session.
-    pub fn in_session() -> Vec<Process> {
-        // The session id is 0 if the session was created outside of this PID namespace.
-        let Ok(session) = getsid(None) else { return Vec::new() };
-        let read = |entry: fs::DirEntry| Stat::read(parse_pid(entry.file_name().to_str()?)?);
-        let all = fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read);
-        all.filter(|stat| stat.session == session.as_raw()).map(|stat| stat.process).collect()
+    /// Lists all processes that this one can see.
+    pub fn all() -> Vec<Process> {
+        let read = |entry: fs::DirEntry| Process::read(parse_pid(entry.file_name().to_str()?)?);
+        fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(read).collect()
     }
 
     pub(crate) fn read(pid: Pid) -> Option<Process> {
@@ -84,7 +80,6 @@ impl Process {
 /// The contents of `/proc/PID/stat`.
 struct Stat {
     process: Process,
-    session: i32,
     /// The CPU time in clock ticks, including that of reaped children.
     ticks_with_children: u64,
 }
@@ -107,13 +102,14 @@ impl Stat {
             name: name.escape_debug().to_string(),
             parent: parse_pid(fields[1]),
             group: parse_pid(fields[2]),
+            session: parse_pid(fields[3]),
             is_zombie: fields[0] == "Z",
             has_exited: matches!((fields[0], fields[17]), ("Z" | "X", "0" | "1")),
             is_stopped: fields[0] == "T",
             started,
             cpu_time: Duration::from_millis(ticks(&fields[11..=12]) * 1000 / clock_ticks_per_second()),
         };
-        Some(Stat { process, session: fields[3].parse().ok()?, ticks_with_children: ticks(&fields[11..=14]) })
+        Some(Stat { process, ticks_with_children: ticks(&fields[11..=14]) })
     }
 }
 
@@ -134,10 +130,10 @@ mod tests {
     #[test]
     fn parentheses_in_the_name_do_not_shift_the_fields() {
         let stat = "1 (a ) b (c) S 0 7 8 0 -1 4194560 100 0 0 0 250 50 3 4 20 0 9 0 12345 1 2";
-        let Stat { process, session, ticks_with_children } = Stat::parse(Pid::INIT, stat).unwrap();
+        let Stat { process, ticks_with_children } = Stat::parse(Pid::INIT, stat).unwrap();
         assert_eq!((&*process.name, process.parent, process.group), ("a ) b (c", None, Pid::from_raw(7)));
         assert_eq!((process.cpu_time, process.started), (Duration::from_secs(3), 12345));
-        assert_eq!((session, ticks_with_children), (8, 307));
+        assert_eq!((process.session, ticks_with_children), (Pid::from_raw(8), 307));
         assert!(Stat::parse(Pid::INIT, "1 (x) S 1").is_none());
     }
 

@@ -2,21 +2,16 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use nix::unistd::getsid;
 use rustix::process::{Pid, getpgid};
 use sysinfo::{DiskUsage, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
 use crate::Process;
 
 impl Process {
-    /// Lists the processes of this session.
-    pub fn in_session() -> Vec<Process> {
-        let (Ok(session), Some(system)) = (getsid(None), look(ProcessesToUpdate::All, basics())) else {
-            return Vec::new();
-        };
-        let session = sysinfo::Pid::from_u32(session.as_raw().cast_unsigned());
-        let all = system.processes().values();
-        all.filter(|process| process.session_id() == Some(session)).filter_map(convert).collect()
+    /// Lists all processes that this one can see.
+    pub fn all() -> Vec<Process> {
+        let system = look(ProcessesToUpdate::All, basics());
+        system.iter().flat_map(|system| system.processes().values()).filter_map(convert).collect()
     }
 
     pub(crate) fn read(pid: Pid) -> Option<Process> {
@@ -90,6 +85,7 @@ fn convert(process: &sysinfo::Process) -> Option<Process> {
         name: process.name().to_string_lossy().escape_debug().to_string(),
         parent: process.parent().and_then(convert_pid),
         group: getpgid(Some(pid)).ok(),
+        session: process.session_id().and_then(convert_pid),
         is_zombie: process.status() == ProcessStatus::Zombie,
         has_exited: process.status() == ProcessStatus::Zombie,
         is_stopped: process.status() == ProcessStatus::Stop,

@@ -2,7 +2,7 @@
 
 use std::{
     fs,
-    io::{BufRead, BufReader, Write},
+    io::{BufRead, BufReader},
     path::Path,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -303,28 +303,6 @@ async fn a_closed_stderr_does_not_change_the_exit_code() {
     drop(reader);
     let mut late = quorate(&cluster, &["lock", "mute", "--wait", "1s", "--", "true"]);
     assert_eq!(late.stderr(writer).status().expect("the program starts").code(), Some(1));
-}
-
-/// `script` runs the command in a new pseudo-terminal and forwards its own standard input as keystrokes.
-#[tokio::test]
-async fn a_command_under_a_lock_reads_from_the_terminal() {
-    let cluster = Cluster::three().await;
-    let program = crate::support::cli::binary();
-    let lock = format!(
-        "{} --endpoints {} lock tty -- sh -c 'read typed; echo got $typed'; read last; echo then $last",
-        program.display(),
-        cluster.endpoints().join(",")
-    );
-    let mut terminal = Command::new("script");
-    terminal.args(["-qec", &lock, "/dev/null"]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut terminal = Started(terminal.spawn().expect("`script` is installed"));
-    let mut keyboard = terminal.0.stdin.take().expect("piped");
-    let mut screen = BufReader::new(terminal.0.stdout.take().expect("piped")).lines();
-    for (typed, shown) in [("one", "got one"), ("two", "then two")] {
-        writeln!(keyboard, "{typed}").expect("typed");
-        let found = screen.by_ref().map_while(Result::ok).any(|line| line.trim_end() == shown);
-        assert!(found, "{shown:?} is not on the screen");
-    }
 }
 
 #[tokio::test]

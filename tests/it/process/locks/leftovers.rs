@@ -24,28 +24,28 @@ const STUBBORN: &str = r#"set -m; (trap '' TERM; echo $BASHPID > "$0"; exec slee
     until [ -s "$0" ]; do sleep 0.01; done"#;
 
 /// A member, and a file that scripts know as `$0`.
-struct Jobs {
-    cluster: Cluster,
-    file: PathBuf,
+pub(super) struct Jobs {
+    pub cluster: Cluster,
+    pub file: PathBuf,
     _dir: TempDir,
 }
 
 impl Jobs {
-    async fn new() -> Jobs {
+    pub async fn new() -> Jobs {
         let dir = tempfile::tempdir().expect("a directory");
         let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
         Jobs { cluster, file: dir.path().join("file"), _dir: dir }
     }
 
-    fn arguments<'a>(&'a self, command: &[&'a str], script: &'a str) -> Vec<&'a str> {
+    pub fn arguments<'a>(&'a self, command: &[&'a str], script: &'a str) -> Vec<&'a str> {
         [command, &["--", "bash", "-c", script, self.file.to_str().expect("text")]].concat()
     }
 
-    fn run(&self, command: &[&str], script: &str) -> Done {
+    pub fn run(&self, command: &[&str], script: &str) -> Done {
         self.cluster.cli(&self.arguments(command, script))
     }
 
-    fn written(&self) -> String {
+    pub fn written(&self) -> String {
         fs::read_to_string(&self.file).unwrap_or_default()
     }
 

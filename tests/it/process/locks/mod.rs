@@ -10,5 +10,8 @@ mod ends;
 mod handover;
 mod health;
 mod http;
+mod job;
 mod leftovers;
+mod once;
+mod terminal;
 mod wire;

@@ -14,17 +14,13 @@ use std::{
     time::Duration,
 };
 
-use rustix::process::{Pid, Signal, kill_process_group, setsid};
-use tokio::{io::AsyncReadExt, net::unix::pipe, task::spawn_blocking, time::sleep};
+use rustix::process::{Pid, setsid};
+use tokio::{io::AsyncReadExt, net::unix::pipe, time::sleep};
 
 use crate::{
     Failure,
     args::RunHealthCheckArgs,
-    lock::{
-        child::shell_exit_code,
-        descendants::{self, Descendants},
-        supervisor::helper,
-    },
+    lock::job::{descendants::Adoption, shell_exit_code, supervisor::helper},
     signals::Signals,
 };
 
@@ -73,26 +69,18 @@ pub async fn run_health_check(args: RunHealthCheckArgs, out: &mut dyn Write) -> 
 async fn supervise(check: &str) -> io::Result<u8> {
     let mut signals = Signals::all()?;
     setsid()?;
-    let descendants = Descendants::adopt()?;
+    let adoption = Adoption::begin()?;
     let marker = format!("QUORATE_CHECK_{}", std::process::id());
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", check]).env(&marker, "1").stdin(Stdio::null()).stdout(Stdio::null()).process_group(0);
-    let group = Pid::from_child(&shell.spawn()?);
-    let mut exit = spawn_blocking(move || descendants::wait_for(group));
-    let abandoned = async {
-        tokio::select! {
-            () = input_closed() => {}
-            _ = signals.next() => {}
-        }
-        // Fails only if the check has just exited.
-        let _ = kill_process_group(group, Signal::KILL);
-    };
-    let status = tokio::select! {
-        status = &mut exit => status,
-        () = abandoned => exit.await,
-    };
-    descendants.of_command(group, &marker).kill_all(group).await;
-    Ok(shell_exit_code(status??))
+    let check = adoption.of_command(Pid::from_child(&shell.spawn()?), &marker);
+    tokio::select! {
+        _ = check.command_exit() => check.spare_daemons(),
+        () = input_closed() => {}
+        _ = signals.next() => {}
+    }
+    check.kill_all().await;
+    Ok(check.exit_status().map_or(u8::MAX, shell_exit_code))
 }
 
 /// Resolves when the holder closes its end of standard input. It never writes to it.

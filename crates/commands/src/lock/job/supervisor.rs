@@ -7,11 +7,11 @@
 //!    is running, and then execs the command.
 //! 2. `quorate guard-locked` is the supervisor. The holder reports the deadline of the lock to it
 //!    through a pipe. If the pipe is closed, the holder has died. If the deadline is near and was
-//!    not extended, the holder has been stopped. In both cases the supervisor kills the command's
-//!    group, and then its descendants in other groups.
+//!    not extended, the holder has been stopped. In both cases the supervisor ends the command and all
+//!    its descendants.
 
 use std::{
-    ffi::{OsStr, OsString},
+    ffi::OsStr,
     fs::File,
     io::{self, PipeReader, PipeWriter, Read, Write},
     os::{
@@ -32,22 +32,20 @@ use quorate_client::{
 use quorate_platform::{descriptor_path, this_program};
 use rustix::{
     io::{FdFlags, fcntl_setfd},
-    process::{Pid, Signal, kill_process_group, test_kill_process_group},
+    process::{Pid, Signal},
 };
-use tokio::{
-    io::AsyncReadExt,
-    net::unix::pipe,
-    time::{sleep, timeout},
-};
+use tokio::{io::AsyncReadExt, net::unix::pipe, time::timeout};
 
 use super::{
-    child::{CHECK_INTERVAL, GRACE, KILL_FRACTION},
-    descendants,
+    CHECK_INTERVAL, KILL_FRACTION,
+    descendants::{Descendants, names},
+    leftovers::exit_within,
 };
 use crate::credentials::{is_secret, withhold};
 use crate::{
     Failure,
-    args::{GuardLockedArgs, OutputForm, RunLockedArgs},
+    args::{GuardLockedArgs, HoldArgs, OutputForm, RunLockedArgs},
+    note,
     signals::Signals,
 };
 
@@ -70,18 +68,14 @@ pub(crate) struct Supervised {
 
 impl Supervised {
     /// Starts a command with the lock's key and fencing token in its environment.
-    pub fn start(
-        command: &[OsString],
-        form: OutputForm,
-        guard: &LockGuard<Client>,
-    ) -> io::Result<Supervised> {
+    pub fn start(args: &HoldArgs, form: OutputForm, guard: &LockGuard<Client>) -> io::Result<Supervised> {
         let (start_rx, mut gate) = inherited_pipe()?;
         let form = form.to_possible_value().map_or_else(String::new, |form| form.get_name().to_owned());
         // The name is unique, so that a nested lock does not overwrite the variable.
         let marker = format!("{MARKER_PREFIX}{}_{}", std::process::id(), guard.token());
         let command = group_leader("run-locked")?
             .args(["--output", &form, "--start", &start_rx.as_raw_fd().to_string(), "--"])
-            .args(command)
+            .args(&args.command)
             .env("QUORATE_LOCK_KEY", OsStr::from_bytes(guard.owner_key()))
             .env("QUORATE_FENCING_TOKEN", guard.token().to_string())
             .env(&marker, "1")
@@ -92,6 +86,7 @@ impl Supervised {
         let supervisor = group_leader("guard-locked")?
             .args(["--lifeline", &reports.as_raw_fd().to_string()])
             .args(["--ttl", &format!("{}ms", guard.ttl().as_millis())])
+            .args(["--kill-after", &format!("{}ms", args.time_to_exit().as_millis())])
             .args(["--group", &group.as_raw_nonzero().to_string()])
             .args(["--marker", &marker])
             // Remove the markers, so that an enclosing lock's supervisor does not kill this supervisor.
@@ -99,7 +94,6 @@ impl Supervised {
             .envs(std::env::vars_os().filter(|(name, _)| !is_marker(name) && !is_secret(name)))
             .stdin(Stdio::null())
             .stdout(Stdio::null())
-            .stderr(Stdio::null())
             .spawn()?;
         let lifeline = pipe::Sender::from_owned_fd(lifeline.into())?;
         let supervised = Supervised { group, marker, supervisor, lifeline };
@@ -116,8 +110,8 @@ impl Supervised {
     }
 
     /// The supervisor's process id.
-    pub fn supervisor(&self) -> Pid {
-        Pid::from_child(&self.supervisor)
+    pub fn supervisor(&self) -> u32 {
+        self.supervisor.id()
     }
 
     /// Kills the supervisor once the command and its descendants have exited.
@@ -139,7 +133,7 @@ fn group_leader(subcommand: &str) -> io::Result<Command> {
 }
 
 /// Returns a command that runs a hidden subcommand of this binary.
-pub(super) fn helper(subcommand: &str) -> io::Result<Command> {
+pub(crate) fn helper(subcommand: &str) -> io::Result<Command> {
     let mut command = Command::new(this_program()?);
     withhold(&mut command).arg0("quorate").arg(subcommand);
     Ok(command)
@@ -172,17 +166,24 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     let reports = pipe::Receiver::from_file(File::open(descriptor_path(args.lifeline))?)?;
     let mut holder = Holder { reports, deadline: SystemClock.now() + args.ttl };
     holder.wait_for_failure(args.ttl / TERM_FRACTION).await;
-    let ended = async {
-        // Fails once the group is empty.
-        while test_kill_process_group(group).is_ok() {
-            sleep(CHECK_INTERVAL).await;
-        }
-    };
-    let grace = holder.remaining().saturating_sub(args.ttl / KILL_FRACTION).min(GRACE);
-    if kill_process_group(group, Signal::TERM).is_ok() && timeout(grace, ended).await.is_err() {
-        let _ = kill_process_group(group, Signal::KILL);
+    let job = Descendants::of_another(group, &args.marker);
+    // Listed before the first signal, while each process still has its parent.
+    let running = job.running();
+    job.signal_group(Signal::TERM);
+    running
+        .iter()
+        .filter(|process| process.group != Some(group))
+        .for_each(|process| process.signal(Signal::TERM));
+    job.signal_group(Signal::CONT);
+    let time = holder.remaining().saturating_sub(args.ttl / KILL_FRACTION).min(args.kill_after);
+    if exit_within(time, || job.running()).await {
+        return Ok(ExitCode::SUCCESS);
     }
-    descendants::kill_marked(&args.marker).await;
+    // Printing can block, so it comes last.
+    match &job.kill_all().await[..] {
+        [] => note("sent SIGKILL to the command: the holder of its lock was killed or stopped"),
+        left => note(format_args!("the lock is being lost, but {} cannot be ended", names(left))),
+    }
     Ok(ExitCode::SUCCESS)
 }
 

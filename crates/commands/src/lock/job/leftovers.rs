@@ -4,17 +4,17 @@
 //! the command's output to write. Others, such as a forgotten background job, would never exit. The others
 //! are ended first, because one of them may keep a writer's input open.
 
-use std::{fmt::Write, time::Duration};
+use std::time::Duration;
 
 use quorate_platform::Process;
 use rustix::process::{Pid, Signal};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::descendants::Descendants;
+use super::descendants::{Descendants, names};
 use crate::note;
 
 /// The time between SIGTERM and SIGKILL.
-const KILL_AFTER: Duration = Duration::from_secs(3);
+pub(super) const KILL_AFTER: Duration = Duration::from_secs(3);
 
 /// Writers that keep working get at most this many grace periods, so that a runaway cannot hold the lock
 /// forever.
@@ -27,9 +27,6 @@ const QUIET_WAIT: Duration = Duration::from_secs(1);
 /// within milliseconds, and each look lists all processes.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
-
-/// The most processes that a message names.
-const NAMES_MAX: usize = 5;
 
 /// The processes of a command that has exited.
 pub(crate) struct Leftovers<'a>(pub &'a Descendants);
@@ -52,22 +49,25 @@ impl Leftovers<'_> {
         if exit_within(grace - quiet, all).await {
             return;
         }
+        self.0.admit_no_more_daemons();
         end(others, "still running after --grace").await;
         let _ = timeout(grace.saturating_mul(WRITER_PERIODS_MAX), self.writers_rest(grace)).await;
         end(all, "still running after --grace, so the command's output may be incomplete").await;
     }
 
-    /// Ends the processes without a grace period. `terminated` is a group that has had its SIGTERM: many
+    /// Sends SIGTERM now, and SIGKILL after `time`. `terminated` is a group that has had its SIGTERM: many
     /// programs take a second one as an order to skip their clean-up.
-    pub async fn cut_short(&self, terminated: Option<Pid>, why: &str) {
+    pub async fn cut_short(&self, terminated: Option<Pid>, time: Duration, why: &str) {
+        self.0.admit_no_more_daemons();
         let mut running = self.0.running();
         running.retain(|process| terminated.is_none() || process.group != terminated);
         send(&running, Signal::TERM, why);
-        kill_unless_exited(|| self.0.running()).await;
+        kill_unless_exited(time, || self.0.running()).await;
     }
 
     /// Kills the processes now.
     pub fn kill(&self, why: &str) {
+        self.0.admit_no_more_daemons();
         send(&self.0.running(), Signal::KILL, why);
     }
 
@@ -90,17 +90,17 @@ impl Leftovers<'_> {
 /// Sends SIGTERM to the processes that `list` returns, and later SIGKILL.
 async fn end(list: impl Fn() -> Vec<Process>, why: &str) {
     send(&list(), Signal::TERM, why);
-    kill_unless_exited(list).await;
+    kill_unless_exited(KILL_AFTER, list).await;
 }
 
-async fn kill_unless_exited(list: impl Fn() -> Vec<Process>) {
-    if !exit_within(KILL_AFTER, &list).await {
+async fn kill_unless_exited(time: Duration, list: impl Fn() -> Vec<Process>) {
+    if !exit_within(time, &list).await {
         send(&list(), Signal::KILL, "still running after SIGTERM");
     }
 }
 
 /// Waits until `list` returns no process. Returns false if that takes longer than `time`.
-async fn exit_within(time: Duration, list: impl Fn() -> Vec<Process>) -> bool {
+pub(super) async fn exit_within(time: Duration, list: impl Fn() -> Vec<Process>) -> bool {
     let exited = async {
         let mut pause = PAUSE_MIN;
         while !list().is_empty() {
@@ -113,19 +113,26 @@ async fn exit_within(time: Duration, list: impl Fn() -> Vec<Process>) -> bool {
 
 /// Signals the processes, and then says so: printing can block.
 fn send(processes: &[Process], signal: Signal, why: &str) {
-    processes.iter().for_each(|process| process.signal(signal));
-    if processes.iter().any(|process| !process.is_zombie) {
+    for process in processes {
+        process.signal(signal);
+        process.signal(Signal::CONT);
+    }
+    let living = processes.iter().filter(|process| !process.is_zombie).cloned();
+    let (refusing, reached): (Vec<_>, Vec<_>) = living.partition(Process::refuses_signals);
+    if !reached.is_empty() {
         let signal = if signal == Signal::KILL { "SIGKILL" } else { "SIGTERM" };
-        note(format_args!("sent {signal} to what the command left running, {}: {why}", names(processes)));
+        note(format_args!("sent {signal} to what the command left running, {}: {why}", names(&reached)));
+    }
+    if signal == Signal::TERM {
+        report_refusals(&refusing);
     }
 }
 
-/// Lists processes for a message: `gzip (pid 7), tee (pid 8)`.
-fn names(processes: &[Process]) -> String {
-    let name = |process: &Process| format!("{} (pid {})", process.name, process.pid.as_raw_nonzero());
-    let mut names = processes.iter().take(NAMES_MAX).map(name).collect::<Vec<_>>().join(", ");
-    if processes.len() > NAMES_MAX {
-        let _ = write!(names, " and {} more", processes.len() - NAMES_MAX);
+/// Names the processes that this one may not signal, if there are any.
+pub(super) fn report_refusals(processes: &[Process]) {
+    let refuses = |process: &&Process| !process.is_zombie && process.refuses_signals();
+    let refusing: Vec<_> = processes.iter().filter(refuses).cloned().collect();
+    if !refusing.is_empty() {
+        note(format_args!("cannot send a signal to {}: it runs as another user", names(&refusing)));
     }
-    names
 }

@@ -1,0 +1,322 @@
+//! The command that `lock` or `elect` runs, and everything that it starts.
+//!
+//! The command runs in its own process group. If the lock is being lost, the group gets SIGTERM, and then SIGKILL
+//! before the lease expires. The other [`descendants`] follow as its [`leftovers`]. If this process is stopped or
+//! killed, the [`supervisor`] sends these signals. [`terminal`] lends the terminal to the command.
+
+pub(super) mod descendants;
+mod leftovers;
+pub mod supervisor;
+pub(super) mod terminal;
+
+use std::{
+    convert::Infallible,
+    future::{Future, pending},
+    io,
+    os::unix::process::ExitStatusExt,
+    process::ExitStatus,
+    time::Duration,
+};
+
+use quorate_client::{Client, recipes::LockGuard};
+use rustix::process::{Signal, kill_process};
+use tokio::time::{Instant, sleep};
+
+use self::{
+    descendants::{Adoption, Descendants, names},
+    leftovers::{KILL_AFTER, Leftovers, exit_within, report_refusals},
+    supervisor::Supervised,
+    terminal::Terminal,
+};
+use crate::{
+    Failure,
+    args::{HoldArgs, OutputForm},
+    note,
+    signals::{Signals, Wanted},
+};
+
+/// The command gets SIGTERM when the lock has `ttl / TERM_FRACTION` left.
+const TERM_FRACTION: u32 = 4;
+/// The command gets SIGKILL when the lock has `ttl / KILL_FRACTION` left.
+const KILL_FRACTION: u32 = 16;
+/// Leftovers get SIGKILL when the lock has `ttl / LEFTOVERS_KILL_FRACTION` left. That is earlier than for the
+/// command, because they must be found first.
+const LEFTOVERS_KILL_FRACTION: u32 = 8;
+/// How often to check the lock's remaining time. A single long timer would not count time spent suspended.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// How often to report to the supervisor.
+const REPORT_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The exit codes with which a shell reports that a signal has ended a program.
+const SIGNAL_CODES: std::ops::Range<u8> = 129..160;
+const CTRL_C_CODE: u8 = 130;
+
+/// The outcome of a command that ran under a lock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Exit {
+    /// The command exited by itself with this code.
+    Code(u8),
+    /// The command exited with this code after this process had received a signal.
+    Interrupted(u8),
+    /// Ctrl-C ended the command while it had the terminal, so nobody else has received that signal.
+    CtrlC,
+    /// The command or its leftovers were terminated because the lock was lost, or was about to expire.
+    LockLost,
+    /// The command was terminated because the service failed its health checks.
+    Unhealthy,
+}
+
+impl Exit {
+    /// The command's exit code, unless the lock or the service has failed.
+    pub fn code(self) -> Option<u8> {
+        match self {
+            Exit::Code(code) | Exit::Interrupted(code) => Some(code),
+            Exit::CtrlC => Some(CTRL_C_CODE),
+            Exit::LockLost | Exit::Unhealthy => None,
+        }
+    }
+}
+
+/// A reason to end a command and its leftovers early.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Interruption {
+    LockExpiring,
+    Unhealthy,
+    Signal,
+}
+
+impl Interruption {
+    /// Waits for a signal, or until less than 1/`fraction` of the lock's time to live remains.
+    async fn next(guard: &LockGuard<Client>, fraction: u32, signals: &mut Signals) -> Interruption {
+        tokio::select! {
+            () = remaining_below(guard, fraction) => Interruption::LockExpiring,
+            _ = signals.next() => Interruption::Signal,
+        }
+    }
+
+    fn reason(self) -> &'static str {
+        match self {
+            Interruption::LockExpiring => "the lock is being lost",
+            Interruption::Unhealthy => "the service is unhealthy",
+            Interruption::Signal => "interrupted by a signal",
+        }
+    }
+}
+
+/// Runs a command while holding a lock, with the lock's key and fencing token in its environment. Terminates the
+/// command if the lock is being lost, or on a signal. When this function returns, all processes that the command
+/// has started have exited, except for the daemons of a command that exited normally.
+///
+/// `monitor` can interrupt the command too. It is dropped as soon as the command exits or is to be terminated.
+pub(super) async fn run_locked(
+    args: &HoldArgs,
+    form: OutputForm,
+    guard: &LockGuard<Client>,
+    signals: &mut Signals,
+    monitor: impl Future<Output = Interruption>,
+) -> Result<Exit, Failure> {
+    let failed = |why: io::Error| Failure::new(3, format!("cannot run a command under a lock: {why}"));
+    let adoption = Adoption::begin().map_err(failed)?;
+    let supervised = Supervised::start(args, form, guard).map_err(failed)?;
+    let descendants =
+        &adoption.without(supervised.supervisor()).of_command(supervised.group, &supervised.marker);
+    let job = Job { args, descendants, guard, signals };
+    let exit = tokio::select! {
+        exit = job.run(monitor) => exit,
+        never = report(&supervised, guard) => match never {},
+        never = forward(&args.forward_signal, descendants) => match never {},
+    };
+    supervised.dismiss();
+    Ok(exit)
+}
+
+/// Keeps reporting the lock's remaining time to the supervisor.
+async fn report(supervised: &Supervised, guard: &LockGuard<Client>) -> Infallible {
+    loop {
+        supervised.report(guard.remaining());
+        sleep(REPORT_INTERVAL).await;
+    }
+}
+
+/// Passes signals on to the command. The rest of its group does not get them, because a reload would end a
+/// shell's children.
+async fn forward(wanted: &[Wanted], job: &Descendants) -> Infallible {
+    let Ok(mut signals) = Signals::of(wanted) else { return pending().await };
+    loop {
+        let (signal, name) = signals.next_of_any().await;
+        if job.exit_status().is_none()
+            && let Err(why) = kill_process(job.group, signal)
+        {
+            note(format_args!("cannot pass {name} on to the command: {why}"));
+        }
+    }
+}
+
+struct Job<'a> {
+    args: &'a HoldArgs,
+    descendants: &'a Descendants,
+    guard: &'a LockGuard<Client>,
+    signals: &'a mut Signals,
+}
+
+/// An interruption of the command, and how long its processes may take to exit from then on.
+#[derive(Clone, Copy)]
+struct Termination {
+    cause: Interruption,
+    began: Instant,
+    time: Duration,
+}
+
+impl Job<'_> {
+    /// Waits for the command, and then for its leftovers.
+    async fn run(mut self, monitor: impl Future<Output = Interruption>) -> Exit {
+        let (terminal, descendants) = (Terminal::open(), self.descendants);
+        let termination = tokio::select! {
+            termination = self.wait_or_terminate(monitor) => termination,
+            never = terminal.lend(descendants) => match never {},
+        };
+        // From here on, Ctrl-C reaches this process, and ends the wait for the leftovers.
+        let had_terminal = terminal.take_from(descendants.group);
+        let code = || descendants.exit_status().map_or(u8::MAX, shell_exit_code);
+        if termination.is_none() && !SIGNAL_CODES.contains(&code()) {
+            descendants.spare_daemons();
+        }
+        let is_ctrl_c = termination.is_none() && had_terminal && code() == CTRL_C_CODE;
+        let interruption = self.end_leftovers(termination).await;
+        let is_lost = self.outlast_survivors().await;
+        match interruption {
+            _ if is_lost => Exit::LockLost,
+            Some(Interruption::LockExpiring) => Exit::LockLost,
+            Some(Interruption::Unhealthy) => Exit::Unhealthy,
+            _ if is_ctrl_c => Exit::CtrlC,
+            Some(Interruption::Signal) => Exit::Interrupted(code()),
+            None => Exit::Code(code()),
+        }
+    }
+
+    /// Waits for the command to exit. Terminates its group on an interruption.
+    async fn wait_or_terminate(
+        &mut self,
+        monitor: impl Future<Output = Interruption>,
+    ) -> Option<Termination> {
+        let (job, guard) = (self.descendants, self.guard);
+        let cause = tokio::select! {
+            biased;
+            cause = monitor => cause,
+            _ = job.command_exit() => return None,
+            cause = Interruption::next(guard, TERM_FRACTION, self.signals) => cause,
+        };
+        tracing::debug!("terminating the command: {}", cause.reason());
+        let time = match cause {
+            Interruption::LockExpiring => {
+                let left = guard.remaining().saturating_sub(guard.ttl() / KILL_FRACTION);
+                self.args.kill_after.map_or(left, |time| time.min(left))
+            }
+            Interruption::Unhealthy | Interruption::Signal => self.args.time_to_exit(),
+        };
+        let mut termination = Termination { cause, began: Instant::now(), time };
+        job.signal_group(Signal::TERM);
+        job.signal_group(Signal::CONT);
+        let mut group = job.running();
+        group.retain(|process| process.group == Some(job.group));
+        report_refusals(&group);
+        let why = tokio::select! {
+            biased;
+            _ = job.command_exit() => return Some(termination),
+            next = Interruption::next(guard, KILL_FRACTION, self.signals) => {
+                termination.time = Duration::ZERO;
+                next.reason().to_owned()
+            }
+            () = sleep(time) => match cause {
+                Interruption::LockExpiring => cause.reason().to_owned(),
+                _ => format!("still running {} after SIGTERM (see --kill-after)", humantime::format_duration(time)),
+            }
+        };
+        job.signal_group(Signal::KILL);
+        if !group.iter().all(|process| process.refuses_signals()) {
+            note(format_args!("sent SIGKILL to the command: {why}"));
+        }
+        Some(termination)
+    }
+
+    /// Lets the leftovers finish, unless the command was interrupted or an interruption arrives now. Returns
+    /// that interruption.
+    async fn end_leftovers(&mut self, earlier: Option<Termination>) -> Option<Interruption> {
+        let leftovers = Leftovers(self.descendants);
+        let (cause, time) = match earlier {
+            // Those outside of the group have had no SIGTERM yet, so they get some time even if the command took all.
+            Some(Termination { cause, began, time }) => {
+                (cause, time.saturating_sub(began.elapsed()).max(time.min(KILL_AFTER)))
+            }
+            None => tokio::select! {
+                biased;
+                () = leftovers.finish(self.args.grace) => return None,
+                cause = Interruption::next(self.guard, TERM_FRACTION, self.signals) => {
+                    (cause, self.args.kill_after.unwrap_or(KILL_AFTER))
+                }
+            },
+        };
+        tokio::select! {
+            biased;
+            next = Interruption::next(self.guard, LEFTOVERS_KILL_FRACTION, self.signals) => {
+                leftovers.kill(next.reason());
+            }
+            () = leftovers.cut_short(earlier.map(|_| self.descendants.group), time, cause.reason()) => {}
+        }
+        Some(cause)
+    }
+
+    /// Kills what is left, and keeps the lock for the processes that cannot be killed. Once the lock is lost, a signal
+    /// ends that wait. Returns whether a process has outlived the lock.
+    async fn outlast_survivors(&mut self) -> bool {
+        let job = self.descendants;
+        let survivors = job.kill_all().await;
+        let all_exited =
+            || async { tokio::join!(job.command_exit(), exit_within(Duration::MAX, || job.running())) };
+        if !survivors.is_empty() && self.guard.is_held() {
+            note(format_args!("cannot end {}; keeping the lock until it exits", names(&survivors)));
+        }
+        tokio::select! {
+            biased;
+            _ = all_exited() => return false,
+            () = self.guard.lost().cancelled_owned() => {}
+        }
+        note(format_args!("the lock is lost, but {} still runs and cannot be ended", names(&job.running())));
+        tokio::select! {
+            _ = all_exited() => {}
+            _ = self.signals.next() => {}
+        }
+        true
+    }
+}
+
+/// Returns the exit code that a shell reports: 128 + N for a command killed by signal N.
+pub(super) fn shell_exit_code(status: ExitStatus) -> u8 {
+    let code = status.code().or(status.signal().map(|signal| 128 + signal));
+    code.and_then(|code| u8::try_from(code).ok()).unwrap_or(u8::MAX)
+}
+
+/// Resolves when the lock is so close to its expiry that the command must be terminated.
+pub(super) async fn expiring(guard: &LockGuard<Client>) {
+    remaining_below(guard, TERM_FRACTION).await;
+}
+
+/// Resolves when less than 1/`fraction` of the lock's time to live remains.
+async fn remaining_below(guard: &LockGuard<Client>, fraction: u32) {
+    let lost = guard.lost();
+    while guard.remaining() > guard.ttl() / fraction {
+        lost.run_until_cancelled(sleep(CHECK_INTERVAL)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn exit_codes_follow_the_shell_convention() {
+        assert_eq!(shell_exit_code(ExitStatus::from_raw(7 << 8)), 7);
+        assert_eq!(shell_exit_code(ExitStatus::from_raw(15)), 143);
+        assert_eq!(shell_exit_code(ExitStatus::from_raw(0)), 0);
+    }
+}

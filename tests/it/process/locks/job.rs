@@ -1,0 +1,183 @@
+//! The command of `quorate lock` ends with the lock, and gets the signals and the time that the user has asked for.
+
+use std::{
+    fs,
+    io::{BufRead, BufReader},
+    process::{ChildStderr, Command, Stdio},
+};
+
+use rustix::process::{Signal, geteuid};
+
+use super::{
+    command::{Started, assert_gone_before_next_holder, is_running, quorate, written_line},
+    leftovers::Jobs,
+};
+use crate::support::{SOON, cli, cluster::signal, eventually};
+
+/// Like `su - USER -c`: a step in another session and with another environment, whose parent passes no signal on.
+const IN_OWN_SESSION: &str = r#"setsid -fw env -i sh -c 'echo $$ > "$0"; exec sleep 600' "$0"; true"#;
+
+struct Holder {
+    process: Started,
+    notes: BufReader<ChildStderr>,
+    /// The process id that the job has written.
+    job: u32,
+}
+
+impl Holder {
+    async fn start(jobs: &Jobs, command: &[&str], script: &str) -> Holder {
+        Holder::of(jobs, quorate(&jobs.cluster, &jobs.arguments(command, script))).await
+    }
+
+    async fn of(jobs: &Jobs, mut command: Command) -> Holder {
+        let _ = fs::remove_file(&jobs.file);
+        let mut process = Started(command.stderr(Stdio::piped()).spawn().expect("the program starts"));
+        let notes = BufReader::new(process.0.stderr.take().expect("piped"));
+        Holder { process, notes, job: written_line(&jobs.file).await.trim().parse().expect("a process id") }
+    }
+
+    fn signal(&self, sent: Signal) {
+        signal(self.process.0.id(), sent);
+    }
+
+    fn says(&mut self, text: &str) {
+        let found = (&mut self.notes).lines().map_while(Result::ok).any(|note| note.contains(text));
+        assert!(found, "quorate did not say {text:?}");
+    }
+
+    fn exit_code(&mut self) -> Option<i32> {
+        self.process.0.wait().expect("an exit status").code()
+    }
+}
+
+fn break_lock(jobs: &Jobs, by_lease: bool) {
+    let entry = jobs.cluster.cli(&["lock", "inspect", "job"]).expect(0).stdout;
+    let columns: Vec<_> = entry.trim().split('\t').collect();
+    let command = if by_lease { vec!["lease", "revoke", columns[3]] } else { vec!["del", columns[5]] };
+    jobs.cluster.cli(&command).expect(0);
+}
+
+#[tokio::test]
+async fn a_step_in_another_session_does_not_outlive_the_lock() {
+    let jobs = Jobs::new().await;
+    for sent in [Signal::TERM, Signal::KILL, Signal::STOP] {
+        let holder = Holder::start(&jobs, &["lock", "job", "--ttl", "3s"], IN_OWN_SESSION).await;
+        holder.signal(sent);
+        assert_gone_before_next_holder(&jobs.cluster, "job", holder.job);
+    }
+}
+
+#[tokio::test]
+async fn a_daemon_is_spared_only_after_a_normal_exit() {
+    let jobs = Jobs::new().await;
+    for (end, code, is_spared) in [("exit 1", 1, true), ("kill -TERM $$", 143, false)] {
+        let script = format!(
+            r#"rm -f "$0"; setsid -f sh -c 'echo $$ > "$0"; exec sleep 600' "$0" >/dev/null 2>&1
+            until [ -s "$0" ]; do sleep 0.01; done; {end}"#
+        );
+        jobs.run(&["lock", "job", "--grace", "100ms"], &script).expect(code);
+        let daemon = jobs.written().trim().parse().expect("a process id");
+        let survived = is_running(daemon);
+        if survived {
+            signal(daemon, Signal::KILL);
+        }
+        assert_eq!(survived, is_spared, "{end}");
+    }
+}
+
+#[tokio::test]
+async fn a_lock_that_is_broken_ends_the_command_long_before_the_next_renewal() {
+    let jobs = Jobs::new().await;
+    for (command, by_lease) in
+        [(&["lock", "job"][..], true), (&["lock", "job"], false), (&["elect", "job", "me"], true)]
+    {
+        let mut holder = Holder::start(&jobs, &[command, &["--ttl", "1h"]].concat(), IN_OWN_SESSION).await;
+        break_lock(&jobs, by_lease);
+        eventually(
+            "the job ends",
+            SOON,
+            async || if is_running(holder.job) { Err("it runs".into()) } else { Ok(()) },
+        )
+        .await;
+        assert_eq!(holder.exit_code(), Some(3));
+    }
+}
+
+#[tokio::test]
+async fn a_job_that_cannot_be_ended_is_named_and_keeps_its_lock() {
+    let without_kill = ["--bounding-set=-kill", "--inh-caps=-kill"];
+    let can_drop = Command::new("setpriv").args(without_kill).arg("true").status();
+    if !geteuid().is_root() || !can_drop.is_ok_and(|status| status.success()) {
+        println!("skipped: this test needs root and setpriv");
+        return;
+    }
+    let jobs = Jobs::new().await;
+    let script = r#"echo $$ > "$0"; exec setpriv --reuid 65534 sleep 60"#;
+    let mut command = cli::isolated(Command::new("setpriv"));
+    command.args(without_kill).arg(cli::binary()).args(["--endpoints", jobs.cluster.client_addr(1)]);
+    command.args(jobs.arguments(&["lock", "job", "--kill-after", "100ms"], script));
+    let mut holder = Holder::of(&jobs, command).await;
+    eventually("the job changes its user", SOON, async || {
+        let name = fs::read_to_string(format!("/proc/{}/comm", holder.job)).unwrap_or_default();
+        if name == "sleep\n" { Ok(()) } else { Err(name) }
+    })
+    .await;
+    holder.signal(Signal::TERM);
+    holder.says(&format!("cannot send a signal to sleep (pid {})", holder.job));
+    holder.says("keeping the lock until it exits");
+    jobs.cluster.cli(&["lock", "job", "--wait", "0s", "--", "true"]).expect(1);
+    break_lock(&jobs, true);
+    holder.says("the lock is lost, but sleep");
+    signal(holder.job, Signal::KILL);
+    assert_eq!(holder.exit_code(), Some(3));
+}
+
+#[tokio::test]
+async fn sigkill_comes_after_the_chosen_time_and_is_announced() {
+    let jobs = Jobs::new().await;
+    let stubborn = r#"trap '' TERM; echo $$ > "$0"; exec sleep 600"#;
+    let mut holder =
+        Holder::start(&jobs, &["lock", "job", "--grace", "1h", "--kill-after", "200ms"], stubborn).await;
+    holder.signal(Signal::TERM);
+    holder.says("sent SIGKILL to the command: still running 200ms after SIGTERM");
+    assert_eq!(holder.exit_code(), Some(137));
+}
+
+/// The shell exits at once, so the service is a leftover. Those of a command that exits by itself get only 3 s.
+#[tokio::test]
+async fn a_service_behind_a_shell_gets_all_of_its_time_to_shut_down() {
+    let jobs = Jobs::new().await;
+    let service =
+        r#"(trap 'sleep 4; echo drained > "$0"; exit' TERM; echo $$ > "$0"; sleep 600 & wait); true"#;
+    let mut holder = Holder::start(&jobs, &["elect", "job", "me", "--kill-after", "1m"], service).await;
+    holder.signal(Signal::TERM);
+    assert_eq!((holder.exit_code(), &*jobs.written()), (Some(143), "drained\n"));
+}
+
+#[tokio::test]
+async fn a_reload_reaches_the_service_and_ends_neither_a_leader_nor_a_standby() {
+    let jobs = Jobs::new().await;
+    let command = ["elect", "job", "me", "--forward-signal", "hup,SIGUSR1"];
+    let service = r#"trap 'echo reloaded >> "$0"' HUP; echo $$ > "$0"; while :; do sleep 0.05; done"#;
+    let mut leader = Holder::start(&jobs, &command, service).await;
+    let standby = quorate(&jobs.cluster, &jobs.arguments(&command, "exit 7")).stderr(Stdio::piped()).spawn();
+    let mut process = Started(standby.expect("the program starts"));
+    let mut standby =
+        Holder { notes: BufReader::new(process.0.stderr.take().expect("piped")), process, job: 0 };
+    standby.says("waiting for the lock");
+    [&standby, &leader].into_iter().for_each(|holder| holder.signal(Signal::HUP));
+    eventually("the service reloads", SOON, async || match jobs.written() {
+        text if text.ends_with("reloaded\n") => Ok(()),
+        text => Err(text),
+    })
+    .await;
+    assert_eq!(jobs.cluster.cli(&["lock", "inspect", "job"]).expect(0).stdout.lines().count(), 2);
+    leader.signal(Signal::TERM);
+    assert_eq!((leader.exit_code(), standby.exit_code()), (Some(143), Some(7)));
+    assert!(
+        jobs.run(&["lock", "job", "--forward-signal", "TERM"], "true")
+            .expect(2)
+            .stderr
+            .contains("expected HUP")
+    );
+}

@@ -1,0 +1,115 @@
+//! `quorate lock --once-per`.
+
+use std::{
+    collections::BTreeMap,
+    fs,
+    process::Stdio,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use rustix::process::Signal;
+use tokio::time::sleep;
+
+use super::{
+    command::{Started, quorate, written_line},
+    leftovers::Jobs,
+};
+use crate::support::{
+    cli::finish,
+    cluster::{Cluster, signal},
+};
+
+/// No period of this length ends while a test runs.
+const ONCE: [&str; 4] = ["lock", "job", "--once-per", "100years"];
+
+fn inspect(jobs: &Jobs) -> String {
+    jobs.cluster.cli(&["lock", "inspect", "job"]).stdout
+}
+
+#[tokio::test]
+async fn a_job_runs_again_until_it_has_succeeded() {
+    let jobs = Jobs::new().await;
+    let on = |host| [&ONCE[..], &["--value", host]].concat();
+    jobs.run(&on("a"), "exit 7").expect(7);
+    assert!(inspect(&jobs).starts_with("last run: failed on a, started at 20"));
+    jobs.run(&on("b"), "true").expect(0);
+    let skipped = jobs.run(&on("c"), "exit 7").expect(0);
+    assert!(skipped.stderr.contains("skipped") && skipped.stderr.contains("succeeded on b"), "{skipped:?}");
+    let last_run =
+        jobs.cluster.cli(&["lock", "inspect", "job", "-o", "json"]).expect(1).json()["last_run"].take();
+    assert_eq!((&last_run["state"], &last_run["value"]), (&"succeeded".into(), &"b".into()));
+    jobs.cluster.cli(&["del", "job.last-run"]).expect(0);
+    jobs.run(&ONCE, "exit 7").expect(7);
+}
+
+#[tokio::test]
+async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted() {
+    for sent in [Signal::KILL, Signal::TERM] {
+        let jobs = Jobs::new().await;
+        let script = r#"trap 'exit 0' TERM; echo > "$0"; sleep 600 & wait"#;
+        let runner =
+            quorate(&jobs.cluster, &jobs.arguments(&[&ONCE[..], &["--ttl", "3s"]].concat(), script)).spawn();
+        let runner = Started(runner.expect("the program starts"));
+        written_line(&jobs.file).await;
+        assert!(inspect(&jobs).contains("last run: running"));
+        let impatient = jobs.run(&[&ONCE[..], &["--wait", "0s"]].concat(), "exit 7").expect(0);
+        assert!(impatient.stderr.contains("another host is running"), "{impatient:?}");
+        signal(runner.0.id(), sent);
+        jobs.run(&ONCE, "exit 7").expect(7);
+    }
+}
+
+#[tokio::test]
+async fn a_day_is_that_of_the_host_and_a_wrong_clock_is_an_error() {
+    let jobs = Jobs::new().await;
+    let run_in = |zone| {
+        let mut command =
+            quorate(&jobs.cluster, &jobs.arguments(&["lock", "job", "--once-per", "1d"], "echo ran"));
+        command.env("TZ", zone);
+        finish(command)
+    };
+    // The clocks of these zones are a day apart.
+    assert_eq!(
+        ["WEST12", "EAST-12", "WEST12"].map(|zone| run_in(zone).expect(0).stdout),
+        ["ran\n", "ran\n", ""]
+    );
+    let future =
+        "state: succeeded\ntoken: 2\nstarted: 2099-01-01T00:00:00Z\nlast-success: 2099-01-01T00:00:00Z\n\n";
+    for (record, cause) in [(future, "correct the clock"), ("other data", "not the record of a run")] {
+        jobs.cluster.cli(&["put", "job.last-run", record]).expect(0);
+        assert!(run_in("UTC").expect(2).stderr.contains(cause));
+    }
+}
+
+#[tokio::test]
+async fn three_hosts_run_a_job_once_in_each_of_twenty_periods_while_members_and_runners_are_killed() {
+    const PERIOD: u64 = 4;
+    let (mut cluster, dir) = (Cluster::three().await, tempfile::tempdir().expect("a directory"));
+    let now = || SystemTime::now().duration_since(UNIX_EPOCH).expect("a time after 1970");
+    let (first, mut hosts) = (now().as_secs() / PERIOD + 1, Vec::new());
+    for period in 0..20 {
+        for host in 0..3 {
+            sleep(Duration::from_secs((first + period) * PERIOD + host).saturating_sub(now())).await;
+            // In every fifth period, the first runner dies before it has done anything.
+            let dies = if period % 5 == 2 && host == 0 { "kill -KILL $PPID; sleep 60;" } else { "" };
+            let script = format!("{dies} echo {period} >> runs");
+            let arguments = ["lock", "job", "--once-per", "4s", "--ttl", "3s", "--", "sh", "-c", &script];
+            let started = quorate(&cluster, &arguments).current_dir(dir.path()).stderr(Stdio::null()).spawn();
+            hosts.push(Started(started.expect("the program starts")));
+            match (period % 5, host) {
+                (0, 0) => cluster.kill(cluster.leader().await),
+                (1, 0) => {
+                    let killed = cluster.ids().into_iter().find(|id| !cluster.alive().contains(id));
+                    cluster.launch(killed.expect("a member is down"), &[]);
+                }
+                _ => {}
+            }
+        }
+    }
+    hosts.iter_mut().for_each(|host| drop(host.0.wait()));
+    let mut runs = BTreeMap::<u64, u32>::new();
+    for line in fs::read_to_string(dir.path().join("runs")).expect("a file").lines() {
+        *runs.entry(line.parse().expect("a number")).or_default() += 1;
+    }
+    assert_eq!(runs, (0..20).map(|period| (period, 1)).collect());
+}

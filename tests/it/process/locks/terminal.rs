@@ -1,0 +1,105 @@
+//! `quorate lock` in a real terminal, which `script` provides.
+
+use std::{
+    io::{BufRead, BufReader, Lines, Write},
+    process::{ChildStdout, Command, Stdio},
+};
+
+use super::{command::Started, leftovers::Jobs};
+use crate::support::cli::{self, Watchdog};
+
+const CTRL_C: &str = "\x03";
+
+struct Terminal {
+    script: Started,
+    screen: Lines<BufReader<ChildStdout>>,
+    _watchdog: Watchdog,
+}
+
+impl Terminal {
+    /// Runs a bash script, in which `lock` stands for `quorate lock job`.
+    fn run(jobs: &Jobs, script: &str) -> Terminal {
+        let lock =
+            format!("{} --endpoints {} lock job", cli::binary().display(), jobs.cluster.client_addr(1));
+        let mut command = cli::isolated(Command::new("script"));
+        command
+            .args(["-qec", &format!("lock() {{ {lock} \"$@\"; }}; {script}"), "/dev/null"])
+            .env("SHELL", "/bin/bash");
+        let script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut script = Started(script.expect("`script` is installed"));
+        let screen = BufReader::new(script.0.stdout.take().expect("piped")).lines();
+        Terminal { screen, _watchdog: Watchdog::over(script.0.id()), script }
+    }
+
+    fn press(&mut self, keys: &str) {
+        self.script.0.stdin.as_mut().expect("piped").write_all(keys.as_bytes()).expect("typed");
+    }
+
+    fn shows(&mut self, text: &str) {
+        let found = self.screen.by_ref().map_while(Result::ok).any(|line| line.contains(text));
+        assert!(found, "{text:?} is not on the screen");
+    }
+
+    fn rest(self) -> String {
+        self.screen.map_while(Result::ok).collect()
+    }
+}
+
+#[tokio::test]
+async fn a_command_reads_from_the_terminal_and_gives_it_back() {
+    let jobs = Jobs::new().await;
+    for redirection in ["", "| cat", "</dev/null"] {
+        let script = format!(
+            "lock -- sh -c 'read typed </dev/tty; echo got $typed' {redirection}; read last; echo then $last"
+        );
+        let mut terminal = Terminal::run(&jobs, &script);
+        for (typed, shown) in [("one\n", "got one"), ("two\n", "then two")] {
+            terminal.press(typed);
+            terminal.shows(shown);
+        }
+    }
+}
+
+/// As with `quorate lock -- JOB | less`, in a shell with job control.
+#[tokio::test]
+async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
+    let jobs = Jobs::new().await;
+    let (program, member, file) = (cli::binary(), jobs.cluster.client_addr(1), jobs.file.display());
+    let job = format!("read typed </dev/tty; echo $typed; until [ -e {file} ]; do sleep 0.05; done");
+    let pager = format!("read line; echo got $line; read key </dev/tty; echo then $key; touch {file}");
+    let line = format!(
+        "set -m; {} --endpoints {member} lock job -- sh -c '{job}' | sh -c '{pager}'",
+        program.display()
+    );
+    let mut terminal = Terminal::run(&jobs, &line);
+    for (typed, shown) in [("one\n", "got one"), ("two\n", "then two")] {
+        terminal.press(typed);
+        terminal.shows(shown);
+    }
+}
+
+#[tokio::test]
+async fn a_step_that_cannot_have_the_terminal_is_named() {
+    let jobs = Jobs::new().await;
+    let mut terminal = Terminal::run(&jobs, "lock -- sh -c 'timeout 60 head -1 /dev/tty; true'");
+    terminal.shows("is stopped, and the lock stays held");
+    terminal.press(CTRL_C);
+    terminal.rest();
+}
+
+#[tokio::test]
+async fn ctrl_c_releases_the_lock_and_ends_the_calling_script() {
+    let jobs = Jobs::new().await;
+    for (job, redirection) in
+        [("exec sleep 60", ""), ("exec sleep 60", "</dev/null"), ("trap \"exit 130\" INT; sleep 60", "")]
+    {
+        let script =
+            format!("lock --ttl 1h -- sh -c 'sleep 0.3; echo started; {job}' {redirection}; echo went on");
+        let mut terminal = Terminal::run(&jobs, &script);
+        terminal.shows("started");
+        terminal.press(CTRL_C);
+        let rest = terminal.rest();
+        assert!(!rest.contains("went on"), "{job} {redirection}: {rest}");
+        jobs.cluster.cli(&["lock", "inspect", "job"]).expect(1);
+    }
+}
