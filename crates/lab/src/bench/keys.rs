@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     fn data(keys: u64, distribution: Distribution) -> Data {
-        Data { keys, value_bytes: 16, distribution, loaded: false }
+        Data { keys, locks: 1, value_bytes: 16, distribution, loaded: false }
     }
 
     /// Returns how often each key is drawn, most frequent first.

@@ -18,7 +18,7 @@ pub enum Workload {
     Mixed,
     /// Check that a key exists and update it in one transaction.
     Txn,
-    /// Pass one lock between clients, and measure the time from a release to the next acquisition.
+    /// Pass locks between clients, and measure the time from a release to the next acquisition.
     Lock,
     /// Put a key that all clients watch, and measure how long each takes to see it.
     Watch,
@@ -145,6 +145,8 @@ pub struct Load {
 pub struct Data {
     /// The number of keys.
     pub keys: u64,
+    /// The number of locks, among which the clients are divided. At least 1.
+    pub locks: u32,
     /// The size of a value in bytes.
     pub value_bytes: usize,
     /// How often each key is used.
@@ -214,7 +216,14 @@ impl Options {
             format!("--route {route} does not apply to the {workload} workload: it uses the leader")
         } else if workload == Workload::Lock && self.load.rate.is_some() {
             "--rate does not apply to the lock workload: each client takes the lock when it is free".into()
-        } else if matches!(self.driver, Driver::Plain | Driver::Etcd) && !workload.is_plain() {
+        } else if workload != Workload::Lock && self.data.locks != 1 {
+            format!("--locks does not apply to the {workload} workload")
+        } else if workload == Workload::Lock && self.driver == Driver::Plain {
+            "the lock workload needs the Rust client or --etcd: omit --plain".into()
+        } else if matches!(self.driver, Driver::Plain | Driver::Etcd)
+            && !workload.is_plain()
+            && workload != Workload::Lock
+        {
             format!("the {workload} workload needs the Rust client: omit --plain and --etcd")
         } else if self.pipeline && !workload.is_single_key() {
             format!("--pipeline does not apply to the {workload} workload")

@@ -53,6 +53,9 @@ pub struct BenchArgs {
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=100_000_000))]
     #[arg(value_name = "N")]
     pub keys: u64,
+    /// Number of locks, among which the clients are divided (lock).
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..), value_name = "N")]
+    pub locks: u32,
     /// How keys are chosen.
     #[arg(long, value_enum, default_value = "uniform", value_name = "HOW")]
     pub distribution: Distribution,
@@ -167,6 +170,7 @@ impl BenchArgs {
             },
             data: Data {
                 keys: self.keys,
+                locks: self.locks,
                 value_bytes: self.value_size,
                 distribution: self.distribution,
                 loaded: self.loaded,

@@ -1,13 +1,16 @@
-//! The subset of etcd's v3 API needed for comparative benchmarks. The messages are hand-written
-//! with etcd's public field numbers.
+//! The subset of etcd's v3 API needed for comparative benchmarks. The messages of the most frequent calls are
+//! hand-written with etcd's public field numbers, so that only what is needed gets decoded.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_client::Credentials;
-use quorate_etcd_proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
-use quorate_types::{Error, Refusal, Secret};
+use quorate_etcd_proto::{
+    etcdserverpb::{self as pb, AuthenticateRequest, AuthenticateResponse},
+    v3lockpb,
+};
+use quorate_types::{Error, KeyRange, Refusal, Secret};
 use tokio::time::timeout;
 use tonic::{Code, Status};
 
@@ -17,13 +20,16 @@ use super::{
 };
 use crate::bench::BenchError;
 
-/// A client for etcd's `KV` and `Maintenance` services on one connection.
+/// A client for etcd's API on one connection.
 #[derive(Clone)]
 pub(in crate::bench) struct EtcdClient {
     client: UnaryClient,
     put: Method,
     range: Method,
     txn: Method,
+    delete: Method,
+    grant: Method,
+    lock: Method,
     status: Method,
     is_serializable: bool,
 }
@@ -50,6 +56,9 @@ impl EtcdClient {
             put: client.method("/etcdserverpb.KV/Put")?,
             range: client.method("/etcdserverpb.KV/Range")?,
             txn: client.method("/etcdserverpb.KV/Txn")?,
+            delete: client.method("/etcdserverpb.KV/DeleteRange")?,
+            grant: client.method("/etcdserverpb.Lease/LeaseGrant")?,
+            lock: client.method("/v3lockpb.Lock/Lock")?,
             status: client.method("/etcdserverpb.Maintenance/Status")?,
             is_serializable,
             client,
@@ -83,11 +92,72 @@ impl EtcdClient {
         answer.map(|answer| answer.succeeded).map_err(|status| error_kind(&status))
     }
 
+    pub async fn delete(&mut self, key: Bytes) -> Result<(), ErrorKind> {
+        let request = pb::DeleteRangeRequest { key, ..Default::default() };
+        let answer = self.client.call::<pb::DeleteRangeResponse>(&self.delete, &request).await;
+        answer.map(drop).map_err(|status| error_kind(&status))
+    }
+
+    pub async fn grant(&mut self, ttl: Duration) -> Result<i64, ErrorKind> {
+        let request = pb::LeaseGrantRequest { ttl: ttl.as_secs().cast_signed(), id: 0 };
+        let answer = self.client.call::<pb::LeaseGrantResponse>(&self.grant, &request).await;
+        answer.map(|answer| answer.id).map_err(|status| error_kind(&status))
+    }
+
+    /// Takes a lock, and returns the key whose deletion releases it. The first call is the transaction of the mutex
+    /// in etcd's Go client. If the lock is busy, the `Lock` service waits for it.
+    pub async fn lock(&mut self, name: &str, lease: i64) -> Result<Bytes, ErrorKind> {
+        let key = Bytes::from(format!("{name}/{lease:x}"));
+        let request = join_queue(name, &key, lease);
+        let answer = self.client.call::<pb::TxnResponse>(&self.txn, &request).await;
+        let is_first =
+            match answer.map_err(|status| error_kind(&status))?.responses.pop().and_then(|op| op.response) {
+                Some(pb::response_op::Response::ResponseRange(oldest)) => {
+                    oldest.kvs.iter().all(|kv| kv.key == key)
+                }
+                _ => return Err(ErrorKind::new("protocol")),
+            };
+        if !is_first {
+            let request = v3lockpb::LockRequest { name: name.to_owned().into(), lease };
+            let answer = self.client.call::<v3lockpb::LockResponse>(&self.lock, &request).await;
+            answer.map_err(|status| error_kind(&status))?;
+        }
+        Ok(key)
+    }
+
     pub async fn status(&mut self) -> Result<EtcdStatus, ErrorKind> {
         let answer = self.client.call::<StatusResponse>(&self.status, &StatusRequest {}).await;
         let answer = answer.map_err(|status| error_kind(&status))?;
         let member_id = answer.header.unwrap_or_default().member_id;
         Ok(EtcdStatus { member_id, leader_id: answer.leader })
+    }
+}
+
+/// Builds a transaction that creates `key` unless it exists, and reads the oldest key of the lock's queue.
+fn join_queue(name: &str, key: &Bytes, lease: i64) -> pb::TxnRequest {
+    use pb::request_op::Request::{RequestPut, RequestRange};
+    let (op, queue) =
+        (|request| pb::RequestOp { request: Some(request) }, KeyRange::prefix(format!("{name}/")));
+    let oldest = op(RequestRange(pb::RangeRequest {
+        key: queue.start,
+        range_end: queue.end.unwrap_or_default(),
+        limit: 1,
+        sort_order: pb::range_request::SortOrder::Ascend.into(),
+        sort_target: pb::range_request::SortTarget::Create.into(),
+        ..Default::default()
+    }));
+    let is_missing = pb::Compare {
+        key: key.clone(),
+        target: pb::compare::CompareTarget::Create.into(),
+        target_union: Some(pb::compare::TargetUnion::CreateRevision(0)),
+        ..Default::default()
+    };
+    let put = op(RequestPut(pb::PutRequest { key: key.clone(), lease, ..Default::default() }));
+    let get = op(RequestRange(pb::RangeRequest { key: key.clone(), ..Default::default() }));
+    pb::TxnRequest {
+        compare: vec![is_missing],
+        success: vec![put, oldest.clone()],
+        failure: vec![get, oldest],
     }
 }
 

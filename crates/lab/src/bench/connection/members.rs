@@ -108,7 +108,13 @@ mod tests {
                 rate: None,
                 timeout: second,
             },
-            data: Data { keys: 1, value_bytes: 1, distribution: Distribution::Uniform, loaded: false },
+            data: Data {
+                keys: 1,
+                locks: 1,
+                value_bytes: 1,
+                distribution: Distribution::Uniform,
+                loaded: false,
+            },
             consistency: Consistency { level, route },
             server_pids: Vec::new(),
         }

@@ -1,32 +1,73 @@
-//! All clients compete for one lock. Measures the time from its release to the next acquisition.
+//! The clients compete for a number of locks. Measures the time from a release to the next acquisition of that lock.
+//! With one client per lock, that is a whole cycle.
 
-use std::{sync::Arc, time::Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use quorate_client::{Client, recipes::LockGuard};
+use parking_lot::Mutex;
 use tokio::time::timeout_at;
 
 use super::Shared;
-use crate::bench::connection::Connection;
+use crate::bench::connection::{Connection, ErrorKind};
 
-pub(super) async fn run(shared: Arc<Shared>, connection: Connection, number: usize) {
-    let Ok(client) = connection.client() else { return };
-    while Instant::now() < shared.window.end {
-        match timeout_at(shared.window.end.into(), client.lock(shared.lock_name.clone())).await {
-            Ok(Ok(guard)) => hand_over(&shared, guard, number).await,
-            Ok(Err(error)) => shared.record(number, Instant::now(), Err(error.into())).await,
-            Err(_) => return,
+/// The leases of etcd's clients are not renewed. They outlast the run by this time.
+const LEASE_MARGIN: Duration = Duration::from_secs(10);
+
+pub(super) struct Lock {
+    name: String,
+    /// When the lock was last released. The next holder measures the handover from this time.
+    released: Mutex<Option<Instant>>,
+}
+
+impl Lock {
+    /// The names are unique to this run, because the waiters of an earlier run would block the locks until their
+    /// leases expired.
+    pub fn several(count: u32) -> Vec<Lock> {
+        let run = quorate_client::env::random();
+        (0..count)
+            .map(|number| Lock { name: format!("bench-{run:x}-{number}"), released: Mutex::new(None) })
+            .collect()
+    }
+
+    /// Records the handover that has just completed. The caller starts the next one by releasing the lock.
+    fn acquired(&self, shared: &Shared, client: usize) {
+        if let Some(released) = self.released.lock().replace(Instant::now()) {
+            shared.recorder.record(client, released, Ok(()));
         }
     }
 }
 
-/// Records the handover that has just completed, and starts the next one by releasing the lock.
-async fn hand_over(shared: &Shared, guard: LockGuard<Client>, number: usize) {
-    let start = Instant::now();
-    if let Some(released) = shared.lock_released.lock().replace(start) {
-        shared.recorder.record(number, released, Ok(()));
+pub(super) async fn run(shared: Arc<Shared>, mut connection: Connection, number: usize) {
+    let lock = &shared.locks[number % shared.locks.len()];
+    while Instant::now() < shared.window.end {
+        let turns = take_turns(&shared, &mut connection, lock, number);
+        let Ok(failure) = timeout_at(shared.window.end.into(), turns).await else { return };
+        lock.released.lock().take();
+        shared.record(number, Instant::now(), failure).await;
     }
-    if let Err(error) = guard.release().await {
-        shared.lock_released.lock().take();
-        shared.record(number, start, Err(error.into())).await;
+}
+
+/// Takes and releases the lock until that fails.
+async fn take_turns(
+    shared: &Shared,
+    connection: &mut Connection,
+    lock: &Lock,
+    number: usize,
+) -> Result<(), ErrorKind> {
+    if let Connection::Etcd(client, _) = connection {
+        let lease =
+            client.grant(shared.window.end.saturating_duration_since(Instant::now()) + LEASE_MARGIN).await?;
+        loop {
+            let key = client.lock(&lock.name, lease).await?;
+            lock.acquired(shared, number);
+            client.delete(key).await?;
+        }
+    }
+    loop {
+        let guard = connection.client()?.lock(lock.name.clone()).await?;
+        lock.acquired(shared, number);
+        guard.release().await?;
     }
 }

@@ -15,7 +15,6 @@ use std::{
     time::{Duration, Instant},
 };
 
-use parking_lot::Mutex;
 use tokio::time::sleep;
 
 pub(super) use self::watch::Watches;
@@ -45,11 +44,7 @@ pub(super) struct Shared {
     keys: Keys,
     /// The number of the next key to bulk-load.
     next_key: AtomicU64,
-    /// The name of the lock. It is unique to this run, because waiters left over from an earlier run would
-    /// block the lock until their leases expired.
-    lock_name: String,
-    /// When the lock was last released. The next holder measures the handover from this time.
-    lock_released: Mutex<Option<Instant>>,
+    locks: Vec<lock::Lock>,
 }
 
 impl Shared {
@@ -61,10 +56,9 @@ impl Shared {
             pace: Pace::new(window, options.load.rate),
             recorder: Recorder::new(window),
             keys,
+            locks: lock::Lock::several(options.data.locks.min(options.load.clients)),
             options,
             next_key: AtomicU64::new(0),
-            lock_name: format!("bench-{:x}", quorate_client::env::random()),
-            lock_released: Mutex::new(None),
         }
     }
 
