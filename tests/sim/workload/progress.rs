@@ -50,9 +50,14 @@ pub async fn expect_service(world: &World, client: &Client, until: Duration) {
     let mut rounds = Vec::new();
     while now() < until {
         let began = now();
-        if let Err(error) =
-            async { client.put("progress", "v").await.and(client.get("progress").await) }.await
-        {
+        let round = async {
+            let put = client.put("progress", "v").await?.header.member_id;
+            world.trace.event("progress", format!("put through n{put}"));
+            let get = client.get("progress").await?.header.member_id;
+            world.trace.event("progress", format!("get from n{get}"));
+            Ok::<_, Error>(())
+        };
+        if let Err(error) = round.await {
             return world.trace.violation(format!("progress: a healthy majority does not serve: {error}"));
         }
         rounds.push(now() - began);

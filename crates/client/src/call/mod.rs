@@ -27,7 +27,7 @@ use self::{
     failure::Failure,
     login::{LOGINS_MAX, Token, request_with},
     retry::{Kind, Retry},
-    routing::DOWN_FOR,
+    routing::WAIT_IN_VAIN,
 };
 use super::{
     Client,
@@ -127,7 +127,7 @@ impl Client {
                 continue;
             }
             self.view().learn_failure(&endpoint, &failure, Instant::now());
-            if began.elapsed() >= DOWN_FOR.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
+            if began.elapsed() >= WAIT_IN_VAIN.min(time / 2) && failure.retry(Kind::Read) != Retry::Never {
                 self.view().avoid(&endpoint, began.elapsed(), Instant::now());
             }
             self.prepare_retry(plan, &mut attempts, failure).await?;

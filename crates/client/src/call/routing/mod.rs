@@ -20,7 +20,10 @@ use super::{
 };
 
 /// How long an endpoint is ranked last after a failure.
-pub(super) const DOWN_FOR: Duration = Duration::from_secs(1);
+const DOWN_FOR: Duration = Duration::from_secs(1);
+
+/// A member that fails a call after this time or later is avoided. An error that comes at once costs a call little.
+pub(super) const WAIT_IN_VAIN: Duration = Duration::from_millis(200);
 
 /// How long calls avoid a member at most, after it has made several calls wait in vain.
 const AVOIDED_FOR_MAX: Duration = Duration::from_secs(32);
@@ -129,9 +132,9 @@ impl ClusterView {
         self.endpoints.iter().any(|endpoint| endpoint.down_until.is_some())
     }
 
-    /// Whether the leader is unknown.
+    /// Whether the leader or its address is unknown.
     pub fn lacks_leader(&self) -> bool {
-        self.leader.is_none()
+        !self.leader.is_some_and(|leader| self.knows(leader))
     }
 
     /// Whether the address of `member` is known.

@@ -264,3 +264,13 @@ fn followers_that_waited_for_an_election_rank_before_the_silent_leader() {
     ["a:1", "c:1"].into_iter().for_each(|follower| view.avoid(follower, DOWN_FOR, now()));
     assert_eq!(order(&mut view, Route::Leader), ["a:1", "c:1", "b:1"]);
 }
+
+#[test]
+fn a_leader_whose_address_is_unknown_is_still_lacking() {
+    let mut view = ClusterView::new(vec!["a:1".to_owned(), "b:1".to_owned()], 0);
+    view.learn_member("a:1", 1);
+    view.learn_leader(3, Some(2));
+    assert!(view.lacks_leader());
+    view.learn_advertised(2, "b:1");
+    assert!(!view.lacks_leader());
+}
