@@ -337,6 +337,13 @@ async fn read_all(node: &Node, timeout: Duration) -> Result<(), Error> {
 
 const SHORT: Duration = Duration::from_millis(50);
 
+/// Stores so many keys that a write to all of them is checked on a blocking thread.
+async fn store_many_keys(node: &Node) {
+    for key in (0..200).map(|number| format!("k{number}")) {
+        node.put_with(Put { key: key.into(), ..put("k") }, within(SOON)).await.expect("a write");
+    }
+}
+
 #[test]
 fn an_abandoned_read_keeps_its_permit_until_its_work_ends() {
     with_few_threads(async {
@@ -365,6 +372,7 @@ fn an_abandoned_range_write_keeps_its_permit_until_its_check_ends() {
     with_few_threads(async {
         let cluster = Cluster::start(1, |_| ()).await;
         let node = &cluster.nodes[0];
+        store_many_keys(node).await;
         let blocked = BlockedThreads::new().await;
         let delete = Delete { keys: KeyRange::all(), prev_kv: false };
         let deleting = node.delete_with(delete, within(SOON));
@@ -378,10 +386,23 @@ fn an_abandoned_range_write_keeps_its_permit_until_its_check_ends() {
 }
 
 #[test]
+fn a_write_to_a_range_of_few_keys_needs_no_blocking_thread() {
+    with_few_threads(async {
+        let cluster = Cluster::start(1, |_| ()).await;
+        let node = &cluster.nodes[0];
+        node.put_with(put("k"), within(SOON)).await.expect("a write");
+        let _blocked = BlockedThreads::new().await;
+        let delete = Delete { keys: KeyRange::all(), prev_kv: false };
+        assert_eq!(node.delete_with(delete, within(SOON)).await.expect("a write").result.deleted, 1);
+    });
+}
+
+#[test]
 fn a_range_write_that_expires_during_its_check_is_not_proposed() {
     with_few_threads(async {
         let cluster = Cluster::start(1, |_| ()).await;
         let node = &cluster.nodes[0];
+        store_many_keys(node).await;
         let blocked = BlockedThreads::new().await;
         let delete = Delete { keys: KeyRange::all(), prev_kv: false };
         let (deleted, ()) = tokio::join!(node.delete_with(delete, within(SHORT)), async {
