@@ -258,13 +258,15 @@ fn tests() -> Vec<Trial> {
     tests
 }
 
-/// Seeds that once failed. Each line is `SEED MEMBERS SECONDS # reason`.
+/// Seeds that once failed. Each line is `SEED MEMBERS SECONDS # reason`. A lone seed runs as with
+/// `--progress --local-reads all`.
 fn corpus() -> Vec<Setup> {
     let lines = include_str!("corpus.txt").lines().map(|line| line.split('#').next().unwrap_or_default());
     let numbers =
         lines.map(|line| line.split_whitespace().filter_map(|word| word.parse().ok()).collect::<Vec<u64>>());
     let setup = |numbers: Vec<u64>| match numbers[..] {
         [seed, nodes, seconds] => Some(Setup { nodes, seconds, ..Setup::of(seed) }),
+        [seed] => Some(Setup { local_reads: LocalReads::All, ..Setup::of(seed) }.for_progress()),
         _ => None,
     };
     numbers.filter_map(setup).collect()

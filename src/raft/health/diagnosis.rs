@@ -66,11 +66,13 @@ pub struct Diagnosis {
     /// Grows while the member lags, and shrinks while it keeps up. At most `slow_for`.
     strain: Duration,
     sickness: Option<Sickness>,
+    /// The last known delay of a majority.
+    last_majority: Option<Duration>,
 }
 
 impl Diagnosis {
     pub fn new(patience: Patience) -> Diagnosis {
-        Diagnosis { patience, strain: Duration::ZERO, sickness: None }
+        Diagnosis { patience, strain: Duration::ZERO, sickness: None, last_majority: None }
     }
 
     /// Takes in the delays that were measured `passed` after the previous ones. `majority` is the delay that a
@@ -84,11 +86,16 @@ impl Diagnosis {
         let Patience { slow_for, stuck_after, .. } = self.patience;
         // One long pause of the process is not a lasting condition.
         let passed = passed.min(slow_for / 8);
-        match self.symptom(delays, majority) {
+        // Without a leader, the strain still grows, so a slow member that wins the election gives way soon. It does not
+        // fall sick meanwhile, because it may be the only member that can win.
+        self.last_majority = majority.or(self.last_majority);
+        let compared = if self.sickness.is_some() { majority } else { self.last_majority };
+        match self.symptom(delays, compared) {
             Some(symptom) => {
                 self.strain = slow_for.min(self.strain + passed);
                 let strain_max = if symptom.is_stuck { slow_for / 4 } else { slow_for };
-                if self.sickness.is_some() || self.strain >= strain_max {
+                let is_confirmed = self.symptom(delays, majority).is_some();
+                if self.sickness.is_some() || (self.strain >= strain_max && is_confirmed) {
                     self.sickness = Some(symptom);
                 }
             }
@@ -162,6 +169,14 @@ mod tests {
         assert_eq!(falls_sick(Some(ms(1)), |_| syncs(ms(30))), None, "below the floor");
         let now_and_then = |now: Duration| syncs(ms(if now.as_secs().is_multiple_of(2) { 300 } else { 1 }));
         assert_eq!(falls_sick(Some(ms(2)), now_and_then), None);
+    }
+
+    #[test]
+    fn a_member_that_was_slow_during_an_election_is_sick_as_soon_as_a_majority_reports() {
+        let mut diagnosis = healthy();
+        diagnosis.update(syncs(ms(2)), Some(ms(2)), STEP);
+        assert!((0..200).all(|_| diagnosis.update(syncs(ms(300)), None, STEP).is_none()));
+        assert!(diagnosis.update(syncs(ms(300)), Some(ms(2)), STEP).is_some());
     }
 
     #[test]

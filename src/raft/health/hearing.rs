@@ -27,7 +27,7 @@ impl Hearing {
         self.unheard.lock().entry(member).and_modify(|time| *time = Duration::ZERO);
     }
 
-    /// Whether this member must not send appends or heartbeats now.
+    /// Whether this member must not send appends, heartbeats or snapshots now.
     pub fn is_silent(&self) -> bool {
         self.is_silent.load(Relaxed) && !Mutant::QuorumUnprobed.is_on()
     }

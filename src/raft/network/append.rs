@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_types::mutant::Mutant;
 use tokio::time::Instant;
 
-use super::{PeerNetwork, garbled, unreachable};
+use super::{PeerNetwork, garbled};
 use crate::raft::{
     codec,
     read_lease::Position,
@@ -26,9 +26,7 @@ impl PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest,
     ) -> Result<AppendEntriesResponse, RPCError> {
-        if self.network.health.hearing.is_silent() {
-            return Err(unreachable("this leader hears no quorum, and lets the others elect another"));
-        }
+        self.check_may_speak()?;
         let is_in_sequence = self.sent_upto.take().is_some_and(|upto| Some(upto) == rpc.prev_log_id);
         let acknowledged = self.network.peer_clients.last_acknowledged(self.target, rpc.vote.leader_id.term);
         let request = pb::AppendRequest {

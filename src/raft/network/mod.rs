@@ -87,6 +87,14 @@ impl PeerNetwork {
         self.network.peer_clients.to(self.target, &self.addr).map_err(|why| unreachable(&why))
     }
 
+    /// Fails while this leader is silent. An append or a snapshot would keep its receiver from voting for another.
+    fn check_may_speak(&self) -> Result<(), RPCError> {
+        match self.network.health.hearing.is_silent() {
+            true => Err(unreachable("this leader hears no quorum, and lets the others elect another")),
+            false => Ok(()),
+        }
+    }
+
     /// Waits up to `limit` for a response.
     async fn within<T>(
         &self,
@@ -182,6 +190,7 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
+        self.check_may_speak()?;
         let (client, sent_at) = (self.client()?, Instant::now());
         let (file, last) = (snapshot.snapshot.clone(), snapshot.meta.last_log_id);
         let sent = tokio::select! {

@@ -100,6 +100,10 @@ impl World {
         let changed = self.read_pairs().await;
         let writable = if is_served { self.rights.of(user).writes } else { Set::NONE };
         assert!(writable.covers(changed), "a key is changed: {context}");
+        if is_served && needs.has_conflict {
+            // A key that was put and deleted at once has events, but no change shows whether that happened.
+            self.watches.retain(|(_, keys, _)| changed.covers(keys.and(needs.writes)));
+        }
         self.expect_events(changed).await;
         if let (true, Some(lease)) = (is_served, needs.revokes) {
             self.grant_lease(lease).await;
