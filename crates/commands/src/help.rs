@@ -183,8 +183,8 @@ compacted the changes since then, the import compares all keys again, and delete
 imported and etcd no longer has. To switch over, stop the etcd clients, wait until the import has \
 caught up, stop it, and point the clients at Quorate, where they must restart their watches.
 
-Users and roles are copied too, and compared every 5 seconds. etcd does not reveal passwords: set them with \
-`quorate user passwd`, and then run `quorate auth enable`.
+Users and roles are copied too, and compared every 5 seconds and when the import is stopped. etcd does not \
+reveal passwords: set them with `quorate user passwd`, and then run `quorate auth enable`.
 
 The --etcd options are for the connection to etcd, and --user and the --tls options for that to Quorate.
 

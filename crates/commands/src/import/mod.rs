@@ -91,8 +91,8 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
         found = start::find(&source, target, args.extra_keys) => found?,
         _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
-    let users = tokio::select! {
-        users = Users::start(&source, target), if !args.no_users => users?,
+    let mut users = tokio::select! {
+        users = Users::start(&source, &context.global, position.cluster), if !args.no_users => users?,
         () = ready(()), if args.no_users => None,
         _ = signals.next() => return Ok(ExitCode::SUCCESS),
     };
@@ -110,15 +110,32 @@ pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<E
         deletes_extra_keys: args.extra_keys == Some(ExtraKeys::Delete),
         report: Report::new(),
     };
-    let ended = tokio::select! {
+    let mut ended = tokio::select! {
         failure = import.run() => Err(failure),
         failure = leases.renew() => Err(failure),
-        Some(failure) = OptionFuture::from(users.map(Users::follow)) => Err(failure),
+        Some(failure) = OptionFuture::from(users.as_mut().map(Users::follow)) => Err(failure),
         never = leases.follow() => match never {},
         _ = signals.next() => Ok(ExitCode::SUCCESS),
     };
+    if let Some(users) = users.as_mut().filter(|_| ended.is_ok() && import.position.is_copied) {
+        import.report.note("comparing the users and roles once more".to_owned());
+        ended = finish(users, &mut signals).await;
+    }
     import.report.stopped(&import.position, ended.is_ok());
     ended
+}
+
+/// Completes the users and roles, which can be older than the keys. A further signal gives up.
+async fn finish(users: &mut Users<'_>, signals: &mut Signals) -> Result<ExitCode, Failure> {
+    let finished = tokio::select! {
+        finished = users.finish() => finished,
+        signal = signals.next() => Err(Failure::new(3, format!("interrupted by {signal}"))),
+    };
+    finished.map(|()| ExitCode::SUCCESS).map_err(|failure| {
+        let message =
+            format!("the users and roles may be out of date, so run the import again: {}", failure.message);
+        Failure { message, ..failure }
+    })
 }
 
 struct Import<'a> {

@@ -1,9 +1,12 @@
-//! An import from a source that needs a login.
+//! An import of users and roles.
 
-use quorate::{Access, AuthApi, AuthChange, CallOptions, KeyRange, Permission, Role, User, testing::Cluster};
+use quorate::{
+    Access, AuthApi, AuthChange, CallOptions, Client, KeyRange, Permission, Role, User, testing::Cluster,
+};
+use rustix::process::Signal;
 
-use super::Import;
-use crate::support::{SOON, cli, eventually};
+use super::{Import, Stores};
+use crate::support::{SOON, cli, cluster::signal, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_and_roles_follow_the_source_and_passwords_do_not() {
@@ -49,4 +52,37 @@ async fn users_and_roles_follow_the_source_and_passwords_do_not() {
         users => Err(format!("{users:?}")),
     })
     .await;
+}
+
+async fn change(store: &Client, changes: impl IntoIterator<Item = AuthChange>) {
+    for change in changes {
+        store.change_auth(change, CallOptions::default()).await.unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn deletions_arrive_at_the_stop_and_in_a_later_run_and_spare_the_targets_own_users() {
+    let (stores, options) = (Stores::start().await, CallOptions::default);
+    let (source, target) = (&stores.source, &stores.target);
+    let add = |user: &str| AuthChange::AddUser { user: user.into(), password: None };
+    let delete = |user: &str| AuthChange::DeleteUser { user: user.into() };
+    change(target, ["own", "both"].map(add)).await;
+    change(source, ["first", "second", "both"].map(add)).await;
+    change(source, ["kept", "gone"].map(|role| AuthChange::AddRole { role: role.into() })).await;
+    change(source, [AuthChange::GrantRole { user: "both".into(), role: "kept".into() }]).await;
+
+    let mut import = stores.import(&[]);
+    import.wait_for("caught up").await;
+    change(source, [delete("first")]).await;
+    signal(import.process.id(), Signal::TERM);
+    import.wait_for("stopped at etcd revision").await;
+    assert!(import.process.wait().unwrap().success());
+    assert_eq!(target.users(options()).await.unwrap(), ["both", "own", "second"]);
+
+    change(source, [delete("second"), delete("both"), AuthChange::DeleteRole { role: "gone".into() }]).await;
+    change(target, [add("first")]).await;
+    stores.import(&[]).wait_for("caught up").await;
+    assert_eq!(target.users(options()).await.unwrap(), ["both", "first", "own"]);
+    assert_eq!(target.user("both", options()).await.unwrap().roles, [""; 0]);
+    assert!(target.role("kept", options()).await.is_ok() && target.role("gone", options()).await.is_err());
 }

@@ -2,43 +2,44 @@
 //! one, and a password that is set in Quorate is never touched.
 //!
 //! Users cannot be watched, so they are read again at an interval. Only what has changed in etcd is written again.
+//! The [`records`] tell which users and roles came from etcd, in any run.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+mod directory;
+mod records;
+
+use std::{collections::BTreeSet, time::Duration};
 
 use quorate_client::{Client, api::AuthApi};
-use quorate_etcd_proto::{authpb, etcdserverpb as pb};
-use quorate_types::{Access, AuthChange, CallOptions, Error, KeyRange, Permission, ROOT, Refusal};
+use quorate_types::{AuthChange, CallOptions, ClusterId, Error, Permission, ROOT, Refusal};
 use tokio::time::sleep;
 
+use self::{directory::Directory, records::Records};
 use super::{Stop, source::Source};
-use crate::{Failure, note, output};
+use crate::{Failure, GlobalArgs, note, output};
 
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// The number of users that the note about passwords names.
 const NAMES_MAX: usize = 10;
 
-/// The users with their roles, and the roles with their permissions.
-#[derive(Default, PartialEq)]
-struct Directory {
-    users: BTreeMap<String, BTreeSet<String>>,
-    roles: BTreeMap<String, Vec<Permission>>,
-}
-
 pub struct Users<'a> {
     source: &'a Source,
-    target: &'a Client,
-    /// What etcd had when it was last copied.
-    copied: Directory,
+    /// A client without a session, which could take the id of one of etcd's leases.
+    target: Client,
+    cluster: ClusterId,
+    /// What etcd had when it was last copied. `None` until a copy is complete, because it may be interrupted.
+    copied: Option<Directory>,
 }
 
 impl<'a> Users<'a> {
     /// Copies the users and roles. Returns `None`, after a note, if etcd does not list them.
-    pub async fn start(source: &'a Source, target: &'a Client) -> Result<Option<Users<'a>>, Failure> {
-        let mut users = Users { source, target, copied: Directory::default() };
+    pub async fn start(
+        source: &'a Source,
+        global: &GlobalArgs,
+        cluster: ClusterId,
+    ) -> Result<Option<Users<'a>>, Failure> {
+        let target = global.client()?.sessions(false).build()?;
+        let mut users = Users { source, target, cluster, copied: None };
         match Directory::read(source).await {
             Ok(directory) => users.copy(directory).await?,
             Err(Stop::Failed(failure)) => {
@@ -51,10 +52,10 @@ impl<'a> Users<'a> {
     }
 
     /// Follows etcd's changes until Quorate refuses one.
-    pub async fn follow(mut self) -> Failure {
+    pub async fn follow(&mut self) -> Failure {
         loop {
             sleep(INTERVAL).await;
-            // A read also fails if a user or role is deleted meanwhile. The import of the keys reports an outage.
+            // The import of the keys reports an outage.
             if let Ok(directory) = Directory::read(self.source).await
                 && let Err(error) = self.copy(directory).await
             {
@@ -63,27 +64,48 @@ impl<'a> Users<'a> {
         }
     }
 
+    /// Copies what has changed since the last look.
+    pub async fn finish(&mut self) -> Result<(), Failure> {
+        let directory = Directory::read(self.source).await?;
+        Ok(self.copy(directory).await?)
+    }
+
     async fn copy(&mut self, etcd: Directory) -> Result<(), Error> {
-        if etcd == self.copied {
+        if self.copied.as_ref() == Some(&etcd) {
             return Ok(());
         }
+        let copied = self.copied.take().unwrap_or_default();
+        let users = Records::load(&self.target, self.cluster, "user").await?;
+        let roles = Records::load(&self.target, self.cluster, "role").await?;
+        self.remove_users(&users, &etcd).await?;
+        self.remove_roles(&roles, &etcd).await?;
         for (role, permissions) in
-            etcd.roles.iter().filter(|(name, now)| self.copied.roles.get(*name) != Some(now))
+            etcd.roles.iter().filter(|(name, now)| copied.roles.get(*name) != Some(now))
         {
+            roles.record(role, self.has_role(role).await?).await?;
             self.copy_role(role, permissions).await?;
         }
         let mut without_password = Vec::new();
-        for (user, roles) in etcd.users.iter().filter(|(name, now)| self.copied.users.get(*name) != Some(now))
-        {
+        for (user, roles) in etcd.users.iter().filter(|(name, now)| copied.users.get(*name) != Some(now)) {
+            users.record(user, self.has_user(user).await?).await?;
             if !self.copy_user(user, roles).await? {
                 without_password.push(output::bytes(user.as_bytes()));
             }
         }
-        self.delete_all_but(&etcd).await?;
-        note(format_args!("copied {} users and {} roles", etcd.users.len(), etcd.roles.len()));
+        if etcd != copied {
+            note(format_args!("copied {} users and {} roles", etcd.users.len(), etcd.roles.len()));
+        }
         explain_passwords(&without_password);
-        self.copied = etcd;
+        self.copied = Some(etcd);
         Ok(())
+    }
+
+    async fn has_user(&self, user: &str) -> Result<bool, Error> {
+        exists(self.target.user(user, CallOptions::default()).await, Refusal::UserNotFound)
+    }
+
+    async fn has_role(&self, role: &str) -> Result<bool, Error> {
+        exists(self.target.role(role, CallOptions::default()).await, Refusal::RoleNotFound)
     }
 
     async fn copy_role(&self, role: &str, wanted: &[Permission]) -> Result<(), Error> {
@@ -122,13 +144,32 @@ impl<'a> Users<'a> {
         Ok(present.has_password)
     }
 
-    /// Deletes the users and roles that this run has copied and etcd no longer has. Root stays.
-    async fn delete_all_but(&self, etcd: &Directory) -> Result<(), Error> {
-        for user in self.copied.users.keys().filter(|name| *name != ROOT && !etcd.users.contains_key(*name)) {
-            self.change(AuthChange::DeleteUser { user: user.clone() }, Refusal::UserNotFound).await?;
+    /// Deletes the imported users that etcd no longer has. Root, and a user that Quorate had before, only lose the
+    /// roles that etcd gave them.
+    async fn remove_users(&self, records: &Records<'_>, etcd: &Directory) -> Result<(), Error> {
+        for (user, is_added) in records.missing_from(&etcd.users) {
+            if is_added && user != ROOT {
+                self.change(AuthChange::DeleteUser { user: user.into() }, Refusal::UserNotFound).await?;
+            } else if self.has_user(user).await? {
+                self.copy_user(user, &BTreeSet::new()).await?;
+                explain_kept("user", user);
+            }
+            records.forget(user).await?;
         }
-        for role in self.copied.roles.keys().filter(|name| *name != ROOT && !etcd.roles.contains_key(*name)) {
-            self.change(AuthChange::DeleteRole { role: role.clone() }, Refusal::RoleNotFound).await?;
+        Ok(())
+    }
+
+    /// Deletes the imported roles that etcd no longer has. Root, and a role that Quorate had before, only lose their
+    /// permissions.
+    async fn remove_roles(&self, records: &Records<'_>, etcd: &Directory) -> Result<(), Error> {
+        for (role, is_added) in records.missing_from(&etcd.roles) {
+            if is_added && role != ROOT {
+                self.change(AuthChange::DeleteRole { role: role.into() }, Refusal::RoleNotFound).await?;
+            } else if self.has_role(role).await? {
+                self.copy_role(role, &[]).await?;
+                explain_kept("role", role);
+            }
+            records.forget(role).await?;
         }
         Ok(())
     }
@@ -142,6 +183,23 @@ impl<'a> Users<'a> {
     }
 }
 
+/// Returns whether a read has found its user or role.
+fn exists<T>(read: Result<T, Error>, not_found: Refusal) -> Result<bool, Error> {
+    match read {
+        Err(error) if error.refusal() == Some(not_found) => Ok(false),
+        read => read.map(|_| true),
+    }
+}
+
+fn explain_kept(kind: &str, name: &str) {
+    if name != ROOT {
+        let name = output::bytes(name.as_bytes());
+        note(format_args!(
+            "etcd has deleted the {kind} {name}. It stays without its rights, because it was made in Quorate"
+        ));
+    }
+}
+
 fn explain_passwords(users: &[String]) {
     if users.is_empty() {
         return;
@@ -152,58 +210,4 @@ fn explain_passwords(users: &[String]) {
          passwd NAME`, unless a certificate names the user. The import does not run `quorate auth enable`",
         users[..users.len().min(NAMES_MAX)].join(", ")
     ));
-}
-
-impl Directory {
-    async fn read(source: &Source) -> Result<Directory, Stop> {
-        let mut directory = Directory::default();
-        // Users come first, so that every role that they have is in the list of roles, or has been deleted.
-        let list: pb::AuthUserListResponse =
-            source.call("/etcdserverpb.Auth/UserList", pb::AuthUserListRequest {}).await?;
-        for name in list.users {
-            let request = pb::AuthUserGetRequest { name: name.clone() };
-            let user: pb::AuthUserGetResponse = source.call("/etcdserverpb.Auth/UserGet", request).await?;
-            directory.users.insert(name, user.roles.into_iter().collect());
-        }
-        let list: pb::AuthRoleListResponse =
-            source.call("/etcdserverpb.Auth/RoleList", pb::AuthRoleListRequest {}).await?;
-        for name in list.roles {
-            let request = pb::AuthRoleGetRequest { role: name.clone() };
-            let role: pb::AuthRoleGetResponse = source.call("/etcdserverpb.Auth/RoleGet", request).await?;
-            directory.roles.insert(name, permissions(role.perm));
-        }
-        for roles in directory.users.values_mut() {
-            roles.retain(|role| role == ROOT || directory.roles.contains_key(role));
-        }
-        Ok(directory)
-    }
-}
-
-/// Converts a role's permissions. etcd can spell one range in two ways, and then allows what either does.
-fn permissions(all: Vec<authpb::Permission>) -> Vec<Permission> {
-    let mut converted: Vec<Permission> = Vec::new();
-    for permission in all.into_iter().filter_map(permission) {
-        match converted.iter_mut().find(|earlier| earlier.keys == permission.keys) {
-            Some(earlier) if earlier.access != permission.access => earlier.access = Access::ReadWrite,
-            Some(_) => {}
-            None => converted.push(permission),
-        }
-    }
-    converted
-}
-
-/// Returns `None` for a type of permission that etcd does not define, and that allows nothing there.
-fn permission(permission: authpb::Permission) -> Option<Permission> {
-    let access = match authpb::permission::Type::try_from(permission.perm_type).ok()? {
-        authpb::permission::Type::Read => Access::Read,
-        authpb::permission::Type::Write => Access::Write,
-        authpb::permission::Type::Readwrite => Access::ReadWrite,
-    };
-    let keys = match (&permission.key[..], &permission.range_end[..]) {
-        (_, []) => KeyRange::key(permission.key),
-        ([0], [0]) => KeyRange::all(),
-        (_, [0]) => KeyRange::interval(permission.key, None),
-        _ => KeyRange::interval(permission.key, Some(permission.range_end)),
-    };
-    Some(Permission::new(access, keys))
 }
