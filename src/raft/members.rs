@@ -108,6 +108,11 @@ impl Members {
         self.0.read().highest_id
     }
 
+    /// Returns the ids of the current members.
+    pub fn ids(&self) -> Vec<NodeId> {
+        self.0.read().peers.keys().copied().collect()
+    }
+
     /// Returns whether an id belongs to a current member, a removed member, or neither.
     pub fn status(&self, id: NodeId) -> MemberStatus {
         let known = self.0.read();

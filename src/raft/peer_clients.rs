@@ -118,7 +118,7 @@ impl PeerClients {
 
     /// Returns the traffic with each other member.
     pub fn traffic(&self) -> Vec<(NodeId, Arc<PeerTraffic>)> {
-        self.traffic.all(&self.members)
+        self.traffic.all(&self.members, self.me)
     }
 
     /// Returns the traffic with the sender of a call.

@@ -53,12 +53,12 @@ impl Traffic {
         (all.len() < CALLERS_MAX || all.contains_key(&sender)).then(|| all.entry(sender).or_default().clone())
     }
 
-    /// Returns the traffic with each current member.
-    pub fn all(&self, members: &Members) -> Vec<(NodeId, Arc<PeerTraffic>)> {
+    /// Returns the traffic with each current member but `me`, even if there has been none.
+    pub fn all(&self, members: &Members, me: NodeId) -> Vec<(NodeId, Arc<PeerTraffic>)> {
         let mut all = self.0.lock();
         all.retain(|id, _| members.status(*id) != MemberStatus::Removed);
-        let known = all.iter().filter(|(id, _)| members.status(**id) == MemberStatus::Member);
-        known.map(|(id, traffic)| (*id, traffic.clone())).collect()
+        let others = members.ids().into_iter().filter(|id| *id != me);
+        others.map(|id| (id, all.entry(id).or_default().clone())).collect()
     }
 }
 

@@ -67,8 +67,6 @@ async fn all_metrics() -> Metrics {
     spec.flags.extend(flags);
     let cluster = Cluster::start(spec).await;
     eventually("a backup is taken, and every metric has a sample", SOON, async || {
-        // The error is counted.
-        cluster.cli(&["get", "key", "--revision", "1000"]);
         let metrics = scrape(&cluster).await;
         match metrics.iter().find(|(_, metric)| metric.sum.is_none()) {
             Some((name, _)) => Err(format!("{name} has none, so its labels are unknown: cause one here")),

@@ -14,7 +14,7 @@ use std::{
 use rustix::{param::clock_ticks_per_second, process::Pid};
 
 use super::{descriptor_path, field, read_lossy, size_field};
-use crate::Process;
+use crate::{Process, time_since_1970, time_since_boot};
 
 impl Process {
     /// Lists all processes that this one can see.
@@ -53,6 +53,17 @@ impl Process {
     /// The resident memory.
     pub fn resident_bytes(&self) -> Option<u64> {
         size_field(self.file("status"), "VmRSS")
+    }
+
+    /// The size of the address space.
+    pub fn virtual_bytes(&self) -> Option<u64> {
+        size_field(self.file("status"), "VmSize")
+    }
+
+    /// When the process started, as the time since the Unix epoch.
+    pub fn start_time(&self) -> Duration {
+        let after_boot = Duration::from_millis(self.started * 1000 / clock_ticks_per_second());
+        time_since_1970().saturating_sub(time_since_boot().saturating_sub(after_boot))
     }
 
     /// The most resident memory that the process has had, if the system records it.

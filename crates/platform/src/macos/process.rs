@@ -46,6 +46,16 @@ impl Process {
         look_at(self.pid, ProcessRefreshKind::nothing().with_memory(), sysinfo::Process::memory)
     }
 
+    /// The size of the address space.
+    pub fn virtual_bytes(&self) -> Option<u64> {
+        look_at(self.pid, ProcessRefreshKind::nothing().with_memory(), sysinfo::Process::virtual_memory)
+    }
+
+    /// When the process started, as the time since the Unix epoch.
+    pub fn start_time(&self) -> Duration {
+        Duration::from_secs(self.started)
+    }
+
     /// Returns `None`: sysinfo does not tell the peak.
     pub fn peak_resident_bytes(&self) -> Option<u64> {
         None

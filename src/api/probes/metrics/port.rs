@@ -6,7 +6,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_types::Error;
+use quorate_client::pb::v1::Reason;
+use quorate_types::{Error, Refusal};
 
 use super::{
     ClientPort,
@@ -29,7 +30,17 @@ pub fn add(samples: &mut Samples, port: &ClientPort) {
     add_connections(samples, &port.connections);
     add_calls(samples, &port.calls);
     add_bytes(samples, &port.calls);
-    let errors = ERRORS.lock().clone().into_iter().map(|(reason, count)| (label("reason", reason), count));
+    add_errors(samples);
+}
+
+/// Every reason has a series from the start, because a rate misses the first increment of a new series.
+fn add_errors(samples: &mut Samples) {
+    let known = (1..).map_while(|number: i32| Reason::try_from(number).ok());
+    let known =
+        known.map(|reason| reason.as_str_name()).chain(Refusal::ALL.iter().map(|refusal| refusal.name()));
+    let mut errors: BTreeMap<String, u64> = known.map(|reason| (reason.to_ascii_lowercase(), 0)).collect();
+    errors.extend(ERRORS.lock().iter().map(|(reason, count)| ((*reason).to_owned(), *count)));
+    let errors = errors.into_iter().map(|(reason, count)| (label("reason", reason), count));
     samples.counters("quorate_errors_total", "The number of errors returned to clients", errors);
 }
 
@@ -45,14 +56,13 @@ fn add_connections(samples: &mut Samples, connections: &Connections) {
     samples.gauge("quorate_client_memory_max_bytes", "The memory limit for calls", memory.bytes_max() as f64);
 }
 
-/// A method that was never called has only two series, which keeps the page small. From its first call on, it
-/// has one for every code, because a rate misses the first increment of a new series.
+/// Every method has its counters from the start. Its histogram, which is larger, appears with its first call.
 fn add_calls(samples: &mut Samples, calls: &Calls) {
     let is_used = |counts: &Counts| counts.started.load(Relaxed) > 0;
     let started = calls.all().map(|(method, counts)| (labels(method), counts.started.load(Relaxed)));
     samples.counters("grpc_server_started_total", "The number of calls that have begun", started);
     let handled = calls.all().flat_map(|(method, counts)| {
-        let codes = CODES.iter().zip(&counts.handled).take(if is_used(counts) { CODES.len() } else { 1 });
+        let codes = CODES.iter().zip(&counts.handled);
         codes.map(|(code, count)| ([label("grpc_code", code), labels(method)].concat(), count.load(Relaxed)))
     });
     samples.counters("grpc_server_handled_total", "The number of calls that have ended", handled);

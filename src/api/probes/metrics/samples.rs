@@ -1,6 +1,6 @@
 //! The values of all metrics at one moment, and their encoding.
 
-use std::fmt;
+use std::{fmt, time::Duration};
 
 use prometheus_client::{
     collector::Collector,
@@ -35,6 +35,7 @@ struct Metric {
 enum Value {
     Gauge(f64),
     Counter(u64),
+    Seconds(f64),
     Histogram(Buckets),
     Info,
 }
@@ -55,6 +56,12 @@ impl Samples {
 
     pub fn counter(&mut self, name: &'static str, help: &'static str, count: u64) {
         self.counters(name, help, [(Labels::new(), count)]);
+    }
+
+    /// Adds a counter of seconds.
+    pub fn total_time(&mut self, name: &'static str, help: &'static str, time: Duration) {
+        let series = vec![(Labels::new(), Value::Seconds(time.as_secs_f64()))];
+        self.0.push(Metric { name, help, kind: MetricType::Counter, series });
     }
 
     pub fn histogram(&mut self, name: &'static str, help: &'static str, times: Buckets) {
@@ -119,6 +126,7 @@ impl Value {
             _ if !labels.is_empty() => self.encode(&Labels::new(), &mut encoder.encode_family(labels)?),
             Value::Gauge(value) => encoder.encode_gauge(value),
             Value::Counter(count) => encoder.encode_counter::<NoLabelSet, u64, u64>(count, None),
+            Value::Seconds(sum) => encoder.encode_counter::<NoLabelSet, f64, u64>(sum, None),
             Value::Histogram(Buckets { sum, count, counts }) => {
                 encoder.encode_histogram::<NoLabelSet>(*sum, *count, counts, None)
             }

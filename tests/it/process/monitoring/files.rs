@@ -60,7 +60,7 @@ async fn every_metric_that_a_dashboard_or_an_alert_queries_is_exported() {
 
     let cluster = super::patient_cluster(&[]).await;
     let leader = cluster.leader().await;
-    cluster.cli_at(leader, &["get", "key", "--revision", "1000", "--consistency", "eventual"]).expect(3);
+    cluster.cli_at(leader, &["put", "key", "value"]).expect(0);
     let page = Page::scrape(cluster.client_addr(leader)).await;
     let missing: Vec<_> = names.iter().filter(|name| page.values(name, &[]).is_empty()).collect();
     assert!(missing.is_empty(), "{missing:?}");

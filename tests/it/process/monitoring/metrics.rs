@@ -102,3 +102,18 @@ async fn the_metrics_of_peers_follow_traffic_and_failures() {
         .unwrap_err();
     reaches(&at_follower, "etcd_server_proposals_failed_total", &[], 1.0).await;
 }
+
+/// A rate misses the first increment of a new series.
+#[tokio::test]
+async fn counters_exist_before_their_first_increment_and_so_do_the_metrics_of_the_process() {
+    let now = || quorate_platform::time_since_1970().as_secs_f64();
+    let began = now();
+    let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    let page = Page::scrape(cluster.client_addr(1)).await;
+    for reason in [r#""invalid""#, r#""future_revision""#, r#""alarm""#, r#""permission_denied""#] {
+        assert_eq!(page.values("quorate_errors_total", &[reason]), [0.0], "{reason}");
+    }
+    assert_eq!(page.values(HANDLED, &["etcdserverpb.KV", r#""Put""#, r#""Unavailable""#]), [0.0]);
+    assert!(page.sum("process_cpu_seconds_total", &[]) > 0.0);
+    assert!((began - 2.0..now()).contains(&page.sum("process_start_time_seconds", &[])));
+}
