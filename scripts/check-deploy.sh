@@ -32,6 +32,7 @@ fi
 
 if command -v promtool >/dev/null 2>&1; then
     promtool check rules deploy/prometheus/alerts.yml
+    promtool test rules tests/prometheus/alerts.yml
 else
     echo "note: promtool is not installed: the alerts are not checked"
 fi

@@ -7,7 +7,7 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-$ROOT/target/release/quorate}")
 BASE_PORT=9400
 WAIT_SECONDS=120
-# Replaces every range in the rules and the dashboard. Elections take longer to add up.
+# Replaces every range in the rules and the dashboard. Elections and stalls take longer to add up.
 RANGE=15s
 ELECTIONS_RANGE=2m
 # Members 1 to 3 form a cluster. This one runs alone, once for each fault of a single member.
@@ -89,7 +89,7 @@ has_data() { [ -n "$(query "$1")" ]; }
 
 start_prometheus() {
     sed -E -e 's/for: [0-9]+[smh]$/for: 2s/' -e "s/\[[0-9]+[mh]\]/[$RANGE]/" \
-        -e "/leader_changes/s/$RANGE/$ELECTIONS_RANGE/" "$ROOT/deploy/prometheus/alerts.yml" >"$DIR/alerts.yml"
+        -e "/leader_changes|lease_stalls/s/$RANGE/$ELECTIONS_RANGE/" "$ROOT/deploy/prometheus/alerts.yml" >"$DIR/alerts.yml"
     cat >"$DIR/prometheus.yml" <<CONFIG
 global: { scrape_interval: 2s, evaluation_interval: 1s }
 rule_files: [alerts.yml]
@@ -239,7 +239,31 @@ use_a_ca_for_twenty_days() {
     start_alone --tls-cert "$certs/127.0.0.1.pem" --tls-key "$certs/127.0.0.1-key.pem" --tls-client-ca "$certs/ca.pem"
 }
 
+enable_authentication() {
+    start_alone
+    echo right >"$DIR/password"
+    at "$ALONE" user add root --role root --new-password-file "$DIR/password"
+    at "$ALONE" auth enable
+}
+
+log_in_wrongly() { QUORATE_PASSWORD=wrong at "$ALONE" --user root --timeout 1s get greeting; }
+audit_to_a_full_disk() { start_alone --audit-log /dev/full --audit-writes; }
+
 # The faults of the cluster.
+
+let_a_follower_read_locally() {
+    wait_for "the cluster has one leader" find_roles
+    BORROWER=${FOLLOWERS[0]}
+    stop "member$BORROWER"
+    serve "$BORROWER" "$(member_flag 1)" "$(member_flag 2)" "$(member_flag 3)" --local-reads
+    wait_for "member $BORROWER is ready" is_ready "$BORROWER"
+}
+
+write_while_it_is_frozen() {
+    kill -STOP "${PIDS[member$BORROWER]}"
+    at "$LEADER" put greeting hello || true
+    kill -CONT "${PIDS[member$BORROWER]}"
+}
 
 freeze_the_leader() {
     wait_for "the cluster has one leader" find_roles
@@ -256,6 +280,7 @@ kill_a_follower() {
 
 write_without_it() { at "$LEADER" bench pipeline --clients 256 --value-size 8 --warmup 0s --duration 5s; }
 kill_the_other_follower() { stop "member${FOLLOWERS[1]}"; }
+kill_the_last_member() { stop "member$LEADER"; }
 write_without_a_quorum() { at "$LEADER" put greeting hello --timeout 1s || true; }
 
 check_alerts() {
@@ -272,14 +297,19 @@ check_alerts() {
     expect QuorateCertificateExpiresSoon quorate-alone use_a_certificate_for_five_days
     expect QuorateCertificateExpired quorate-alone use_an_expired_certificate
     expect QuorateCaExpiresSoon quorate-alone use_a_ca_for_twenty_days
+    expect QuorateLoginsFail quorate-alone enable_authentication log_in_wrongly
+    expect QuorateAuditLinesLost quorate-alone audit_to_a_full_disk \
+        at "$ALONE" bench put --clients 64 --connections 1 --value-size 8 --warmup 0s --duration 2s
     stop "member$ALONE"
     check_silence
 
+    expect QuorateReadLeaseStalls quorate let_a_follower_read_locally write_while_it_is_frozen
     expect QuorateLeaderChangesOften quorate freeze_the_leader freeze_the_leader
     expect QuorateMemberDown quorate kill_a_follower
     expect QuorateFollowerLags quorate write_without_it write_without_it
     expect QuorateNoQuorum quorate kill_the_other_follower
     expect QuorateCallsFail quorate write_without_a_quorum write_without_a_quorum
+    expect QuorateClusterDown quorate kill_the_last_member
 }
 
 check_that_all_fired() {

@@ -9,6 +9,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer"
           runbook: docs/runbook.md#member-down
+      # Service discovery can remove the targets of stopped members, so the rule remembers the job for an hour.
+      - alert: QuorateClusterDown
+        expr: group by (job) (last_over_time(up{job=~".*quorate.*"}[1h])) unless on (job) up == 1
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "No member of {{ $labels.job }} answers"
+          runbook: docs/runbook.md#cluster-down
       - alert: QuorateNoQuorum
         expr: quorate_has_leader == 0 or quorate_leader_contact_age_seconds > 5
         for: 15s
@@ -110,3 +118,24 @@ groups:
         annotations:
           summary: "The {{ $labels.port }} certificate of {{ $labels.instance }} has expired"
           runbook: docs/runbook.md#replace-certificates
+      - alert: QuorateReadLeaseStalls
+        expr: increase(quorate_read_lease_stalls_total[15m]) > 2
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "Writes on {{ $labels.instance }} keep waiting for members with local reads"
+          runbook: docs/runbook.md#writes-wait-for-a-read-lease
+      - alert: QuorateLoginsFail
+        expr: sum by (job, instance) (rate(quorate_logins_total{result=~"failed|limited"}[5m])) > 0.1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps refusing logins"
+          runbook: docs/runbook.md#failing-logins
+      - alert: QuorateAuditLinesLost
+        expr: increase(quorate_audit_lines_total{result="lost"}[15m]) > 0
+        for: 0s
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has lost lines of its audit log"
+          runbook: docs/runbook.md#lost-audit-lines

@@ -76,3 +76,14 @@ fn every_alert_links_to_its_entry_in_the_runbook() {
         assert!(entries.contains(&link), "{:?} links to {link:?}", alert["alert"]);
     }
 }
+
+/// Members that are down have no metrics. `tests/prometheus/alerts.yml` has the cases for promtool.
+#[test]
+fn a_critical_alert_needs_no_running_member() {
+    let needs_none = |alert: &Yaml| !alert["expr"].as_str().expect("a query").contains("quorate_");
+    assert!(
+        alerts()
+            .iter()
+            .any(|alert| alert["labels"]["severity"].as_str() == Some("critical") && needs_none(alert))
+    );
+}
