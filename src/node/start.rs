@@ -79,7 +79,7 @@ use crate::{
         types::{Peer, Raft, StoredMembership},
     },
     stages::Stages,
-    trace::{Source, Tracer},
+    trace::{self, Source, Tracer},
     transport::{Acceptor, Connections},
     watch::Hub,
 };
@@ -207,7 +207,7 @@ impl Starting {
         let is_new = self.bootstrap.identity().is_some_and(|own| own.awaits_data);
         let bootstrap = self.bootstrap.clone();
         let (stages, measures) = (Arc::new(Stages::default()), Measures::default());
-        let tracer = self.start_tracing(cluster_id)?;
+        let tracer = self.start_tracing(cluster_id);
         let read_leases = Arc::new(ReadLeases::new(self.env.clone(), &self.config));
         let log = LogStore::new(recovered.log, self.config.entry_cache_bytes)
             .with_stages(stages.clone())
@@ -373,17 +373,23 @@ impl Starting {
         }
     }
 
-    /// Starts to export spans, if a collector is configured.
-    fn start_tracing(&self, cluster_id: ClusterId) -> Result<Tracer, Error> {
-        if self.config.otlp_endpoint.is_empty() {
-            return Ok(Tracer::default());
+    /// Starts to export spans, if a collector is configured. The member runs even if that fails.
+    fn start_tracing(&self, cluster_id: ClusterId) -> Tracer {
+        if self.config.otlp_endpoint.is_empty() || trace::is_disabled() {
+            return Tracer::default();
         }
         let (tracer, ended) = Tracer::new(self.config.otlp_sample_rate);
         let source = Source { cluster_id, member_id: self.config.id };
-        let exporting = ended.export(&self.config.otlp_endpoint, source, self.lifecycle.stopping());
-        let exporting = exporting.map_err(|why| Error::Invalid(format!("cannot send traces: {why}")))?;
-        self.lifecycle.spawn_last("traces", exporting.map(|()| Some("it stopped".to_owned())));
-        Ok(tracer)
+        match ended.export(&self.config.otlp_endpoint, source, self.lifecycle.stopping()) {
+            Ok(exporting) => {
+                self.lifecycle.spawn_last("traces", exporting.map(|()| Some("it stopped".to_owned())));
+                tracer
+            }
+            Err(why) => {
+                warn!(why, "no traces are sent");
+                Tracer::default()
+            }
+        }
     }
 
     fn disk_space(&self) -> Arc<DiskSpace> {

@@ -12,6 +12,7 @@ use opentelemetry::{
 use opentelemetry_otlp::{SpanExporter, WithExportConfig};
 use opentelemetry_sdk::{
     Resource,
+    resource::{EnvResourceDetector, TelemetryResourceDetector},
     trace::{SpanData, SpanEvents, SpanExporter as _, SpanLinks},
 };
 use quorate_client::log_limit::LogLimit;
@@ -100,16 +101,21 @@ impl Exporter {
     }
 }
 
-/// Describes the member. The SDK adds what `OTEL_RESOURCE_ATTRIBUTES` lists.
+/// Describes the member. `OTEL_RESOURCE_ATTRIBUTES` overrides the defaults, and `OTEL_SERVICE_NAME` overrides both.
 fn resource(Source { cluster_id, member_id }: Source) -> Resource {
     let name = env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
-    let attributes = [
+    let defaults = [
+        KeyValue::new("service.name", NAME),
         KeyValue::new("service.version", env!("CARGO_PKG_VERSION")),
         KeyValue::new("service.instance.id", format!("{cluster_id}/{member_id}")),
         KeyValue::new("quorate.member", member_id as i64),
     ];
-    let name = name.unwrap_or_else(|| NAME.to_owned());
-    Resource::builder().with_service_name(name).with_attributes(attributes).build()
+    Resource::builder_empty()
+        .with_attributes(defaults)
+        .with_detector(Box::new(TelemetryResourceDetector))
+        .with_detector(Box::new(EnvResourceDetector::new()))
+        .with_attributes(name.map(|name| KeyValue::new("service.name", name)))
+        .build()
 }
 
 fn span_data(record: Record) -> SpanData {

@@ -143,6 +143,12 @@ impl EndedSpans {
     }
 }
 
+/// Whether one of OpenTelemetry's standard variables turns traces off.
+pub(crate) fn is_disabled() -> bool {
+    let has = |name, value| std::env::var(name).is_ok_and(|set| set.eq_ignore_ascii_case(value));
+    has("OTEL_SDK_DISABLED", "true") || has("OTEL_TRACES_EXPORTER", "none")
+}
+
 /// Parses the address of a collector.
 ///
 /// # Errors

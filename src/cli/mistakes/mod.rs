@@ -1,7 +1,8 @@
 //! Recognizes what a user probably meant: by a misspelled name, by a name from etcd (`etcd`), and by a variable
-//! that nothing reads (`variables`).
+//! that nothing reads (`variables`, and `otel` for those of OpenTelemetry).
 
 pub mod etcd;
+mod otel;
 pub mod variables;
 
 /// How similar a name must be to be suggested, from 0 to 1.

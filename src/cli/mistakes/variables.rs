@@ -6,7 +6,7 @@ use clap::Command;
 use quorate_commands::SECRET_VARIABLES;
 use quorate_types::input::unquote;
 
-use super::{etcd, nearest};
+use super::{etcd, nearest, otel};
 
 const PREFIX: &str = "QUORATE_";
 
@@ -66,6 +66,10 @@ impl Variables {
         if let Some(rest) = name.strip_prefix(if self.is_server { "ETCD_" } else { "ETCDCTL_" }) {
             let ours = self.counterpart(rest).filter(|ours| !self.set.contains_key(*ours))?;
             return Some(format!("{name} is etcd's variable, and is ignored: Quorate reads {ours}"));
+        }
+        if let Some(rest) = name.strip_prefix("OTEL_").filter(|_| self.is_server) {
+            return otel::why_ignored(rest, value)
+                .map(|why| format!("OpenTelemetry's {name} is ignored: {why}"));
         }
         let capitals = name.to_ascii_uppercase();
         let rest = capitals.strip_prefix(PREFIX).filter(|rest| !has_other_reader(rest, value))?;

@@ -16,6 +16,7 @@ use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{
     Request, Response, Status,
+    codec::CompressionEncoding,
     transport::{Server, server::TcpIncoming},
 };
 
@@ -27,20 +28,28 @@ pub struct Collector {
 
 /// The spans so far, each with the id of its member.
 #[derive(Clone, Default)]
-struct Received(Arc<Mutex<Vec<(u64, Span)>>>);
+struct Received {
+    spans: Arc<Mutex<Vec<(u64, Span)>>>,
+    /// The headers and the resource of the last request, as text.
+    last_sender: Arc<Mutex<String>>,
+}
 
 impl Collector {
     pub async fn start() -> Collector {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let (address, received) =
             (listener.local_addr().expect("an address").to_string(), Received::default());
-        let service = TraceServiceServer::new(received.clone());
+        let service = TraceServiceServer::new(received.clone()).accept_compressed(CompressionEncoding::Gzip);
         let serving = Server::builder().serve_with_incoming(service, TcpIncoming::from(listener));
         Collector { address, received, _serving: AbortOnDropHandle::new(tokio::spawn(serving)) }
     }
 
     pub fn spans(&self) -> Vec<(u64, Span)> {
-        self.received.0.lock().clone()
+        self.received.spans.lock().clone()
+    }
+
+    pub fn last_sender(&self) -> String {
+        self.received.last_sender.lock().clone()
     }
 }
 
@@ -50,10 +59,12 @@ impl TraceService for Received {
         &self,
         request: Request<ExportTraceServiceRequest>,
     ) -> Result<Response<ExportTraceServiceResponse>, Status> {
+        let headers = format!("{:?}", request.metadata());
         for batch in request.into_inner().resource_spans {
+            *self.last_sender.lock() = format!("{headers} {:?}", batch.resource);
             let member = batch.resource.and_then(member).expect("the resource names the member");
             let spans = batch.scope_spans.into_iter().flat_map(|scope| scope.spans);
-            self.0.lock().extend(spans.map(|span| (member, span)));
+            self.spans.lock().extend(spans.map(|span| (member, span)));
         }
         Ok(Response::new(ExportTraceServiceResponse::default()))
     }

@@ -116,3 +116,33 @@ async fn a_collector_that_never_answers_loses_spans_and_blocks_nothing() {
     assert_eq!(cluster.stop(1), Some(0));
     assert!(cluster.log(1).contains("spans were dropped"), "{}", cluster.log(1));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn standard_variables_apply_or_cause_a_warning() {
+    let collector = Collector::start().await;
+    let mut cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    let mut command =
+        cluster.serve_command(1, &["--otlp-endpoint", &collector.address, "--otlp-sample-rate", "1"]);
+    let applied =
+        [("OTEL_EXPORTER_OTLP_COMPRESSION", "gzip"), ("OTEL_RESOURCE_ATTRIBUTES", "service.name=shop")];
+    let ignored = [
+        ("OTEL_EXPORTER_OTLP_TRACES_COMPRESSION", "zstd"),
+        ("OTEL_EXPORTER_OTLP_ENDPOINT", "not an address"),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "http/protobuf"),
+        ("OTEL_TRACES_SAMPLER", "always_off"),
+        ("OTEL_BSP_MAX_QUEUE_SIZE", "1"),
+    ];
+    command.envs(applied).envs(ignored);
+    cluster.spawn(1, command);
+    cluster.wait_ready(1).await;
+    eventually("compressed spans of the named service arrive", SOON, async || {
+        match collector.last_sender() {
+            sender if sender.contains(r#""grpc-encoding": "gzip""#) && sender.contains("shop") => Ok(()),
+            sender => Err(sender),
+        }
+    })
+    .await;
+    let log = cluster.log(1);
+    let is_warned = |(name, _): &(&str, &str)| log.contains(&format!("{name} is ignored"));
+    assert!(ignored.iter().all(is_warned) && !applied.iter().any(is_warned), "{log}");
+}
