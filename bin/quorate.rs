@@ -21,6 +21,9 @@ fn main() -> ExitCode {
     // Disable the huge pages that mimalloc requests: they cost 60 MB per member, and each takes 100 µs to
     // zero.
     quorate_platform::disable_huge_pages();
+    if let Err(code) = cli::adopt_owner(&cli) {
+        return code;
+    }
     let runtime = match cli::runtime(&cli) {
         Ok(runtime) => runtime,
         Err(error) => {

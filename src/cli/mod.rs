@@ -18,6 +18,7 @@ mod cluster;
 mod help;
 mod manual;
 mod mistakes;
+mod owner;
 mod recover;
 mod reset_root;
 mod restore;
@@ -63,6 +64,15 @@ const SERVER_THREADS_MAX: usize = 8;
 pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> {
     let args: Vec<_> = args.into_iter().collect();
     client_options::parse(args.iter().cloned()).map_err(|error| usage_error::report(error, &args))
+}
+
+/// If root runs a command on another user's data directory, makes it write as that user. Call this before
+/// [`runtime`], because it changes only the calling thread and those that it starts later.
+///
+/// # Errors
+/// If that is impossible, prints a message and returns the exit code.
+pub fn adopt_owner(cli: &Cli) -> Result<(), ExitCode> {
+    owner::adopt(&cli.command).map_err(|failure| fail(failure, cli.global.output, &mut io::stdout()))
 }
 
 /// Creates the runtime for a command.

@@ -26,6 +26,7 @@ pub(super) async fn run(
     super::variable_warnings(true).into_iter().for_each(note);
     let config = args.config.load().map_err(Failure::usage)?;
     let has_others = config.members.len() > 1;
+    let data_dir = config.data_dir.clone();
     let point = match (args.revision, args.time) {
         (Some(revision), _) => RestorePoint::Revision(revision),
         (_, Some(time)) => RestorePoint::Time(since_epoch(time).as_millis() as u64),
@@ -41,6 +42,7 @@ pub(super) async fn run(
         note(describe_point(&restored));
     }
     note_deleted_locks(&restored);
+    super::owner::note_if_roots(&data_dir);
     if has_others {
         note("now start all members with `quorate serve`; the other members need empty data directories");
     }

@@ -65,6 +65,8 @@ pub use self::admission::{Load, Origin, QueueLoad};
 pub use self::auth::root_reset::reset_root_password;
 pub use self::backup::ScheduledBackups;
 pub use self::data_dir::disaster_recovery::Survivor;
+#[cfg(feature = "cli")]
+pub(crate) use self::data_dir::identity::IDENTITY;
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
 pub(crate) use self::read::pairs::{Fetched, PairReader};

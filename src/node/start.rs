@@ -329,7 +329,9 @@ impl Starting {
         if self.bootstrap.identity().is_none_or(|own| own.initialized) {
             return Ok(false);
         }
-        let unreadable = |error: io::Error| Error::Invalid(format!("cannot read the restored data: {error}"));
+        let unreadable = |error: io::Error| {
+            Error::Invalid(self.dir.explain(format!("cannot read the restored data: {error}")))
+        };
         let newest = SnapshotStore::open(self.dir.join("snapshots")).and_then(|snapshots| snapshots.newest());
         let Some(restored) = newest.map_err(unreadable)? else { return Ok(false) };
         let restored = restored.read_meta().map_err(unreadable)?.last_membership;

@@ -27,9 +27,10 @@ use self::macos as system;
 pub use self::{
     process::Process,
     system::{
-        OWN_TERMINATING_SIGNALS, adopt_orphans, anonymous_file_flags, descriptor_path, disable_huge_pages,
-        disk_flushes, is_descriptor_path, is_signal_ignored, open_descriptors, raise_descriptor_limit,
-        sync_any, this_program, time_awake, time_since_boot, usable_memory,
+        OWN_TERMINATING_SIGNALS, abstract_socket, act_as, adopt_orphans, anonymous_file_flags,
+        descriptor_path, disable_huge_pages, disk_flushes, is_descriptor_path, is_signal_ignored,
+        open_descriptors, raise_descriptor_limit, sync_any, this_program, time_awake, time_since_boot,
+        usable_memory,
     },
 };
 

@@ -14,7 +14,7 @@ pub struct ClusterArgs {
     pub(super) command: ClusterCommand,
     /// Directory for data, logs and pid files.
     #[arg(long, global = true, default_value = ".cluster", value_name = "DIR")]
-    pub(super) dir: PathBuf,
+    pub dir: PathBuf,
 }
 
 #[derive(Debug, Subcommand)]

@@ -14,6 +14,9 @@ use quorate_types::input::text;
 
 use super::{error::ClusterError, settings::Settings, until};
 
+/// The name of the file with the settings.
+pub const SETTINGS: &str = "settings";
+
 /// How long a command waits for another one. It exceeds the time that a failing `start` takes.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -46,7 +49,7 @@ impl ClusterDir {
     }
 
     fn settings_file(&self) -> PathBuf {
-        self.path.join("settings")
+        self.path.join(SETTINGS)
     }
 
     pub fn create(&self) -> Result<(), ClusterError> {

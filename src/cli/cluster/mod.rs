@@ -17,7 +17,7 @@ use std::{io::Write, process::ExitCode, time::Duration};
 use quorate_commands::{ClientCommand, Failure, GlobalArgs};
 use tokio::time::{Instant, sleep};
 
-pub use self::args::ClusterArgs;
+pub use self::{args::ClusterArgs, dir::SETTINGS};
 use self::{
     args::{ClusterCommand, Target},
     dir::ClusterDir,

@@ -56,7 +56,7 @@ pub async fn reset_root_password(data_dir: &Path) -> Result<Secret, Error> {
     });
     let hash = hashing.await.map_err(|panic| failed(panic.to_string()))??;
     if !has_identity(data_dir) {
-        return Err(failed("it is no member's data directory, or you may not read it".to_owned()));
+        return Err(failed("it is no member's data directory, or you may not read it: run this as the member's user, or as root".to_owned()));
     }
     leave(data_dir.join(REQUEST), hash.clone()).await.map_err(|error| failed(error.to_string()))?;
     let answer = timeout(ANSWER_TIMEOUT, await_answer(data_dir, &hash)).await;

@@ -43,7 +43,7 @@ impl Survivor {
     /// # Errors
     /// [`Error::Invalid`] if the directory is in use, damaged, or belongs to no member.
     pub fn open(data_dir: &Path) -> Result<Survivor, Error> {
-        if !data_dir.exists() {
+        if data_dir.try_exists().is_ok_and(|exists| !exists) {
             return Err(Error::Invalid(format!(
                 "{} does not exist, so it contains no member data",
                 data_dir.display()

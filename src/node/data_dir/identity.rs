@@ -23,17 +23,20 @@ use quorate_store::{
 use quorate_types::{ClusterId, Error, LogId, NodeId};
 use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
-use tracing::warn;
 
-use super::stores::{FreeSpace, Stores};
-use crate::{backup::private, config::Config};
+use super::{
+    permissions,
+    stores::{FreeSpace, Stores},
+};
+use crate::config::Config;
 
 /// The newest format of the data directory that this version reads. Format 2 has the layout of format 1, and a
 /// log format above 2. It keeps out the versions that would not notice such a log format.
 const FORMAT: u32 = 2;
 /// The format of a data directory until its cluster has reached [`FENCED_FORMAT`](crate::raft::format::FENCED_FORMAT).
 const FIRST_FORMAT: u32 = 1;
-const IDENTITY: &str = "identity.toml";
+/// The file that makes a directory a member's.
+pub const IDENTITY: &str = "identity.toml";
 const LOCK: &str = "LOCK";
 /// The subdirectories that hold a member's data.
 const DATA: [&str; 3] = ["log", "state", "snapshots"];
@@ -63,7 +66,9 @@ const SET_ASIDE: &str = "before-recovery";
 pub const RECOVERY: &str = "recovery";
 /// The operating system's messages for a full disk and an exhausted quota. Errors are matched by text because
 /// they have already been converted to strings.
-const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
+pub const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
+/// The operating system's message for a missing permission.
+const DENIED: &str = "Permission denied";
 
 /// The contents of `identity.toml`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -160,7 +165,7 @@ impl DataDir {
         let path = config.data_dir.clone();
         config.warn_about_unspecified_address();
         let fail = |what: &str, error: io::Error| {
-            Error::Invalid(format!("{what} {}: {}", path.display(), unusable(&error)))
+            Error::Invalid(format!("{what} {}: {}", path.display(), unusable(&path, &error)))
         };
         fs::create_dir_all(&path).map_err(|e| fail("cannot create data directory", e))?;
         refuse_foreign(&path)?;
@@ -173,9 +178,7 @@ impl DataDir {
         flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
             Error::Invalid(format!("data directory {} is in use by another process", path.display()))
         })?;
-        if let Err(error) = private::restrict_directory(&path) {
-            warn!(path = %path.display(), %error, "other users may read the data directory: give it mode 700");
-        }
+        permissions::make_private(&path);
         Ok(DataDir { path, stores, _lock: lock })
     }
 
@@ -204,7 +207,11 @@ impl DataDir {
                 return self.refuse_data().map(|()| None);
             }
             Err(error) => {
-                return Err(Error::Invalid(format!("cannot read {}: {}", path.display(), unusable(&error))));
+                return Err(Error::Invalid(format!(
+                    "cannot read {}: {}",
+                    path.display(),
+                    unusable(&self.path, &error)
+                )));
             }
         };
         let damaged = |error: toml::de::Error| {
@@ -325,7 +332,9 @@ impl DataDir {
     /// Returns the key that identifies this member while it joins. The first call creates it.
     pub fn join_key(&self, env: &Env) -> Result<u64, Error> {
         let path = self.join(JOIN_KEY);
-        let fail = |error: &dyn Display| Error::Invalid(format!("cannot use {}: {error}", path.display()));
+        let fail = |error: &dyn Display| {
+            Error::Invalid(self.explain(format!("cannot use {}: {error}", path.display())))
+        };
         match fs::read_to_string(&path) {
             Ok(text) => return text.trim().parse().map_err(|error: ParseIntError| fail(&error)),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
@@ -353,10 +362,13 @@ impl DataDir {
         Ok(())
     }
 
-    /// Adds recovery advice to an error caused by a full disk.
+    /// Adds recovery advice to an error caused by a full disk or a missing permission.
     pub fn explain(&self, why: String) -> String {
         match NO_SPACE.iter().any(|text| why.contains(text)) {
             true => format!("disk full under {}: free up space and restart ({why})", self.path.display()),
+            false if why.contains(DENIED) => {
+                format!("data directory {}: {why}: {}", self.path.display(), permissions::remedy(&self.path))
+            }
             false => why,
         }
     }
@@ -373,13 +385,11 @@ pub fn has_identity(path: &Path) -> bool {
 }
 
 /// Says why the data directory cannot be used, and what to do about it.
-fn unusable(error: &io::Error) -> String {
+fn unusable(dir: &Path, error: &io::Error) -> String {
     use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
     match error.kind() {
         AlreadyExists | NotADirectory => "a file is in the way: set data_dir to a directory".to_owned(),
-        PermissionDenied => {
-            "permission denied: give it to this user with `chown -R`, or set data_dir".to_owned()
-        }
+        PermissionDenied => format!("permission denied: {}, or set data_dir", permissions::remedy(dir)),
         ReadOnlyFilesystem => "the file system is read-only: mount it writable, or set data_dir".to_owned(),
         _ => error.to_string(),
     }
@@ -406,8 +416,9 @@ fn refuse_foreign(path: &Path) -> Result<(), Error> {
     if DATA.iter().chain(&[IDENTITY]).any(|name| path.join(name).exists()) {
         return Ok(());
     }
-    let fail =
-        |error: io::Error| Error::Invalid(format!("cannot read data directory {}: {error}", path.display()));
+    let fail = |error: io::Error| {
+        Error::Invalid(format!("cannot read data directory {}: {}", path.display(), unusable(path, &error)))
+    };
     for entry in fs::read_dir(path).map_err(fail)? {
         let name = entry.map_err(fail)?.file_name();
         if !HARMLESS.iter().any(|known| name == **known) {

@@ -11,7 +11,8 @@
 //! | made from a backup (`quorate restore`) | `restore_backup` |
 //! | all that is left of a cluster (`quorate recover`) | `disaster_recovery` |
 //!
-//! `identity` records whose data it is, `settings` admits a configuration, and `stores` opens the log and the state.
+//! `identity` records whose data it is, `permissions` keeps other users out, `settings` admits a configuration, and
+//! `stores` opens the log and the state.
 
 pub mod bootstrap;
 pub mod contradictions;
@@ -19,6 +20,7 @@ pub mod crash_recovery;
 pub mod disaster_recovery;
 pub mod identity;
 pub mod join;
+mod permissions;
 pub mod restore_backup;
 mod settings;
 pub mod stores;

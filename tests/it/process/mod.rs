@@ -22,6 +22,7 @@ mod overload;
 mod pages;
 mod private;
 mod recency;
+mod root;
 mod runbook;
 mod sickness;
 mod slow_links;

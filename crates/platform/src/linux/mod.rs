@@ -2,11 +2,12 @@
 
 mod memory;
 mod process;
+mod user;
 
 use std::{
     fs::{self, File},
     io,
-    os::fd::RawFd,
+    os::{fd::RawFd, linux::net::SocketAddrExt, unix::net::SocketAddr},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -17,7 +18,10 @@ use rustix::{
     time::ClockId,
 };
 
-pub use self::memory::{disable_huge_pages, usable_memory};
+pub use self::{
+    memory::{disable_huge_pages, usable_memory},
+    user::act_as,
+};
 use crate::read_clock;
 
 /// The signals that terminate a process on this system, but not on every system.
@@ -43,6 +47,11 @@ pub fn this_program() -> io::Result<PathBuf> {
 pub fn adopt_orphans() -> io::Result<bool> {
     set_child_subreaper(Some(getpid()))?;
     Ok(true)
+}
+
+/// The address of a Unix socket that has a name but no file, if the system has such sockets.
+pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
+    SocketAddr::from_abstract_name(name)
 }
 
 /// Whether this process ignores a signal.

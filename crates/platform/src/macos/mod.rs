@@ -7,7 +7,7 @@ use std::{
     fs::{self, File},
     io,
     mem::MaybeUninit,
-    os::fd::RawFd,
+    os::{fd::RawFd, unix::net::SocketAddr},
     path::{Path, PathBuf},
     ptr,
     time::Duration,
@@ -28,6 +28,16 @@ const OPEN_FILES_MAX: u64 = 10_240;
 
 /// The signals that terminate a process on this system, but not on every system.
 pub const OWN_TERMINATING_SIGNALS: &[(Signal, &str)] = &[];
+
+/// Fails: every Unix socket with a name has a file.
+pub fn abstract_socket(_name: &[u8]) -> io::Result<SocketAddr> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Fails: root cannot create files as another user and keep some of its own rights.
+pub fn act_as(_user: u32, _group: u32) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
+}
 
 /// The time since the machine was booted, including the time during which it was asleep.
 pub fn time_since_boot() -> Duration {

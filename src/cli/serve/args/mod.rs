@@ -5,7 +5,7 @@
 
 mod file;
 
-use std::{collections::BTreeSet, fmt::Display, path::PathBuf};
+use std::{collections::BTreeSet, fmt::Display, path::PathBuf, sync::OnceLock};
 
 use clap::{Arg, Args, builder::BoolishValueParser};
 use quorate_commands::byte_size::parse as byte_size;
@@ -55,6 +55,9 @@ pub struct ConfigArgs {
     /// Read the configuration from this TOML file. Options and variables override it.
     #[arg(id = "config", long = "config", env = "QUORATE_CONFIG", value_name = "FILE")]
     file: Option<PathBuf>,
+    /// The contents of `file`. It is read only once, because it can be a pipe.
+    #[arg(skip)]
+    contents: OnceLock<Result<toml::Table, String>>,
     #[command(flatten)]
     fields: ConfigFlags,
 }
@@ -432,7 +435,10 @@ impl ConfigArgs {
     pub fn load_with_doubts(&self) -> Result<(Config, Vec<String>), String> {
         let mut table = match &self.file {
             Some(path) => {
-                file::read(path).map_err(|why| format!("configuration file {}: {why}", path.display()))?
+                let read = || {
+                    file::read(path).map_err(|why| format!("configuration file {}: {why}", path.display()))
+                };
+                self.contents.get_or_init(read).clone()?
             }
             None => toml::Table::new(),
         };
