@@ -10,7 +10,7 @@ trap 'rm -rf "$dir"' EXIT
 if command -v systemd-analyze >/dev/null 2>&1; then
     # The unit must name an existing executable.
     sed 's|^ExecStart=[^ ]*|ExecStart=/bin/true|' deploy/systemd/quorate.service >"$dir/quorate.service"
-    systemd-analyze verify "$dir/quorate.service"
+    systemd-analyze verify --man=no "$dir/quorate.service"
     echo "deploy/systemd/quorate.service is valid"
 else
     echo "note: systemd-analyze is not installed: the systemd unit is not checked"

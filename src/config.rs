@@ -666,6 +666,20 @@ impl Config {
     }
 }
 
+/// Begins the message of an error that only a change of the settings can remove.
+const WRONG_SETTING: &str = "configuration: ";
+
+/// Marks an error that occurs at the start as caused by a setting.
+pub(crate) fn blame_setting(error: Error) -> Error {
+    Error::Invalid(format!("{WRONG_SETTING}{error}"))
+}
+
+/// Whether a setting has caused an error, so that another attempt to start would fail too.
+#[cfg(feature = "cli")]
+pub(crate) fn is_wrong_setting(error: &Error) -> bool {
+    matches!(error, Error::Invalid(why) if why.starts_with(WRONG_SETTING))
+}
+
 /// Adds the remedy to an error from listening on an address. `setting` names the one that overrides it.
 pub(crate) fn explain_listening(error: io::Error, setting: &str) -> io::Error {
     let why = match error.kind() {

@@ -5,6 +5,7 @@ use std::{
     future::pending,
     io,
     net::IpAddr,
+    os::unix::fs::FileTypeExt,
     sync::{
         Arc, OnceLock,
         atomic::{AtomicU64, Ordering},
@@ -35,7 +36,7 @@ use super::{
         bootstrap::Bootstrap,
         contradictions::{self, Stored},
         crash_recovery::{RecoverError, RecoveredState, recover, refuse_first_release_peers},
-        identity::DataDir,
+        identity::{DataDir, NO_SPACE},
         join,
         stores::{Disks, Stores},
         wiped,
@@ -59,7 +60,7 @@ use super::{
 };
 use crate::{
     audit::AuditLog,
-    config::{Config, explain_listening},
+    config::{Config, blame_setting, explain_listening},
     raft::{
         format::{FENCED_FORMAT, LOG_FORMAT},
         health::Health,
@@ -131,10 +132,10 @@ impl Node {
 
     async fn open_and_start(stores: Arc<dyn Stores>, env: Env, config: Config) -> Result<Node, Error> {
         let config = config.admit()?;
-        let (env, tls) = tls::secure(env, &config)?;
+        let (env, tls) = tls::secure(env, &config).map_err(blame_setting)?;
         let dir = Arc::new(DataDir::open(&config, stores.clone())?);
         let config = join::join_if_needed(config, &dir, &env).await?;
-        let audit_log = AuditLog::configured(&config)?;
+        let audit_log = open_audit_log(&config)?;
         let bootstrap = Arc::new(Bootstrap::open(&config, dir.clone())?);
         let lifecycle = Lifecycle::default();
         let context = Arc::new(OnceLock::new());
@@ -537,6 +538,16 @@ impl Inner {
             lifecycle.spawn("history", auto_compaction::compact_periodically(self.clone()));
         }
     }
+}
+
+/// Opens the audit log. A failure is the setting's fault, unless it can pass: a disk gets space, and a named pipe
+/// a reader.
+fn open_audit_log(config: &Config) -> Result<Option<Arc<AuditLog>>, Error> {
+    AuditLog::configured(config).map_err(|error| {
+        let is_pipe = config.audit_log.metadata().is_ok_and(|file| file.file_type().is_fifo());
+        let is_full = NO_SPACE.iter().any(|text| error.to_string().contains(text));
+        if is_pipe || is_full { error } else { blame_setting(error) }
+    })
 }
 
 /// Lists members as they are written on the command line.

@@ -1,6 +1,7 @@
 //! `serve`: runs a member of a cluster.
 
 pub mod args;
+mod systemd;
 pub mod watchdog;
 
 use std::{
@@ -15,11 +16,12 @@ use futures::FutureExt;
 use quorate_client::env;
 use quorate_commands::{Failure, note, signals};
 use quorate_types::Error;
+use tokio::sync::oneshot;
 use tracing::level_filters::LevelFilter;
 
 use self::{args::ServeArgs, watchdog::Watchdog};
 use crate::{
-    config::Config,
+    config::{Config, is_wrong_setting},
     server::{self, ServerError},
     telemetry,
 };
@@ -57,19 +59,32 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     if config.members.len() == 1 && config.join.is_empty() && config.client_tls().is_none() {
         print_first_steps(&config);
     }
+    let (started, readiness) = oneshot::channel();
     let running = server::run_observed(config, shutdown.cancelled_owned(), |node| {
         // The send cannot fail, because the watchdog runs until the process exits.
         let _ = failure.send(node.failed().boxed());
+        let _ = started.send(node.readiness());
     });
-    running.await.map_err(|error| {
-        let code = match error {
-            ServerError::Config(_) => 2,
-            ServerError::Start(Error::Removed(_)) | ServerError::Removed(_) => 4,
-            _ => 3,
-        };
-        Failure::new(code, error)
-    })?;
-    Ok(ExitCode::SUCCESS)
+    // Both run in one task, so systemd hears nothing between the member's start and the opening of its client port.
+    tokio::select! {
+        biased;
+        ended = running => ended.map(|()| ExitCode::SUCCESS).map_err(explain),
+        never = systemd::report(readiness) => match never {},
+    }
+}
+
+/// Chooses the exit code. systemd restarts the member only after 3.
+fn explain(error: ServerError) -> Failure {
+    match &error {
+        ServerError::Config(_) => Failure::new(2, error),
+        ServerError::Start(cause) if is_wrong_setting(cause) => Failure::new(2, error),
+        ServerError::Start(Error::MemberNotFound(_)) => Failure::new(
+            2,
+            format!("{error}: set replace to the id that `quorate members` shows for the lost member"),
+        ),
+        ServerError::Start(Error::Removed(_)) | ServerError::Removed(_) => Failure::new(4, error),
+        _ => Failure::new(3, error),
+    }
 }
 
 /// Loads the configuration, and adds the warnings about it to `doubts`.

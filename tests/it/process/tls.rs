@@ -184,7 +184,7 @@ async fn a_member_whose_peers_would_take_it_for_a_client_does_not_start() {
     let certs = Certs::new();
     certs.replace_with_plain(SystemTime::now() + SOON * 100);
     let cluster = Cluster::prepare(Spec { flags: certs.serve_peers(), ..Spec::default() }).await;
-    let refused = cli::finish(cluster.serve_command(1, &[])).expect(3);
+    let refused = cli::finish(cluster.serve_command(1, &[])).expect(2);
     assert!(refused.stderr.contains("does not list both serverAuth and clientAuth"), "{refused:?}");
 }
 

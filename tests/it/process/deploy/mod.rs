@@ -6,6 +6,7 @@
 
 mod files;
 mod kubernetes;
+mod service;
 
 use std::{
     fs,

@@ -1,0 +1,50 @@
+//! What a member tells systemd: when it is ready, and whether a restart can help.
+
+use tokio::{net::UnixDatagram, time::timeout};
+
+use super::files::{read, systemd};
+use crate::support::{
+    SOON, cli,
+    cluster::{Cluster, Spec},
+};
+
+async fn next_message(socket: &UnixDatagram) -> String {
+    let mut message = [0; 256];
+    let length = timeout(SOON, socket.recv(&mut message)).await.expect("a message").unwrap();
+    String::from_utf8_lossy(&message[..length]).into_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_is_ready_only_with_a_quorum() {
+    let unit = systemd(&read("deploy/systemd/quorate.service"));
+    assert_eq!([&unit["Type"], &unit["TimeoutStartSec"]], ["notify", "infinity"]);
+    let mut cluster = Cluster::start(Spec { members: 2, ..Spec::default() }).await;
+    cluster.kill(1);
+    cluster.kill(2);
+    let dir = tempfile::tempdir().unwrap();
+    let socket = UnixDatagram::bind(dir.path().join("notify")).unwrap();
+    let mut command = cluster.serve_command(1, &[]);
+    command.env("NOTIFY_SOCKET", dir.path().join("notify"));
+    cluster.spawn(1, command);
+    assert!(next_message(&socket).await.starts_with("STATUS=waiting for its peers"));
+    assert!(next_message(&socket).await.starts_with("STATUS=waiting for a quorum"));
+    cluster.cli_at(1, &["get", "key", "--timeout", "200ms"]).expect(3);
+    assert!(socket.try_recv(&mut [0; 256]).is_err(), "a member without a quorum is not ready");
+
+    cluster.launch(2, &[]);
+    assert!(next_message(&socket).await.starts_with("READY=1\n"));
+    cluster.cli_at(1, &["put", "key", "value"]).expect(0);
+}
+
+#[tokio::test]
+async fn a_setting_that_names_an_unusable_file_prevents_a_restart() {
+    let unit = systemd(&read("deploy/systemd/quorate.service"));
+    assert!(unit["RestartPreventExitStatus"].split(' ').any(|code| code == "2"));
+    let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
+    let missing = cluster.data_dir(1).join("missing/file").display().to_string();
+    for options in [&["--audit-log"][..], &["--peer-tls-cert", "--peer-tls-key", "--peer-tls-ca"]] {
+        let flags: Vec<_> = options.iter().flat_map(|option| [*option, &missing]).collect();
+        let refused = cli::finish(cluster.serve_command(1, &flags)).expect(2);
+        assert!(refused.stderr.contains(&missing), "{refused:?}");
+    }
+}
