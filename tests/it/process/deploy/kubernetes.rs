@@ -110,27 +110,55 @@ impl Pods {
 
     /// Starts the container for pod `id` on the address that ends in `host`.
     fn start(&self, id: u8, host: u8) -> Process {
+        Process::start(self.command(id, host, &[]), &self.log(id))
+    }
+
+    /// Returns the command of a pod whose template was changed as the guide says, to replace the member `lost`.
+    fn replacing(&self, id: u8, lost: &str) -> Command {
+        let guide = read("docs/deploy.md");
+        let block = guide.split("```yaml\n").find(|block| block.contains("- name: QUORATE_JOIN"));
+        let added = YamlLoader::load_from_str(block.unwrap().split("```").next().unwrap()).expect("YAML");
+        let mut command = self.command(id, id, added[0].as_vec().expect("variables"));
+        command.env_remove("QUORATE_ID").env_remove("QUORATE_MEMBERS").env("QUORATE_REPLACE", lost);
+        command
+    }
+
+    /// Looks up the id of the voter that has the address of pod `id`.
+    async fn member_in(&self, id: u8) -> String {
+        eventually("the pod is a voter", SOON, async || {
+            let members = self.client(1, &["members"]);
+            let rows: Vec<_> = members.lines().filter(|row| row.contains(&host_name(id))).collect();
+            match rows[..] {
+                [row] if row.contains("voter") => Ok(row.split(' ').next().unwrap().to_owned()),
+                _ => Err(members.clone()),
+            }
+        })
+        .await
+    }
+
+    fn command(&self, id: u8, host: u8, added: &[Yaml]) -> Command {
         let (mut command, tls) = (self.program(), stateful_set("tls.yaml"));
         for argument in self.container()["args"].as_vec().expect("arguments") {
             command.arg(argument.as_str().expect("text"));
         }
         let variables =
             [self.container(), container_in(&tls)].map(|its| its["env"].as_vec().expect("variables"));
-        for variable in variables.into_iter().flatten() {
+        for variable in variables.into_iter().flatten().chain(added) {
             let field = variable["valueFrom"]["fieldRef"]["fieldPath"].as_str();
             let value = match variable["value"].as_str() {
                 Some("/data") => self.dir.path().join(format!("data-{id}")).display().to_string(),
                 Some(path) if path.starts_with("/tls/") => self.local(path),
-                Some(value) => {
-                    value.replace("0.0.0.0", &address(self.network, host)).replace("$(NAMESPACE)", NAMESPACE)
-                }
+                Some(value) => value
+                    .replace("0.0.0.0", &address(self.network, host))
+                    .replace("$(NAMESPACE)", NAMESPACE)
+                    .replace("$(POD)", &format!("quorate-{id}")),
                 None if field == Some("metadata.namespace") => NAMESPACE.to_owned(),
                 // Kubernetes sets the other variable without a literal value from the pod's ordinal label.
                 None => id.to_string(),
             };
             command.env(variable["name"].as_str().expect("a name"), value);
         }
-        Process::start(command, &self.log(id))
+        command
     }
 
     /// Repeats a probe as the kubelet does, without TLS, until it succeeds.
@@ -172,6 +200,30 @@ async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
     let _moved = pods.start(3, 4);
     pods.wait_for("readinessProbe", 4).await;
     assert_eq!(pods.client(3, &["get", "greeting", "--consistency", "eventual", "--route", "3"]), "hello\n");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_guide_replaces_a_lost_volume_twice() {
+    let pods = Pods::from_manifest();
+    pods.create_secret();
+    pods.resolve(&[(1, 1), (2, 2), (3, 3)]);
+    let (_others, mut second) = ([pods.start(1, 1), pods.start(3, 3)], pods.start(2, 2));
+    for host in [1, 2, 3] {
+        pods.wait_for("readinessProbe", host).await;
+    }
+    for expected in ["2", "4"] {
+        let lost = pods.member_in(2).await;
+        assert_eq!(lost, expected);
+        drop(second);
+        fs::remove_dir_all(pods.local("/data-2")).expect("the volume");
+        if lost != "2" {
+            let outdated = cli::finish(pods.replacing(2, "2")).expect(2);
+            assert!(outdated.stderr.contains("quorate members"), "{outdated:?}");
+        }
+        second = Process::start(pods.replacing(2, &lost), &pods.log(2));
+        pods.wait_for("readinessProbe", 2).await;
+    }
+    assert_eq!(pods.member_in(2).await, "5");
 }
 
 #[test]
