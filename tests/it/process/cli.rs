@@ -236,6 +236,9 @@ fn manual_pages_show_the_public_commands_with_the_options_that_they_accept() {
     assert!(page("quorate-serve.1").contains(r"\-\-data\-dir"));
     assert!(!page("quorate-serve.1").contains(r"\fB\-\-endpoints"));
     assert_eq!(page("quorate-run-locked.1"), "");
+    let recover = page("quorate-recover.1");
+    assert!(recover.contains(concat!("\"Quorate ", env!("CARGO_PKG_VERSION"))), "{recover}");
+    assert!(recover.contains(r"[OPTIONS] \-\-data\-dir <DIR>"), "{recover}");
 
     let refused = cli::run(&["manual", &pages.join("quorate.1").to_string_lossy()]).expect(2);
     assert!(refused.stderr.contains("cannot write the manual pages to"), "{refused:?}");
