@@ -36,3 +36,6 @@ if command -v promtool >/dev/null 2>&1; then
 else
     echo "note: promtool is not installed: the alerts are not checked"
 fi
+
+scripts/package-licences.sh >/dev/null
+echo "every library in the packages has a licence text"

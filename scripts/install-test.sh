@@ -133,6 +133,12 @@ test_debian() {
     step "make package, and dpkg --install"
     local package files file
     package=$ROOT/$(QUORATE_BIN=$INSTALLED "$ROOT/scripts/package.sh" | sed -n 's/^built \(.*\.deb\)$/\1/p')
+    if command -v lintian >/dev/null; then
+        # A program of the profile `quick` keeps its symbols.
+        lintian --fail-on error,warning --suppress-tags unstripped-binary-or-object "$package" || fail "lintian rejects $package"
+    else
+        echo "note: lintian is not installed: the package is not checked against Debian's policy"
+    fi
     getent passwd quorate >/dev/null || IS_USER_OURS=yes
     IS_PACKAGE_OURS=yes
     dpkg --install "$package" || fail "cannot install $package"

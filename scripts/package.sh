@@ -17,7 +17,8 @@ BIN=$(cd "$(dirname "$BIN")" && pwd)/$(basename "$BIN")
 VERSION=$("$BIN" --version | awk '$1 == "quorate" { print $2 }')
 [ -n "$VERSION" ] || fail "$BIN is not Quorate"
 DIST=$ROOT/target/dist
-MAINTAINER="${DEBFULLNAME:-Quorate developers}${DEBEMAIL:+ <$DEBEMAIL>}"
+# Debian requires an address. The domain .invalid is reserved, so no mail reaches a stranger.
+MAINTAINER="${DEBFULLNAME:-Quorate developers} <${DEBEMAIL:-nobody@quorate.invalid}>"
 WORK=$(mktemp -d)
 trap 'rm -rf "$WORK"' EXIT
 cd "$ROOT"
@@ -29,19 +30,6 @@ put() {
     chmod "$1" "$2"
 }
 
-# Prints the licences of the crates that the program can contain, with any of its features.
-third_party_licences() {
-    local name version licence file
-    cargo tree --locked --package quorate --features cloud,otlp --edges normal,no-proc-macro --prefix none --format '{p} {l}' |
-        grep -v ' (/' | sed 's/ (\*)$//' | sort -u |
-        while read -r name version licence; do
-            printf '\n======== %s %s (%s)\n\n' "$name" "$version" "$licence"
-            for file in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*/"$name-${version#v}"/{LICEN,licen,COPYING,NOTICE}*; do
-                if [ -f "$file" ]; then cat "$file"; fi
-            done
-        done
-}
-
 # Lays out the files that the archive and the package share, as below /usr.
 lay_out() {
     local prefix=$1 doc=$1/share/doc/quorate
@@ -50,9 +38,8 @@ lay_out() {
     "$BIN" completion zsh | put 644 "$prefix/share/zsh/site-functions/_quorate"
     "$BIN" completion fish | put 644 "$prefix/share/fish/vendor_completions.d/quorate.fish"
     "$BIN" manual "$prefix/share/man/man1"
-    third_party_licences | gzip -9n | put 644 "$doc/LICENSE-THIRD-PARTY.gz"
-    cp -R README.md CHANGELOG.md LICENSE-APACHE LICENSE-MIT docs "$doc"
-    cp -R deploy "$doc" && rm -r "$doc/deploy/debian"
+    scripts/package-licences.sh | gzip -9n | put 644 "$doc/LICENSE-THIRD-PARTY.gz"
+    scripts/package-docs.sh "$doc"
     chmod -R u=rwX,go=rX "$doc"
 }
 

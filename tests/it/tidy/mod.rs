@@ -5,7 +5,7 @@ mod layers;
 mod markdown;
 mod tasks;
 
-use std::fs;
+use std::{fs, path::PathBuf, process::Command};
 
 use crate::support::repository::{files, report, root};
 
@@ -66,4 +66,16 @@ fn documents_have_one_title_and_no_broken_links_or_paths() {
         markdown::check(path, &text)
     });
     report(findings.collect());
+}
+
+#[test]
+fn the_packaged_manual_has_no_broken_links() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let copied = Command::new(root().join("scripts/package-docs.sh")).arg(dir.path()).status();
+    assert!(copied.expect("the script starts").success());
+    let documents = files(dir.path(), "md");
+    assert!(documents.len() > 20, "{documents:?}");
+    let check =
+        |path: &PathBuf| markdown::check(path, &fs::read_to_string(path).expect("a readable document"));
+    report(documents.iter().flat_map(check).collect());
 }
