@@ -67,6 +67,7 @@ async fn prometheus_can_read_the_metrics() {
     cluster.cli(&["put", "a", "b"]).expect(0);
     let leader = cluster.leader().await;
     cluster.cli_at(leader, &["put", "a", "b", "--lease", "7"]).expect(1);
+    answer_with(&cluster, leader, "/readyz", 200).await;
     let (code, page) = request(&cluster, leader, "GET", "/metrics").await;
     assert_eq!(code, 200);
     let value = |name: &str| {
