@@ -26,18 +26,23 @@ bench() {
         python3 -c 'import json, sys; print(round(json.load(sys.stdin)["ops_per_s"]))'
 }
 
-record() { printf '%s\t%s\n' "$1" "$2" >>"$RUN/results"; }
+# record LABEL COMMAND…: stores the rate that the command prints.
+record() {
+    local rate
+    rate=$("${@:2}") || fail "cannot measure $1"
+    printf '%s\t%s\n' "$1" "$rate" >>"$RUN/results"
+}
 
 # Measures the store that runs. The arguments are its name, and the option with which `bench` calls it.
 measure() {
     local store=$1 target=$2 shape clients locks
-    record "$store: put, 1 client" "$(bench put "$target" "$ENDPOINTS" --clients 1)"
+    record "$store: put, 1 client" bench put "$target" "$ENDPOINTS" --clients 1
     for shape in "1 1" "8 1" "64 1" "64 64"; do
         read -r clients locks <<<"$shape"
         record "$store: bench lock --clients $clients --locks $locks" \
-            "$(bench lock "$target" "$ENDPOINTS" --clients "$clients" --locks "$locks")"
+            bench lock "$target" "$ENDPOINTS" --clients "$clients" --locks "$locks"
         record "$store: Go mutex --clients $clients --locks $locks" \
-            "$("$RUN/mutex" -endpoints "$ENDPOINTS" -clients "$clients" -locks "$locks" -duration "$DURATION")"
+            "$RUN/mutex" -endpoints "$ENDPOINTS" -clients "$clients" -locks "$locks" -duration "$DURATION"
     done
 }
 

@@ -289,7 +289,7 @@ impl Config {
     /// Returns [`Error::Invalid`], which names the field, its value and the bound.
     pub fn validate(&self) -> Result<(), Error> {
         if !self.join.is_empty() && self.join.iter().all(|list| Address::split_list(list).next().is_none()) {
-            return Err(Error::Invalid("configuration: join is set, but names no address".into()));
+            return Err(blame_setting("join is set, but names no address"));
         }
         self.check_tls()
             .and_then(|()| self.check_addresses(|role| role != Role::Other))
@@ -302,7 +302,7 @@ impl Config {
             .and_then(|()| self.check_probes())
             .and_then(|()| self.check_traces())
             .and_then(|()| self.limits.validate())
-            .map_err(|text| Error::Invalid(format!("configuration: {text}")))
+            .map_err(blame_setting)
     }
 
     fn check_members(&self) -> Result<(), String> {
@@ -669,9 +669,9 @@ impl Config {
 /// Begins the message of an error that only a change of the settings can remove.
 const WRONG_SETTING: &str = "configuration: ";
 
-/// Marks an error that occurs at the start as caused by a setting.
-pub(crate) fn blame_setting(error: Error) -> Error {
-    Error::Invalid(format!("{WRONG_SETTING}{error}"))
+/// Returns the error for a start that has failed because of a setting.
+pub(crate) fn blame_setting(why: impl std::fmt::Display) -> Error {
+    Error::Invalid(format!("{WRONG_SETTING}{why}"))
 }
 
 /// Whether a setting has caused an error, so that another attempt to start would fail too.

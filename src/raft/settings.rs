@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::SnapshotPolicy;
 use quorate_types::{Error, mutant::Mutant};
 
-use crate::config::Config;
+use crate::config::{Config, blame_setting};
 
 /// The minimum number of entries to purge at once.
 const PURGE_BATCH: u64 = 512;
@@ -44,5 +44,5 @@ pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
         quorum_loss_probe_interval: None,
         ..Default::default()
     };
-    wanted.validate().map_err(|error| Error::Invalid(format!("configuration: {error}")))
+    wanted.validate().map_err(blame_setting)
 }

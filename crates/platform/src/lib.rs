@@ -34,12 +34,6 @@ pub use self::{
     },
 };
 
-/// The CPU time that all threads of this process have used.
-pub fn processor_time() -> Duration {
-    let time = clock_gettime(ClockId::ProcessCPUTime);
-    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-}
-
 /// The wall-clock time since the Unix epoch.
 pub fn time_since_1970() -> Duration {
     read_clock(ClockId::Realtime)

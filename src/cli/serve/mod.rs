@@ -65,7 +65,7 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
         let _ = failure.send(node.failed().boxed());
         let _ = started.send(node.readiness());
     });
-    // Both run in one task, so systemd hears nothing between the member's start and the opening of its client port.
+    // Both run in one task, so the report cannot announce the member before its client port is open.
     tokio::select! {
         biased;
         ended = running => ended.map(|()| ExitCode::SUCCESS).map_err(explain),
@@ -73,7 +73,7 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     }
 }
 
-/// Chooses the exit code. systemd restarts the member only after 3.
+/// Chooses the exit code. systemd does not restart the member after 2 or 4.
 fn explain(error: ServerError) -> Failure {
     match &error {
         ServerError::Config(_) => Failure::new(2, error),

@@ -4,7 +4,7 @@ use quorate_types::{Error, input::Address};
 use tracing::warn;
 
 use super::identity::has_identity;
-use crate::config::Config;
+use crate::config::{Config, blame_setting};
 
 impl Config {
     /// Validates the configuration, and returns it with each address as `host:port`.
@@ -18,7 +18,7 @@ impl Config {
             Err(why) if has_identity(&self.data_dir) => {
                 warn!(why, "an address in the configuration is wrong")
             }
-            Err(why) => return Err(Error::Invalid(format!("configuration: {why}"))),
+            Err(why) => return Err(blame_setting(why)),
         }
         Ok(self.with_plain_addresses())
     }

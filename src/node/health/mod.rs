@@ -109,7 +109,7 @@ pub async fn examine(node: Arc<Inner>) -> Infallible {
 }
 
 fn processor_time() -> Duration {
-    if is_simulated() { Duration::ZERO } else { quorate_platform::processor_time() }
+    if is_simulated() { Duration::ZERO } else { quorate_platform::own_cpu_time() }
 }
 
 impl Inner {
