@@ -16,18 +16,17 @@ pub fn reason(history: &History) -> Option<&'static str> {
     if !operations().any(Operation::is_ok) {
         return Some("no operation succeeded");
     }
-    let is_read = |operation: &Operation| has_result(&operation.action);
     let is_answered = |operation: &Operation| {
         operation.is_ok() && (operation.revision() > 0 || has_result(&operation.action))
     };
-    let is_blind = operations().any(is_read) && !operations().any(is_answered);
+    let is_blind = !operations().any(is_answered);
     is_blind.then_some("no read succeeded, so nothing shows whether the store kept the writes")
 }
 
 /// Returns whether the answer carries more than an acknowledgement.
 fn has_result(action: &Action) -> bool {
     match action {
-        Action::Write { .. } | Action::Delete { .. } | Action::Attach { .. } => false,
+        Action::Write { .. } | Action::Delete { existed: None, .. } | Action::Attach { .. } => false,
         Action::Txn { when, steps, .. } => {
             !when.is_empty() || steps.iter().any(|step| matches!(step, Step::Read(..) | Step::List(..)))
         }
