@@ -216,7 +216,7 @@ fn remarks(history: &History, findings: &Findings) -> Vec<String> {
     }
     if history.faults.is_empty() {
         remarks.push(
-            "No faults were injected, so this run says little about behaviour under faults.".to_owned(),
+            "No faults were recorded, so this run says little about behaviour under faults.".to_owned(),
         );
     }
     let ineffective = history.faults.iter().filter(|fault| !fault.landed).count();

@@ -383,6 +383,14 @@ function drawAll() {
   redraw();
 }
 
+// Hides the sections about what was not measured. An empty one would suggest that no read was stale.
+function hideUnmeasured() {
+  if (DATA.guarantees.length > 0) return;
+  for (const id of ['latency', 'staleness', DATA.promises.length > 0 ? 'matrix' : 'levels']) {
+    for (const part of document.querySelectorAll(`#${id}, a[href="#${id}"]`)) part.hidden = true;
+  }
+}
+
 function start() {
   showVerdict();
   showMatrix();
@@ -392,6 +400,7 @@ function start() {
   showStaleness();
   showFindings();
   showLegend();
+  hideUnmeasured();
   const drawn = TIME.total > OPS.count
     ? ` It shows ${grouped(OPS.count)} of ${grouped(TIME.total)} operations: those cited in the findings, ` +
       'and an evenly spaced sample of the rest.' : '';
