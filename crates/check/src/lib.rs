@@ -38,6 +38,7 @@ mod linear;
 mod lock;
 mod options;
 mod promises;
+mod recording;
 pub mod report;
 pub mod verdict;
 mod watch;
@@ -50,6 +51,7 @@ use self::index::Index;
 pub use self::{
     history::History,
     options::{Model, Options},
+    recording::Recording,
     verdict::{Findings, Verdict},
 };
 

@@ -84,7 +84,13 @@ impl FromStr for Model {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let names = || Model::ALL.map(Model::name).join(", ");
-        let found = Model::ALL.into_iter().find(|model| model.name() == text);
+        // Jepsen's names select the same tiers as ours.
+        let found = match text {
+            "counter" | "rw-register" | "multi-register" | "long-fork" => Some(Model::Kv),
+            "set-full" => Some(Model::Set),
+            "mutex" => Some(Model::Lock),
+            _ => Model::ALL.into_iter().find(|model| model.name() == text),
+        };
         found.ok_or_else(|| format!("unknown model {text:?}; use one of {}", names()))
     }
 }

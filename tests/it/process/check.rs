@@ -140,5 +140,23 @@ fn boms_crlf_and_arbitrary_file_names_are_accepted() {
         assert_eq!(check_text(dir.path(), name, text).expect(0).json()["verdict"], "ok", "{name}");
     }
     let refused = check_text(dir.path(), "history.edn.gz", b"\x1f\x8b\x08").expect(3).stderr;
-    assert!(refused.contains("gzip archive: decompress it first"), "{refused}");
+    assert!(refused.contains("the gzip archive is damaged or incomplete"), "{refused}");
+}
+
+#[test]
+fn the_flags_that_the_messages_suggest_lead_to_a_verdict() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [file, out] =
+        ["counter", "out"].map(|name| dir.path().join(name).to_str().expect("UTF-8").to_owned());
+    let rows = r#"[{"type":"invoke","f":"read","rack":2}, {"type":"ok","f":"read","value":-5},
+        {"type":"invoke","f":"add","value":2}, {"type":"ok","f":"add","value":2},
+        {"type":"invoke","f":"read"}, {"type":"ok","f":"read","value":-3}]"#;
+    fs::write(&file, rows).expect("written");
+    assert!(cli::run(&["check", &file]).expect(3).stderr.contains("--ignore-field rack"));
+    let run = |flags: &[&str]| cli::run(&[&["check", &file, "--ignore-field", "rack"], flags].concat());
+    assert!(run(&[]).expect(1).stdout.contains("--initial -5"));
+    run(&["--initial", "-5", "--model", "counter"]).expect(0);
+    assert!(run(&["--initial", "7"]).expect(1).stdout.contains("write r = 7 (initial value)"));
+    run(&["--initial", "x=7"]).expect(2);
+    run(&["--export", "jsonl", "--out", &out]).expect(3);
 }

@@ -5,11 +5,13 @@
 //! input, one top-level value (form) at a time. Numbers that are not 64-bit integers are kept as text.
 //! Some Clojure syntax outside EDN is read as tagged values: namespaced maps (`#:a{…}`), regexes
 //! (`#"…"`) and vars (`#'…`). Metadata is rejected.
+//!
+//! JSON differs little from EDN, and needs positions too, so the same reader handles it. The keys of its objects
+//! become keywords.
 
-use std::{
-    collections::HashSet,
-    io::{self, BufRead},
-};
+use std::io::{self, BufRead};
+
+use quorate_types::input::text::lookalike;
 
 use super::{Malformed, ROW_BYTES_MAX, ReadError};
 
@@ -58,12 +60,22 @@ impl Node {
         pairs.iter().find(is).map(|(_, value)| value)
     }
 
-    /// Returns the name of a keyword, or the contents of a string.
-    pub fn name(&self) -> Result<&str, Malformed> {
+    /// Creates another value at the position of this one.
+    pub fn with(&self, edn: Edn) -> Node {
+        Node { line: self.line, column: self.column, edn }
+    }
+
+    /// Returns the name of a keyword. JSON has it as a string, with or without the colon.
+    pub fn word(&self) -> Option<&str> {
         match &self.edn {
-            Edn::Keyword(name) | Edn::Text(name) => Ok(name),
-            _ => Err(self.error("expected a keyword")),
+            Edn::Keyword(name) | Edn::Text(name) => Some(name.strip_prefix(':').unwrap_or(name)),
+            _ => None,
         }
+    }
+
+    /// Returns the name of a value that must be a keyword.
+    pub fn name(&self) -> Result<&str, Malformed> {
+        self.word().ok_or_else(|| self.error("expected a keyword"))
     }
 
     /// Returns the elements of a vector, a list or a set.
@@ -86,11 +98,26 @@ pub(super) struct Reader<R> {
     bytes: usize,
     /// Whether the leading `#` of the next value has already been consumed.
     hash: bool,
+    is_json: bool,
 }
 
 impl<R: BufRead> Reader<R> {
     pub fn new(input: R) -> Reader<R> {
-        Reader { input, line: 1, column: 1, bytes: 0, hash: false }
+        Reader { input, line: 1, column: 1, bytes: 0, hash: false, is_json: false }
+    }
+
+    pub fn json(input: R) -> Reader<R> {
+        Reader { is_json: true, ..Reader::new(input) }
+    }
+
+    /// Reads a part of a file that begins at the position of `start`.
+    pub fn at(input: R, start: &Node) -> Reader<R> {
+        Reader { line: start.line, column: start.column, ..Reader::new(input) }
+    }
+
+    /// Returns the input that has not been read.
+    pub fn rest(&self) -> &R {
+        &self.input
     }
 
     /// Reads the next form; `None` at the end of the input.
@@ -159,7 +186,16 @@ impl<R: BufRead> Reader<R> {
         loop {
             match self.peek()? {
                 Some(byte) if byte.is_ascii_whitespace() || byte == b',' => drop(self.next()?),
-                Some(b';') => while !matches!(self.next()?, None | Some(b'\n')) {},
+                Some(b':') if self.is_json => drop(self.next()?),
+                Some(b'#') if self.is_json => self.skip_line()?,
+                Some(b'/') if self.is_json => {
+                    self.next()?;
+                    if self.peek()? != Some(b'/') {
+                        return Err(self.error("expected a comment that begins with \"//\""));
+                    }
+                    self.skip_line()?;
+                }
+                Some(b';') if !self.is_json => self.skip_line()?,
                 Some(b'#') => {
                     self.next()?;
                     if self.peek()? != Some(b'_') {
@@ -172,6 +208,11 @@ impl<R: BufRead> Reader<R> {
                 _ => return Ok(()),
             }
         }
+    }
+
+    fn skip_line(&mut self) -> Result<(), ReadError> {
+        while !matches!(self.next()?, None | Some(b'\n')) {}
+        Ok(())
     }
 
     fn discard(&mut self, depth: usize) -> Result<(), ReadError> {
@@ -198,6 +239,7 @@ impl<R: BufRead> Reader<R> {
             Some(other @ (b']' | b')' | b'}' | b'^' | b'@' | b'`' | b'~')) => {
                 return Err(self.error(format!("expected a value, found \"{}\"", other as char)));
             }
+            Some(_) if self.is_json => self.json_atom()?,
             Some(_) => self.atom()?,
         };
         Ok(Node { line, column, edn })
@@ -225,18 +267,22 @@ impl<R: BufRead> Reader<R> {
 
     fn map(&mut self, depth: usize) -> Result<Edn, ReadError> {
         let mut nodes = self.seq(b'}', depth)?.into_iter();
-        let mut pairs: Vec<(Node, Node)> = vec![];
-        let mut names = HashSet::new();
-        while let Some(key) = nodes.next() {
+        let mut pairs: Vec<(Node, Node)> = Vec::with_capacity(nodes.len() / 2);
+        while let Some(mut key) = nodes.next() {
             let value = nodes.next().ok_or_else(|| key.error("expected a value for this key, found none"))?;
-            if let Edn::Keyword(name) = &key.edn
-                && !names.insert(name.clone())
-            {
-                return Err(key.error("duplicate key in a map").into());
+            if self.is_json {
+                key.edn =
+                    Edn::Keyword(key.word().ok_or_else(|| key.error("expected a key in quotes"))?.into());
             }
             pairs.push((key, value));
         }
-        Ok(Edn::Map(pairs))
+        let keywords = pairs.iter().map(|(key, _)| key).filter(|key| matches!(key.edn, Edn::Keyword(_)));
+        let mut keywords: Vec<_> = keywords.map(|key| (key.word(), key)).collect();
+        keywords.sort_by_key(|(name, _)| *name);
+        match keywords.windows(2).find(|pair| pair[0].1 == pair[1].1) {
+            Some(pair) => Err(pair[1].1.error("duplicate key in a map").into()),
+            None => Ok(Edn::Map(pairs)),
+        }
     }
 
     fn dispatch(&mut self, depth: usize) -> Result<Edn, ReadError> {
@@ -271,7 +317,7 @@ impl<R: BufRead> Reader<R> {
                     Some(b'r') => bytes.push(b'\r'),
                     Some(b'b') => bytes.push(0x08),
                     Some(b'f') => bytes.push(0x0c),
-                    Some(escaped @ (b'"' | b'\\')) => bytes.push(escaped),
+                    Some(escaped @ (b'"' | b'\\' | b'/')) => bytes.push(escaped),
                     Some(b'u') => bytes.extend(self.unicode()?.to_string().bytes()),
                     _ => {
                         return Err(
@@ -285,13 +331,23 @@ impl<R: BufRead> Reader<R> {
         self.utf8(bytes)
     }
 
+    /// Reads the digits after `\u`, and the second half of a surrogate pair.
     fn unicode(&mut self) -> Result<char, ReadError> {
+        let mut units = vec![self.code_unit()?];
+        if (0xd800..0xdc00).contains(&units[0]) && (self.next()?, self.next()?) == (Some(b'\\'), Some(b'u')) {
+            units.push(self.code_unit()?);
+        }
+        let decoded = char::decode_utf16(units).next().and_then(Result::ok);
+        decoded.ok_or_else(|| self.error("expected a valid Unicode code point"))
+    }
+
+    fn code_unit(&mut self) -> Result<u16, ReadError> {
         let mut code = 0;
         for _ in 0..4 {
             let digit = self.next()?.and_then(|byte| (byte as char).to_digit(16));
             code = code * 16 + digit.ok_or_else(|| self.error("expected four hexadecimal digits"))?;
         }
-        char::from_u32(code).ok_or_else(|| self.error("expected a valid Unicode code point"))
+        Ok(code as u16)
     }
 
     fn character(&mut self) -> Result<Edn, ReadError> {
@@ -308,7 +364,9 @@ impl<R: BufRead> Reader<R> {
     fn word(&mut self) -> Result<String, ReadError> {
         let mut bytes = vec![];
         while let Some(byte) = self.peek()? {
-            if byte.is_ascii_whitespace() || b",;\"[](){}".contains(&byte) {
+            if byte.is_ascii_whitespace()
+                || matches!(byte, b',' | b';' | b'"' | b'[' | b']' | b'(' | b')' | b'{' | b'}')
+            {
                 break;
             }
             self.next()?;
@@ -321,9 +379,28 @@ impl<R: BufRead> Reader<R> {
         String::from_utf8(bytes).map_err(|_| self.error("expected UTF-8 text"))
     }
 
+    fn json_atom(&mut self) -> Result<Edn, ReadError> {
+        let (line, column) = (self.line, self.column);
+        let word = self.word()?;
+        match word.as_str() {
+            "null" => Ok(Edn::Nil),
+            "true" | "false" => Ok(Edn::Bool(word == "true")),
+            // JSON has one type of number, so 3.0 is 3.
+            _ if word.parse::<f64>().is_ok() => Ok(number(word.strip_suffix(".0").unwrap_or(&word))),
+            _ => {
+                let cause = lookalike(&word).map(|cause| format!("; {cause}")).unwrap_or_default();
+                Err(Malformed::new(line, column, format!("expected a JSON value, found {word:?}{cause}"))
+                    .into())
+            }
+        }
+    }
+
     fn atom(&mut self) -> Result<Edn, ReadError> {
         let (line, column) = (self.line, self.column);
         let word = self.word()?;
+        if let Some(cause) = lookalike(&word) {
+            return Err(Malformed::new(line, column, format!("cannot read {word:?}; {cause}")).into());
+        }
         let rest = word.strip_prefix(['+', '-']).unwrap_or(&word);
         match word.as_str() {
             "nil" => return Ok(Edn::Nil),

@@ -1,4 +1,4 @@
-//! History file formats: Quorate's JSON lines ([`jsonl`]) and Jepsen's EDN ([`jepsen`]).
+//! History file formats: Quorate's JSON lines ([`jsonl`]) and Jepsen's rows ([`jepsen`]).
 //!
 //! Files are read in one pass. Equal strings share memory, so a million operations take a few
 //! hundred megabytes. Errors name the line, the column, and what was expected. A history that
@@ -17,7 +17,8 @@ use std::{
     io::{self, BufRead},
 };
 
-use super::history::History;
+use self::jepsen::Syntax;
+use crate::{History, Model, Recording, recording::Timing};
 
 /// File format of a history.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,16 +35,41 @@ pub enum Format {
 /// exhausting memory.
 pub const ROW_BYTES_MAX: usize = 16 << 20;
 
-/// Reads a history. If `format` is `None`, it is detected from the first bytes.
+/// What the user says about a file.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Hints {
+    /// The format. `None` detects it from the first bytes. Jepsen's JSON is detected in any case.
+    pub format: Option<Format>,
+    /// The data model, for rows that could belong to several.
+    pub model: Option<Model>,
+    /// Unknown fields of Jepsen's rows that do not change what the rows mean.
+    pub ignored_fields: Vec<String>,
+}
+
+/// Reads a history of any supported form and model. It may be compressed with gzip.
 ///
 /// # Errors
 /// Fails if the input cannot be read, or is not a valid history.
-pub fn read(input: impl BufRead, format: impl Into<Option<Format>>) -> Result<History, ReadError> {
-    let (recognized, input) = start::recognize(input)?;
-    match format.into().unwrap_or(recognized) {
-        Format::Jsonl => jsonl::read(input),
-        Format::Edn => jepsen::read(input),
+pub fn load(input: impl BufRead, hints: &Hints) -> Result<Recording, ReadError> {
+    let (syntax, input) = start::recognize(input)?;
+    match (hints.format, syntax) {
+        (None, Some(syntax)) | (_, Some(syntax @ Syntax::Json)) => jepsen::load(input, syntax, hints),
+        (Some(Format::Edn), _) => jepsen::load(input, syntax.unwrap_or(Syntax::Edn), hints),
+        _ => Ok(Recording { history: jsonl::read(input)?, accumulator: None, timing: Timing::Clock }),
     }
+}
+
+/// Reads a history of the store's own operations. If `format` is `None`, it is detected from the first bytes.
+///
+/// # Errors
+/// Fails if the input cannot be read, is not a valid history, or needs [`load`].
+pub fn read(input: impl BufRead, format: impl Into<Option<Format>>) -> Result<History, ReadError> {
+    plain(load(input, &Hints { format: format.into(), ..Hints::default() })?)
+}
+
+fn plain(recording: Recording) -> Result<History, ReadError> {
+    recording.into_history().map_err(|what| Malformed::new(1, 1, what).into())
 }
 
 /// An error from reading a history.

@@ -233,7 +233,7 @@ fn the_format_is_detected_from_the_first_bytes() {
     let array = history(b"[\n  {\n    \"quorate_history\": 1").expect_err("an array").to_string();
     assert!(array.contains("found a JSON array"), "{array}");
     for (text, expected) in [
-        (&b"\x1f\x8b\x08"[..], "found a gzip archive: decompress it first"),
+        (&b"\x28\xb5\x2f\xfd"[..], "found a zstd archive: decompress it first"),
         (b"JEPSEN\0\0", "found Jepsen's binary format: use history.edn from the same run"),
     ] {
         let error = history(text).expect_err(expected).to_string();

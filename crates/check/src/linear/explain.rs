@@ -69,8 +69,13 @@ impl Explainer<'_> {
     fn phantom(&self, read: &Op<'_>, value: ValueId) -> Option<(&'static str, String)> {
         let (slot, is_absent) = self.key_of(value);
         let is_written = self.ops.iter().any(|op| op.at != read.at && self.writes(op, value));
-        let why =
-            || format!("{} was read from {:?}, but never written", self.values.text(value), self.name(slot));
+        let why = || {
+            format!(
+                "{} was read from {:?}, but had not been written",
+                self.values.text(value),
+                self.name(slot)
+            )
+        };
         (!is_absent && !is_written).then(|| ("phantom-read", why()))
     }
 

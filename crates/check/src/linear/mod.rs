@@ -6,8 +6,10 @@
 //! is such an order, the transactions are strictly serializable. The problem is NP-complete
 //! (Gibbons and Korach, 1997), so a search may reach its time or memory limit without a result.
 
+pub mod accumulate;
 mod explain;
 mod group;
+mod machine;
 pub mod mutex;
 mod op;
 mod project;
@@ -90,6 +92,11 @@ fn check_groups(
             KeyVerdict::Unknown(why) => unknown.push(format!("{}: {why}", names(index, &keys))),
         }
     }
+    report_unfinished(&unknown, findings);
+}
+
+/// Makes the verdict unknown if a search did not finish. Each entry names the keys and the reason.
+fn report_unfinished(unknown: &[String], findings: &mut Findings) {
     if let Some(first) = unknown.first() {
         let note = format!("{} searches did not finish; the first was for {first}", unknown.len());
         findings.tier(TIER).undecided(note);
@@ -104,7 +111,7 @@ fn names(index: &Index<'_>, keys: &[Key]) -> String {
 }
 
 /// The result for one group of keys.
-enum KeyVerdict {
+pub enum KeyVerdict {
     Linearizable,
     Violated(Violation),
     Unknown(&'static str),

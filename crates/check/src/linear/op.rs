@@ -3,7 +3,10 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::state::{StateId, States};
+use super::{
+    machine::Machine,
+    state::{StateId, States},
+};
 use crate::{effect, history::Nanos};
 
 /// Position of a key in its projection.
@@ -64,7 +67,7 @@ pub enum Update<'a> {
 impl Op<'_> {
     /// Returns whether the operation changes nothing.
     pub fn is_pure(&self) -> bool {
-        self.update == Update::Keep
+        matches!(self.update, Update::Keep)
     }
 
     /// Returns whether the operation is open: its outcome is unknown, so it may take effect at any
@@ -259,11 +262,6 @@ impl<'a> Values<'a> {
         value
     }
 
-    /// Returns the state after the operation, or `None` if the operation cannot take effect.
-    pub fn step(&mut self, state: StateId, op: &Op<'a>) -> Option<StateId> {
-        op.precondition.holds(state, self).then(|| self.apply(state, &op.update))
-    }
-
     fn apply(&mut self, state: StateId, update: &Update<'a>) -> StateId {
         match update {
             Update::Keep => state,
@@ -285,9 +283,18 @@ impl<'a> Values<'a> {
         elements.reverse();
         format!("{:?}", elements.join(" "))
     }
+}
 
-    /// Returns the approximate memory use of the states, in bytes.
-    pub fn bytes(&self) -> u64 {
+impl<'a> Machine<'a> for Values<'a> {
+    fn step(&mut self, state: StateId, op: &Op<'a>) -> Option<StateId> {
+        op.precondition.holds(state, self).then(|| self.apply(state, &op.update))
+    }
+
+    fn replaced(&self, state: StateId, value: ValueId) -> ValueId {
+        self.current(state, self.slot(value))
+    }
+
+    fn bytes(&self) -> u64 {
         self.states.bytes()
     }
 }

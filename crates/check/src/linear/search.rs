@@ -10,11 +10,14 @@
 //! - Identical open operations ([`Op::is_open`]) are linearized in call order.
 //! - A value is not replaced while an answer still requires it and no remaining operation can
 //!   restore it.
+//!
+//! A data model can add rules of its own ([`Machine`]).
 
 use std::{collections::HashMap, time::Instant};
 
 use super::{
-    op::{Op, Precondition, Update, ValueId, Values},
+    machine::{Event, Machine, Upcoming},
+    op::{Op, Precondition, Update, ValueId},
     state::StateId,
     visited::{OpSet, Visited},
 };
@@ -38,8 +41,13 @@ pub enum Answer {
 const CLOCK_CHECK_STEPS: u32 = 1 << 12;
 
 /// Searches for a valid order, given the initial state. The operations must be in call order.
-pub fn search<'a>(ops: &[Op<'a>], values: &mut Values<'a>, initial: StateId, limits: Limits) -> Answer {
-    Search::new(ops, values, initial, limits).run()
+pub fn search<'a>(
+    ops: &[Op<'a>],
+    machine: &mut impl Machine<'a>,
+    initial: StateId,
+    limits: Limits,
+) -> Answer {
+    Search::new(ops, machine, initial, limits).run()
 }
 
 /// Marks the ends of the list.
@@ -62,9 +70,17 @@ struct Frame {
     forced: bool,
 }
 
-struct Search<'a, 'b> {
+/// The next candidate to try in a configuration.
+#[derive(Clone, Copy)]
+struct Cursor {
+    at: u32,
+    /// Whether this is the second pass, over the open operations ([`Machine::SAVES_OPEN`]).
+    is_saved: bool,
+}
+
+struct Search<'a, 'b, M> {
     ops: &'b [Op<'a>],
-    values: &'b mut Values<'a>,
+    machine: &'b mut M,
     limits: Limits,
     links: Vec<Link>,
     head: u32,
@@ -87,8 +103,8 @@ struct Search<'a, 'b> {
     steps: u32,
 }
 
-impl<'a, 'b> Search<'a, 'b> {
-    fn new(ops: &'b [Op<'a>], values: &'b mut Values<'a>, state: StateId, limits: Limits) -> Self {
+impl<'a, 'b, M: Machine<'a>> Search<'a, 'b, M> {
+    fn new(ops: &'b [Op<'a>], machine: &'b mut M, state: StateId, limits: Limits) -> Self {
         let (mut must, mut may) = (0, 0);
         let mut count = |op: &Op<'_>| {
             let counter = if op.is_open() { &mut may } else { &mut must };
@@ -99,7 +115,7 @@ impl<'a, 'b> Search<'a, 'b> {
         let (links, ends) = link(ops);
         Search {
             ops,
-            values,
+            machine,
             limits,
             head: if links.is_empty() { END } else { 0 },
             links,
@@ -130,7 +146,10 @@ impl<'a, 'b> Search<'a, 'b> {
             if let Some(why) = self.reached_limit() {
                 return Answer::Unknown(why);
             }
-            from = match self.advance(from.unwrap_or(self.head)) {
+            let is_dead_end = from.is_none() && self.machine.is_dead_end(self.state, self.upcoming());
+            from = match !is_dead_end
+                && self.advance(from.unwrap_or(Cursor { at: self.head, is_saved: false }))
+            {
                 true => None,
                 false => match self.backtrack() {
                     Some(next) => Some(next),
@@ -140,9 +159,16 @@ impl<'a, 'b> Search<'a, 'b> {
         }
     }
 
+    fn upcoming(&self) -> impl Upcoming<'_> {
+        let (links, ops): (&[Link], &[Op<'_>]) = (&self.links, self.ops);
+        let list =
+            std::iter::successors(links.get(self.head as usize), |link| links.get(link.after as usize));
+        list.map(|link| Event { op: &ops[link.op as usize], is_return: link.is_return })
+    }
+
     fn reached_limit(&mut self) -> Option<&'static str> {
         self.steps += 1;
-        if self.visited.bytes() + self.values.bytes() > self.limits.bytes_max {
+        if self.visited.bytes() + self.machine.bytes() > self.limits.bytes_max {
             return Some("the memory limit was reached");
         }
         let late = self.steps.is_multiple_of(CLOCK_CHECK_STEPS) && Instant::now() >= self.limits.deadline;
@@ -157,7 +183,7 @@ impl<'a, 'b> Search<'a, 'b> {
         {
             at = link.after;
             let op = &self.ops[link.op as usize];
-            if op.is_pure() && op.precondition.holds(self.state, self.values) {
+            if op.is_pure() && self.machine.step(self.state, op).is_some() {
                 self.take(link.op, self.state, true);
                 let (_, ret) = self.ends[link.op as usize];
                 if at == ret {
@@ -167,9 +193,19 @@ impl<'a, 'b> Search<'a, 'b> {
         }
     }
 
-    /// Linearizes the first operation, starting at `at`, that leads to a configuration not yet
+    /// Linearizes the first operation, starting at `from`, that leads to a configuration not yet
     /// visited.
-    fn advance(&mut self, mut at: u32) -> bool {
+    fn advance(&mut self, from: Cursor) -> bool {
+        self.pass(from)
+            || M::SAVES_OPEN && !from.is_saved && self.pass(Cursor { at: self.head, is_saved: true })
+    }
+
+    fn is_saved(&self, op: u32) -> bool {
+        M::SAVES_OPEN && self.ops[op as usize].is_open()
+    }
+
+    fn pass(&mut self, from: Cursor) -> bool {
+        let mut at = from.at;
         while let Some(link) = self.links.get(at as usize).copied() {
             if link.is_return {
                 self.furthest = self.furthest.max(at);
@@ -178,11 +214,12 @@ impl<'a, 'b> Search<'a, 'b> {
             at = link.after;
             let op = &self.ops[link.op as usize];
             let previous = self.previous_equal[link.op as usize];
-            if op.is_pure() || previous.is_some_and(|previous| !self.open.has(self.bits[previous as usize])) {
+            let is_early = previous.is_some_and(|previous| !self.open.has(self.bits[previous as usize]));
+            if op.is_pure() || is_early || self.is_saved(link.op) != from.is_saved {
                 continue;
             }
-            let Some(state) = self.values.step(self.state, op) else { continue };
-            if self.makes_unexplainable(op) {
+            let Some(state) = self.machine.step(self.state, op) else { continue };
+            if self.makes_unexplainable(op) || self.machine.can_wait(op, self.upcoming()) {
                 continue;
             }
             self.flip(link.op);
@@ -201,7 +238,7 @@ impl<'a, 'b> Search<'a, 'b> {
     fn makes_unexplainable(&self, op: &Op<'_>) -> bool {
         let mut found = false;
         op.update.values(&mut |value| {
-            let replaced = self.values.current(self.state, self.values.slot(value));
+            let replaced = self.machine.replaced(self.state, value);
             found |= replaced != value && self.remaining_ops.need(replaced, op);
         });
         found
@@ -227,7 +264,7 @@ impl<'a, 'b> Search<'a, 'b> {
 
     /// Undoes operations back to and including the most recent one that was not forced. Returns the list
     /// position at which to continue.
-    fn backtrack(&mut self) -> Option<u32> {
+    fn backtrack(&mut self) -> Option<Cursor> {
         loop {
             let Frame { op, state, forced } = self.stack.pop()?;
             let (call, ret) = self.ends[op as usize];
@@ -240,7 +277,7 @@ impl<'a, 'b> Search<'a, 'b> {
             self.remaining_ops.add(&self.ops[op as usize], 1);
             self.state = state;
             if !forced {
-                return Some(self.links[call as usize].after);
+                return Some(Cursor { at: self.links[call as usize].after, is_saved: self.is_saved(op) });
             }
         }
     }

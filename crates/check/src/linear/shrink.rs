@@ -18,7 +18,7 @@ use super::{
 use crate::history::Nanos;
 
 /// Time limit for reducing a violation.
-const SHRINK_MAX: Duration = Duration::from_secs(3);
+pub const SHRINK_MAX: Duration = Duration::from_secs(3);
 
 /// Operations that have no valid order.
 pub struct Counterexample<'a, 'b> {

@@ -101,7 +101,7 @@ pub fn anomaly(name: &str) -> &'static str {
     ANOMALIES.iter().find(|(known, _)| *known == name).map_or("", |(_, meaning)| meaning)
 }
 
-const ANOMALIES: [(&str, &str); 60] = [
+const ANOMALIES: [(&str, &str); 61] = [
     // Reads and writes.
     ("malformed", "The history contradicts itself, so it was recorded incorrectly."),
     ("phantom-read", "A read returned a value that was never written."),
@@ -112,6 +112,7 @@ const ANOMALIES: [(&str, &str); 60] = [
     ("lost-update", "Two updates replaced the same state, so one of them was lost."),
     ("non-linearizable", "No order of the operations explains their answers and respects real time."),
     ("non-serializable", "No order of the transactions explains their answers and respects real time."),
+    ("counter-out-of-bounds", "A counter was lower or higher than its additions allow."),
     ("causal-reverse", "A read saw a later write but missed an earlier one."),
     ("write-order", "A write began after another was acknowledged, yet took effect first."),
     ("applied-twice", "A write took effect twice."),

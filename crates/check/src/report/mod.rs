@@ -27,6 +27,7 @@ use quorate_types::json;
 use super::{
     Findings, History,
     history::{Operation, Outcome},
+    recording::INITIAL,
 };
 
 /// The style sheet that the report shares with the console and the playground.
@@ -52,6 +53,7 @@ const HEAD: &str = "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\
 pub fn in_words(operation: &Operation) -> String {
     let (verb, subject) = (text::verb(&operation.action), text::subject(&operation.action));
     let outcome = match &operation.outcome {
+        Outcome::Ok if operation.part.as_deref() == Some(INITIAL) => format!(" ({INITIAL})"),
         Outcome::Ok => String::new(),
         Outcome::Fail(why) => format!(" (not applied: {why})"),
         Outcome::Unknown(why) => format!(" (outcome unknown: {why})"),

@@ -11,6 +11,7 @@ pub fn verb(action: &Action) -> &'static str {
         Action::Delete { .. } => "delete",
         Action::Cas { .. } => "cas",
         Action::Range { .. } => "range",
+        Action::Txn { .. } if addition(action).is_some() => "update",
         Action::Txn { .. } => "txn",
         Action::Acquire { .. } => "acquire",
         Action::Renew { .. } => "renew",
@@ -21,6 +22,13 @@ pub fn verb(action: &Action) -> &'static str {
         Action::Revoke { .. } => "revoke",
         Action::Attach { .. } => "attach",
     }
+}
+
+/// Returns what a transaction adds to a list, a string or a counter, if it does nothing else.
+fn addition(action: &Action) -> Option<&Text> {
+    let Action::Txn { when, steps, applied: None | Some(true) } = action else { return None };
+    let ([], [Step::Append(_, added)]) = (&when[..], &steps[..]) else { return None };
+    Some(added)
 }
 
 /// Returns the key, lock or lease that the request concerns.
@@ -66,7 +74,9 @@ pub fn detail(operation: &Operation) -> String {
             format!("{old} ⇒ {new}{}", either(*swapped, " → swapped", " → not swapped"))
         }
         Action::Range { found, .. } => found.as_deref().map_or_else(String::new, range),
-        Action::Txn { .. } => txn(&operation.action),
+        Action::Txn { .. } => {
+            addition(&operation.action).map_or_else(|| txn(&operation.action), |added| format!("+= {added}"))
+        }
         Action::Acquire { token, sure_until, .. } => {
             let token = token.map_or_else(String::new, |token| format!("→ token {token}"));
             token + &until(*sure_until)

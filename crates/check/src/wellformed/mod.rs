@@ -8,7 +8,7 @@ mod void;
 use std::collections::BTreeMap;
 
 use super::{
-    history::FinalState,
+    history::{FinalState, History},
     index::Index,
     verdict::{Findings, Verdict, Violation},
 };
@@ -17,12 +17,17 @@ pub const TIER: &str = "t0";
 
 /// Checks the shape of the history, the origin of values, and the final states. O(n log n).
 pub fn check(index: &Index<'_>, findings: &mut Findings) {
-    shape::check(index.history, findings);
+    check_rows(index.history, findings);
     phantom::check(index, findings);
     check_final_states(&index.history.finals, findings);
+}
+
+/// Checks what does not depend on the data model: the shape of the history, and that it proves something.
+pub fn check_rows(history: &History, findings: &mut Findings) {
+    shape::check(history, findings);
     let tier = findings.tier(TIER);
-    tier.checked = (index.history.operations.len() + index.history.deliveries.len()) as u64;
-    if let Some(why) = void::reason(index.history) {
+    tier.checked = (history.operations.len() + history.deliveries.len()) as u64;
+    if let Some(why) = void::reason(history) {
         tier.verdict = tier.verdict.max(Verdict::Void);
         tier.add_note(why);
     }

@@ -16,7 +16,7 @@ use super::{
 /// Number of random histories. `QUORATE_BRUTE` overrides it; the long run uses 100,000.
 const HISTORIES: u64 = 20_000;
 
-fn histories() -> u64 {
+pub fn histories() -> u64 {
     env::var("QUORATE_BRUTE").ok().and_then(|text| text.parse().ok()).unwrap_or(HISTORIES)
 }
 

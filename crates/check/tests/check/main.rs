@@ -2,10 +2,13 @@
 //! documented examples.
 #![allow(clippy::unwrap_used)]
 
+mod accumulators;
 mod anomalies;
 mod brute;
 mod compare;
 mod documented;
+mod forms;
+mod initial;
 mod known;
 mod large;
 mod metamorphic;

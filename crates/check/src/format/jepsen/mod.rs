@@ -1,13 +1,5 @@
-//! Jepsen's format: EDN maps `{:index :time :process :type :f :value :error}`, one after another or
-//! in one vector.
-//!
-//! | Jepsen | history |
-//! |---|---|
-//! | `:read nil`, `:write v`, `:cas [old new]` | a register under the key [`REGISTER`]; with tuples `[k v]`, the key `k` |
-//! | `:txn [[:append k v] [:r k nil] [:w k v]]` | a transaction; `:r` reads a list if the file contains appends |
-//! | `:add v`, `:read` of the whole set | a write of the key `set/v`, a read of the prefix `set/`; with tuples, the prefix is `set/k/` |
-//! | `:acquire`, `:release` | the lock [`REGISTER`], without a token; with tuples `[k nil]`, the lock `k` |
-//! | `:process :nemesis` | faults |
+//! Jepsen's format: rows `{:index :time :process :type :f :key :value :error}` in EDN, in JSON or as a text
+//! log. `docs/history-format.md` lists the workloads, and the operations that their calls become.
 //!
 //! An `:ok` read of `nil` means that nothing was found. (Knossos treats it as "any value".) A
 //! `:fail` means only that the operation was not applied, even for a `:cas`. An `:info` or a call
@@ -18,12 +10,11 @@
 //! its digits, and a keyword keeps its colon. A string is unchanged, but keeps its quotes if it could
 //! be mistaken for another value.
 
-mod convert;
-mod nemesis;
 mod read;
 mod value;
 mod write;
 
+pub(super) use self::read::{Syntax, load};
 pub use self::{
     read::read,
     write::{ExportError, write_lists, write_register},

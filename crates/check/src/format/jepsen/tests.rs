@@ -174,8 +174,8 @@ fn an_error_names_line_column_and_what_was_expected() {
         ),
         (
             again("{:process 1 :type :invoke :f :raed}"),
-            "line 2, column 30: expected one of :read, :write, :cas, \
-            :txn, :add, :acquire or :release, found :raed",
+            "line 2, column 30: expected one of :read, :get, :write, :put, :delete, :cas, \
+            :append, :add, :incr, :decr, :txn, :acquire or :release, found :raed",
         ),
         (
             again("{:process 1 :type :invoke :f :cas :value 3}"),
@@ -215,17 +215,17 @@ fn other_data_models_are_not_mistaken_for_a_register() {
     let write = done(":write", "1", "1");
     for (rows, expected) in [
         // The register in Jepsen's etcd tests returns [version value] pairs.
-        (done(":write", "[0 [nil 3]]", "[0 [1 3]]"), "expected a register value"),
-        (done(":write", "[nil 3]", "[1 3]"), "expected a key"),
-        (done(":cas", "[nil [3 4]]", "[2 [3 4]]"), "expected a key"),
+        (done(":write", "[0 [nil 3]]", "[0 [1 3]]"), "versioned register"),
+        (done(":write", "[nil 3]", "[1 3]"), "versioned register"),
+        (done(":cas", "[nil [3 4]]", "[2 [3 4]]"), "versioned register"),
         (write.clone() + &done(":read", "nil", "[1 2]"), "expected a register value"),
         (write.clone() + &done(":read", "nil", "{:a 1}"), "expected a register value"),
         (write.clone() + &done(":read", "[7 nil]", "[8 1]"), "with the invoked key"),
         (write.clone() + &done(":write", "2", "3"), "expected the same value as in the :invoke"),
         (write + &done(":add", "1", "1"), "expected :add or :read, as in the rest of the file"),
         // A counter, and a bank.
-        (done(":add", "1", "1") + &done(":read", "nil", "1"), "expected the elements of a set"),
-        (done(":transfer", "{:from 1}", "{:from 1}"), "found :transfer"),
+        (done(":add", "1", "1") + &done(":read", "nil", "1"), "can be checked, but not converted"),
+        (done(":transfer", "{:from 1}", "{:from 1}"), "bank"),
         // Locks with owners, permits or tokens.
         (done(":acquire", "nil", "{:fence 3}"), "a lock takes no value"),
         (done(":txn", "[[:r 1 nil]]", "[[:r 1 [2 3]]]"), "expected a register value"),
@@ -234,7 +234,7 @@ fn other_data_models_are_not_mistaken_for_a_register() {
             done(":txn", "[[:append 1 2] [:w 1 2]]", "[[:append 1 2] [:w 1 2]]"),
             "[:w k v] cannot be mixed with :append",
         ),
-        (done(":txn", "[[:read 1 nil]]", "[[:read 1 2]]"), "expected a step"),
+        (done(":txn", "[[:scan 1 nil]]", "[[:scan 1 2]]"), "expected a step"),
         (
             "{:process :admin :type :invoke :f :write :value 1}".into(),
             "expected a process: a number, or :nemesis",

@@ -12,8 +12,8 @@ use std::{
 
 use clap::Args;
 use quorate_check::{
-    self as check, History, Model, Options, Verdict,
-    format::{self, Format, jepsen},
+    self as check, History, Model, Options, Recording, Verdict,
+    format::{self, Format, Hints, jepsen},
 };
 use quorate_commands::{Failure, GlobalArgs, OutputForm, byte_size, output};
 use quorate_types::input::text::unreadable;
@@ -22,16 +22,23 @@ mod verdict;
 
 #[derive(Debug, Args)]
 pub struct CheckArgs {
-    /// The history to check, or `-` to read it from standard input.
+    /// The history to check, or `-` to read it from standard input. It may be compressed with gzip.
     #[arg(value_name = "FILE")]
     pub file: PathBuf,
     /// Format of the history [default: detected from its first bytes]
     #[arg(long, value_enum, value_name = "FORM")]
     pub format: Option<Format>,
-    /// Data model of the history: kv, register, cas-register, list-append, set or lock [default:
+    /// Data model of the history: kv, register, cas-register, counter, list-append, set or lock [default:
     /// inferred from its rows]
     #[arg(long, value_name = "MODEL")]
     pub model: Option<Model>,
+    /// The value that all keys, or one key, had before the history began. Can be repeated [default: keys are
+    /// missing, and counters are 0]
+    #[arg(long, value_name = "[KEY=]VALUE", allow_negative_numbers = true)]
+    initial: Vec<String>,
+    /// Skip this unknown field of Jepsen's rows, because it does not change their meaning. Can be repeated.
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    ignore_field: Vec<String>,
     /// Time limit for searches. Anything undecided by then is reported as unknown.
     #[arg(long, value_parser = quorate_commands::duration, default_value = "60s", value_name = "TIME")]
     pub deadline: Duration,
@@ -56,8 +63,10 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
     if matches!(args.export, Some(Format::Jsonl)) && args.key.is_some() {
         return Err(Failure::usage("--key needs --export edn"));
     }
-    let history = with_progress("reading", || read(args))?;
+    let mut recording = with_progress("reading", || read(args))?;
+    recording.set_initial(&args.initial).map_err(|why| Failure::usage(format!("--initial: {why}")))?;
     if let (Some(format), Some(path)) = (args.export, &args.out) {
+        let history = recording.into_history().map_err(|why| file_error(&args.file, &why))?;
         export(&history, format, args.key.as_deref(), path)?;
         return Ok(ExitCode::SUCCESS);
     }
@@ -67,14 +76,15 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
         memory_bytes_max: args.memory,
         ..Options::default()
     };
-    let findings = with_progress("checking", || check::check(&history, &options));
+    let findings = with_progress("checking", || recording.check(&options));
+    let history = recording.history();
     if let Some(path) = &args.report {
-        let written = with_progress("writing the report", || check::report::save(&history, &findings, path));
+        let written = with_progress("writing the report", || check::report::save(history, &findings, path));
         written.map_err(|error| file_error(path, &error))?;
     }
     match global.output {
-        OutputForm::Json => output::json(out, &verdict::VerdictObject::new(&history, &findings))?,
-        _ => verdict::print(&history, &findings, out)?,
+        OutputForm::Json => output::json(out, &verdict::VerdictObject::new(history, &findings))?,
+        _ => verdict::print(history, &findings, out)?,
     }
     Ok(match findings.verdict() {
         Verdict::Ok => ExitCode::SUCCESS,
@@ -86,16 +96,18 @@ pub(super) fn check(args: &CheckArgs, global: &GlobalArgs, out: &mut dyn Write) 
 /// Buffer size for reading and writing histories, in bytes.
 const BUFFER_BYTES: usize = 1 << 20;
 
-fn read(args: &CheckArgs) -> Result<History, Failure> {
-    let history = match &*args.file.to_string_lossy() {
-        "-" => format::read(io::stdin().lock(), args.format),
+fn read(args: &CheckArgs) -> Result<Recording, Failure> {
+    let mut hints = Hints::default();
+    (hints.format, hints.model, hints.ignored_fields) = (args.format, args.model, args.ignore_field.clone());
+    let recording = match &*args.file.to_string_lossy() {
+        "-" => format::load(io::stdin().lock(), &hints),
         _ => {
             let file = File::open(&args.file);
             let file = file.map_err(|error| file_error(&args.file, &unreadable(&args.file, &error)))?;
-            format::read(BufReader::with_capacity(BUFFER_BYTES, file), args.format)
+            format::load(BufReader::with_capacity(BUFFER_BYTES, file), &hints)
         }
     };
-    history.map_err(|error| file_error(&args.file, &error))
+    recording.map_err(|error| file_error(&args.file, &error))
 }
 
 fn file_error(file: &Path, error: &dyn std::fmt::Display) -> Failure {

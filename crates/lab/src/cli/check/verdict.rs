@@ -100,13 +100,24 @@ pub(super) fn print(history: &History, findings: &Findings, out: &mut dyn Write)
 /// Prints a violation and its operations.
 fn print_violation(history: &History, violation: &Violation, out: &mut dyn Write) -> io::Result<()> {
     let level = violation.level.map(|level| format!(" at {level}")).unwrap_or_default();
-    writeln!(out, "\n{}{level}: {}", violation.anomaly, violation.why)?;
+    writeln!(out, "\n{}{level}: {}", violation.anomaly, printable(&violation.why))?;
     for operation in operations(history, violation) {
         let [call, ret] = [operation.call, operation.ret].map(|nanos| nanos as f64 / 1e6);
         let (index, process) = (operation.index, operation.process);
-        writeln!(out, "  {index}: process {process}, {call:.3} to {ret:.3} ms: {}", in_words(operation))?;
+        writeln!(
+            out,
+            "  {index}: process {process}, {call:.3} to {ret:.3} ms: {}",
+            printable(&in_words(operation))
+        )?;
     }
     Ok(())
+}
+
+/// Escapes control characters, so that a recorded value cannot break the line or control the terminal.
+fn printable(text: &str) -> String {
+    text.chars()
+        .map(|one| if one.is_control() { one.escape_debug().to_string() } else { one.into() })
+        .collect()
 }
 
 /// Prints, for each level and guarantee, the number of violations and the number of checks. Guarantees that

@@ -1,8 +1,7 @@
 //! Converts nemesis operations to faults, based on their names.
 
-use super::value::text_of;
 use crate::{
-    format::edn::Edn,
+    format::{edn::Edn, jepsen::value::text_of},
     history::{Fault, FaultKind, Nanos},
 };
 

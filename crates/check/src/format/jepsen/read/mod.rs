@@ -1,0 +1,96 @@
+//! Reads a Jepsen history: parses its rows, pairs them to calls, infers the workload, and converts each call.
+
+mod calls;
+mod convert;
+mod log;
+mod nemesis;
+mod row;
+mod workload;
+
+use std::io::BufRead;
+
+use self::{calls::Calls, convert::Converter, workload::Workload};
+use crate::{
+    Recording,
+    format::{
+        Hints, Malformed, ReadError,
+        edn::{Node, Reader},
+        order::{self, LineNumbers},
+    },
+    history::{About, History},
+    recording::Timing,
+};
+
+/// The notations in which people keep Jepsen's rows.
+#[derive(Clone, Copy, PartialEq)]
+pub(in crate::format) enum Syntax {
+    Edn,
+    Json,
+    Log,
+}
+
+/// Reads a history from EDN.
+///
+/// # Errors
+/// Fails if the input cannot be read, or is not a valid history.
+pub fn read(input: impl BufRead) -> Result<History, ReadError> {
+    crate::format::plain(load(input, Syntax::Edn, &Hints::default())?)
+}
+
+pub(in crate::format) fn load(
+    input: impl BufRead,
+    syntax: Syntax,
+    hints: &Hints,
+) -> Result<Recording, ReadError> {
+    let (mut calls, mut fields) = (Calls::default(), Ok(()));
+    let add = |form: Node| {
+        let row = row::Row::new(form)?;
+        if fields.is_ok() {
+            fields = row.check_fields(&hints.ignored_fields);
+        }
+        calls.add(row)
+    };
+    match syntax {
+        Syntax::Edn => forms(Reader::new(input), add)?,
+        Syntax::Json => forms(Reader::json(input), add)?,
+        Syntax::Log => log::rows(input, add)?,
+    }
+    // An unsupported workload is reported first, because it explains the unknown fields.
+    let workload = Workload::infer(&calls.calls, hints.model)?;
+    fields?;
+    Ok(convert(calls, workload)?)
+}
+
+/// Passes on each form at the top level, or in one enclosing vector.
+fn forms(
+    mut reader: Reader<impl BufRead>,
+    mut add: impl FnMut(Node) -> Result<(), Malformed>,
+) -> Result<(), ReadError> {
+    let is_vector = reader.open()?;
+    while !(is_vector && reader.close()?) {
+        match reader.form()? {
+            Some(form) => add(form)?,
+            None if is_vector => return Err(reader.error("expected \"]\", found the end of the input")),
+            None => break,
+        }
+    }
+    match reader.form()? {
+        Some(_) => Err(reader.error("expected the end of the input after the vector")),
+        None => Ok(()),
+    }
+}
+
+fn convert(calls: Calls, workload: Workload) -> Result<Recording, Malformed> {
+    let timing = calls.timing()?;
+    let title =
+        if timing == Timing::RowOrder { "a Jepsen history, at 1 ms per row" } else { "a Jepsen history" };
+    let about = About { quorate_history: 1, title: title.into(), complete: true, ..About::default() };
+    let mut history = History { about, faults: calls.nemesis.end(), ..History::default() };
+    let (mut converter, mut lines) = (Converter::new(workload, calls.now), LineNumbers::default());
+    for call in calls.calls {
+        lines.add(call.index, call.line);
+        history.operations.push(converter.operation(call)?);
+    }
+    order::finish(&mut history, lines)?;
+    Ok(Recording { history, accumulator: workload.accumulator(), timing })
+}
