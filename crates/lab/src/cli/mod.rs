@@ -125,7 +125,11 @@ Examples:
   quorate bench put --etcd 127.0.0.1:2379,127.0.0.1:22379,127.0.0.1:32379";
 
 const CHECK: &str = "\
-Reads a history (docs/history-format.md) and runs one checker per tier:
+Reads a history (docs/history-format.md): Quorate's JSON Lines, or the rows of Jepsen, Knossos, Elle \
+and Porcupine as EDN, JSON or a text log. The rows may describe registers, strings, counters, sets, \
+lists or locks. Other models, such as bank or queue, are refused.
+
+It runs one checker per tier:
   t0  every value that was read had been written
   t1  revision order explains every answer and respects real time
   t2  each key is linearizable, judging by its values alone
@@ -134,16 +138,18 @@ Reads a history (docs/history-format.md) and runs one checker per tier:
 It also counts violations per consistency level. An operation of unknown outcome may or may not \
 have taken effect. The verdict is unknown if something could not be judged, for example because a \
 search reached --deadline or --memory, and void if the history proves nothing, for example because \
-no operation succeeded.
+no read succeeded.
 
 Exit codes: 0 no violation, 1 violation found, 2 unknown or void, 3 the file is not a valid history \
 (the error names line, column and what was expected).
 
-Models (--model): kv register cas-register list-append set lock
+Models (--model): kv register cas-register counter list-append set lock
 
 Examples:
   quorate check run7/history.jsonl
   quorate check run7/history.jsonl --report report.html
+  quorate check store/latest/jepsen.log
+  quorate check history.json.gz --initial 0 --initial x=5
   quorate check history.edn --model cas-register --deadline 5m -o json
   quorate check run7/history.jsonl --export edn --key register/3 --out register3.edn
   quorate check run7/history.jsonl --export edn --out lists.edn";
