@@ -680,6 +680,19 @@ pub(crate) fn is_wrong_setting(error: &Error) -> bool {
     matches!(error, Error::Invalid(why) if why.starts_with(WRONG_SETTING))
 }
 
+/// Begins the message of an error that lasts until the operator changes the settings or the data directory.
+const WRONG_DATA_DIR: &str = "data_dir: ";
+
+/// Returns the error for a data directory that does not fit the settings, or that the member may not write.
+pub(crate) fn blame_data_dir(why: impl std::fmt::Display) -> Error {
+    Error::Invalid(format!("{WRONG_DATA_DIR}{why}"))
+}
+
+#[cfg(feature = "cli")]
+pub(crate) fn is_wrong_data_dir(error: &Error) -> bool {
+    matches!(error, Error::Invalid(why) if why.starts_with(WRONG_DATA_DIR))
+}
+
 /// Adds the remedy to an error from listening on an address. `setting` names the one that overrides it.
 pub(crate) fn explain_listening(error: io::Error, setting: &str) -> io::Error {
     let why = match error.kind() {

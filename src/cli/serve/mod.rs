@@ -21,7 +21,7 @@ use tracing::level_filters::LevelFilter;
 
 use self::{args::ServeArgs, watchdog::Watchdog};
 use crate::{
-    config::{Config, is_wrong_setting},
+    config::{Config, is_wrong_data_dir, is_wrong_setting},
     server::{self, ServerError},
     telemetry,
 };
@@ -78,6 +78,12 @@ fn explain(error: ServerError) -> Failure {
     match &error {
         ServerError::Config(_) => Failure::new(2, error),
         ServerError::Start(cause) if is_wrong_setting(cause) => Failure::new(2, error),
+        // Scripts rely on 3 for these errors, but systemd would restart the member forever.
+        ServerError::Start(cause)
+            if is_wrong_data_dir(cause) && std::env::var_os("NOTIFY_SOCKET").is_some() =>
+        {
+            Failure::new(2, error)
+        }
         ServerError::Start(Error::MemberNotFound(_)) => Failure::new(
             2,
             format!("{error}: set replace to the id that `quorate members` shows for the lost member"),

@@ -28,7 +28,7 @@ use super::{
     permissions,
     stores::{FreeSpace, Stores},
 };
-use crate::config::Config;
+use crate::config::{Config, blame_data_dir};
 
 /// The newest format of the data directory that this version reads. Format 2 has the layout of format 1, and a
 /// log format above 2. It keeps out the versions that would not notice such a log format.
@@ -137,7 +137,7 @@ impl Identity {
     }
 
     fn check(&self, config: &Config, path: &Path) -> Result<(), Error> {
-        let refuse = |why: String| Err(Error::Invalid(format!("data directory {}: {why}", path.display())));
+        let refuse = |why: String| Err(blame_data_dir(format!("data directory {}: {why}", path.display())));
         if self.removed {
             return Err(Error::Removed(self.node_id));
         }
@@ -165,10 +165,15 @@ impl DataDir {
         let path = config.data_dir.clone();
         config.warn_about_unspecified_address();
         let fail = |what: &str, error: io::Error| {
-            Error::Invalid(format!("{what} {}: {}", path.display(), unusable(&path, &error)))
+            use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+            let why = format!("{what} {}: {}", path.display(), unusable(&path, &error));
+            match error.kind() {
+                AlreadyExists | NotADirectory | PermissionDenied | ReadOnlyFilesystem => blame_data_dir(why),
+                _ => Error::Invalid(why),
+            }
         };
         fs::create_dir_all(&path).map_err(|e| fail("cannot create data directory", e))?;
-        refuse_foreign(&path)?;
+        refuse_foreign(&path).map_err(blame_data_dir)?;
         let lock = File::options()
             .create(true)
             .truncate(false)

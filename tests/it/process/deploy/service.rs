@@ -1,5 +1,7 @@
 //! What a member tells systemd: when it is ready, and whether a restart can help.
 
+use std::fs;
+
 use tokio::{net::UnixDatagram, time::timeout};
 
 use super::files::{read, systemd};
@@ -47,4 +49,17 @@ async fn a_setting_that_names_an_unusable_file_prevents_a_restart() {
         let refused = cli::finish(cluster.serve_command(1, &flags)).expect(2);
         assert!(refused.stderr.contains(&missing), "{refused:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_data_directory_that_contradicts_the_settings_prevents_a_restart() {
+    let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    cluster.stop(1);
+    let identity = cluster.data_dir(1).join("identity.toml");
+    fs::write(&identity, fs::read_to_string(&identity).unwrap().replace("node_id = 1", "node_id = 2"))
+        .unwrap();
+    cli::finish(cluster.serve_command(1, &[])).expect(3);
+    let mut command = cluster.serve_command(1, &[]);
+    command.env("NOTIFY_SOCKET", cluster.data_dir(1).with_extension("notify"));
+    assert!(cli::finish(command).expect(2).stderr.contains("belongs to member 2"));
 }
