@@ -43,6 +43,7 @@ fn required(path: &str) -> Option<Required> {
         ("quorate.v1.Auth", "Login" | "Status") => Nothing,
         ("quorate.v1.Auth", "Change" | "GetUser" | "GetRole") => User,
         ("quorate.v1.Auth", "ListUsers" | "ListRoles") => Root,
+        ("quorate.v1.AuthAdmin", "DeclareUser" | "RotateSigningKey" | "ListLeaseOwners") => Root,
 
         ("etcdserverpb.KV", "Range" | "RangeStream" | "Put" | "DeleteRange" | "Txn") => User,
         ("etcdserverpb.KV", "Compact") => Root,
@@ -104,11 +105,11 @@ pub async fn confirm(
 
 /// A token takes precedence over the certificate, even if it is invalid.
 fn identify(node: &Node, metadata: &HeaderMap, call: &mut RpcContext) {
-    let caller = match token(metadata) {
+    let (caller, in_use) = match token(metadata) {
         Some(token) => node.bearer_of(token),
-        None => call.memory().connection().certified.get().cloned().unwrap_or(Caller::Nobody),
+        None => (call.memory().connection().certified.get().cloned().unwrap_or(Caller::Nobody), None),
     };
-    call.set_caller(caller);
+    call.set_caller(caller, in_use);
 }
 
 fn check(node: &Node, path: &str, call: &RpcContext) -> Result<(), Error> {

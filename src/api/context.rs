@@ -26,7 +26,7 @@ use super::{Messages, Reply, deadline};
 use crate::{
     audit::AuditedCall,
     config::Config,
-    node::{Origin, login::Source},
+    node::{Origin, TokenInUse, login::Source},
     trace,
     transport::CallMemory,
 };
@@ -48,6 +48,7 @@ pub struct RpcContext {
     timeouts: Timeouts,
     memory: Arc<CallMemory>,
     caller: Caller,
+    token: Option<Arc<TokenInUse>>,
     /// `None` if the member has no audit log.
     audited: Option<Arc<AuditedCall>>,
 }
@@ -88,6 +89,7 @@ impl RpcContext {
             timeouts,
             memory,
             caller: Caller::Nobody,
+            token: None,
             audited: None,
         })
     }
@@ -114,8 +116,8 @@ impl RpcContext {
         &self.caller
     }
 
-    pub(super) fn set_caller(&mut self, caller: Caller) {
-        self.caller = caller;
+    pub(super) fn set_caller(&mut self, caller: Caller, token: Option<TokenInUse>) {
+        (self.caller, self.token) = (caller, token.map(Arc::new));
     }
 
     /// Returns where the call comes from, for the limits on logins.
@@ -187,7 +189,8 @@ impl RpcContext {
         let end = arrived + timeout;
         let deadline = self.own_deadline.map_or(end, |own| own.min(end));
         let (memory, caller) = (self.memory.clone(), self.caller.clone());
-        Ok(RpcContext { request_id, deadline, memory, caller, audited: self.audited.clone(), ..*self })
+        let (token, audited) = (self.token.clone(), self.audited.clone());
+        Ok(RpcContext { request_id, deadline, memory, caller, token, audited, ..*self })
     }
 
     /// Returns the options for a write: [`RpcContext::options`] plus the session and guards from the message.
@@ -413,6 +416,7 @@ pub(super) mod tests {
             timeouts,
             memory,
             caller: Caller::Nobody,
+            token: None,
             audited: None,
         }
     }

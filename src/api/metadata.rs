@@ -2,6 +2,7 @@
 //! otherwise protect nothing.
 
 use http::HeaderMap;
+use quorate_client::pb::metadata::PASSWORD;
 use quorate_types::Error;
 
 use super::etcd;
@@ -13,6 +14,7 @@ pub fn check_names(path: &str, metadata: &HeaderMap) -> Result<(), Error> {
         let remedy = match etcd::serves(path) {
             true if etcd::METADATA.contains(&name) => continue,
             true => format!("expected one of {}", etcd::METADATA.join(", ")),
+            false if (path, name) == ("/quorate.v1.Auth/Change", PASSWORD) => continue,
             false => {
                 "Quorate's own API takes levels, sessions and guards as fields of the request".to_owned()
             }

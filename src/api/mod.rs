@@ -28,6 +28,7 @@ use futures::stream::BoxStream;
 use quorate_client::pb::{
     DESCRIPTORS,
     v1::{
+        auth_admin_server::{self, AuthAdminServer},
         auth_server::{self, AuthServer},
         cluster_server::{self, ClusterServer},
         election_server::{self, ElectionServer},
@@ -55,7 +56,7 @@ pub use self::{
 use crate::{node::Node, transport::Connections};
 
 /// The full names of all services in the package `quorate.v1`.
-pub const SERVICES: [&str; 10] = [
+pub const SERVICES: [&str; 11] = [
     kv_server::SERVICE_NAME,
     lease_server::SERVICE_NAME,
     leased_kv_server::SERVICE_NAME,
@@ -66,6 +67,7 @@ pub const SERVICES: [&str; 10] = [
     cluster_server::SERVICE_NAME,
     maintenance_server::SERVICE_NAME,
     auth_server::SERVICE_NAME,
+    auth_admin_server::SERVICE_NAME,
 ];
 
 /// Handles the calls of all [`SERVICES`]. Each service has its own file.
@@ -112,6 +114,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
         .add_service(LockServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(ElectionServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(AuthServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
+        .add_service(AuthAdminServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(ClusterServer::new(handlers.clone()).max_decoding_message_size(bytes_max))
         .add_service(MaintenanceServer::new(handlers.clone()).max_decoding_message_size(bytes_max));
     let etcd = etcd::Etcd::new(node);

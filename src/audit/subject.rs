@@ -52,6 +52,7 @@ fn auth_update(update: &AuthUpdate) -> Option<Value> {
         AuthUpdate::RevokePermission { role, keys } => {
             json!({ "change": "revoke_permission", "role": cut(role), "keys": range(keys) })
         }
+        AuthUpdate::RotateSigningKey(_) => json!({ "change": "rotate_signing_key" }),
         AuthUpdate::OfferSigningKey(_) => return None,
     })
 }

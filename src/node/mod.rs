@@ -63,6 +63,7 @@ use tracing::error;
 
 pub use self::admission::{Load, Origin, QueueLoad};
 pub use self::auth::root_reset::reset_root_password;
+pub(crate) use self::auth::{Expiry, TokenInUse};
 pub use self::backup::ScheduledBackups;
 pub use self::data_dir::disaster_recovery::Survivor;
 #[cfg(feature = "cli")]

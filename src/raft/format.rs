@@ -7,12 +7,15 @@
 //!
 //! [`Rules`]: quorate_store::state::Rules
 
-use quorate_store::state::Operation;
+use quorate_store::state::{AuthUpdate, Operation};
 
 use super::types::Peer;
 
 /// The newest log format that this version reads. Increase it when an operation is added or a rule changes.
-pub const LOG_FORMAT: u32 = 3;
+pub const LOG_FORMAT: u32 = 4;
+
+/// The first log format in which the signing key can be replaced, and a user's locks end with the user.
+pub const ROTATION_FORMAT: u32 = 4;
 
 /// The first log format that records the countdowns of leases and the claims on locks.
 pub const CLAIMS_FORMAT: u32 = 3;
@@ -39,6 +42,7 @@ pub fn first_format(operation: &Operation) -> u32 {
         | Operation::Revoke(_)
         | Operation::Expire(_) => 1,
         Operation::EtcdTxn(_) | Operation::SetAlarm(_) | Operation::Time { .. } => 2,
+        Operation::Auth(update) if matches!(**update, AuthUpdate::RotateSigningKey(_)) => ROTATION_FORMAT,
         Operation::LeaseProgress(_)
         | Operation::Claim(_)
         | Operation::Withdraw(_)

@@ -260,17 +260,17 @@ impl Writer {
 /// Applies one entry.
 pub fn apply_entry(members: &Members, batch: &mut ApplyBatch, entry: Entry) -> io::Result<Response> {
     let at = log_id(entry.log_id);
+    batch.set_rules(members.rules().ok_or_else(|| io::Error::other(CodecError::Newer("log format")))?);
     let applied = match entry.payload {
         EntryPayload::Blank => batch.apply_blank(at).map(|()| Response::Internal),
         EntryPayload::Membership(membership) => {
+            if members.ids().iter().any(|id| membership.get_node(id).is_none()) {
+                batch.member_removed();
+            }
             let bytes = codec::encode_membership(&membership, members.update(&membership));
             batch.apply_membership(at, bytes).map(|()| Response::Internal)
         }
-        EntryPayload::Normal(proposal) => {
-            batch
-                .set_rules(members.rules().ok_or_else(|| io::Error::other(CodecError::Newer("log format")))?);
-            batch.apply(at, proposal.command()).map(Response::Applied)
-        }
+        EntryPayload::Normal(proposal) => batch.apply(at, proposal.command()).map(Response::Applied),
     };
     applied.map_err(io::Error::other)
 }
@@ -284,6 +284,8 @@ fn is_slow(state: &StateReader, payload: &EntryPayload) -> bool {
         Operation::Revoke(lease) => is_large(*lease),
         Operation::Expire(expire) => expire.leases.iter().any(|expired| is_large(expired.lease)),
         Operation::Put(put) if !put.prev_kv => false,
+        // It may touch every user, or every lease.
+        Operation::Auth(_) => true,
         op => state.is_expensive(op) || state.has_slow_reads(),
     }
 }

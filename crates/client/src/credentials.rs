@@ -1,6 +1,10 @@
 //! What a client proves its identity with.
 
-use quorate_types::Secret;
+use std::{fmt, panic::AssertUnwindSafe, sync::Arc};
+
+use quorate_types::{Error, Secret};
+
+use crate::env::blocking;
 
 /// A password or a token, for [`ClientBuilder::credentials`](crate::ClientBuilder::credentials). `Debug` hides
 /// both.
@@ -14,33 +18,82 @@ use quorate_types::Secret;
 /// let client = ClientBuilder::new(["10.0.0.1:7401"]).credentials(credentials).build();
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Credentials(pub(crate) Proof);
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Proof {
-    Password { user: String, password: Secret },
-    Token(Secret),
+pub struct Credentials {
+    /// The user whose password `secret` is, or `None` if `secret` is a token.
+    pub(crate) user: Option<String>,
+    pub(crate) secret: Secret,
+    pub(crate) reload: Option<Reload>,
 }
+
+type ReloadFn = dyn Fn(&Secret) -> Result<Secret, Error> + Send + Sync;
+
+/// The function of [`Credentials::reload_with`].
+#[derive(Clone)]
+pub(crate) struct Reload(Arc<AssertUnwindSafe<Box<ReloadFn>>>);
+
+impl fmt::Debug for Reload {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Reload")
+    }
+}
+
+impl PartialEq for Reload {
+    fn eq(&self, other: &Reload) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for Reload {}
 
 impl Credentials {
     /// The client logs in as `user`, and again whenever it needs a new token.
     pub fn password(user: impl Into<String>, password: impl Into<Secret>) -> Credentials {
-        Credentials(Proof::Password { user: user.into(), password: password.into() })
+        Credentials { user: Some(user.into()), secret: password.into(), reload: None }
     }
 
     /// The client uses a token from an earlier login, such as [`Client::token`](crate::Client::token) returns.
     /// It cannot renew the token: once that has expired, calls fail with
     /// [`Refusal::InvalidToken`](crate::Refusal::InvalidToken).
     pub fn token(token: impl Into<Secret>) -> Credentials {
-        Credentials(Proof::Token(token.into()))
+        Credentials { user: None, secret: token.into(), reload: None }
+    }
+
+    /// Lets the client get a new password or token while it runs, so that it keeps its locks when the secret changes.
+    ///
+    /// When the cluster refuses the secret, the client calls `reload` with it, and tries the result. `reload` runs on a
+    /// thread where it may block. If it fails or returns the same secret, the call fails with the refusal, and a later
+    /// call reloads again.
+    ///
+    /// ```no_run
+    /// # use quorate_client as quorate;
+    /// use quorate::{Credentials, Error, Secret};
+    ///
+    /// fn read_password() -> Result<Secret, Error> {
+    ///     let text = std::fs::read_to_string("/run/secrets/checkout");
+    ///     Ok(text.map_err(|error| Error::Invalid(error.to_string()))?.trim_end().into())
+    /// }
+    /// let credentials = Credentials::password("checkout", read_password()?).reload_with(|_| read_password());
+    /// # Ok::<(), Error>(())
+    /// ```
+    pub fn reload_with(
+        self,
+        reload: impl Fn(&Secret) -> Result<Secret, Error> + Send + Sync + 'static,
+    ) -> Credentials {
+        Credentials { reload: Some(Reload(Arc::new(AssertUnwindSafe(Box::new(reload))))), ..self }
+    }
+
+    /// Returns the secret that replaces the refused one, if there is another.
+    pub(crate) async fn reloaded(&self) -> Option<Secret> {
+        let (Reload(reload), refused) = (self.reload.clone()?, self.secret.clone());
+        let reloaded = blocking(move || reload.0(&refused)).await.ok()?;
+        let secret =
+            reloaded.inspect_err(|error| tracing::warn!(%error, "cannot reload the credentials")).ok()?;
+        (secret != self.secret).then_some(secret)
     }
 
     /// The user and the password, unless this is a token.
     #[doc(hidden)]
     pub fn as_password(&self) -> Option<(&str, &Secret)> {
-        match &self.0 {
-            Proof::Password { user, password } => Some((user, password)),
-            Proof::Token(_) => None,
-        }
+        Some((self.user.as_deref()?, &self.secret))
     }
 }

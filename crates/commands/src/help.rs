@@ -113,7 +113,9 @@ Examples:
   quorate lease keep-alive $lease
   quorate lease ttl $lease --keys
   quorate lease list -o table
-  quorate lease revoke $lease";
+  quorate lease revoke $lease
+  quorate --user root lease owners
+  quorate --user root lease revoke --owner checkout";
 
 pub(super) const LOCK: &str = "\
 COMMAND runs in its own process group while the lock is held, with QUORATE_LOCK_KEY and \
@@ -254,12 +256,12 @@ Examples:
 
 pub(super) const USER: &str = "\
 While authentication is on, these commands need the role root, except that users may `get` themselves and set \
-their own password. A new password comes from --new-password-file, from QUORATE_NEW_PASSWORD, or from the \
+their own password if they log in with the present one. A new password comes from --new-password-file, from QUORATE_NEW_PASSWORD, or from the \
 terminal. Exit code 1 if the user or the role does not exist.
 
 Examples:
   quorate user add root
-  quorate user add checkout --role shop --new-password-file checkout.password
+  quorate user add checkout --role shop --exist-ok --new-password-file checkout.password
   quorate user add backup --no-password --role root
   quorate --user root user revoke checkout shop
   quorate --user root user list -o table";

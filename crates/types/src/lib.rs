@@ -26,7 +26,9 @@ mod same;
 mod watch;
 
 pub use self::alarm::Alarm;
-pub use self::auth::{Access, AuthChange, AuthStatus, Permission, ROOT, Refusal, Role, Secret, User};
+pub use self::auth::{
+    Access, AuthChange, AuthStatus, LeaseOwner, Permission, ROOT, Refusal, Role, Secret, User,
+};
 pub use self::call::CallOptions;
 pub use self::error::{Error, LeaderHint};
 pub use self::kv::{

@@ -95,6 +95,16 @@ impl LockKey {
             && (is_native || is_long || pair.value.is_empty())
     }
 
+    /// Whether `key` is the key of a queue entry that was created with `lease`, through either API. The state machine
+    /// calls this, so it is a rule of the log format.
+    #[doc(hidden)]
+    pub fn names_lease(key: &Bytes, lease: LeaseId) -> bool {
+        match LockKey::decode(key) {
+            Some(native) => native.session == lease,
+            None => split_etcd_key(key).is_some_and(|(_, digits)| spells(digits, lease)),
+        }
+    }
+
     fn of_etcd_entry(pair: &KeyValue, is_former_lease: impl FnOnce(&str) -> bool) -> Option<LockKey> {
         let (name, digits) = split_etcd_key(&pair.key)?;
         let is_resumed = pair.version > 1 && is_former_lease(digits);

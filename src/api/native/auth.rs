@@ -1,13 +1,16 @@
-//! `quorate.v1.Auth`.
+//! `quorate.v1.Auth` and `quorate.v1.AuthAdmin`.
 
 use quorate_client::{
     api::AuthApi,
-    pb::{convert, v1},
+    pb::{convert, metadata::PASSWORD, v1},
 };
-use quorate_types::Error;
+use quorate_types::{AuthChange, Error, LeaseOwner, Secret};
 use tonic::Request;
 
-use crate::api::{Handlers, Reply, context::RpcContext};
+use crate::{
+    api::{Handlers, Reply, context::RpcContext},
+    node::Expiry,
+};
 
 impl Handlers {
     fn header(&self, call: &RpcContext) -> Option<v1::Header> {
@@ -16,20 +19,23 @@ impl Handlers {
 
     async fn login(&self, request: v1::LoginRequest, call: &RpcContext) -> Result<v1::LoginResponse, Error> {
         let (user, password) = (request.user, request.password.into());
-        let (header, token) = self.node(call).log_in(&user, password, call.source(), call.options()?).await?;
-        let ttl_ms = u64::try_from(self.node.config().token_ttl.as_millis()).unwrap_or(u64::MAX);
+        let (header, token) =
+            self.node(call).log_in(&user, password, Expiry::Fixed, call.source(), call.options()?).await?;
+        let ttl_ms = self.node.token_ttl_ms();
         Ok(v1::LoginResponse { header: Some(header.into()), token, ttl_ms })
     }
 
     async fn change_auth(
         &self,
-        request: v1::AuthChangeRequest,
+        change: Result<AuthChange, Error>,
+        present_password: Option<Secret>,
+        write_options: Option<v1::WriteOptions>,
         call: &RpcContext,
     ) -> Result<v1::AuthChangeResponse, Error> {
-        let (change, options) =
-            (convert::auth_change(request.change)?, call.write_options(request.write_options)?);
-        let answer = self.node(call).change_auth_from(change, call.source(), options).await?;
-        Ok(v1::AuthChangeResponse { header: Some(answer.header.into()) })
+        let (change, options) = (change?, call.write_options(write_options)?);
+        let header =
+            self.node(call).change_auth_from(change, present_password, call.source(), options).await?;
+        Ok(v1::AuthChangeResponse { header: Some(header.into()) })
     }
 }
 
@@ -52,8 +58,9 @@ impl v1::auth_server::Auth for Handlers {
     }
 
     async fn change(&self, request: Request<v1::AuthChangeRequest>) -> Reply<v1::AuthChangeResponse> {
-        let (call, request) = RpcContext::split(request)?;
-        call.respond(self.change_auth(request, &call).await)
+        let password = present_password(&request);
+        let (call, v1::AuthChangeRequest { change, write_options }) = RpcContext::split(request)?;
+        call.respond(self.change_auth(convert::auth_change(change), password, write_options, &call).await)
     }
 
     async fn get_user(&self, request: Request<v1::GetUserRequest>) -> Reply<v1::GetUserResponse> {
@@ -86,4 +93,43 @@ impl v1::auth_server::Auth for Handlers {
         let read = async { AuthApi::roles(&self.node(&call), call.options()?).await }.await;
         call.respond(read.map(|roles| v1::ListRolesResponse { header: self.header(&call), roles }))
     }
+}
+
+#[tonic::async_trait]
+impl v1::auth_admin_server::AuthAdmin for Handlers {
+    async fn declare_user(&self, request: Request<v1::DeclareUserRequest>) -> Reply<v1::AuthChangeResponse> {
+        let (call, request) = RpcContext::split(request)?;
+        let v1::UserPassword { user, password } = request.user.unwrap_or_default();
+        let change = AuthChange::DeclareUser { user, password: password.map(Secret::from) };
+        call.respond(self.change_auth(Ok(change), None, request.write_options, &call).await)
+    }
+
+    async fn rotate_signing_key(
+        &self,
+        request: Request<v1::RotateSigningKeyRequest>,
+    ) -> Reply<v1::AuthChangeResponse> {
+        let (call, request) = RpcContext::split(request)?;
+        call.respond(
+            self.change_auth(Ok(AuthChange::RotateSigningKey), None, request.write_options, &call).await,
+        )
+    }
+
+    async fn list_lease_owners(
+        &self,
+        request: Request<v1::ListLeaseOwnersRequest>,
+    ) -> Reply<v1::ListLeaseOwnersResponse> {
+        let (call, request) = RpcContext::split(request)?;
+        let read = async { self.node(&call).page_of_owners(request.after, call.options()?).await }.await;
+        let name = |owner| if let LeaseOwner::User(name) = owner { name } else { String::new() };
+        call.respond(read.map(|page| v1::ListLeaseOwnersResponse {
+            header: self.header(&call),
+            owners: page.owners.into_iter().map(|(lease, owner)| (lease, name(owner))).collect(),
+            next_after: page.next_after,
+        }))
+    }
+}
+
+fn present_password<T>(request: &Request<T>) -> Option<Secret> {
+    let bytes = request.metadata().get_bin(PASSWORD)?.to_bytes().ok()?;
+    str::from_utf8(&bytes).ok().map(Secret::from)
 }

@@ -201,7 +201,8 @@ impl Multiplexer {
             Err(error) => {
                 let created = watch.created;
                 self.watches.remove(&id);
-                return self.refuse(id, &error, !created);
+                let is_deleted = error.refusal().is_some() && self.node.is_caller_deleted();
+                return self.refuse(id, &if is_deleted { Error::user_deleted() } else { error }, !created);
             }
         };
         self.ready.push_back(response);

@@ -1,7 +1,8 @@
-//! Prevents a single connection from exhausting the cluster's leases or sessions.
+//! Prevents a single connection or user from exhausting the cluster's leases or sessions.
 //!
-//! The last quarter of each limit is reserved for clients that have requested few grants. The effective limit
-//! for a request is stored in its command, so all members make the same decision.
+//! Of the room that other users leave, the last quarter is reserved for connections that have requested few grants,
+//! and the last eighth for other users. The effective limit for a request is stored in its command, so all members
+//! make the same decision.
 
 use std::collections::HashMap;
 
@@ -20,9 +21,9 @@ const CLIENTS_MAX: usize = 16 << 10;
 pub struct Grants(Mutex<HashMap<u64, usize>>);
 
 impl Grants {
-    /// Counts a request. Returns a function that maps a configured limit to the effective limit for this
-    /// request.
-    pub fn count(&self, origin: Origin) -> impl Fn(usize) -> usize + use<> {
+    /// Counts a request, and returns the share that it may use. `is_restricted` is true for a user without the role
+    /// `root`.
+    pub fn count(&self, origin: Origin, is_restricted: bool) -> Share {
         let mut counts = self.0.lock();
         if counts.len() >= CLIENTS_MAX {
             *counts =
@@ -30,7 +31,20 @@ impl Grants {
         }
         let count = counts.entry(origin.client()).or_default();
         *count = count.saturating_add(1);
-        let uses_reserve = origin == Origin::Program || *count <= RESERVE_GRANTS;
-        move |limit| if uses_reserve { limit } else { limit - limit / 4 }
+        let is_busy = origin != Origin::Program && *count > RESERVE_GRANTS;
+        Share { reserved_eighths: if is_busy { 2 } else { is_restricted.into() } }
+    }
+}
+
+/// The part of a limit that one request may use.
+pub struct Share {
+    reserved_eighths: u64,
+}
+
+impl Share {
+    /// Returns the effective limit, if other users hold `held_by_others` of the configured `limit`.
+    pub fn of(&self, limit: usize, held_by_others: u64) -> u64 {
+        let room = (limit as u64).saturating_sub(held_by_others);
+        limit as u64 - room.saturating_mul(self.reserved_eighths) / 8
     }
 }

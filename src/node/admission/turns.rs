@@ -57,6 +57,13 @@ impl<O: Queued> Turns<O> {
         QueueLoad { name, used: queue.holders.len(), max: queue.turns_max, waiting: waiting.count() }
     }
 
+    /// Whether a request of `origin` waits for its turn.
+    pub fn is_waiting(&self, origin: O) -> bool {
+        let queue = self.0.lock();
+        let own = queue.clients.iter().find(|(client, _)| *client == origin);
+        own.is_some_and(|(_, requests)| requests.iter().any(|request| !request.is_closed()))
+    }
+
     /// Waits for a turn. If the caller stops waiting, the next request gets the turn.
     pub async fn next(self: &Arc<Self>, origin: O) -> Turn<O> {
         let turn = {

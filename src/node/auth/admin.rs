@@ -1,16 +1,18 @@
 //! The administration of users and roles, for the embedding program and for both APIs.
 
 use quorate_client::api::AuthApi;
-use quorate_store::state::{AuthUpdate, Need};
+use quorate_store::state::AuthUpdate;
 use quorate_types::{
-    AuthChange, AuthStatus, CallOptions, Error, Refusal, Role, Secret, User, WriteAnswer, error::printable,
+    AuthChange, AuthStatus, CallOptions, Error, Header, Permission, Refusal, Role, Secret, User,
+    error::printable,
 };
 
+use super::passwords::Passwords;
 use crate::node::{Node, login::Source};
 
 impl AuthApi for Node {
     async fn change_auth(&self, change: AuthChange, options: CallOptions) -> Result<(), Error> {
-        self.change_auth_from(change, Source::default(), options).await.map(drop)
+        self.change_auth_from(change, None, Source::default(), options).await.map(drop)
     }
 
     async fn auth_status(&self, options: CallOptions) -> Result<AuthStatus, Error> {
@@ -34,14 +36,14 @@ impl AuthApi for Node {
     async fn users(&self, options: CallOptions) -> Result<Vec<String>, Error> {
         let (_, auth) = self.read_auth(options).await?;
         auth.check_root(self.caller())?;
-        Ok(auth.user_names().cloned().collect())
+        Ok(auth.users().map(|(name, _)| name.clone()).collect())
     }
 
     async fn role(&self, name: &str, options: CallOptions) -> Result<Role, Error> {
         let (_, auth) = self.read_auth(options).await?;
         auth.check_sees_role(self.caller(), name)?;
         let permissions = auth.role(name).ok_or_else(|| Refusal::RoleNotFound.because(quoted(name)))?;
-        Ok(Role::new(name, permissions.to_vec()))
+        Ok(Role::new(name, permissions.iter().cloned().map(Permission::normalized).collect()))
     }
 
     async fn roles(&self, options: CallOptions) -> Result<Vec<String>, Error> {
@@ -52,30 +54,28 @@ impl AuthApi for Node {
 }
 
 impl Node {
-    /// Makes a change. A password is hashed first, when it is the turn of `source`.
+    /// Makes a change. A user who sets its own password proves the present one with `present_password`.
     pub(crate) async fn change_auth_from(
         &self,
         change: AuthChange,
+        present_password: Option<Secret>,
         source: Source,
         options: CallOptions,
-    ) -> Result<WriteAnswer<()>, Error> {
+    ) -> Result<Header, Error> {
         let call = self.enter(options.clone()).await?;
-        // A hash is expensive, so whoever may not make the change does not get one.
-        let hash = async |password: Secret, need| {
-            self.authorize(need, call.deadline).await?;
-            self.inner.logins.hash(password, source, call.deadline).await.map(Some)
-        };
+        let passwords = Passwords { node: self, call: &call, source };
         let update = match change {
-            AuthChange::Enable => AuthUpdate::Enable,
+            AuthChange::Enable => passwords.enable().await?,
             AuthChange::Disable => AuthUpdate::Disable,
-            AuthChange::AddUser { user, password: None } => AuthUpdate::AddUser { user, password_hash: None },
-            AuthChange::AddUser { user, password: Some(password) } => {
-                AuthUpdate::AddUser { user, password_hash: hash(password, Need::Root).await? }
-            }
+            AuthChange::RotateSigningKey => AuthUpdate::RotateSigningKey(self.random_signing_key()),
+            AuthChange::AddUser { user, password } => passwords.add_user(user, password).await?,
             AuthChange::SetPassword { user, password } => {
-                let need = if self.caller().name() == Some(&user) { Need::Identity } else { Need::Root };
-                AuthUpdate::SetPassword { user, password_hash: hash(password, need).await? }
+                passwords.set(user, password, present_password).await?
             }
+            AuthChange::DeclareUser { user, password } => match passwords.declare(user, password).await? {
+                Some(update) => update,
+                None => return Ok(self.header(&call.request_id)),
+            },
             AuthChange::DeleteUser { user } => AuthUpdate::DeleteUser { user },
             AuthChange::GrantRole { user, role } => AuthUpdate::GrantRole { user, role },
             AuthChange::RevokeRole { user, role } => AuthUpdate::RevokeRole { user, role },
@@ -90,7 +90,8 @@ impl Node {
         call.check_time("the password to be hashed")?;
         let options =
             CallOptions { timeout: Some(call.left()), request_id: Some(call.request_id), ..options };
-        self.update_auth(update.clone(), options).await.map_err(|error| explained(error, &update))
+        let updated = self.update_auth(update.clone(), options).await;
+        updated.map(|answer| answer.header).map_err(|error| explained(error, &update))
     }
 }
 
@@ -121,6 +122,7 @@ fn explained(error: Error, update: &AuthUpdate) -> Error {
         ) => refusal.because(quoted(name)),
         (Refusal::PermissionNotGranted, _) => refusal.because("name the range exactly as it was granted"),
         (Refusal::RootUserMissing, _) => refusal.because("add that user, and grant it the role root"),
+        (Refusal::AuthDisabled, _) => refusal.because("there is no signing key to replace"),
         (Refusal::RootRoleMissing, _) => refusal.because("grant it first"),
         _ => error,
     }

@@ -4,22 +4,24 @@
 //! are applied. Its reads are judged here: [`Node::authorize`] before the work, and [`Node::check`] after each
 //! part of the data is read.
 //!
-//! `token` identifies callers, and `admin` changes and lists users and roles. `upkeep` and `root_reset` run in the
-//! background.
+//! `token` identifies callers, `admin` changes and lists users and roles, and `passwords` decides who may set a password.
+//! `upkeep` and `root_reset` run in the background.
 
 mod admin;
+mod passwords;
 pub mod root_reset;
 mod token;
 pub mod upkeep;
 
 use std::sync::Arc;
 
-use quorate_store::state::{Auth, AuthUpdate, Caller, Need, Operation, Outcome};
+use quorate_store::state::{Auth, AuthUpdate, Caller, Need, Operation, Outcome, UserRecord};
 use quorate_types::{CallOptions, Error, Header, Level, Refusal, WriteAnswer};
 use tokio::time::Instant;
 
-pub use self::token::Tokens;
+pub use self::token::{Expiry, TokenInUse, Tokens};
 use super::{Inner, Node, call::Call};
+use crate::raft::format::ROTATION_FORMAT;
 
 impl Node {
     /// The sender of the requests that are made through this handle.
@@ -51,6 +53,15 @@ impl Node {
     ) -> Result<WriteAnswer<()>, Error> {
         let op = Operation::Auth(Box::new(update));
         self.write(op, options, |outcome| (outcome == Outcome::Marker).then_some(())).await
+    }
+
+    /// Whether the caller's user has been deleted, and its locks have ended with it.
+    pub(crate) fn is_caller_deleted(&self) -> bool {
+        let Caller::User(identity) = &self.caller else { return false };
+        // A user of the same name that is newer than the token has replaced the token's user.
+        let is_newer = |user: &UserRecord| identity.password_version.is_some_and(|version| version < user.id);
+        self.inner.members.log_format() >= ROTATION_FORMAT
+            && self.auth().user(&identity.name).is_none_or(is_newer)
     }
 
     /// Checks that this member's present state allows the caller what it needs.

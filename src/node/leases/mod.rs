@@ -6,14 +6,16 @@ pub mod expirer;
 mod ids;
 pub mod unapplied;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 use quorate_client::api::LeaseApi;
-use quorate_store::state::{Denial, GrantLease, LeaseKeys, LeaseRecord, Need, Operation, Outcome, View};
+use quorate_store::state::{
+    Denial, GrantLease, LeaseKeys, LeaseRecord, Need, Operation, Outcome, OwnersPage, View,
+};
 use quorate_types::{
     CallOptions, Error, Grant, Granted, Header, KeptAlive, KeyRange, LeaseId, LeaseInfo, LeaseList,
-    LeaseSummary, Level, LogId, Revoked, WriteAnswer, mutant::Mutant,
+    LeaseOwner, LeaseSummary, Level, LogId, Revoked, WriteAnswer, mutant::Mutant,
 };
 use tokio::{task::yield_now, time::sleep};
 use tracing::debug;
@@ -128,13 +130,16 @@ impl Node {
         let limits = &self.inner.config.limits;
         // A member of the first release ignores the lowest id, and would generate another id than the others.
         let generated_id_min = if log_format == 1 { 0 } else { requester.generated_id_min() };
-        let share_of = self.inner.admission.grants.count(self.origin);
+        let auth = self.auth();
+        let user = self.caller.name().and_then(|name| auth.user(name));
+        let others = user.map(|user| self.inner.state.held_by_others(user.id)).unwrap_or_default();
+        let share = self.inner.admission.grants.count(self.origin, auth.check_root(&self.caller).is_err());
         let grant = GrantLease {
             lease: grant.id,
             ttl_ms: u64::try_from(grant.ttl.as_millis()).unwrap_or(u64::MAX),
             session: grant.session,
-            leases_max: share_of(limits.leases_max) as u64,
-            sessions_max: share_of(limits.sessions_max) as u64,
+            leases_max: share.of(limits.leases_max, others.leases),
+            sessions_max: share.of(limits.sessions_max, others.sessions),
             generated_id_min,
         };
         self.write(Operation::Grant(grant), options, result_of!(Grant)).await
@@ -143,6 +148,38 @@ impl Node {
 
 /// What the caller may learn about leases.
 impl Node {
+    /// Says which user has granted each lease or opened each session. Leases that no user has granted are left out.
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// for (lease, owner) in node.lease_owners(Default::default()).await? {
+    ///     println!("{lease}: {owner:?}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// The same as for a linearizable read.
+    pub async fn lease_owners(&self, options: CallOptions) -> Result<BTreeMap<LeaseId, LeaseOwner>, Error> {
+        let (mut owners, mut next_after) = (BTreeMap::new(), Some(0));
+        while let Some(after) = next_after {
+            let page = self.page_of_owners(after, options.clone()).await?;
+            owners.extend(page.owners);
+            next_after = page.next_after;
+        }
+        Ok(owners)
+    }
+
+    pub(crate) async fn page_of_owners(
+        &self,
+        after: LeaseId,
+        options: CallOptions,
+    ) -> Result<OwnersPage, Error> {
+        self.read_auth(options).await?;
+        let page = self.inner.state.lease_owners(after, LIST_MAX as usize);
+        self.check(Need::Root).map(|()| page)
+    }
+
     /// Returns the next `limit` or more leases with ids above `after` that the caller may renew or whose keys it may read.
     async fn visible_leases(
         &self,

@@ -1,8 +1,8 @@
 //! Limits how fast passwords can be guessed.
 //!
 //! Failures count against the pair of user and address, and against the address. They never count against the user
-//! alone, so a stranger elsewhere cannot lock a user out. A connection on which a user has logged in has a count of
-//! its own, so a stranger behind the same proxy cannot lock out a client that is already running.
+//! alone, so a stranger elsewhere cannot lock a user out. A client that is already running has a separate count,
+//! so a stranger behind the same proxy cannot lock it out. It shows that with its connection or its last token.
 
 use std::{
     collections::HashMap,
@@ -10,10 +10,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_types::Error;
+use quorate_types::{Error, ROOT};
 use tokio::time::Instant;
 
-use super::Digest;
+use super::{Digest, Login};
 
 /// How many wrong passwords an address can try at once for one user, and how soon it can try one more.
 const FAILURES_PER_USER_MAX: u32 = 10;
@@ -57,6 +57,7 @@ pub(super) struct Attempt {
 pub(super) enum Account {
     Address(Option<IpAddr>),
     UserAtAddress(Digest, Option<IpAddr>),
+    IdentifiedUserAtAddress(Digest, Option<IpAddr>),
     UserOnConnection(Attempt),
 }
 
@@ -85,10 +86,13 @@ impl Attempts {
     /// # Errors
     /// `Overloaded` if one of them has too many failures. The password must then not be examined, even if it is
     /// right: the answer would tell the guesser.
-    pub fn admit(&self, attempt: Attempt) -> Result<Vec<Account>, Error> {
+    pub fn admit(&self, attempt: Attempt, login: &Login) -> Result<Vec<Account>, Error> {
         let network = attempt.source.network();
         let accounts = match self.proven_at.contains_key(&attempt) {
             true => vec![Account::UserOnConnection(attempt)],
+            false if login.is_identified => vec![Account::IdentifiedUserAtAddress(attempt.user, network)],
+            // Root must be able to log in from the address of a user who misbehaves.
+            false if login.user == ROOT => vec![Account::UserAtAddress(attempt.user, network)],
             false => vec![Account::UserAtAddress(attempt.user, network), Account::Address(network)],
         };
         accounts.iter().try_for_each(|account| self.check(*account))?;

@@ -6,7 +6,10 @@ use quorate_store::state::Auth;
 use quorate_types::{CallOptions, Error, Header, Refusal, Secret};
 
 use super::{Login, Logins, Source};
-use crate::{audit::Event, node::Node};
+use crate::{
+    audit::Event,
+    node::{Expiry, Node},
+};
 
 impl Node {
     /// Checks a password, and issues a token.
@@ -17,6 +20,7 @@ impl Node {
         &self,
         user: &str,
         password: Secret,
+        expiry: Expiry,
         source: Source,
         options: CallOptions,
     ) -> Result<(Header, String), Error> {
@@ -30,9 +34,10 @@ impl Node {
         let logging_in = async {
             let (auth, doubt) = self.auth_for_login(options()).await?;
             let stored_hash = auth.user(user).and_then(|user| user.password_hash.as_deref());
-            let login = Login { user, password: &password, stored_hash, source };
+            let is_identified = self.caller.name() == Some(user) && auth.check_identity(&self.caller).is_ok();
+            let login = Login { user, password: &password, stored_hash, source, is_identified };
             self.logins().verify(login, call.deadline).await.map_err(|error| doubt.unwrap_or(error))?;
-            Ok((self.header(&call.request_id), self.issue_token(&auth, user, options()).await?))
+            Ok((self.header(&call.request_id), self.issue_token(&auth, user, expiry, options()).await?))
         };
         let result = logging_in.await;
         line.iter_mut().for_each(|line| line.ended(&result));

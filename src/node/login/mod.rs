@@ -1,6 +1,6 @@
 //! Examines the passwords of logins, and hashes new ones.
 //!
-//! - A hash is slow on purpose (`password`). Few run at once, on blocking threads, and addresses take turns.
+//! - A hash is slow on purpose (`password`). Few run at once, on blocking threads, and addresses and users take turns.
 //! - Wrong passwords are limited per user and address (`attempts`).
 //! - The verdict on a password is remembered. etcd's Go client logs in for every stream, and a client with an old
 //!   password tries it again and again. Neither costs a second hash, or counts as a second failure.
@@ -27,7 +27,7 @@ use quorate_client::env::blocking;
 use quorate_types::{Error, Refusal, Secret};
 use ring::hmac;
 use tokio::{
-    sync::{OnceCell, Semaphore},
+    sync::OnceCell,
     time::{Instant, timeout_at},
 };
 
@@ -42,7 +42,8 @@ use super::admission::{QueueLoad, Queued, Turns};
 /// least one.
 const HASHES_MAX: usize = 4;
 
-/// The maximum number of hashes that wait for their turn. Further ones are refused.
+/// The number of waiting hashes at which the queue is full. It then takes only the first hash of each [`Lane`], so
+/// that no client can keep others out. The limits on failures bound the lanes of an address.
 const HASHES_WAITING_MAX: usize = 1024;
 
 /// The maximum number of remembered verdicts. Those on wrong passwords are forgotten first.
@@ -54,15 +55,25 @@ type Digest = [u8; 32];
 /// Whether a password is right. Concurrent logins with the same password wait for one hash.
 type Verdict = Arc<OnceCell<bool>>;
 
-impl Queued for Option<IpAddr> {}
+/// A user at an address. Addresses take turns at hashing, and so do the users at one address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Lane {
+    network: Option<IpAddr>,
+    user: Digest,
+}
+
+impl Queued for Lane {
+    fn shares_turns_with(self, other: Lane) -> bool {
+        self.network == other.network
+    }
+}
 
 /// The logins on one member.
 pub struct Logins {
     /// The key of the digests. It is random and never stored, so the time that a lookup takes reveals nothing.
     key: hmac::Key,
     recent: Mutex<Recent>,
-    turns: Arc<Turns<Option<IpAddr>>>,
-    waiting: Semaphore,
+    turns: Arc<Turns<Lane>>,
     accepted: AtomicU64,
     failed: AtomicU64,
     limited: AtomicU64,
@@ -81,6 +92,8 @@ pub struct Login<'a> {
     /// `None` if the user does not exist, or has no password.
     pub stored_hash: Option<&'a str>,
     pub source: Source,
+    /// Whether the call has a valid token or certificate of the same user.
+    pub is_identified: bool,
 }
 
 impl Default for Logins {
@@ -90,7 +103,6 @@ impl Default for Logins {
             key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<Digest>()),
             recent: Mutex::default(),
             turns: Turns::new((processors / 4).clamp(1, HASHES_MAX)),
-            waiting: Semaphore::new(HASHES_WAITING_MAX),
             accepted: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             limited: AtomicU64::new(0),
@@ -118,9 +130,28 @@ impl Logins {
     ///
     /// # Errors
     /// `Invalid` if the password is empty or too long, `Overloaded` or `Deadline`.
-    pub async fn hash(&self, password: Secret, source: Source, deadline: Instant) -> Result<String, Error> {
+    pub async fn hash(&self, password: Secret, lane: Lane, deadline: Instant) -> Result<String, Error> {
         check_password(password.expose())?;
-        self.in_turn(source, deadline, move || hash_password(password.expose())).await?
+        self.in_turn(lane, deadline, move || hash_password(password.expose())).await?
+    }
+
+    /// Returns whether a new password has the stored `hash`. It does not count as a guess, so only root may ask.
+    ///
+    /// # Errors
+    /// The same as for [`Logins::hash`].
+    pub async fn matches(
+        &self,
+        password: Secret,
+        hash: String,
+        lane: Lane,
+        deadline: Instant,
+    ) -> Result<bool, Error> {
+        check_password(password.expose())?;
+        self.in_turn(lane, deadline, move || password::verify(password.expose(), Some(&hash))).await
+    }
+
+    pub fn lane(&self, user: &str, source: Source) -> Lane {
+        Lane { network: source.network(), user: self.digest(&[user]) }
     }
 
     /// Returns the number of logins with each result.
@@ -134,7 +165,7 @@ impl Logins {
     }
 
     async fn judge(&self, login: &Login<'_>, deadline: Instant) -> Result<bool, Error> {
-        let &Login { user, password, stored_hash, source } = login;
+        let &Login { user, password, stored_hash, source, .. } = login;
         // No password is this long, and even a digest of megabytes would delay heartbeats.
         if password.expose().len() > PASSWORD_BYTES_MAX {
             return Ok(false);
@@ -142,10 +173,12 @@ impl Logins {
         let attempt = Attempt { user: self.digest(&[user]), source };
         // The stored hash is part of the question, so a new password voids the old verdicts.
         let question = self.digest(&[user, stored_hash.unwrap_or_default(), password.expose()]);
-        let (verdict, charged) = self.recent.lock().begin(attempt, question)?;
+        let (verdict, charged) = self.recent.lock().begin(attempt, login, question)?;
         let examine = || {
             let (password, hash) = (password.clone(), stored_hash.map(str::to_owned));
-            self.in_turn(source, deadline, move || password::verify(password.expose(), hash.as_deref()))
+            self.in_turn(self.lane(user, source), deadline, move || {
+                password::verify(password.expose(), hash.as_deref())
+            })
         };
         let is_right =
             *timeout_at(deadline, verdict.get_or_try_init(examine)).await.map_err(|_| late())??;
@@ -157,20 +190,22 @@ impl Logins {
         Ok(is_right)
     }
 
-    /// Runs `work` on a blocking thread when it is the turn of `source`. The turn lasts until the work is done, even
+    /// Runs `work` on a blocking thread when it is the turn of `lane`. The turn lasts until the work is done, even
     /// if the caller stops waiting.
     async fn in_turn<T: Send + 'static>(
         &self,
-        source: Source,
+        lane: Lane,
         deadline: Instant,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let _waiting = self.waiting.try_acquire().map_err(|_| Error::Overloaded {
-            what: "the number of passwords that wait to be hashed".to_owned(),
-            limit: HASHES_WAITING_MAX as u64,
-            retry_after: Duration::from_secs(1),
-        })?;
-        let turn = timeout_at(deadline, self.turns.next(source.network())).await.map_err(|_| late())?;
+        if self.queue().waiting >= HASHES_WAITING_MAX && self.turns.is_waiting(lane) {
+            return Err(Error::Overloaded {
+                what: "the number of passwords that wait to be hashed".to_owned(),
+                limit: HASHES_WAITING_MAX as u64,
+                retry_after: Duration::from_secs(1),
+            });
+        }
+        let turn = timeout_at(deadline, self.turns.next(lane)).await.map_err(|_| late())?;
         let done = blocking(move || {
             let _turn = turn;
             work()
@@ -192,8 +227,13 @@ impl Logins {
 impl Recent {
     /// Admits an attempt. Returns the verdict on its password, which may still be open, and the accounts that were
     /// charged. Only a new password is a new guess.
-    fn begin(&mut self, attempt: Attempt, question: Digest) -> Result<(Verdict, Vec<Account>), Error> {
-        let accounts = self.attempts.admit(attempt)?;
+    fn begin(
+        &mut self,
+        attempt: Attempt,
+        login: &Login,
+        question: Digest,
+    ) -> Result<(Verdict, Vec<Account>), Error> {
+        let accounts = self.attempts.admit(attempt, login)?;
         if let Some(verdict) = self.verdicts.get(&question) {
             return Ok((verdict.clone(), Vec::new()));
         }

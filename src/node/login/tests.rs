@@ -1,4 +1,4 @@
-use futures::future::join_all;
+use futures::{FutureExt, future::join_all};
 use quorate_client::env::simulate;
 use tokio::time::advance;
 
@@ -21,8 +21,24 @@ impl Member {
     }
 
     async fn login(&self, user: &str, password: &str, source: Source) -> &'static str {
+        self.login_as(false, user, password, source).await
+    }
+
+    /// Takes all turns, so that no hash starts.
+    async fn hold_turns(&self) -> impl Sized {
+        let lane = self.logins.lane("", Source::default());
+        join_all((0..self.logins.queue().max).map(|_| self.logins.turns.next(lane))).await
+    }
+
+    async fn login_as(
+        &self,
+        is_identified: bool,
+        user: &str,
+        password: &str,
+        source: Source,
+    ) -> &'static str {
         let stored_hash = (user == "ann").then_some(&*self.hash);
-        let login = Login { user, password: &password.into(), stored_hash, source };
+        let login = Login { user, password: &password.into(), stored_hash, source, is_identified };
         let verified = self.logins.verify(login, Instant::now() + Duration::from_secs(60)).await;
         verified.map_or_else(|error| error.reason(), |()| RIGHT)
     }
@@ -66,6 +82,7 @@ async fn a_stranger_locks_out_neither_another_address_nor_a_running_client() {
     assert_eq!(member.login("ann", "secret", running).await, RIGHT);
     assert_eq!(member.login("ann", "secret", from("192.0.2.2", 3)).await, RIGHT);
     assert_eq!(member.login("ann", "secret", from("192.0.2.1", 4)).await, LIMITED, "it could be a guess");
+    assert_eq!(member.login_as(true, "ann", "secret", from("192.0.2.1", 4)).await, RIGHT, "it has a token");
 }
 
 #[tokio::test(start_paused = true)]
@@ -77,6 +94,7 @@ async fn an_address_is_limited_across_users_and_an_ipv6_network_is_one_address()
             member.guess(&format!("user {number}"), from(&format!("2001:db8::{number}"), number)).await;
     }
     assert_eq!(examined, 100);
+    assert_eq!(member.guess("root", from("2001:db8::1", 1)).await, 10, "root can still try");
     assert_eq!(member.login("ann", "secret", from("2001:db8:0:1::1", 99)).await, RIGHT);
 }
 
@@ -85,18 +103,18 @@ async fn a_repeated_password_needs_no_hash_and_is_one_guess() {
     let (member, source) = (Member::new(), from("192.0.2.1", 1));
     assert_eq!(member.login("ann", "old", source).await, WRONG);
     assert_eq!(member.login("ann", "secret", source).await, RIGHT);
-    let _no_hashes = member.logins.waiting.try_acquire_many(HASHES_WAITING_MAX as u32).expect("all are free");
+    let _no_hashes = member.hold_turns().await;
     for connection in 2..200 {
         assert_eq!(member.login("ann", "old", from("192.0.2.1", connection)).await, WRONG);
         assert_eq!(member.login("ann", "secret", from("192.0.2.1", connection)).await, RIGHT);
     }
-    assert_eq!(member.login("ann", "new", source).await, LIMITED, "the queue is full");
+    assert_eq!(member.login("ann", "new", source).await, late().reason(), "it needs a hash");
 }
 
 #[tokio::test(start_paused = true)]
 async fn concurrent_guesses_count_before_they_are_examined() {
     let member = Member::new();
-    let held = join_all((0..member.logins.queue().max).map(|_| member.logins.turns.next(None))).await;
+    let held = member.hold_turns().await;
     let guesses: Vec<_> = (0..50).map(|number| format!("guess {number}")).collect();
     let guesses = join_all(guesses.iter().map(|guess| member.login("ann", guess, from("192.0.2.1", 1))));
     let clients = join_all((2..50).map(|number| member.login("ann", "secret", from("192.0.2.2", number))));
@@ -116,4 +134,20 @@ async fn a_new_password_voids_the_verdict_on_the_old_one() {
     member.hash = hash_password("new").expect("a hash");
     assert_eq!(member.login("ann", "secret", source).await, WRONG);
     assert_eq!(member.login("ann", "new", source).await, RIGHT);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_who_fills_the_queue_delays_another_at_the_same_address_by_one_hash() {
+    let (member, source) = (Member::new(), from("192.0.2.1", 1));
+    let (held, lane) = (member.hold_turns().await, member.logins.lane("eve", source));
+    let hash = || Box::pin(member.logins.hash("x".into(), lane, Instant::now() + Duration::from_secs(60)));
+    let mut flood: Vec<_> = (0..HASHES_WAITING_MAX).map(|_| hash()).collect();
+    assert!(flood.iter_mut().all(|hash| hash.now_or_never().is_none()));
+    assert_eq!(hash().await.expect_err("the queue is full").reason(), LIMITED);
+
+    let mut login = Box::pin(member.login("ann", "secret", source));
+    assert_eq!((&mut login).now_or_never(), None);
+    drop(held);
+    flood.remove(0).await.expect("a hash");
+    assert_eq!(login.await, RIGHT);
 }

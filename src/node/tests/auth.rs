@@ -2,7 +2,7 @@
 
 use futures::{StreamExt, TryStreamExt};
 use quorate_client::api::{AuthApi, LeaseApi, WatchApi};
-use quorate_store::state::snapshot::backup;
+use quorate_store::state::{Need, snapshot::backup};
 use quorate_types::{Access, AuthChange, Grant, MemberChange, Permission, ROOT, Refusal, Watch};
 
 use super::*;
@@ -130,7 +130,8 @@ async fn tokens_survive_a_restart_and_their_key_is_in_no_backup() {
     let token = {
         let node = &cluster.nodes[0];
         enable(node).await;
-        let token = node.issue_token(&node.auth(), "ann", within(SOON)).await.expect("a token");
+        let token =
+            node.issue_token(&node.auth(), "ann", Expiry::Fixed, within(SOON)).await.expect("a token");
         assert_denied(acting_for(node, "ann").backup(Consistency::default(), within(SOON)).await);
         assert_denied(acting_for(node, "ann").state_hash(0).await);
         let answer = acting_for(node, ROOT).backup(Consistency::default(), within(SOON)).await;
@@ -142,11 +143,12 @@ async fn tokens_survive_a_restart_and_their_key_is_in_no_backup() {
     };
     cluster.restart(|_| ()).await;
     let node = &cluster.nodes[0];
-    assert_eq!(node.bearer_of(token.as_bytes()).name(), Some("ann"));
+    assert_eq!(node.bearer_of(token.as_bytes()).0.name(), Some("ann"));
     change(node, AuthChange::Disable).await;
     change(node, AuthChange::Enable).await;
-    node.issue_token(&node.auth(), "ann", within(SOON)).await.expect("a token");
-    assert_eq!(node.bearer_of(token.as_bytes()), Caller::BadToken);
+    node.issue_token(&node.auth(), "ann", Expiry::Fixed, within(SOON)).await.expect("a token");
+    let void = node.check_for(&node.bearer_of(token.as_bytes()).0, Need::Identity);
+    assert_eq!(void.expect_err("a void token").refusal(), Some(Refusal::InvalidToken));
 }
 
 #[tokio::test]
@@ -166,7 +168,12 @@ async fn the_data_directory_lets_an_administrator_reset_the_password_of_root() {
     let password = reset().await.expect("a new password");
     let auth = node.auth();
     let stored_hash = auth.user(ROOT).and_then(|root| root.password_hash.as_deref());
-    let login =
-        login::Login { user: ROOT, password: &password, stored_hash, source: login::Source::default() };
+    let login = login::Login {
+        user: ROOT,
+        password: &password,
+        stored_hash,
+        source: login::Source::default(),
+        is_identified: false,
+    };
     assert_eq!(node.inner.logins.verify(login, tokio::time::Instant::now() + SOON).await, Ok(()));
 }

@@ -390,7 +390,7 @@ pub struct Caller {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuthUpdate {
     /// 1 enable, 2 disable, 3 add user, 4 delete user, 5 set password, 6 grant role, 7 revoke role, 8 add role,
-    /// 9 delete role, 10 grant permission, 11 revoke permission, 12 offer a signing key.
+    /// 9 delete role, 10 grant permission, 11 revoke permission, 12 offer a signing key, 13 rotate the signing key.
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     #[prost(string, tag = "2")]

@@ -7,9 +7,10 @@ use serde_json::{Value, json};
 
 use super::{
     fixture::{Fixture, add_user, grant, key, login, password_of},
+    secrets::outwait_tokens,
     wire::{Caller, Verdict},
 };
-use crate::support::{SOON, eventually, http};
+use crate::support::http;
 
 /// Starts a cluster in which Ann has a secret on lease 7.
 async fn with_secret() -> Fixture {
@@ -157,11 +158,8 @@ async fn a_token_outlives_neither_its_user_nor_its_password_nor_its_time() {
         .call("UserList", json!({}))
         .await
         .is(Verdict::InvalidToken);
-    let has_expired = async || match brief.ann.call("KV.Range", key("ann/a")).await.verdict() {
-        Verdict::InvalidToken => Ok(()),
-        other => Err(format!("{other:?}")),
-    };
-    eventually("the token expires", SOON, has_expired).await;
+    outwait_tokens(&brief.nobody).await;
+    brief.ann.call("KV.Range", key("ann/a")).await.is(Verdict::InvalidToken);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -108,11 +108,14 @@ fn native_rows(Held { session, lock, election, .. }: &Held) -> Vec<Row> {
         ("Auth.ListUsers", Root, json!({})),
         ("Auth.ListRoles", Root, json!({})),
         ("Auth.Change", Root, json!({ "add_role": "new" })),
-        ("Auth.Change", Ann, json!({ "set_password": { "user": "ann", "password": "new" } })),
+        ("Auth.Change", Root, json!({ "set_password": { "user": "ann", "password": "new" } })),
+        ("DeclareUser", Root, json!({ "user": { "user": "bob", "password": password_of("bob") } })),
+        ("ListLeaseOwners", Root, json!({})),
         ("Health.Check", Anyone, json!({})),
         ("Health.Watch", Anyone, json!({})),
         ("v1.ServerReflection.ServerReflectionInfo", Anyone, json!({ "list_services": "" })),
         ("v1alpha.ServerReflection.ServerReflectionInfo", Anyone, json!({ "list_services": "" })),
+        ("RotateSigningKey", Root, json!({})),
     ]
 }
 
@@ -169,7 +172,7 @@ fn etcd_rows(Held { leader, .. }: &Held, member: &Value) -> Vec<Row> {
         ("RoleRevokePermission", Root, json!({ "role": "bob", "key": "more" })),
         ("UserDelete", Root, json!({ "name": "new" })),
         ("RoleDelete", Root, json!({ "role": "new" })),
-        ("UserChangePassword", Ann, json!({ "name": "ann", "password": "new" })),
+        ("UserChangePassword", Root, json!({ "name": "ann", "password": "new" })),
         ("AuthEnable", Root, json!({})),
         ("AuthDisable", Root, json!({})),
     ]

@@ -8,5 +8,7 @@ mod holes;
 mod logins;
 mod matrix;
 mod model;
+mod secrets;
+mod shares;
 mod survival;
 mod wire;

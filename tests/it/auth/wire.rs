@@ -18,7 +18,9 @@ use quorate_client::{
 };
 use serde_json::{Value, json};
 use tokio::time::timeout;
-use tonic::{Request, Status, Streaming, body::Body, client::Grpc, transport::Channel};
+use tonic::{
+    Request, Status, Streaming, body::Body, client::Grpc, metadata::MetadataValue, transport::Channel,
+};
 use tower::ServiceExt;
 
 use crate::{etcd::text::Codec, support::SOON};
@@ -136,6 +138,8 @@ impl Answers {
 pub struct Caller {
     channel: Channel,
     pub token: Option<String>,
+    /// The present password, as proof for a new one.
+    pub proof: Option<String>,
 }
 
 impl Caller {
@@ -143,6 +147,7 @@ impl Caller {
         Caller {
             channel: Channel::from_shared(format!("http://{address}")).unwrap().connect_lazy(),
             token: None,
+            proof: None,
         }
     }
 
@@ -153,7 +158,7 @@ impl Caller {
             async { dialling.await.map(TokioIo::new) }
         });
         let endpoint = Channel::from_shared(format!("http://{address}")).unwrap();
-        Caller { channel: endpoint.connect_with_connector_lazy(dial), token: None }
+        Caller { channel: endpoint.connect_with_connector_lazy(dial), token: None, proof: None }
     }
 
     pub fn with_token(&self, token: &str) -> Caller {
@@ -174,6 +179,11 @@ impl Caller {
         request.set_timeout(4 * SOON);
         if let Some(token) = &self.token {
             request.metadata_mut().insert("token", token.parse().unwrap());
+        }
+        if let Some(proof) = &self.proof {
+            request
+                .metadata_mut()
+                .insert_bin("quorate-password-bin", MetadataValue::from_bytes(proof.as_bytes()));
         }
         let path = format!("/{}/{}", method.parent_service().full_name(), method.name());
         let mut grpc = Grpc::new(self.channel.clone());

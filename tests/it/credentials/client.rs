@@ -80,6 +80,8 @@ async fn calls_watches_leases_and_locks_outlast_every_end_of_a_token() {
     check("enabled").await;
     change(&cluster, AuthChange::SetPassword { user: "app".into(), password: PASSWORD.into() }).await;
     check("voided").await;
+    change(&cluster, AuthChange::RotateSigningKey).await;
+    check("rotated").await;
     change(&cluster, AuthChange::Disable).await;
     check("disabled").await;
     change(&cluster, AuthChange::Enable).await;
@@ -129,4 +131,16 @@ async fn a_client_knows_its_user_and_follows_its_own_change_of_password() {
     assert_eq!(refusal(outdated.get("app/a").await), Some(Refusal::LoginFailed));
     assert_eq!(refusal(outdated.watch("app/a").await), Some(Refusal::LoginFailed));
     assert_eq!(refusal(cluster.client().watch("app/a").await), Some(Refusal::NoCredentials));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_goes_on_after_its_user_is_deleted_and_added_again() {
+    let cluster = start(Duration::from_secs(300)).await;
+    cluster.enable_auth("root").await.unwrap();
+    let client = app(&cluster).build().unwrap();
+    client.put("app/a", "1").await.unwrap();
+    change(&cluster, AuthChange::DeleteUser { user: "app".into() }).await;
+    change(&cluster, AuthChange::DeclareUser { user: "app".into(), password: Some(PASSWORD.into()) }).await;
+    change(&cluster, AuthChange::GrantRole { user: "app".into(), role: "app".into() }).await;
+    client.put("app/a", "2").await.unwrap();
 }

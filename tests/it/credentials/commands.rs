@@ -101,17 +101,78 @@ async fn a_password_has_several_ways_in_and_none_out_to_a_child() {
     }
 }
 
+/// Runs a script under a lock that `line` takes. The script can call `root ARGUMENTS`.
+fn hold(cluster: &Cluster, variables: &[(&str, &str)], line: &str, script: &str) -> Done {
+    let root = r#"root() { QUORATE_PASSWORD="root's secret" "$0" --endpoints "$at" --timeout 30s --user root "$@"; }"#;
+    let mut lock = command(cluster, variables, &format!("{line} -- sh -ec"));
+    lock.arg(format!("at=$1; {root}; {script}")).arg(cli::binary()).arg(cluster.client_addr(1));
+    cli::finish(lock)
+}
+
 #[tokio::test(flavor = "multi_thread")]
-async fn a_holder_whose_user_is_deleted_learns_why_it_has_lost_its_lock() {
+async fn a_holder_whose_password_is_replaced_learns_why_it_has_lost_its_lock() {
     let cluster = start().await;
-    let deletes_app = format!(
-        "'{}' --endpoints {} --user root --password-file \"$0\" user delete app && sleep 600",
-        cli::command().get_program().display(),
-        cluster.client_addr(1),
-    );
-    let password = file(ROOT[1].1);
-    let mut lock = command(&cluster, APP, "lock app/lock --ttl 5s -- sh -c");
-    lock.arg(deletes_app).arg(password.path());
-    let done = cli::finish(lock).expect(3);
+    let script = "echo new | root user passwd app --new-password-file -; sleep 600";
+    let done = hold(&cluster, APP, "lock app/lock --ttl 5s", script).expect(3);
     assert!(done.stderr.contains("cannot renew the lock") && done.stderr.contains("password"), "{done:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_job_and_the_lock_of_a_deleted_user_end_at_once() {
+    let cluster = start().await;
+    let watched = "until curl -s $at/metrics | grep -q '^quorate_watches [1-9]'; do sleep 0.1; done";
+    hold(&cluster, APP, "lock app/lock --ttl 1h", &format!("{watched}; root user delete app; sleep 600"))
+        .expect(3);
+    run(&cluster, ROOT, "lock app/lock --wait 30s -- true").expect(0);
+}
+
+/// The lock lasts an hour, so it is free afterwards only if the holder could release it with the new secret.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_reads_its_new_password_or_token_from_the_file() {
+    let cluster = start().await;
+    let token = run(&cluster, ROOT, "auth login").expect(0).stdout;
+    for (secret, option, script) in [
+        (
+            APP[1].1,
+            "--user app --password-file",
+            "echo new >$file; root user passwd app --new-password-file $file",
+        ),
+        (&token, "--token-file", "root auth rotate-key; root auth login >$file"),
+    ] {
+        let secret = file(secret);
+        let path = secret.path().to_str().unwrap();
+        hold(&cluster, &[("file", path)], &format!("lock app/lock --ttl 1h {option} {path}"), script)
+            .expect(0);
+        run(&cluster, ROOT, "lock app/lock --wait 0s -- true").expect(0);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn declaring_a_user_again_voids_its_tokens_only_if_the_password_differs() {
+    let cluster = start().await;
+    let token = run(&cluster, APP, "auth login").expect(0).stdout;
+    for (password, code) in [(APP[1].1, 0), ("new", 5)] {
+        let admin = [ROOT[0], ROOT[1], ("QUORATE_NEW_PASSWORD", password)];
+        run(&cluster, &admin, "role add app --exist-ok").expect(0);
+        run(&cluster, &admin, "user add app --role app --exist-ok").expect(0);
+        run(&cluster, &[("QUORATE_TOKEN", &token)], "put app/a 1").expect(code);
+        run(&cluster, &[APP[0], ("QUORATE_PASSWORD", password)], "put app/a 1").expect(0);
+        let refused = run(&cluster, &admin, "user add shop:sesame").expect(2).stderr;
+        assert!(refused.contains("NAME:PASSWORD") && !refused.contains("sesame"), "{refused}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn root_sees_and_revokes_leases_by_owner() {
+    let cluster = start().await;
+    let run = |variables, line: &str| run(&cluster, variables, line).expect(0).stdout;
+    let lease = run(APP, "lease grant --ttl 1h").trim().to_owned();
+    run(APP, &format!("put app/a 1 --lease {lease}"));
+    run(ROOT, "lease grant --ttl 1h");
+    assert_eq!(run(APP, "lease list"), format!("{lease}\t3600s\tlease\t1\n"));
+    assert!(run(ROOT, "lease list").starts_with(&format!("{lease}\t3600s\tlease\t1\tapp\n")));
+    assert_eq!(run(ROOT, "lease revoke --owner root"), "1 revoked, 0 keys deleted\n");
+    run(ROOT, "user delete app");
+    assert_eq!(run(ROOT, "lease owners"), "(deleted)\t1\t0\t1\n");
+    assert_eq!(run(ROOT, "lease revoke --orphaned"), "1 revoked, 1 key deleted\n");
 }

@@ -3,7 +3,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use quorate::raft::{codec, members::Members, types::EntryPayload};
+use quorate::raft::{codec, members::Members, state_machine::apply_entry, types::EntryPayload};
 use quorate_store::{
     log::Record,
     state::{Applied, Command, Event, LeaseChange, Operation, Outcome, StateMachine, StateReader},
@@ -48,11 +48,10 @@ pub fn replay(entries: &[LedgerEntry]) -> Result<Replayed, String> {
         let at = LogId { term: entry.at.term, index: entry.at.index };
         let record = Record { at: entry.at, payload: entry.payload.clone() };
         let mut batch = machine.begin();
-        match codec::from_record(record).map_err(|e| e.to_string())?.payload {
-            EntryPayload::Blank => batch.apply_blank(at).map_err(|e| e.to_string())?,
-            EntryPayload::Membership(membership) => {
-                let bytes = codec::encode_membership(&membership, members.update(&membership));
-                batch.apply_membership(at, bytes).map_err(|e| e.to_string())?;
+        let decoded = codec::from_record(record).map_err(|e| e.to_string())?;
+        match &decoded.payload {
+            EntryPayload::Blank | EntryPayload::Membership(_) => {
+                apply_entry(&members, &mut batch, decoded).map_err(|e| e.to_string())?;
             }
             EntryPayload::Normal(proposal) => {
                 let command = proposal.command().clone();

@@ -11,14 +11,13 @@ use futures::{
 };
 use parking_lot::Mutex;
 use quorate_types::{CallOptions, Error, Refusal, Route, Secret};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::{Request, metadata::AsciiMetadataValue};
 
 use super::{boxed, retry, retry::Kind};
 use crate::{
     Client, Credentials,
     connection::{pipeline::Transport, services},
-    credentials::Proof,
     pb::{
         convert::answer,
         metadata::{AUTHORIZATION, BEARER},
@@ -71,10 +70,14 @@ impl Token {
 /// Wraps a message in a request that carries `token`.
 pub(crate) fn request_with<M>(token: Option<&Token>, message: M) -> Request<M> {
     let mut request = Request::new(message);
+    attach(token, &mut request);
+    request
+}
+
+fn attach<M>(token: Option<&Token>, request: &mut Request<M>) {
     if let Some(token) = token {
         request.metadata_mut().insert(AUTHORIZATION, token.value.clone());
     }
-    request
 }
 
 /// Where a client's tokens come from.
@@ -85,10 +88,9 @@ pub(crate) enum Tokens {
     Renewed(Box<Mutex<Account>>),
 }
 
-/// A password, and the state of the logins with it.
+/// A password or a token that can be reloaded, and the state of the logins with it.
 pub(crate) struct Account {
-    user: String,
-    password: Secret,
+    credentials: Credentials,
     current: Option<Current>,
     logins: u64,
     pending: Option<Login>,
@@ -100,9 +102,12 @@ pub(crate) struct Account {
 
 type Login = Shared<BoxFuture<'static, Result<Token, Error>>>;
 
+/// A new token with its life if that is known, or `None` if the cluster needs no token.
+type Issued = Option<(Secret, Option<Life>)>;
+
 struct Current {
     token: Token,
-    /// `None` for the placeholder, which lasts until it is refused.
+    /// `None` if the token lasts until it is refused.
     life: Option<Life>,
 }
 
@@ -116,22 +121,18 @@ impl Tokens {
     /// # Errors
     /// `Invalid` for an empty user name, or a token that cannot be sent.
     pub fn new(credentials: Option<Credentials>) -> Result<Tokens, Error> {
-        Ok(match credentials.map(|credentials| credentials.0) {
-            None => Tokens::None,
-            Some(Proof::Token(token)) => Tokens::Fixed(Token::new(0, &token)?),
-            Some(Proof::Password { user, .. }) if user.is_empty() => {
-                return Err(Refusal::EmptyUserName.into());
+        let Some(credentials) = credentials else { return Ok(Tokens::None) };
+        let current = match credentials.user.as_deref() {
+            Some("") => return Err(Refusal::EmptyUserName.into()),
+            Some(_) => None,
+            None if credentials.reload.is_none() => {
+                return Token::new(0, &credentials.secret).map(Tokens::Fixed);
             }
-            Some(Proof::Password { user, password }) => Tokens::Renewed(Box::new(Mutex::new(Account {
-                user,
-                password,
-                current: None,
-                logins: 0,
-                pending: None,
-                refused: None,
-                paused_until: None,
-            }))),
-        })
+            None => Some(Current { token: Token::new(0, &credentials.secret)?, life: None }),
+        };
+        let account =
+            Account { credentials, current, logins: 0, pending: None, refused: None, paused_until: None };
+        Ok(Tokens::Renewed(Box::new(Mutex::new(account))))
     }
 
     /// Whether a new login may get past `error`.
@@ -154,18 +155,26 @@ impl Tokens {
     pub fn learn_password(&self, user: &str, password: &Secret) {
         let Tokens::Renewed(account) = self else { return };
         let mut account = account.lock();
-        if account.user == user {
-            (account.password, account.current, account.paused_until) = (password.clone(), None, None);
+        if account.credentials.user.as_deref() == Some(user) {
+            (account.credentials.secret, account.current, account.paused_until) =
+                (password.clone(), None, None);
         }
+    }
+
+    /// Returns the password of `user`, if that is the client's own user.
+    pub fn password_of(&self, user: &str) -> Option<Secret> {
+        let Tokens::Renewed(account) = self else { return None };
+        let credentials = &account.lock().credentials;
+        (credentials.user.as_deref() == Some(user)).then(|| credentials.secret.clone())
     }
 }
 
 impl Account {
-    fn record(&mut self, login: Result<Option<(Secret, Life)>, Error>) -> Result<Token, Error> {
+    fn record(&mut self, login: Result<Issued, Error>) -> Result<Token, Error> {
         self.pending = None;
         self.logins += 1;
         let current = login.and_then(|login| match login {
-            Some((token, life)) => Ok(Current { token: Token::new(self.logins, &token)?, life: Some(life) }),
+            Some((token, life)) => Ok(Current { token: Token::new(self.logins, &token)?, life }),
             None => Ok(Current { token: Token::placeholder(self.logins), life: None }),
         });
         let current = current.inspect_err(|error| self.record_failure(error))?;
@@ -253,30 +262,60 @@ impl Client {
         if let Some(pending) = account.pending.as_ref().filter(|pending| pending.peek().is_none()) {
             return Ok(pending.clone());
         }
-        let request =
-            v1::LoginRequest { user: account.user.clone(), password: account.password.expose().into() };
-        let task = tokio::spawn(self.clone().run_login(request));
+        let task = tokio::spawn(self.clone().run_login());
         let login = task.map(|ended| ended.unwrap_or_else(|_| Err(Error::deadline("a login"))));
         Ok(account.pending.insert(login.boxed().shared()).clone())
     }
 
     /// The future is boxed because it is recursive: a login is a call, and calls start logins.
-    fn run_login(self, request: v1::LoginRequest) -> BoxFuture<'static, Result<Token, Error>> {
+    fn run_login(self) -> BoxFuture<'static, Result<Token, Error>> {
         boxed(async move {
-            let login = self.request_token(request).await;
-            match &self.inner.tokens {
-                Tokens::Renewed(account) => account.lock().record(login),
-                Tokens::None | Tokens::Fixed(_) => Err(Refusal::NoCredentials.into()),
-            }
+            let Tokens::Renewed(account) = &self.inner.tokens else {
+                return Err(Refusal::NoCredentials.into());
+            };
+            let login = self.obtain_token(account).await;
+            account.lock().record(login)
         })
     }
 
-    /// Sends `Auth.Login`. Returns `None` if the cluster needs no token.
-    async fn request_token(&self, request: v1::LoginRequest) -> Result<Option<(Secret, Life)>, Error> {
+    /// Logs in, and reloads the secret if it is refused.
+    async fn obtain_token(&self, account: &Mutex<Account>) -> Result<Issued, Error> {
+        let credentials = account.lock().credentials.clone();
+        let reload =
+            || timeout(self.login_time(), credentials.reloaded()).map(|secret| secret.ok().flatten());
+        let Some(user) = &credentials.user else {
+            // Another member may still accept the same token.
+            let token = reload().await.unwrap_or_else(|| credentials.secret.clone());
+            account.lock().credentials.secret = token.clone();
+            return Ok(Some((token, None)));
+        };
+        let last = account.lock().current.as_ref().map(|current| current.token.clone());
+        let refusal = match self.request_token(user, &credentials.secret, last).await {
+            Err(error) if error.refusal() == Some(Refusal::LoginFailed) => error,
+            issued => return issued,
+        };
+        let password = reload().await.ok_or(refusal)?;
+        let issued = self.request_token(user, &password, None).await?;
+        account.lock().credentials.secret = password;
+        Ok(issued)
+    }
+
+    /// Sends `Auth.Login`. With the `last` token, a stranger's failed logins from the same address do not count
+    /// against this client.
+    async fn request_token(
+        &self,
+        user: &str,
+        password: &Secret,
+        last: Option<Token>,
+    ) -> Result<Issued, Error> {
+        let request = v1::LoginRequest { user: user.into(), password: password.expose().into() };
         let sent = Instant::now();
         let options = CallOptions { timeout: Some(self.login_time()), ..CallOptions::default() };
         let plan = self.plan(Kind::Read, Route::Any, options)?.for_login();
-        let send = |to: Transport, request| async move { services::auth(to.channel).login(request).await };
+        let send = |to: Transport, mut request| {
+            attach(last.as_ref(), &mut request);
+            async move { services::auth(to.channel).login(request).await }
+        };
         let answered = match self.call(&plan, || request.clone(), send).await {
             Ok(answered) => answered,
             Err(error) if error.refusal() == Some(Refusal::AuthDisabled) => return Ok(None),
@@ -287,7 +326,7 @@ impl Client {
         let v1::LoginResponse { header, token, ttl_ms } = answered.message;
         self.learn_term(&answered.endpoint, &answer::header(header)?)?;
         let ttl = Duration::from_millis(ttl_ms).min(retry::TIMEOUT_MAX);
-        Ok(Some((token.into(), Life { renewal: sent + ttl / 2, end: sent + ttl })))
+        Ok(Some((token.into(), Some(Life { renewal: sent + ttl / 2, end: sent + ttl }))))
     }
 
     fn login_time(&self) -> Duration {

@@ -88,6 +88,8 @@ impl Shapes for PublicShapes {
             (TypeId::of::<v1::LockReleaseRequest>(), &WRITE),
             (TypeId::of::<v1::ProclaimRequest>(), &WRITE),
             (TypeId::of::<v1::AuthChangeRequest>(), &WRITE),
+            (TypeId::of::<v1::DeclareUserRequest>(), &WRITE),
+            (TypeId::of::<v1::RotateSigningKeyRequest>(), &WRITE),
             (TypeId::of::<v1::ImportRequest>(), &IMPORT),
         ];
         shapes.into_iter().find(|(of, _)| *of == TypeId::of::<M>()).map(|(_, shape)| shape)

@@ -8,6 +8,9 @@ pub const REQUEST_ID: &str = "x-request-id";
 /// The metadata key of a token. The value is [`BEARER`] followed by the token.
 pub const AUTHORIZATION: &str = "authorization";
 
+/// The metadata key of the present password, which a user sends to set a new one.
+pub const PASSWORD: &str = "quorate-password-bin";
+
 /// What precedes a token in the metadata.
 pub const BEARER: &str = "Bearer ";
 

@@ -18,6 +18,9 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::{election, keeper::SharedLease};
 use crate::api::Api;
 
+/// The pause after the watch on the entry has failed.
+const REWATCH_PAUSE: Duration = Duration::from_secs(1);
+
 /// One period of leadership, from the election to the loss or the resignation.
 /// [`Recipes::lead`](super::Recipes::lead) passes it to the leader's work.
 ///
@@ -118,7 +121,10 @@ impl<A: Api> Tenure<A> {
             let next_read = Instant::now() + self.lease.ttl;
             match timeout_at(next_read, self.watch_entry()).await {
                 Ok(Ok(())) => return,
-                Ok(Err(_)) | Err(_) => sleep_until(next_read).await,
+                Ok(Err(error)) if error == Error::user_deleted() => return,
+                // The watch must resume soon, for example once a new password has arrived.
+                Ok(Err(_)) => sleep_until(next_read.min(Instant::now() + REWATCH_PAUSE)).await,
+                Err(_) => {}
             }
         }
     }

@@ -1,9 +1,11 @@
 //! [`AuthApi`] over gRPC.
 
-use std::future::Future;
+use std::{collections::BTreeMap, future::Future};
 
-use quorate_types::{AuthChange, AuthStatus, CallOptions, Error, Role, Route, User, WriteAnswer};
-use tonic::{Request, Response, Status, transport::Channel};
+use quorate_types::{
+    AuthChange, AuthStatus, CallOptions, Error, LeaseId, LeaseOwner, Role, Route, Secret, User, WriteAnswer,
+};
+use tonic::{Request, Response, Status, metadata::MetadataValue, transport::Channel};
 
 use crate::{
     Client,
@@ -12,20 +14,24 @@ use crate::{
     connection::{pipeline::Transport, services},
     pb::{
         convert::{self, answer},
-        v1::{self, auth_change_request::Change, auth_client::AuthClient},
+        metadata::PASSWORD,
+        v1::{self, auth_admin_client::AuthAdminClient, auth_change_request::Change},
     },
 };
 
 impl AuthApi for Client {
     fn change_auth(&self, change: AuthChange, options: CallOptions) -> impl AsyncResult<()> {
         boxed(async move {
-            let encoded = Change::try_from(change.clone())?;
-            let request =
-                |write_options| v1::AuthChangeRequest { change: Some(encoded.clone()), write_options };
-            let send =
-                |to: Transport, request| async move { services::auth(to.channel).change(request).await };
-            self.write(options, request, send, changed).await?;
-            if let AuthChange::SetPassword { user, password } = &change {
+            match &change {
+                AuthChange::DeclareUser { user, password } => {
+                    self.declare_user(user, password.as_ref(), options).await?
+                }
+                AuthChange::RotateSigningKey => self.rotate_signing_key(options).await?,
+                _ => self.send_change(&change, options).await?,
+            }
+            if let AuthChange::SetPassword { user, password }
+            | AuthChange::DeclareUser { user, password: Some(password) } = &change
+            {
                 self.inner.tokens.learn_password(user, password);
             }
             Ok(())
@@ -34,7 +40,7 @@ impl AuthApi for Client {
 
     fn auth_status(&self, options: CallOptions) -> impl AsyncResult<AuthStatus> {
         boxed(async move {
-            let send = |mut auth: Service, request| async move { auth.status(request).await };
+            let send = |channel, request| async move { services::auth(channel).status(request).await };
             let status = self.read_auth(v1::AuthStatusRequest {}, options, send, |all| &all.header).await?;
             let user = Some(status.user).filter(|user| !user.is_empty());
             Ok(AuthStatus::new(status.enabled, status.auth_revision, user))
@@ -44,7 +50,7 @@ impl AuthApi for Client {
     fn user(&self, name: &str, options: CallOptions) -> impl AsyncResult<User> {
         let name = name.to_owned();
         boxed(async move {
-            let send = |mut auth: Service, request| async move { auth.get_user(request).await };
+            let send = |channel, request| async move { services::auth(channel).get_user(request).await };
             let request = v1::GetUserRequest { user: name.clone() };
             let user = self.read_auth(request, options, send, |all| &all.header).await?;
             Ok(User::new(name, user.roles, user.has_password))
@@ -53,7 +59,7 @@ impl AuthApi for Client {
 
     fn users(&self, options: CallOptions) -> impl AsyncResult<Vec<String>> {
         boxed(async move {
-            let send = |mut auth: Service, request| async move { auth.list_users(request).await };
+            let send = |channel, request| async move { services::auth(channel).list_users(request).await };
             Ok(self.read_auth(v1::ListUsersRequest {}, options, send, |all| &all.header).await?.users)
         })
     }
@@ -61,7 +67,7 @@ impl AuthApi for Client {
     fn role(&self, name: &str, options: CallOptions) -> impl AsyncResult<Role> {
         let name = name.to_owned();
         boxed(async move {
-            let send = |mut auth: Service, request| async move { auth.get_role(request).await };
+            let send = |channel, request| async move { services::auth(channel).get_role(request).await };
             let request = v1::GetRoleRequest { role: name.clone() };
             let role = self.read_auth(request, options, send, |all| &all.header).await?;
             let permissions = convert::all(role.permissions).map_err(unreadable)?;
@@ -71,28 +77,98 @@ impl AuthApi for Client {
 
     fn roles(&self, options: CallOptions) -> impl AsyncResult<Vec<String>> {
         boxed(async move {
-            let send = |mut auth: Service, request| async move { auth.list_roles(request).await };
+            let send = |channel, request| async move { services::auth(channel).list_roles(request).await };
             Ok(self.read_auth(v1::ListRolesRequest {}, options, send, |all| &all.header).await?.roles)
         })
     }
 }
 
-type Service = AuthClient<Channel>;
-
 impl Client {
+    /// Says which user has granted each lease or opened each session. Leases that no user has granted are left out.
+    ///
+    /// ```no_run
+    /// # async fn example(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// for (lease, owner) in client.lease_owners(Default::default()).await? {
+    ///     println!("{lease}: {owner:?}");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// `PermissionDenied` without the role `root`; the errors of a linearizable read.
+    pub fn lease_owners(&self, options: CallOptions) -> impl AsyncResult<BTreeMap<LeaseId, LeaseOwner>> {
+        boxed(async move {
+            let send = |channel, request| async move {
+                AuthAdminClient::new(channel).list_lease_owners(request).await
+            };
+            let owner =
+                |name: String| if name.is_empty() { LeaseOwner::DeletedUser } else { LeaseOwner::User(name) };
+            let (mut owners, mut next_after) = (BTreeMap::new(), Some(0));
+            while let Some(after) = next_after {
+                let request = v1::ListLeaseOwnersRequest { after };
+                let page = self
+                    .read_auth(request, options.clone(), send, |all| &all.header)
+                    .await
+                    .map_err(if_older)?;
+                owners.extend(page.owners.into_iter().map(|(lease, name)| (lease, owner(name))));
+                next_after = page.next_after;
+            }
+            Ok(owners)
+        })
+    }
+
+    /// Sends `Auth.Change`. A change of the client's own password carries the present one as proof.
+    async fn send_change(&self, change: &AuthChange, options: CallOptions) -> Result<(), Error> {
+        let encoded = Change::try_from(change.clone())?;
+        let request = |write_options| v1::AuthChangeRequest { change: Some(encoded.clone()), write_options };
+        let send = |to: Transport, mut request: Request<_>| async move {
+            if let AuthChange::SetPassword { user, .. } = change
+                && let Some(present) = self.inner.tokens.password_of(user)
+            {
+                let mut proof = MetadataValue::from_bytes(present.expose().as_bytes());
+                proof.set_sensitive(true);
+                request.metadata_mut().insert_bin(PASSWORD, proof);
+            }
+            services::auth(to.channel).change(request).await
+        };
+        self.write(options, request, send, changed).await.map(drop)
+    }
+
+    async fn declare_user(
+        &self,
+        user: &str,
+        password: Option<&Secret>,
+        options: CallOptions,
+    ) -> Result<(), Error> {
+        let user = v1::UserPassword { user: user.into(), password: password.map(|it| it.expose().into()) };
+        let request = |write_options| v1::DeclareUserRequest { user: Some(user.clone()), write_options };
+        let send = |to: Transport, request| async move {
+            AuthAdminClient::new(to.channel).declare_user(request).await
+        };
+        self.write(options, request, send, changed).await.map(drop).map_err(if_older)
+    }
+
+    async fn rotate_signing_key(&self, options: CallOptions) -> Result<(), Error> {
+        let request = |write_options| v1::RotateSigningKeyRequest { write_options };
+        let send = |to: Transport, request| async move {
+            AuthAdminClient::new(to.channel).rotate_signing_key(request).await
+        };
+        self.write(options, request, send, changed).await.map(drop).map_err(if_older)
+    }
+
     /// Sends a read to any member, and checks that the answer comes from the client's cluster.
     async fn read_auth<M: Clone, A, F>(
         &self,
         request: M,
         options: CallOptions,
-        send: impl Fn(Service, Request<M>) -> F,
+        send: impl Fn(Channel, Request<M>) -> F,
         header: fn(&A) -> &Option<v1::Header>,
     ) -> Result<A, Error>
     where
         F: Future<Output = Result<Response<A>, Status>>,
     {
         let plan = self.plan(Kind::Read, Route::Any, options)?;
-        let send = |to: Transport, request| send(services::auth(to.channel), request);
+        let send = |to: Transport, request| send(to.channel, request);
         let answered = self.call(&plan, || request.clone(), send).await?;
         let header = answer::header(header(&answered.message).clone()).map_err(unreadable)?;
         self.learn_term(&answered.endpoint, &header)?;
@@ -103,6 +179,16 @@ impl Client {
 fn changed(response: v1::AuthChangeResponse) -> Result<WriteAnswer<()>, Error> {
     let header = answer::header(response.header).map_err(|error| Error::UnknownOutcome(error.to_string()))?;
     Ok(WriteAnswer { header, result: (), write: Default::default() })
+}
+
+/// Adds the likely cause to the error from a member that does not have the service `AuthAdmin`.
+fn if_older(error: Error) -> Error {
+    match error {
+        Error::Protocol(why) => {
+            Error::Protocol(format!("this call needs members of version 0.1.1 or later: {why}"))
+        }
+        error => error,
+    }
 }
 
 fn unreadable(error: Error) -> Error {

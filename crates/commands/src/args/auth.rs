@@ -37,11 +37,15 @@ pub enum UserCommand {
         /// Grant this role too. Repeatable.
         #[arg(long = "role", value_name = "ROLE")]
         roles: Vec<String>,
+        /// Succeed if the user exists. It then gets this password and these roles, and keeps its other roles. Its
+        /// clients notice nothing unless the password differs.
+        #[arg(long)]
+        exist_ok: bool,
     },
     /// Set a user's password. This voids the user's tokens.
     #[command(after_help = help::USER)]
     Passwd(NewPasswordArgs),
-    /// Delete a user.
+    /// Delete a user, and end its sessions and locks.
     #[command(after_help = help::USER)]
     Delete {
         /// Name of the user.
@@ -92,6 +96,9 @@ pub enum RoleCommand {
     Add {
         /// Name of the role.
         name: String,
+        /// Succeed if the role exists, and leave it as it is.
+        #[arg(long)]
+        exist_ok: bool,
     },
     /// Delete a role, and take it from all users.
     #[command(after_help = help::ROLE)]
@@ -146,4 +153,7 @@ pub enum AuthCommand {
     /// Log in, and print a token for QUORATE_TOKEN or --token-file.
     #[command(after_help = help::AUTH)]
     Login,
+    /// Replace the key that signs tokens. All tokens become void, and clients must log in again.
+    #[command(after_help = help::AUTH)]
+    RotateKey,
 }

@@ -159,12 +159,11 @@ impl GlobalArgs {
         if let Some(user) = self.user.as_ref().map(Secret::expose).filter(|user| !user.is_empty()) {
             return PASSWORD.credentials(user, self.password_file.as_deref()).map(Some);
         }
-        match TOKEN.read(self.token_file.as_deref())? {
-            Some(token) => Ok(Some(Credentials::token(token.expose().trim()))),
+        match TOKEN.token(self.token_file.as_deref())? {
             None if self.password_file.is_some() => {
                 Err(Error::Invalid("--password-file needs --user".into()))
             }
-            None => Ok(None),
+            token => Ok(token),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use clap::Subcommand;
+use clap::{ArgGroup, Subcommand};
 
 use super::parsers::lease_id;
 use crate::help;
@@ -21,10 +21,17 @@ pub enum LeaseCommand {
         id: u64,
     },
     /// Revoke a lease and delete its keys, all in one revision unless there are more than 10,000.
+    #[command(group = ArgGroup::new("leases").required(true))]
     Revoke {
         /// Id of the lease.
-        #[arg(value_name = "ID", value_parser = lease_id)]
-        id: u64,
+        #[arg(value_name = "ID", value_parser = lease_id, group = "leases")]
+        id: Option<u64>,
+        /// Revoke all leases and sessions of this user instead. Needs the role root.
+        #[arg(long, value_name = "USER", group = "leases")]
+        owner: Option<String>,
+        /// Revoke all leases of deleted users instead. Needs the role root.
+        #[arg(long, group = "leases")]
+        orphaned: bool,
     },
     /// Renew a lease until interrupted; exit code 1 if the lease no longer exists.
     KeepAlive {
@@ -47,6 +54,8 @@ pub enum LeaseCommand {
         #[arg(long, requires = "keys", default_value = "", hide_default_value = true, value_name = "KEY")]
         after: OsString,
     },
-    /// List all leases, including sessions.
+    /// List all leases, including sessions. Root also sees their owners.
     List,
+    /// Count the leases and sessions of each user. Needs the role root.
+    Owners,
 }

@@ -21,6 +21,10 @@ pub(super) async fn run(context: &mut Context<'_>, command: AuthCommand) -> Resu
         AuthCommand::Enable => enable(context).await,
         AuthCommand::Disable => change(context, AuthChange::Disable, "authentication is disabled").await,
         AuthCommand::Status => status(context).await,
+        AuthCommand::RotateKey => {
+            change(context, AuthChange::RotateSigningKey, "replaced the signing key; all tokens are void")
+                .await
+        }
         AuthCommand::Login => login(context).await,
     }
 }

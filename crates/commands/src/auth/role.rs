@@ -3,11 +3,11 @@
 use std::process::ExitCode;
 
 use quorate_client::api::AuthApi;
-use quorate_types::{Access, AuthChange, Error, KeyRange, Permission, ROOT, Role};
+use quorate_types::{Access, AuthChange, Error, KeyRange, Permission, ROOT, Refusal, Role};
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use super::{change, print_list, shown};
+use super::{apply, change, confirm, print_list, shown};
 use crate::{
     Context, Failure,
     args::RoleCommand,
@@ -19,10 +19,7 @@ pub(super) const HEAD: [&str; 3] = ["ROLE", "ACCESS", "KEYS"];
 
 pub async fn run(context: &mut Context<'_>, command: RoleCommand) -> Result<ExitCode, Failure> {
     match command {
-        RoleCommand::Add { name } => {
-            let done = format!("added role {}", shown(&name));
-            change(context, AuthChange::AddRole { role: name }, &done).await
-        }
+        RoleCommand::Add { name, exist_ok } => add(context, &name, exist_ok).await,
         RoleCommand::Delete { name } => {
             let done = format!("deleted role {}", shown(&name));
             change(context, AuthChange::DeleteRole { role: name }, &done).await
@@ -49,6 +46,16 @@ pub async fn run(context: &mut Context<'_>, command: RoleCommand) -> Result<Exit
             change(context, AuthChange::RevokePermission { role: name, keys }, &done).await
         }
     }
+}
+
+async fn add(context: &mut Context<'_>, name: &str, exist_ok: bool) -> Result<ExitCode, Failure> {
+    let done = match apply(context, AuthChange::AddRole { role: name.to_owned() }).await {
+        Err(error) if exist_ok && error.refusal() == Some(Refusal::RoleExists) => {
+            format!("role {} exists", shown(name))
+        }
+        added => added.map(|()| format!("added role {}", shown(name)))?,
+    };
+    confirm(context, &done)
 }
 
 /// Reads a role. The role `root` may do everything, whatever permissions it lists and even if nobody added it.

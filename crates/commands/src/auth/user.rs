@@ -19,8 +19,8 @@ const READS_MAX: usize = 16;
 
 pub async fn run(context: &mut Context<'_>, command: UserCommand) -> Result<ExitCode, Failure> {
     match command {
-        UserCommand::Add { password: args, no_password, roles } => {
-            add(context, args, no_password, roles).await
+        UserCommand::Add { password: args, no_password, roles, exist_ok } => {
+            add(context, args, no_password, roles, exist_ok).await
         }
         UserCommand::Passwd(args) => {
             let (password, done) = (args.read()?, format!("set the password of user {}", shown(&args.name)));
@@ -54,17 +54,38 @@ async fn add(
     args: NewPasswordArgs,
     no_password: bool,
     roles: Vec<String>,
+    exist_ok: bool,
 ) -> Result<ExitCode, Failure> {
+    if !no_password && args.name.contains(':') {
+        return Err(Failure::usage(
+            "the name contains a colon, and may be etcdctl's NAME:PASSWORD: give only the name, and the password in \
+             --new-password-file or QUORATE_NEW_PASSWORD. If the colon is part of the name, add the user with \
+             --no-password, and then run `quorate user passwd`",
+        ));
+    }
     // A mistyped role must not leave a user without it behind.
     for name in &roles {
         role::read(context, name).await?;
     }
     let password = if no_password { None } else { Some(args.read()?) };
-    apply(context, AuthChange::AddUser { user: args.name.clone(), password }).await?;
+    let user = args.name.clone();
+    if exist_ok {
+        declare(context, AuthChange::DeclareUser { user, password }).await?;
+    } else {
+        apply(context, AuthChange::AddUser { user, password }).await?;
+    }
     for role in roles {
         apply(context, AuthChange::GrantRole { user: args.name.clone(), role }).await?;
     }
-    confirm(context, &format!("added user {}", shown(&args.name)))
+    confirm(context, &format!("{} user {}", if exist_ok { "declared" } else { "added" }, shown(&args.name)))
+}
+
+/// Declares a user. The first attempt fails if another host adds the same user at the same moment.
+async fn declare(context: &Context<'_>, change: AuthChange) -> Result<(), Error> {
+    match apply(context, change.clone()).await {
+        Err(error) if error.refusal() == Some(Refusal::UserExists) => apply(context, change).await,
+        declared => declared,
+    }
 }
 
 async fn get(context: &mut Context<'_>, name: &str) -> Result<ExitCode, Failure> {

@@ -2,7 +2,7 @@
 
 mod prompt;
 
-use std::{env, ffi::OsStr, io, os::unix::ffi::OsStrExt, path::Path, process::Command};
+use std::{convert::identity, env, ffi::OsStr, io, os::unix::ffi::OsStrExt, path::Path, process::Command};
 
 use quorate_client::Credentials;
 use quorate_types::{Error, Secret, input::text};
@@ -11,6 +11,7 @@ use quorate_types::{Error, Secret, input::text};
 const LINE_BYTES_MAX: usize = 4096;
 
 /// The ways to give one secret: a file, named by an option, or a variable.
+#[derive(Clone, Copy)]
 pub(crate) struct Source {
     option: &'static str,
     variable: &'static str,
@@ -48,10 +49,30 @@ impl Source {
     /// terminal if there is no other password.
     pub fn credentials(&self, user: &str, file: Option<&Path>) -> Result<Credentials, Error> {
         Ok(match (self.read(file)?, user.split_once(':')) {
-            (Some(password), _) => Credentials::password(user, password),
+            (Some(password), _) => self.following(file, Credentials::password(user, password), identity),
             (None, Some((user, password))) => Credentials::password(user, password),
             (None, None) => Credentials::password(user, self.ask(&format!("Password of {user}: "))?),
         })
+    }
+
+    /// Returns the token in `file`, or else in the variable.
+    pub fn token(&self, file: Option<&Path>) -> Result<Option<Credentials>, Error> {
+        let trim = |token: Secret| Secret::from(token.expose().trim());
+        Ok(self.read(file)?.map(|token| self.following(file, Credentials::token(trim(token)), trim)))
+    }
+
+    /// Makes a client read `file` again when its secret is refused. Standard input and pipes can be read only once.
+    fn following(
+        self,
+        file: Option<&Path>,
+        credentials: Credentials,
+        tidy: fn(Secret) -> Secret,
+    ) -> Credentials {
+        let Some(file) = file.filter(|file| *file != "-" && file.is_file()).map(Path::to_owned) else {
+            return credentials;
+        };
+        credentials
+            .reload_with(move |refused| Ok(self.read(Some(&file))?.map_or_else(|| refused.clone(), tidy)))
     }
 
     /// Returns the password that `user` is to get. On the terminal it must be typed twice.

@@ -1,6 +1,6 @@
 //! JSON objects for the lease commands. Times are whole milliseconds.
 
-use quorate_types::{LeaseInfo, LeaseSummary};
+use quorate_types::{LeaseInfo, LeaseOwner, LeaseSummary};
 use serde::Serialize;
 
 use super::BytesField;
@@ -52,11 +52,32 @@ pub struct LeaseSummaryObject {
     ttl_ms: u128,
     session: bool,
     key_count: u64,
+    #[serde(flatten)]
+    owner: OwnerFields,
 }
 
-impl From<LeaseSummary> for LeaseSummaryObject {
-    fn from(lease: LeaseSummary) -> LeaseSummaryObject {
+impl From<(LeaseSummary, Option<&LeaseOwner>)> for LeaseSummaryObject {
+    fn from((lease, owner): (LeaseSummary, Option<&LeaseOwner>)) -> LeaseSummaryObject {
         let LeaseSummary { id, ttl, session, key_count } = lease;
-        LeaseSummaryObject { id, ttl_ms: ttl.as_millis(), session, key_count }
+        LeaseSummaryObject { id, ttl_ms: ttl.as_millis(), session, key_count, owner: owner.into() }
+    }
+}
+
+/// Names the owner of a lease. Both fields are left out if no owner is known.
+#[derive(Default, Serialize)]
+pub struct OwnerFields {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
+    /// Whether the owner has been deleted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    orphaned: bool,
+}
+
+impl From<Option<&LeaseOwner>> for OwnerFields {
+    fn from(owner: Option<&LeaseOwner>) -> OwnerFields {
+        match owner {
+            Some(LeaseOwner::User(name)) => OwnerFields { owner: Some(name.clone()), orphaned: false },
+            other => OwnerFields { owner: None, orphaned: other.is_some() },
+        }
     }
 }

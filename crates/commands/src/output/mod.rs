@@ -15,7 +15,7 @@ pub(crate) use self::{
         AnswerObject, BytesField, DeleteObject, HashObject, MemberObject, PairObject, PutObject, RangeObject,
         ScanEndObject, StatusObject, TxnObject, Unreachable, list_object, role,
     },
-    lease::{LeaseObject, LeaseRevokeObject, LeaseSummaryObject, LeaseTtlObject},
+    lease::{LeaseObject, LeaseRevokeObject, LeaseSummaryObject, LeaseTtlObject, OwnerFields},
     lock::{HeldObject, LeaderObject, LockEntryObject, LockQueueObject},
     watch::{EventObject, ProgressObject},
 };

@@ -7,9 +7,12 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use futures::{FutureExt, future::LocalBoxFuture};
+use futures::{
+    FutureExt,
+    future::{BoxFuture, LocalBoxFuture},
+};
 use quorate_check::{self as check, History, history::About, report};
-use quorate_client::{Client, ClientBuilder, Credentials, TlsFiles, env::random};
+use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::random};
 use quorate_types::{Error, KeyRange, ROOT};
 use tokio::{
     sync::Mutex,
@@ -20,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     CALL_TIMEOUT, CLOCK_BOUND, Options, Store, TortureError,
-    access::{self, GUEST, Revocations, WORKER},
+    access::{self, GUEST, Revocations, Rotations, WORKER},
     cluster::{Certificates, Cluster, Spec},
     etcd,
     monitor::Monitor,
@@ -231,17 +234,14 @@ impl Testbed {
         })
     }
 
-    /// Returns the check of revocations, if the run has enabled authentication itself.
-    fn revocations(&self) -> Result<Option<Revocations>, Error> {
+    /// Returns the checks of roles and secrets, if the run has enabled authentication itself.
+    fn access_checks(&self) -> Result<Option<(Revocations, Rotations)>, Error> {
         if self.cluster.is_none() || self.credentials.is_none() {
             return Ok(None);
         }
-        let client = |user| -> Result<Client, Error> {
-            let client =
-                ClientBuilder::new(self.endpoints.clone()).tls(self.tls.clone()).timeout(CALL_TIMEOUT);
-            client.credentials(access::credentials(user)).build()
-        };
-        Ok(Some(Revocations::new(client(ROOT)?, client(GUEST)?)))
+        let builder = ClientBuilder::new(self.endpoints.clone()).tls(self.tls.clone()).timeout(CALL_TIMEOUT);
+        let client = |user| builder.clone().credentials(access::credentials(user)).build();
+        Ok(Some((Revocations::new(client(ROOT)?, client(GUEST)?), Rotations::new(client(ROOT)?, builder))))
     }
 
     fn workload(&self, options: &Options) -> Workload {
@@ -270,8 +270,16 @@ impl Testbed {
         let mut tasks = self.workload(options).start(recorder, &stop)?;
         let leaders = record_leaders(self.monitor.clone(), recorder.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
-        if let Some(revocations) = self.revocations()? {
-            tasks.spawn(check_revocations(revocations, recorder.clone(), stop.clone()));
+        if let Some((revocations, rotations)) = self.access_checks()? {
+            let (recorder, stop) = (|| recorder.clone(), || stop.clone());
+            tasks.spawn(check_rounds("revocation", revocations, |it| it.round().boxed(), recorder(), stop()));
+            tasks.spawn(check_rounds(
+                "change of secrets",
+                rotations,
+                |it| it.round().boxed(),
+                recorder(),
+                stop(),
+            ));
         }
         let injector = self
             .cluster
@@ -332,17 +340,22 @@ fn panicked(error: JoinError) -> TortureError {
     TortureError::Broken(format!("a task failed during the run: {error}"))
 }
 
-async fn check_revocations(mut revocations: Revocations, recorder: Arc<Recorder>, stop: CancellationToken) {
+async fn check_rounds<C>(
+    what: &str,
+    mut check: C,
+    round: fn(&mut C) -> BoxFuture<'_, Result<bool, String>>,
+    recorder: Arc<Recorder>,
+    stop: CancellationToken,
+) {
     let mut is_shown = false;
-    while let Some(round) = stop.run_until_cancelled(revocations.round()).await {
+    while let Some(round) = stop.run_until_cancelled(round(&mut check)).await {
         match round {
             Ok(is_answered) => is_shown |= is_answered,
             Err(violation) => return recorder.violation(violation),
         }
     }
     if !is_shown {
-        recorder
-            .warn("no revocation was checked, because the cluster never answered a whole round".to_owned());
+        recorder.warn(format!("no {what} was checked, because the cluster never answered a whole round"));
     }
 }
 

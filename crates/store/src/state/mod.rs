@@ -103,7 +103,10 @@ pub use self::{
     compaction::{Compactor, Step},
     error::{Corruption, ReadError},
     format::codec::Malformed,
-    leases::{GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord, LeaseTime, LeaseTimes},
+    leases::{
+        GENERATED_IDS, GENERATED_IDS_V1, LeaseRecord, LeaseTime, LeaseTimes,
+        owners::{Holdings, OwnersPage},
+    },
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
     read::{
         history::{HistoryBounds, HistoryPage, HistoryPart, HistoryQuery},

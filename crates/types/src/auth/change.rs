@@ -18,7 +18,7 @@ pub enum AuthChange {
         /// `None` for a user whom only a certificate can name.
         password: Option<Secret>,
     },
-    /// Deletes a user, and voids the user's tokens.
+    /// Deletes a user, voids the user's tokens, and ends the user's sessions and locks.
     DeleteUser {
         /// The user's name.
         user: String,
@@ -68,4 +68,14 @@ pub enum AuthChange {
         /// The range, as it was granted.
         keys: KeyRange,
     },
+    /// Adds a user, or gives an existing user this password. If the user already has the password, nothing changes
+    /// and the user's tokens stay valid, so a script can repeat this.
+    DeclareUser {
+        /// The user's name.
+        user: String,
+        /// `None` for a user whom only a certificate can name.
+        password: Option<Secret>,
+    },
+    /// Replaces the key that signs tokens, and voids all tokens. Clients that have a password log in again.
+    RotateSigningKey,
 }

@@ -14,6 +14,16 @@ pub use self::secret::Secret;
 /// enabled.
 pub const ROOT: &str = "root";
 
+/// The user who has granted a lease or opened a session.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[non_exhaustive]
+pub enum LeaseOwner {
+    /// The user with this name.
+    User(String),
+    /// A user who has been deleted since.
+    DeletedUser,
+}
+
 /// Someone who can log in with a password, or be named by a client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

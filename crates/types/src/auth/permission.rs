@@ -66,4 +66,14 @@ impl Permission {
     pub fn new(access: Access, keys: impl Into<KeyRange>) -> Permission {
         Permission { access, keys: keys.into() }
     }
+
+    /// Gives a range that begins with the first key one spelling. Quorate's API starts it at the empty key, and
+    /// etcd's API at a zero byte.
+    #[doc(hidden)]
+    pub fn normalized(mut self) -> Permission {
+        if *self.keys.start == *b"\0" && self.keys.single().is_none() {
+            self.keys.start.clear();
+        }
+        self
+    }
 }

@@ -109,6 +109,12 @@ impl From<Refusal> for Error {
 }
 
 impl Error {
+    /// The error that ends the watches of a deleted user. It tells the holder of a lock that the lock is gone.
+    #[doc(hidden)]
+    pub fn user_deleted() -> Error {
+        Refusal::PermissionDenied.because("the user has been deleted")
+    }
+
     /// The refusal, if the request failed because of users, roles or permissions.
     pub fn refusal(&self) -> Option<Refusal> {
         let Error::Invalid(message) = self else { return None };

@@ -1,4 +1,4 @@
-//! `etcdserverpb.Auth`. It manages the same users and roles as `quorate.v1.Auth`, and issues the same tokens.
+//! `etcdserverpb.Auth`. It manages the same users and roles as `quorate.v1.Auth`. Its tokens work on both APIs.
 
 mod changes;
 
@@ -7,6 +7,7 @@ use quorate_types::AuthChange;
 use tonic::Request;
 
 use super::{super::Reply, Etcd, call::Call, convert::key_range, error::EtcdError, header, pb};
+use crate::node::Expiry;
 
 impl Etcd {
     async fn change_auth(
@@ -15,7 +16,7 @@ impl Etcd {
         call: &Call,
     ) -> Result<Option<pb::ResponseHeader>, EtcdError> {
         let (node, source) = (self.node(call), call.context.source());
-        Ok(Some(header(&node.change_auth_from(change?, source, call.write_options()?).await?.header)))
+        Ok(Some(header(&node.change_auth_from(change?, None, source, call.write_options()?).await?)))
     }
 
     async fn log_in(
@@ -24,8 +25,9 @@ impl Etcd {
         call: &Call,
     ) -> Result<pb::AuthenticateResponse, EtcdError> {
         let (node, source) = (self.node(call), call.context.source());
-        let (own, token) =
-            node.log_in(&request.name, request.password.into(), source, call.options()?).await?;
+        let (own, token) = node
+            .log_in(&request.name, request.password.into(), Expiry::Sliding, source, call.options()?)
+            .await?;
         Ok(pb::AuthenticateResponse { header: Some(header(&own)), token })
     }
 }

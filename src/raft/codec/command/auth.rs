@@ -57,6 +57,7 @@ impl From<AuthUpdate> for pb::AuthUpdate {
             }
             AuthUpdate::RevokePermission { role, keys } => Self { role, keys: Some(keys.into()), ..of(11) },
             AuthUpdate::OfferSigningKey(key) => Self { signing_key: key.0.to_vec().into(), ..of(12) },
+            AuthUpdate::RotateSigningKey(key) => Self { signing_key: key.0.to_vec().into(), ..of(13) },
         }
     }
 }
@@ -66,6 +67,7 @@ impl TryFrom<pb::AuthUpdate> for AuthUpdate {
 
     fn try_from(update: pb::AuthUpdate) -> Result<Self, CodecError> {
         let pb::AuthUpdate { kind, user, password_hash, role, keys, access, signing_key } = update;
+        let key = || signing_key[..].try_into().map_err(|_| CodecError::Missing("AuthUpdate.signing_key"));
         Ok(match kind {
             1 => AuthUpdate::Enable,
             2 => AuthUpdate::Disable,
@@ -81,11 +83,8 @@ impl TryFrom<pb::AuthUpdate> for AuthUpdate {
                 permission: Permission::new(access_of(access)?, key_range(keys)?),
             },
             11 => AuthUpdate::RevokePermission { role, keys: key_range(keys)? },
-            12 => {
-                let key =
-                    signing_key[..].try_into().map_err(|_| CodecError::Missing("AuthUpdate.signing_key"))?;
-                AuthUpdate::OfferSigningKey(SigningKey(key))
-            }
+            12 => AuthUpdate::OfferSigningKey(SigningKey(key()?)),
+            13 => AuthUpdate::RotateSigningKey(SigningKey(key()?)),
             _ => return Err(CodecError::Newer("update of users")),
         })
     }
@@ -146,6 +145,7 @@ mod tests {
             AuthUpdate::AddRole { role: role() },
             AuthUpdate::DeleteRole { role: role() },
             AuthUpdate::RevokePermission { role: role(), keys: keys() },
+            AuthUpdate::RotateSigningKey(SigningKey([8; SigningKey::BYTES])),
             AuthUpdate::OfferSigningKey(SigningKey([7; SigningKey::BYTES])),
         ];
         for update in others.into_iter().chain([Access::Read, Access::Write, Access::ReadWrite].map(grant)) {

@@ -1760,7 +1760,8 @@ pub struct LoginResponse {
     pub header: ::core::option::Option<Header>,
     #[prost(string, tag = "2")]
     pub token: ::prost::alloc::string::String,
-    /// How long the token lasts. It ends earlier if the user is deleted or gets a new password.
+    /// How long the token lasts. It ends earlier if the user is deleted or gets a new password, or if the
+    /// signing key is replaced.
     #[prost(uint64, tag = "3")]
     pub ttl_ms: u64,
 }
@@ -1955,6 +1956,39 @@ pub struct ListRolesResponse {
     #[prost(string, repeated, tag = "2")]
     pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DeclareUserRequest {
+    #[prost(message, optional, tag = "1")]
+    pub user: ::core::option::Option<UserPassword>,
+    #[prost(message, optional, tag = "15")]
+    pub write_options: ::core::option::Option<WriteOptions>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RotateSigningKeyRequest {
+    #[prost(message, optional, tag = "15")]
+    pub write_options: ::core::option::Option<WriteOptions>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListLeaseOwnersRequest {
+    /// Returns only leases with a greater id.
+    #[prost(uint64, tag = "1")]
+    pub after: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListLeaseOwnersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<Header>,
+    /// The owner's name for each lease id. The name is empty if the user has been deleted. Leases that
+    /// no user has granted are left out.
+    #[prost(btree_map = "uint64, string", tag = "2")]
+    pub owners: ::prost::alloc::collections::BTreeMap<
+        u64,
+        ::prost::alloc::string::String,
+    >,
+    /// The value of `after` for the next page. Not set on the last page.
+    #[prost(uint64, optional, tag = "3")]
+    pub next_after: ::core::option::Option<u64>,
+}
 /// Generated client implementations.
 pub mod auth_client {
     #![allow(
@@ -2091,7 +2125,8 @@ pub mod auth_client {
             req.extensions_mut().insert(GrpcMethod::new("quorate.v1.Auth", "Status"));
             self.inner.unary(req, path, codec).await
         }
-        /// Needs the role `root`, unless callers set their own password.
+        /// Needs the role `root`, unless callers set their own password. A caller with a token must then also
+        /// send its present password, in the metadata `quorate-password-bin`.
         pub async fn change(
             &mut self,
             request: impl tonic::IntoRequest<super::AuthChangeRequest>,
@@ -2234,7 +2269,8 @@ pub mod auth_server {
             tonic::Response<super::AuthStatusResponse>,
             tonic::Status,
         >;
-        /// Needs the role `root`, unless callers set their own password.
+        /// Needs the role `root`, unless callers set their own password. A caller with a token must then also
+        /// send its present password, in the metadata `quorate-password-bin`.
         async fn change(
             &self,
             request: tonic::Request<super::AuthChangeRequest>,
@@ -2686,6 +2722,469 @@ pub mod auth_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "quorate.v1.Auth";
     impl<T> tonic::server::NamedService for AuthServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// Generated client implementations.
+pub mod auth_admin_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Further administration of users and tokens. Every method needs the role `root`.
+    #[derive(Debug, Clone)]
+    pub struct AuthAdminClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl AuthAdminClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> AuthAdminClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> AuthAdminClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            AuthAdminClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Adds a user, or gives an existing user this password. Without a password, only a certificate can
+        /// name the user. If the user already has the password, nothing changes, and its tokens stay valid.
+        pub async fn declare_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeclareUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AuthChangeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::pb::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.AuthAdmin/DeclareUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.v1.AuthAdmin", "DeclareUser"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Replaces the key that signs tokens. All tokens become void, also for streams that are open.
+        pub async fn rotate_signing_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RotateSigningKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AuthChangeResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::pb::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.AuthAdmin/RotateSigningKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.v1.AuthAdmin", "RotateSigningKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Says which user has granted each lease or opened each session.
+        pub async fn list_lease_owners(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListLeaseOwnersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListLeaseOwnersResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::pb::codec::Codec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.v1.AuthAdmin/ListLeaseOwners",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.v1.AuthAdmin", "ListLeaseOwners"));
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod auth_admin_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+        clippy::double_must_use,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with AuthAdminServer.
+    #[async_trait]
+    pub trait AuthAdmin: std::marker::Send + std::marker::Sync + 'static {
+        /// Adds a user, or gives an existing user this password. Without a password, only a certificate can
+        /// name the user. If the user already has the password, nothing changes, and its tokens stay valid.
+        async fn declare_user(
+            &self,
+            request: tonic::Request<super::DeclareUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AuthChangeResponse>,
+            tonic::Status,
+        >;
+        /// Replaces the key that signs tokens. All tokens become void, also for streams that are open.
+        async fn rotate_signing_key(
+            &self,
+            request: tonic::Request<super::RotateSigningKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::AuthChangeResponse>,
+            tonic::Status,
+        >;
+        /// Says which user has granted each lease or opened each session.
+        async fn list_lease_owners(
+            &self,
+            request: tonic::Request<super::ListLeaseOwnersRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListLeaseOwnersResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Further administration of users and tokens. Every method needs the role `root`.
+    #[derive(Debug)]
+    pub struct AuthAdminServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> AuthAdminServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for AuthAdminServer<T>
+    where
+        T: AuthAdmin,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/quorate.v1.AuthAdmin/DeclareUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeclareUserSvc<T: AuthAdmin>(pub Arc<T>);
+                    impl<
+                        T: AuthAdmin,
+                    > tonic::server::UnaryService<super::DeclareUserRequest>
+                    for DeclareUserSvc<T> {
+                        type Response = super::AuthChangeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeclareUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AuthAdmin>::declare_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeclareUserSvc(inner);
+                        let codec = crate::pb::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.AuthAdmin/RotateSigningKey" => {
+                    #[allow(non_camel_case_types)]
+                    struct RotateSigningKeySvc<T: AuthAdmin>(pub Arc<T>);
+                    impl<
+                        T: AuthAdmin,
+                    > tonic::server::UnaryService<super::RotateSigningKeyRequest>
+                    for RotateSigningKeySvc<T> {
+                        type Response = super::AuthChangeResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RotateSigningKeyRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AuthAdmin>::rotate_signing_key(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RotateSigningKeySvc(inner);
+                        let codec = crate::pb::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.v1.AuthAdmin/ListLeaseOwners" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListLeaseOwnersSvc<T: AuthAdmin>(pub Arc<T>);
+                    impl<
+                        T: AuthAdmin,
+                    > tonic::server::UnaryService<super::ListLeaseOwnersRequest>
+                    for ListLeaseOwnersSvc<T> {
+                        type Response = super::ListLeaseOwnersResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListLeaseOwnersRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AuthAdmin>::list_lease_owners(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListLeaseOwnersSvc(inner);
+                        let codec = crate::pb::codec::Codec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for AuthAdminServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "quorate.v1.AuthAdmin";
+    impl<T> tonic::server::NamedService for AuthAdminServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -76,9 +76,8 @@ fn permission(permission: authpb::Permission) -> Option<Permission> {
     };
     let keys = match (&permission.key[..], &permission.range_end[..]) {
         (_, []) => KeyRange::key(permission.key),
-        ([0], [0]) => KeyRange::all(),
         (_, [0]) => KeyRange::interval(permission.key, None),
         _ => KeyRange::interval(permission.key, Some(permission.range_end)),
     };
-    Some(Permission::new(access, keys))
+    Some(Permission::new(access, keys).normalized())
 }

@@ -12,6 +12,7 @@ pub mod guards;
 pub mod import;
 pub mod leases;
 pub mod txn;
+mod users;
 pub mod validate;
 pub mod value_reads;
 
@@ -21,7 +22,7 @@ use quorate_types::{Alarm, KeyRange, KeyValue, LeaseId, LogId, Put, Revision, Se
 pub(crate) use self::answer::{ANSWER_BYTES_MAX, PAIR_OVERHEAD_BYTES};
 use self::{answer::AnswerBudget, batch::ApplyBatch, budget::Budget};
 use super::{
-    Applied, AuthUpdate, Command, Corruption, Need, Outcome, Refusal, Rules,
+    Applied, Command, Corruption, Need, Outcome, Refusal, Rules,
     auth::rules,
     command::{Operation, SetAlarm, is_range},
     core::FoundKey,
@@ -109,7 +110,10 @@ fn apply_and_store(
         return Ok(answer);
     }
     let response = answer.encode();
-    if !is_v1 && let Err(refusal) = batch.leases.check_response(request, &response) {
+    if !is_v1
+        && let Err(refusal) = batch.leases.check_response(request, &response)
+        && !(batch.rules >= Rules::V4 && batch.leases.fits_owners_room(request.id, &response))
+    {
         batch.roll_back(savepoint);
         return Ok(applied(batch, at, Outcome::Refused(refusal)));
     }
@@ -189,13 +193,6 @@ impl Execution<'_> {
         );
         refuse(Alarm::Corrupt, !is_exempt)?;
         refuse(Alarm::NoSpace, op.adds_data())
-    }
-
-    fn update_auth(&mut self, update: &AuthUpdate) -> Result<Outcome, Abort> {
-        for op in self.batch.leases.auth.effects(update)? {
-            self.batch.push_lease_op(op.into());
-        }
-        Ok(Outcome::Marker)
     }
 
     fn set_alarm(&mut self, set: SetAlarm) -> Result<Outcome, Abort> {

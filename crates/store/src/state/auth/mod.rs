@@ -45,7 +45,7 @@ pub struct UserRecord {
     /// The revision that added the user. Unlike the name, it is never reused.
     pub id: u64,
     pub password_hash: Option<String>,
-    /// The revision that added the user or last set the password. A token is valid for one version.
+    /// The revision that added the user, set the password, or voided all tokens. A token is valid for one version.
     pub password_version: u64,
     pub roles: BTreeSet<String>,
 }
@@ -94,9 +94,9 @@ impl Auth {
         self.users.get(name)
     }
 
-    /// Iterates over the names of the users, in order.
-    pub fn user_names(&self) -> impl Iterator<Item = &String> {
-        self.users.keys()
+    /// Iterates over the users, in the order of their names.
+    pub fn users(&self) -> impl Iterator<Item = (&String, &UserRecord)> {
+        self.users.iter()
     }
 
     /// Returns the permissions of a role, ordered by their first keys.
@@ -109,7 +109,8 @@ impl Auth {
         self.roles.keys()
     }
 
-    /// Returns `None` until the first login after authentication was enabled or the cluster was restored.
+    /// Returns `None` until the first login after authentication was enabled, a member was removed, or the cluster
+    /// was restored.
     pub fn signing_key(&self) -> Option<&SigningKey> {
         self.signing_key.as_ref()
     }

@@ -22,7 +22,7 @@ use crate::state::{Command, EtcdOp, EtcdTxn, Operation, Plan, Refusal, leases::L
 pub(super) const LOWEST_KEY: &[u8] = b"\0";
 
 /// The owner of the leases that the embedding program grants. No user has this id.
-const PROGRAM: u64 = 0;
+pub(crate) const PROGRAM: u64 = 0;
 
 /// What a caller wants to do.
 #[derive(Clone, Copy, Debug)]

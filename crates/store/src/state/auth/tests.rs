@@ -4,17 +4,17 @@ use std::{io::Read, sync::Arc};
 
 use proptest::prelude::*;
 use quorate_types::{
-    Access, Compare, Delete, Guard, KeyRange, LeaseId, LockKey, LockMode, LogId, Op, Put, ROOT,
+    Access, Compare, Delete, Guard, KeyRange, LeaseId, LeaseOwner, LockKey, LockMode, LogId, Op, Put, ROOT,
     Refusal as Why, SessionSeq, Txn,
 };
 
 use super::*;
 use crate::{
     state::{
-        Command, GrantLease, Operation, Outcome, Refusal, StateMachine,
+        Command, GrantLease, Operation, Outcome, Refusal, Rules, StateMachine,
         leases::journal::Journal,
         snapshot::backup,
-        testing::{get, run, through_snapshot},
+        testing::{get, run, run_by, through_snapshot},
     },
     storage::{Batch, Engine, MemoryEngine},
 };
@@ -112,6 +112,60 @@ fn every_part_of_a_command_needs_its_permission() {
         denial(run(&mut machine, by("ann", Operation::Txn(in_unused_branch(Op::put("w", "")))))),
         None
     );
+}
+
+#[test]
+fn a_deleted_user_loses_its_sessions_and_locks_but_no_data() {
+    for (rules, expected) in [(Rules::V3, &[1, 2, 3, 4, 5, 6, 7][..]), (Rules::V4, &[6, 7])] {
+        let mut machine = enabled();
+        for lease in 1..=6 {
+            run(&mut machine, by("ann", grant(lease, lease <= 2)));
+        }
+        run(&mut machine, by("bob", grant(7, true)));
+        for (key, lease) in
+            [("a/present", 2), ("a/lock/4", 4), ("a/lock/0000000000000005x", 5), ("s/data", 6)]
+        {
+            run(&mut machine, by("ann", put(key, lease)));
+        }
+        let mut machine = through_snapshot(&machine);
+        run_by(rules, &mut machine, Operation::Auth(Box::new(AuthUpdate::DeleteUser { user: "ann".into() })));
+        let state = machine.reader();
+        assert_eq!(Vec::from_iter((1..=7).filter(|lease| state.lease(*lease).is_some())), expected);
+        let page = state.lease_owners(5, 2);
+        assert_eq!(page.owners, [(6, LeaseOwner::DeletedUser), (7, LeaseOwner::User("bob".into()))].into());
+        assert_eq!((page.next_after, state.lease_owners(7, 2).next_after), (Some(7), None));
+    }
+}
+
+#[test]
+fn the_stored_responses_of_one_user_leave_room_for_those_of_another() {
+    for (rules, has_room) in [(Rules::V3, false), (Rules::V4, true)] {
+        let mut machine = enabled();
+        let large = Put { key: "s".into(), value: vec![0; 1 << 20].into(), prev_kv: true, ..Put::default() };
+        (1..=8).for_each(|session| _ = run(&mut machine, by("ann", grant(session, true))));
+        run(&mut machine, by("bob", grant(9, true)));
+        let mut is_stored = |user, id, seq| {
+            let session = Some(SessionSeq { id, seq, ack_below: 0 });
+            let command = Command { session, ..by(user, Operation::Put(large.clone())) };
+            matches!(run_by(rules, &mut machine, command), Outcome::Put(_))
+        };
+        let stored = (0..56).filter(|number| is_stored("ann", 1 + number % 8, 1 + number / 8)).count();
+        assert_eq!((stored, is_stored("bob", 9, 1)), (48, has_room));
+    }
+}
+
+#[test]
+fn a_permission_replaces_the_other_spelling_of_its_range() {
+    for (rules, count) in [(Rules::V3, 2), (Rules::V4, 1)] {
+        let mut machine = enabled();
+        update(&mut machine, AuthUpdate::AddRole { role: "all".into() });
+        for (access, start) in [(Access::ReadWrite, ""), (Access::Read, "\0")] {
+            let permission = Permission::new(access, KeyRange::interval(start, None));
+            let grant = AuthUpdate::GrantPermission { role: "all".into(), permission };
+            run_by(rules, &mut machine, Operation::Auth(Box::new(grant)));
+        }
+        assert_eq!(machine.reader().auth().role("all").unwrap().len(), count);
+    }
 }
 
 #[test]

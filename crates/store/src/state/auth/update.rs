@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_types::{Error, KeyRange, Limits, Permission, ROOT, Refusal as Why};
 
 use super::{Auth, Denial, SigningKey, UserRecord, op::AuthOp, rules::LOWEST_KEY};
-use crate::state::{Refusal, apply::validate};
+use crate::state::{Refusal, Rules, apply::validate};
 
 /// The maximum size of the name of a user or a role.
 const NAME_BYTES_MAX: usize = 256;
@@ -65,6 +65,8 @@ pub enum AuthUpdate {
     },
     /// Sets the signing key, unless there is one. Members propose it themselves.
     OfferSigningKey(SigningKey),
+    /// Replaces the signing key, and voids all tokens.
+    RotateSigningKey(SigningKey),
 }
 
 impl AuthUpdate {
@@ -96,9 +98,14 @@ fn validate_name(name: &str, if_empty: Why) -> Result<(), Error> {
 
 impl Auth {
     /// Returns the operations that carry out an update.
-    pub(crate) fn effects(&self, update: &AuthUpdate) -> Result<Vec<AuthOp>, Refusal> {
+    pub(crate) fn effects(&self, update: &AuthUpdate, rules: Rules) -> Result<Vec<AuthOp>, Refusal> {
         let mut ops = match update {
             AuthUpdate::Enable => self.enable()?,
+            AuthUpdate::RotateSigningKey(key) => {
+                refuse_if(!self.is_enabled, Why::AuthDisabled)?;
+                self.void_tokens(Some(*key))
+            }
+            AuthUpdate::Disable if self.is_enabled && rules >= Rules::V4 => self.void_tokens(None),
             AuthUpdate::Disable if self.is_enabled => vec![AuthOp::SigningKey(None)],
             AuthUpdate::OfferSigningKey(key) if self.is_enabled && self.signing_key.is_none() => {
                 vec![AuthOp::SigningKey(Some(*key))]
@@ -114,7 +121,7 @@ impl Auth {
             AuthUpdate::AddRole { role } => vec![self.add_role(role)?],
             AuthUpdate::DeleteRole { role } => self.delete_role(role)?,
             AuthUpdate::GrantPermission { role, permission } => {
-                vec![self.grant_permission(role, permission)?]
+                vec![self.grant_permission(role, permission, rules)?]
             }
             AuthUpdate::RevokePermission { role, keys } => vec![self.revoke_permission(role, keys)?],
         };
@@ -127,6 +134,15 @@ impl Auth {
         let root = self.user(ROOT).ok_or(refused(Why::RootUserMissing))?;
         refuse_if(!root.roles.contains(ROOT), Why::RootRoleMissing)?;
         Ok(Vec::new())
+    }
+
+    /// Replaces the signing key. Open streams and writes in flight have passed the check of their signature, so
+    /// every user gets a new password version as well.
+    fn void_tokens(&self, new_key: Option<SigningKey>) -> Vec<AuthOp> {
+        let renewed =
+            |user: &UserRecord| UserRecord { password_version: self.revision() + 1, ..user.clone() };
+        let users = self.users().map(|(name, user)| AuthOp::User(name.clone(), Some(renewed(user))));
+        users.chain([AuthOp::SigningKey(new_key)]).collect()
     }
 
     fn add_user(&self, name: &str, password_hash: Option<String>) -> Result<AuthOp, Refusal> {
@@ -178,9 +194,10 @@ impl Auth {
         revocations.chain([Ok(AuthOp::Role(role.to_owned(), None))]).collect()
     }
 
-    fn grant_permission(&self, role: &str, granted: &Permission) -> Result<AuthOp, Refusal> {
+    fn grant_permission(&self, role: &str, granted: &Permission, rules: Rules) -> Result<AuthOp, Refusal> {
         let mut permissions = self.existing_role(role)?;
-        permissions.retain(|other| other.keys != granted.keys);
+        let is_same = if rules >= Rules::V4 { is_same_range } else { KeyRange::eq };
+        permissions.retain(|other| !is_same(&other.keys, &granted.keys));
         // Copied, because a slice would keep its log entry in memory.
         let start = Bytes::copy_from_slice(&granted.keys.start);
         let end = granted.keys.end.as_deref().map(Bytes::copy_from_slice);
@@ -193,9 +210,7 @@ impl Auth {
     fn revoke_permission(&self, role: &str, keys: &KeyRange) -> Result<AuthOp, Refusal> {
         let mut permissions = self.existing_role(role)?;
         let count = permissions.len();
-        // The two APIs spell "from the first key" differently.
-        let start = |keys: &KeyRange| keys.start.clone().max(LOWEST_KEY.into());
-        permissions.retain(|other| start(&other.keys) != start(keys) || other.keys.end != keys.end);
+        permissions.retain(|other| !is_same_range(&other.keys, keys));
         refuse_if(permissions.len() == count, Why::PermissionNotGranted)?;
         Ok(AuthOp::Role(role.to_owned(), Some(permissions)))
     }
@@ -207,6 +222,11 @@ impl Auth {
     fn existing_role(&self, name: &str) -> Result<Vec<Permission>, Refusal> {
         self.role(name).map(<[_]>::to_vec).ok_or(refused(Why::RoleNotFound))
     }
+}
+
+/// Whether two ranges have the same keys. The two APIs spell "from the first key" differently.
+fn is_same_range(one: &KeyRange, other: &KeyRange) -> bool {
+    Ord::max(&*one.start, LOWEST_KEY) == Ord::max(&*other.start, LOWEST_KEY) && one.end == other.end
 }
 
 fn refused(why: Why) -> Refusal {

@@ -12,6 +12,7 @@
 
 pub mod journal;
 pub mod op;
+pub mod owners;
 pub mod stored;
 
 use std::{ops::Range, sync::Arc};
@@ -20,7 +21,7 @@ use bytes::Bytes;
 use quorate_types::{Alarm, LeaseId, NodeId, SESSION_RESPONSES_MAX, SessionSeq};
 use rpds::RedBlackTreeMapSync;
 
-use self::op::LeaseOp;
+use self::{op::LeaseOp, owners::Holdings};
 use super::{
     Applied, Auth, Corruption, Refusal,
     apply::{Abort, claims::Claims},
@@ -33,7 +34,7 @@ const SESSION_BYTES_MAX: u64 = 8 << 20;
 
 /// The limit on stored response bytes across all sessions, which every member keeps in memory. Once the limit
 /// is reached, a session can store only one small response: see [`Leases::check_response`]. With 20,000
-/// sessions, the total stays below 100 MiB.
+/// sessions, the total stays below 100 MiB. Users get more room: see [`Leases::fits_owners_room`].
 const ALL_SESSIONS_BYTES_MAX: u64 = 60 << 20;
 
 /// The total size of stored responses at which large responses are refused, so that they cannot crowd out
@@ -121,6 +122,7 @@ pub struct LeaseTime {
 pub(crate) struct Leases {
     alarms: RedBlackTreeMapSync<(Alarm, NodeId), ()>,
     by_id: RedBlackTreeMapSync<LeaseId, Lease>,
+    by_owner: RedBlackTreeMapSync<u64, Holdings>,
     pub sessions: u64,
     pub response_bytes: u64,
     pub claims: Claims,
@@ -373,13 +375,16 @@ impl Leases {
             LeaseOp::Restored { index } => self.restored_at = *index,
             LeaseOp::SkipIds { total } => self.skipped_ids = *total,
             LeaseOp::Claims { key, claimants } => self.claims.set(key, claimants),
-            LeaseOp::Owner { lease, owner } => {
-                if let Some(lease) = self.by_id.get_mut(lease) {
-                    lease.owner = Some(*owner);
-                }
-            }
+            LeaseOp::Owner { lease, owner } => self.set_owner(*lease, *owner),
             LeaseOp::Auth(op) => Arc::make_mut(&mut self.auth).apply(op),
         }
+    }
+
+    fn set_owner(&mut self, lease: LeaseId, owner: u64) {
+        let Some(lease) = self.by_id.get_mut(&lease) else { return };
+        let (former, held) = (lease.owner.replace(owner), Holdings::of(lease));
+        self.account(former, held, Holdings::default());
+        self.account(Some(owner), Holdings::default(), held);
     }
 
     fn set_idle(&mut self, lease: LeaseId, since_ms: Option<u64>) {
@@ -394,15 +399,18 @@ impl Leases {
             self.sessions -= 1;
             self.response_bytes -= session.bytes;
         }
+        self.account(ended.owner, Holdings::of(ended), Holdings::default());
         self.by_id.remove_mut(&lease);
     }
 
     fn update_session(&mut self, session: LeaseId, update: impl FnOnce(&mut Session)) {
         let Some(lease) = self.by_id.get_mut(&session) else { return };
+        let old = Holdings::of(lease);
         let Some(session) = &mut lease.session else { return };
-        let before = session.bytes;
         update(session);
-        self.response_bytes = self.response_bytes - before + session.bytes;
+        let (owner, new) = (lease.owner, Holdings::of(lease));
+        self.response_bytes = self.response_bytes - old.response_bytes + new.response_bytes;
+        self.account(owner, old, new);
     }
 
     /// Returns the operations that build this table from an empty one. Equal tables return equal lists. The

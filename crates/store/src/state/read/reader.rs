@@ -24,7 +24,10 @@ use crate::state::{
     core::{Core, SharedCore, Walk},
     format::block::{Record, RecordId, RecordReader},
     index::Deleted,
-    leases::{LeaseRecord, LeaseTimes},
+    leases::{
+        LeaseRecord, LeaseTimes,
+        owners::{Holdings, OwnersPage},
+    },
     snapshot::{PinnedSnapshot, SnapshotError},
     times::RevisionTimes,
 };
@@ -290,6 +293,17 @@ impl StateReader {
         let core = self.shared.core();
         let published = core.published.read();
         (published.leases.after(after).take(limit).collect(), published.view())
+    }
+
+    /// Examines `limit` leases with ids above `after`, and returns their owners.
+    pub fn lease_owners(&self, after: LeaseId, limit: usize) -> OwnersPage {
+        let leases = self.shared.core().published.read().leases.clone();
+        leases.owners(after, limit)
+    }
+
+    /// Returns the leases and sessions that the user with this id does not own.
+    pub fn held_by_others(&self, user: u64) -> Holdings {
+        self.shared.core().published.read().leases.held_by_others(user)
     }
 
     /// Returns whether a lease has expired or been revoked, and still has keys to delete.

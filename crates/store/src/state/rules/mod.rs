@@ -16,8 +16,12 @@ pub enum Rules {
     /// The guards of a lease fail from the first step of its end, and a revocation counts the keys of all
     /// steps. The holder that a failed guard reports may be an etcd client. A write may delete and compare
     /// millions of keys, and a large answer is deferred instead of refused. There are users and roles.
-    #[default]
     V3,
+    /// Deleting a user ends its sessions and locks. Each user has room for stored responses. Removing a member
+    /// discards the signing key, and disabling authentication voids the tokens of open streams too. A permission
+    /// replaces the one for the same range, however that is spelled.
+    #[default]
+    V4,
 }
 
 impl Rules {
@@ -27,6 +31,7 @@ impl Rules {
             0 | 1 => Some(Rules::V1),
             2 => Some(Rules::V2),
             3 => Some(Rules::V3),
+            4 => Some(Rules::V4),
             _ => None,
         }
     }

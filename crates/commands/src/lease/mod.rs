@@ -1,4 +1,6 @@
-//! `lease grant`, `revoke`, `keep-alive`, `ttl` and `list`.
+//! `lease grant`, `revoke`, `keep-alive`, `ttl` and `list`. `owners` has what concerns users.
+
+mod owners;
 
 use std::{
     io::{self, Write},
@@ -10,7 +12,8 @@ use std::{
 use bytes::Bytes;
 use quorate_client::api::LeaseApi;
 use quorate_types::{
-    Error, Grant, Granted, Header, KeptAlive, LeaseId, LeaseInfo, LeaseList, LeaseSummary, Revoked,
+    Error, Grant, Granted, Header, KeptAlive, LeaseId, LeaseInfo, LeaseList, LeaseOwner, LeaseSummary,
+    Revoked,
 };
 use tokio::time::{Instant, sleep_until};
 
@@ -34,12 +37,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn run(context: &mut Context<'_>, command: LeaseCommand) -> Result<ExitCode, Failure> {
     match command {
         LeaseCommand::Grant { ttl, id } => grant(context, ttl, id).await,
-        LeaseCommand::Revoke { id } => revoke(context, id).await,
+        LeaseCommand::Revoke { id: Some(id), .. } => revoke(context, id).await,
+        LeaseCommand::Revoke { owner, .. } => {
+            owners::revoke(context, owner.map_or(LeaseOwner::DeletedUser, LeaseOwner::User)).await
+        }
         LeaseCommand::KeepAlive { id, once } => keep_alive(context, id, once).await,
         LeaseCommand::Ttl { id, keys, after } => {
             ttl(context, id, keys.then(|| after.into_vec().into())).await
         }
         LeaseCommand::List => list(context).await,
+        LeaseCommand::Owners => owners::count(context).await,
     }
 }
 
@@ -142,10 +149,15 @@ fn note_if_truncated(LeaseInfo { keys, key_count, more, .. }: &LeaseInfo) {
 
 async fn list(context: &mut Context<'_>) -> Result<ExitCode, Failure> {
     let (header, leases) = list_all(context).await?;
+    let owners = owners::visible(context).await?;
     if context.global.output == OutputForm::Json {
+        let leases = leases.into_iter().map(|lease| (lease, owners.get(&lease.id))).collect();
         output::json(context.out, &list_object::<LeaseSummaryObject, _>(header, "leases", leases))?;
     } else {
-        context.print_rows(&["LEASE", "TTL", "KIND", "KEYS"], leases.iter().map(row))?;
+        let head = ["LEASE", "TTL", "KIND", "KEYS", "OWNER"];
+        let columns = head.len() - usize::from(owners.is_empty());
+        let rows = leases.iter().map(|lease| row(lease, owners.get(&lease.id))[..columns].to_vec());
+        context.print_rows(&head[..columns], rows)?;
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -165,7 +177,13 @@ async fn list_all(context: &Context<'_>) -> Result<(Header, Vec<LeaseSummary>), 
     }
 }
 
-fn row(lease: &LeaseSummary) -> Vec<String> {
+fn row(lease: &LeaseSummary, owner: Option<&LeaseOwner>) -> Vec<String> {
     let kind = if lease.session { "session" } else { "lease" };
-    vec![lease.id.to_string(), format!("{:?}", lease.ttl), kind.to_owned(), lease.key_count.to_string()]
+    vec![
+        lease.id.to_string(),
+        format!("{:?}", lease.ttl),
+        kind.to_owned(),
+        lease.key_count.to_string(),
+        owners::shown(owner),
+    ]
 }
