@@ -9,18 +9,25 @@ use std::{
     time::SystemTime,
 };
 
-use quorate_store::state::{Applied, Command, Outcome};
-use quorate_types::{Error, MemberChange, NewMember, NodeId, Refusal};
+use quorate_store::state::{Applied, Command, EtcdTxn, Operation, Outcome};
+use quorate_types::{Error, MemberChange, NewMember, NodeId, Refusal, TxnResult};
 use serde::Serialize;
 use serde_json::{Map, Value};
 
-use super::{AuditLog, flood::Sender, subject};
+use super::{
+    AuditLog,
+    flood::Sender,
+    subject,
+    writes::{self, LISTED_BYTES_MAX, Writes},
+};
 
 /// Names, methods and keys are cut to this many bytes, because clients choose them.
 pub(super) const TEXT_BYTES_MAX: usize = 256;
 
 const OK: &str = "ok";
 const UNKNOWN: &str = "unknown";
+/// The outcome of a request that got the stored answer to an earlier one. It may differ from that request.
+const REPLAYED: &str = "replayed";
 
 /// The kind of a line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -53,6 +60,10 @@ pub struct Line {
     request_id: String,
     outcome: &'static str,
     details: Map<String, Value>,
+    /// The operations of a write, until its keys are listed in `details`.
+    writes: Option<EtcdTxn>,
+    /// False if the call has changed nothing, or is going to be refused.
+    may_have_changed: bool,
     /// Whether the line is left out if the call has another.
     is_fallback: bool,
     /// Whether the call was refused, which gets a line of its own.
@@ -94,6 +105,8 @@ impl AuditedCall {
             request_id: request_id.to_owned(),
             outcome: UNKNOWN,
             details: Map::new(),
+            writes: None,
+            may_have_changed: true,
             is_fallback: false,
             is_superseded: false,
         })
@@ -101,9 +114,16 @@ impl AuditedCall {
 
     /// Begins the line about a command, if it gets one.
     pub fn command(self: &Arc<Self>, command: &Command) -> Option<Box<Line>> {
-        let (event, details) = subject::of(&command.op, self.log.logs_writes)?;
+        let (event, details, writes) = match (subject::administration(&command.op), &command.op) {
+            (Some(details), _) => (Event::Admin, details, None),
+            _ if !self.log.logs_writes => return None,
+            (None, Operation::Revoke(lease)) => {
+                (Event::Write, Map::from_iter([("revokes".to_owned(), lease.to_string().into())]), None)
+            }
+            (None, op) => (Event::Write, Map::new(), Some(writes::of(op)?)),
+        };
         let mut line = self.line(event, command.caller.name(), &command.request_id);
-        line.details = details;
+        (line.details, line.writes) = (details, writes);
         Some(line)
     }
 
@@ -126,6 +146,21 @@ impl AuditedCall {
         {
             line.add("peer_addr", cut(peer_addr));
         }
+        line
+    }
+
+    /// Begins the line about a member that joins through the peer port, or announces new addresses there.
+    pub fn join(
+        log: &Arc<AuditLog>,
+        id: NodeId,
+        member: &NewMember,
+        is_new: bool,
+        request_id: &str,
+    ) -> Box<Line> {
+        let mut line = AuditedCall::new(log, "join", None).line(Event::Admin, None, request_id);
+        line.add("change", if is_new { "add_member" } else { "update_member" });
+        line.add("of_member", id);
+        line.add("peer_addr", cut(&member.peer_addr));
         line
     }
 
@@ -160,16 +195,53 @@ impl Line {
         };
     }
 
+    /// Says whether the command can be applied. If it cannot, hanging up does not exempt its line from the limit.
+    pub fn set_may_be_applied(&mut self, may_be_applied: bool) {
+        self.may_have_changed = may_be_applied;
+    }
+
     /// Sets the outcome of a command.
     pub fn applied(&mut self, proposed: &Result<Applied, Error>) {
-        match proposed {
-            Ok(Applied { outcome: Outcome::Refused(refusal), .. }) => {
-                return self.ended::<()>(&Err(refusal.clone().into()));
-            }
-            Ok(applied) => self.add("revision", applied.revision.to_string()),
-            Err(_) => {}
+        let Ok(Applied { outcome, revision, deduplicated, .. }) = proposed else {
+            return self.ended(proposed);
+        };
+        if let Outcome::Refused(refusal) = outcome {
+            return self.ended::<()>(&Err(refusal.clone().into()));
         }
-        self.ended(proposed);
+        self.add("revision", revision.to_string());
+        self.outcome = if *deduplicated { REPLAYED } else { OK };
+        self.may_have_changed = match outcome {
+            _ if *deduplicated => false,
+            Outcome::Txn(result) | Outcome::Deferred(result) => self.list_writes(Some(result)),
+            Outcome::Delete(result) => result.deleted > 0,
+            _ => true,
+        };
+    }
+
+    /// Adds the keys of a write to the details, and returns whether there are any. While the buffer is filling up,
+    /// only the first key is listed, so that long lines cannot crowd out others.
+    fn list_writes(&mut self, result: Option<&TxnResult>) -> bool {
+        let Some(txn) = self.writes.take() else { return true };
+        let bytes_max = if self.call.log.saturation() < 0.25 { LISTED_BYTES_MAX } else { 1 };
+        let writes = Writes::list(&txn, result, bytes_max);
+        let has_keys = !writes.is_empty();
+        writes.add_to(&mut self.details);
+        has_keys
+    }
+
+    /// Cuts the names of a failed call at their colon. Users of etcdctl write `name:password`, which a client may send
+    /// as the name.
+    fn hide_passwords(&mut self) {
+        let name = match self.details.get_mut("of_user") {
+            Some(Value::String(name)) if self.outcome != UNKNOWN => Some(name),
+            _ => self.user.as_mut().filter(|_| self.event == Event::Login),
+        };
+        if self.outcome != OK
+            && let Some(name) = name
+            && let Some(colon) = name.find(':')
+        {
+            name.replace_range(colon + 1.., "…");
+        }
     }
 
     /// Sets the outcome of a call whose error is not known.
@@ -180,7 +252,7 @@ impl Line {
     /// Returns whom the line counts against, or `None` if it must be written because something may have changed.
     fn sender(&self) -> Option<Sender> {
         let user = match (self.event, self.outcome) {
-            (Event::Admin | Event::Write, OK | UNKNOWN) => return None,
+            (Event::Admin | Event::Write, OK | UNKNOWN) if self.may_have_changed => return None,
             (Event::Login, outcome) if outcome != OK => None,
             _ => self.user.clone(),
         };
@@ -190,14 +262,8 @@ impl Line {
 
 impl Drop for Line {
     fn drop(&mut self) {
-        // Users of etcdctl write `name:password`, which a client may send as the name.
-        if self.event == Event::Login
-            && self.outcome != OK
-            && let Some(name) = &mut self.user
-            && let Some(colon) = name.find(':')
-        {
-            name.replace_range(colon + 1.., "…");
-        }
+        self.hide_passwords();
+        self.list_writes(None);
         let AuditedCall { log, method, address, has_line } = &*self.call;
         let is_redundant = self.is_superseded || (has_line.swap(true, Relaxed) && self.is_fallback);
         if is_redundant || self.sender().is_some_and(|sender| !log.allows(sender)) {

@@ -1,8 +1,8 @@
 //! The audit log: one line of JSON for each login, refused call and administrative call, and optionally each write.
 //!
 //! Calls only add to a buffer, which a thread empties into the file, so a slow or full disk delays none of them.
-//! `line` has the format, `subject` describes commands, `flood` keeps one client from filling the disk, and `file`
-//! follows a rotation.
+//! `line` has the format, `subject` and `writes` describe commands, `flood` keeps one client from filling the disk, and
+//! `file` follows a rotation.
 
 mod file;
 mod flood;
@@ -10,6 +10,7 @@ mod line;
 mod subject;
 #[cfg(test)]
 mod tests;
+mod writes;
 
 use std::{io, mem, path::Path, sync::Arc, thread, time::Duration};
 

@@ -19,6 +19,7 @@ use tracing::debug;
 
 use super::{Inner, Node, Origin, admission::Permit, call::Call, leader::Leader};
 use crate::{
+    audit::Line,
     raft::{
         codec::{caller_bytes, log_id},
         space::{InFlight, Purpose},
@@ -85,7 +86,10 @@ impl Node {
             Command { request_id: call.request_id.clone(), session, guards, caller: self.caller.clone(), op };
         state::validate_command(&command, self.limits())?;
         call.permit = Some(node.admission.write(&call)?);
-        let line = self.audited.as_ref().and_then(|audited| audited.command(&command));
+        let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
+        if let Some(line) = &mut line {
+            Box::pin(self.foresee_refusal(line, &command, &call)).await?;
+        }
         let began = Instant::now();
         let pending = node.measures.begin_proposal();
         let proposed = node.propose(command, &call).await;
@@ -116,6 +120,21 @@ impl Node {
         let own = node.header(call.request_id, &node.state.view());
         let header = Header { revision, applied_index: log_index, ..own };
         Ok(WriteAnswer { header, result, write: WriteEvidence { log_index, log_term, deduplicated } })
+    }
+
+    /// Tells the audit log whether the caller may run a command. A forbidden command is proposed all the same, because
+    /// it may be a retry that must get its stored answer.
+    async fn foresee_refusal(&self, line: &mut Line, command: &Command, call: &Call) -> Result<(), Error> {
+        if self.check(Need::Run(command)).is_ok() {
+            return Ok(());
+        }
+        line.set_may_be_applied(false);
+        let caught_up = self.inner.catch_up_with_leader(call).await;
+        match caught_up {
+            Ok(()) => line.set_may_be_applied(self.check(Need::Run(command)).is_ok()),
+            Err(_) => line.ended(&caught_up),
+        }
+        caught_up
     }
 }
 

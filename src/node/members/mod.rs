@@ -187,7 +187,12 @@ impl Inner {
                 self.check_versions(false).await?;
             }
             info!(id, change = ?plan.change, "a member is joining or announcing its addresses");
-            self.execute_plan(plan, &self.begin_internal(JOIN_TIMEOUT)).await?;
+            let call = self.begin_internal(JOIN_TIMEOUT);
+            let audit = |log| AuditedCall::join(log, id, &member, member_id == 0, &call.request_id);
+            let mut line = self.audit_log.as_ref().map(audit);
+            let changed = self.execute_plan(plan, &call).await;
+            line.iter_mut().for_each(|line| line.ended(&changed));
+            changed?;
         }
         Ok(JoinReply { cluster_id: self.cluster_id, member_id: id, ..JoinReply::default() })
     }

@@ -2,10 +2,15 @@
 
 use std::fs;
 
-use quorate::testing::Cluster;
+use futures::future::join_all;
+use quorate::{Config, Node, testing::Cluster};
 use serde_json::{Value, json};
 
-use super::fixture::{Fixture, key};
+use super::{
+    fixture::{Fixture, key},
+    wire::Caller,
+};
+use crate::support::{SOON, eventually, ports};
 
 /// Makes one call of each kind, and returns the lines that follow those of the fixture.
 async fn lines(audit_writes: bool) -> Vec<Value> {
@@ -57,6 +62,86 @@ async fn logins_refusals_and_administration_get_one_line_each_and_writes_on_requ
     assert_eq!(["change", "of_user", "role"].map(|field| &all[6][field]), ["grant_role", "ann", "bob"]);
     expected.remove(3);
     assert_eq!(lines(false).await.iter().map(summary).collect::<Vec<_>>(), expected);
+}
+
+/// Returns the lines that `calls` cause for Ann, with writes audited.
+async fn lines_of_ann(calls: impl AsyncFnOnce(&Caller)) -> Vec<Value> {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit.log");
+    let mut fixture =
+        Fixture::start_with(|config| (config.audit_log, config.audit_writes) = (path.clone(), true)).await;
+    calls(&fixture.ann).await;
+    fixture.cluster.stop(1).await.unwrap();
+    let text = fs::read_to_string(path).unwrap();
+    assert!(text.lines().all(|line| line.len() < 24 << 10));
+    let lines = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    lines.filter(|line| line["user"] == "ann" && line["event"] != "login").collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reused_sequence_number_forges_no_line_and_floods_nothing() {
+    let lines = lines_of_ann(async |ann| {
+        let session =
+            ann.call("Session.Open", json!({ "ttl_ms": 600_000 })).await.served()["session_id"].take();
+        let first = json!({ "session": { "session_id": session, "seq": 1 } });
+        ann.call("Kv.Put", json!({ "key": "ann/a", "write_options": first })).await.served();
+        ann.call("Auth.Change", json!({ "set_enabled": false, "write_options": first })).await;
+        for _ in 0..30 {
+            join_all((0..10).map(|_| ann.call("Kv.Put", json!({ "key": "bob/a", "write_options": first }))))
+                .await;
+        }
+    });
+    let (suppressed, written): (Vec<_>, Vec<_>) =
+        lines.await.into_iter().partition(|line| line["event"] == "suppressed");
+    assert_eq!((&written[0]["outcome"], &written[1]["change"]), (&json!("ok"), &json!("disable")));
+    assert!(written[1..].iter().all(|line| line["outcome"] == "replayed") && !suppressed.is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_transaction_hides_neither_its_line_nor_its_key() {
+    let lines = lines_of_ann(async |ann| {
+        let put = |number| json!({ "request_put": key(&format!("ann/{number}{}", "\u{1}".repeat(250))) });
+        let (many, real) = (Vec::from_iter((0..120).map(put)), json!({ "request_put": key("ann/real") }));
+        let exists = json!({ "key": "ann/none", "result": "GREATER", "version": 0 });
+        let no_effect = json!({ "request_delete_range": key("ann/none") });
+        ann.call("KV.Txn", json!({ "compare": [exists], "success": many, "failure": [no_effect, real] }))
+            .await
+            .served();
+        ann.call("KV.Txn", json!({ "success": many })).await.served();
+    });
+    let [padded, large] = &lines.await[..] else { panic!("each write has one line") };
+    assert_eq!((&padded["puts"], &padded["deletes"]), (&json!(["ann/real"]), &json!([])));
+    assert_eq!(large["omitted"], 120 - large["puts"].as_array().unwrap().len());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_joins_leaves_a_line() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit.log");
+    let first = Config {
+        advertise_peer: ports::free_addr(),
+        audit_log: path.clone(),
+        ..Config::standalone(dir.path().join("1"))
+    };
+    let (join, advertise_peer) = (vec![first.advertise_peer.clone()], ports::free_addr());
+    let second = Config {
+        join,
+        advertise_peer: advertise_peer.clone(),
+        data_dir: dir.path().join("2"),
+        ..Config::default()
+    };
+    let members = [Node::start(first).await.unwrap(), Node::start(second).await.unwrap()];
+    let line = eventually("the line is written", SOON, async || {
+        let text = fs::read_to_string(&path).unwrap();
+        let mut lines = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        lines.find(|line| line["of_member"] == 2 && line["outcome"] == "ok").ok_or(text.clone())
+    })
+    .await;
+    assert_eq!(
+        ["change", "outcome", "peer_addr"].map(|field| &line[field]),
+        ["add_member", "ok", &advertise_peer]
+    );
+    join_all(members.iter().map(Node::shutdown)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

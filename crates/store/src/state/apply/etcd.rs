@@ -109,7 +109,7 @@ impl EtcdTxn {
     }
 
     /// Returns the compares and operations of a put, a delete or a transaction in one form, for inspection.
-    pub(crate) fn of(op: &Operation) -> Option<EtcdTxn> {
+    pub fn of(op: &Operation) -> Option<EtcdTxn> {
         match op {
             Operation::Put(put) => Some(EtcdTxn::only((&Op::Put(put.clone())).into())),
             Operation::Delete(delete) => Some(EtcdTxn::only(EtcdOp::Delete(delete.clone()))),
