@@ -81,6 +81,27 @@ async fn every_workload_is_measured_without_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_number_of_locks_is_reported_and_limited_to_that_of_the_clients() {
+    let cluster = Cluster::three().await;
+    assert_eq!(bench(&cluster, &["lock", "--locks", "4"]).json()["locks"], 4);
+    let text = cluster.cli(&[
+        "bench",
+        "lock",
+        "--locks",
+        "2",
+        "--clients",
+        "4",
+        "--duration",
+        "1s",
+        "--warmup",
+        "0s",
+    ]);
+    assert!(text.stdout.starts_with("lock, 2 locks, 4 clients"), "{text:?}");
+    let refused = cluster.cli(&["bench", "lock", "--locks", "5", "--clients", "4"]).expect(2);
+    assert!(refused.stderr.contains("--locks 5 is more than --clients 4"), "{refused:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn errors_are_counted_and_do_not_stop_the_run() {
     let mut cluster = Cluster::three().await;
     let leader = cluster.leader().await;

@@ -218,6 +218,9 @@ impl Options {
             "--rate does not apply to the lock workload: each client takes the lock when it is free".into()
         } else if workload != Workload::Lock && self.data.locks != 1 {
             format!("--locks does not apply to the {workload} workload")
+        } else if self.data.locks > self.load.clients {
+            let (locks, clients) = (self.data.locks, self.load.clients);
+            format!("--locks {locks} is more than --clients {clients}: each lock needs a client")
         } else if workload == Workload::Lock && self.driver == Driver::Plain {
             "the lock workload needs the Rust client or --etcd: omit --plain".into()
         } else if matches!(self.driver, Driver::Plain | Driver::Etcd)

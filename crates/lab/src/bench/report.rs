@@ -27,6 +27,9 @@ pub struct Report {
     pub duration_s: f64,
     /// The number of keys.
     pub keys: u64,
+    /// The number of locks. Only the report for `lock` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locks: Option<u32>,
     /// The size of a value in bytes.
     pub value_bytes: usize,
     /// The distribution of the keys: `uniform` or `zipf`.
@@ -105,6 +108,7 @@ impl Report {
             connections: shared.options.connections(),
             duration_s: load.duration.as_secs_f64(),
             keys: data.keys,
+            locks: (*workload == Workload::Lock).then_some(data.locks),
             value_bytes: data.value_bytes,
             distribution: data.distribution.name(),
             consistency: is_read.then(|| level_name(*driver, consistency.level.name())),

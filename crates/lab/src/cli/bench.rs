@@ -194,7 +194,7 @@ pub(super) async fn bench(
         false => None,
     };
     if let Some(mut page) = page {
-        let title = format!("quorate bench {}, {} clients", report.workload, report.clients);
+        let title = format!("quorate bench {}", load_of(&report));
         let mut runs = vec![("cluster", &report)];
         runs.extend(baseline.iter().map(|baseline| ("no-op server", &baseline.noop)));
         let ratio = baseline.as_ref().map(|baseline| &baseline.ratios);
@@ -285,11 +285,21 @@ fn print(report: &Report, baseline: Option<&Baseline>, out: &mut dyn Write) -> i
             row.into_iter().for_each(|row| row.push(format_number(*ratio, "")));
         }
     }
-    let Report { workload, clients, connections, driver, pipeline, .. } = report;
+    let Report { connections, driver, pipeline, .. } = report;
     let streams = if *pipeline { ", pipelined" } else { "" };
-    writeln!(out, "{workload}, {clients} clients on {connections} connections, driver {driver}{streams}")?;
+    writeln!(out, "{} on {connections} connections, driver {driver}{streams}", load_of(report))?;
     let head = if baseline.is_some() { &["", "CLUSTER", "NO-OP", "RATIO"][..] } else { &["", "RUN"][..] };
     writeln!(out, "{}", output::table(head, rows.into_iter()))
+}
+
+/// Describes the load for a heading: `lock, 8 locks, 64 clients`.
+fn load_of(report: &Report) -> String {
+    let Report { workload, clients, locks, .. } = report;
+    match locks {
+        None => format!("{workload}, {clients} clients"),
+        Some(1) => format!("{workload}, 1 lock, {clients} clients"),
+        Some(locks) => format!("{workload}, {locks} locks, {clients} clients"),
+    }
 }
 
 /// Returns the rows of the table: a name, and one cell for each run.

@@ -56,7 +56,7 @@ impl Shared {
             pace: Pace::new(window, options.load.rate),
             recorder: Recorder::new(window),
             keys,
-            locks: lock::Lock::several(options.data.locks.min(options.load.clients)),
+            locks: lock::Lock::several(options.data.locks),
             options,
             next_key: AtomicU64::new(0),
         }
