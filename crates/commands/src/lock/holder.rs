@@ -92,7 +92,7 @@ impl<'a> Holder<'a, '_> {
         loop {
             let guard = match self.request().acquire().await {
                 Ok(guard) => guard,
-                Err(missed) => return self.report(missed),
+                Err(missed) => return self.report(missed).await,
             };
             let failure = match self.hold(guard).await? {
                 End::Finished(code) => return Ok(code),
@@ -112,15 +112,15 @@ impl<'a> Holder<'a, '_> {
         self.service.endpoint.is_some()
     }
 
-    /// A job that another host is running is no failure.
-    fn busy_exit_code(&self) -> Option<u8> {
-        self.args.busy_exit_code.or(self.turn.as_ref().map(|_| 0))
+    /// Whether the exit code can say that another client has the lock, which the caller may take as a success.
+    fn confirms_busy(&self) -> bool {
+        self.args.busy_exit_code.is_some() || self.turn.is_some()
     }
 
     fn request(&mut self) -> Request<'_, 'a> {
         Request {
             outlasts_outages: self.campaigns_again(),
-            confirms_busy: self.busy_exit_code().is_some(),
+            confirms_busy: self.confirms_busy(),
             client: &self.context.client,
             options: &self.options,
             signals: &mut self.signals,
@@ -129,24 +129,27 @@ impl<'a> Holder<'a, '_> {
     }
 
     /// Says why the lock was not acquired, and returns the exit code.
-    fn report(&self, missed: Missed) -> Result<ExitCode, Failure> {
-        match (missed, self.busy_exit_code()) {
+    async fn report(&self, missed: Missed) -> Result<ExitCode, Failure> {
+        let busy_code = self.args.busy_exit_code.map(ExitCode::from);
+        match (missed, &self.turn) {
             (Missed::Failed(failure), _) => Err(failure),
             (Missed::Interrupted(signal), _) => {
                 note(format_args!("interrupted by {signal} while waiting for the lock"));
                 // A signal is the regular way to stop a standby.
                 Ok(success_if(self.campaigns_again()))
             }
-            // An outage must not pass for a busy lock, which the caller may take as a success.
-            (Missed::Unanswered, Some(_)) => {
+            // An outage must not pass for a busy lock.
+            (Missed::Unanswered, _) if self.confirms_busy() => {
                 Err(Error::deadline("the cluster to say whether the lock is free").into())
             }
-            (Missed::Busy | Missed::Unanswered, code) => {
-                note(match self.turn {
-                    Some(_) => "skipped: another host is running the command",
-                    None => "timed out waiting for the lock",
-                });
-                Ok(code.map_or(ExitCode::FAILURE, ExitCode::from))
+            (Missed::Busy, Some(turn)) => {
+                let is_covered =
+                    last_run::report_busy(&self.context.client, &self.options.name, turn).await?;
+                Ok(busy_code.unwrap_or(success_if(is_covered)))
+            }
+            (Missed::Busy | Missed::Unanswered, _) => {
+                note("timed out waiting for the lock");
+                Ok(busy_code.unwrap_or(ExitCode::FAILURE))
             }
         }
     }
@@ -223,6 +226,9 @@ impl<'a> Holder<'a, '_> {
                 );
                 return Err(Failure::new(3, why));
             }
+        }
+        if matches!(exit, Ok(Exit::Interrupted(0))) {
+            note("the command was interrupted, so it has not succeeded in this period and will run again");
         }
         exit
     }

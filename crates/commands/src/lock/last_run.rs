@@ -1,14 +1,27 @@
 //! Describes the last run of a command with `--once-per`.
 
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
-use quorate_client::recipes::once::{LastRun, RunState};
+use bytes::Bytes;
+use quorate_client::{
+    Client,
+    recipes::{
+        lock::inspect,
+        once::{Due, LastRun, RunState, Turn},
+    },
+};
+use quorate_types::{CallOptions, Error};
 use serde::Serialize;
+use tokio::time::sleep;
 
 use crate::{
     note,
     output::{self, BytesField},
 };
+
+/// A runner records its start just after it gets the lock. A holder without a record after this many reads is no runner.
+const RECORD_READS_MAX: u32 = 20;
+const RECORD_READ_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The field `last_run` of `lock inspect`.
 #[derive(Serialize)]
@@ -48,6 +61,27 @@ pub(super) fn line(run: &LastRun, is_held: bool) -> String {
 
 pub(super) fn report_skip(run: &LastRun) {
     note(format_args!("skipped: the command has already succeeded in this period ({})", line(run, false)));
+}
+
+/// Says why the lock was busy. Returns whether another host is running the command, or has succeeded.
+pub(super) async fn report_busy(client: &Client, name: &Bytes, turn: &Turn) -> Result<bool, Error> {
+    let queue = inspect(client, name, CallOptions::default()).await?.entries;
+    let holder = queue.first().map(|holder| holder.kv.create_revision);
+    for _ in 0..RECORD_READS_MAX {
+        match turn.is_due(client).await? {
+            Due::No(run) => {
+                report_skip(&run);
+                return Ok(true);
+            }
+            Due::Yes(Some(run)) if holder.is_some_and(|token| run.token >= token) => {
+                note("skipped: another host is running the command");
+                return Ok(true);
+            }
+            Due::Yes(_) => sleep(RECORD_READ_INTERVAL).await,
+        }
+    }
+    note("timed out waiting for the lock; the command is still due, and no host is running it");
+    Ok(false)
 }
 
 fn state(run: &LastRun, is_held: bool) -> String {

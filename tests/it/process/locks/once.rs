@@ -17,6 +17,7 @@ use super::{
 use crate::support::{
     cli::finish,
     cluster::{Cluster, signal},
+    load::connect,
 };
 
 /// No period of this length ends while a test runs.
@@ -57,6 +58,36 @@ async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted()
         signal(runner.0.id(), sent);
         jobs.run(&ONCE, "exit 7").expect(7);
     }
+}
+
+#[tokio::test]
+async fn a_plain_holder_is_not_taken_for_a_runner() {
+    let jobs = Jobs::new().await;
+    jobs.run(&ONCE, "exit 7").expect(7);
+    let _held =
+        connect(&jobs.cluster).lock("job").ttl(Duration::from_secs(600)).await.expect("the lock is free");
+    for (options, code) in [(&["--wait", "0s"][..], 1), (&["--wait", "0s", "--busy-exit-code", "9"], 9)] {
+        let late = jobs.run(&[&ONCE, options].concat(), "true").expect(code);
+        assert!(late.stderr.contains("still due, and no host is running it"), "{late:?}");
+    }
+}
+
+#[tokio::test]
+async fn hosts_that_start_together_and_do_not_wait_all_succeed() {
+    let jobs = Jobs::new().await;
+    let arguments = jobs.arguments(&[&ONCE[..], &["--wait", "0s"]].concat(), r#"echo ran >> "$0""#);
+    let hosts =
+        [(); 5].map(|()| Started(quorate(&jobs.cluster, &arguments).spawn().expect("the program starts")));
+    assert_eq!(hosts.map(|mut host| host.0.wait().expect("an exit status").code()), [Some(0); 5]);
+    assert_eq!(jobs.written(), "ran\n");
+}
+
+#[tokio::test]
+async fn an_interrupted_job_that_exits_with_0_is_said_to_run_again() {
+    let jobs = Jobs::new().await;
+    let done = jobs.run(&ONCE, "trap 'exit 0' TERM; kill $PPID; while :; do sleep 0.05; done").expect(0);
+    assert!(done.stderr.contains("will run again"), "{done:?}");
+    jobs.run(&ONCE, "exit 7").expect(7);
 }
 
 #[tokio::test]
