@@ -12,12 +12,15 @@ use quorate_types::{
 };
 use tokio::task::coop::consume_budget;
 
-#[doc(hidden)]
-pub use super::entry::{CleanUp, EntryClaim};
 pub use super::waiter::Waiter;
 use super::{
     entry,
     queue::{self, Query, Queue},
+};
+#[doc(hidden)]
+pub use super::{
+    entry::{CleanUp, EntryClaim},
+    tenure::entry_deleted,
 };
 use crate::api::Api;
 

@@ -103,48 +103,48 @@ impl<A: Api> Tenure<A> {
         tokio::select! {
             biased;
             () = self.lease.lost.cancelled() => None,
-            () = self.entry_deleted() => {
+            () = entry_deleted(self.api(), &self.guard, self.lease.ttl) => {
                 self.lease.lost.cancel();
                 None
             }
             output = checked => output,
         }
     }
+}
 
-    /// Resolves when the leader's entry is gone. If an operator deletes it, the lease stays alive, so the
-    /// keep-alives would never report the loss.
-    ///
-    /// A watch on a partitioned member stays silent, so the entry is also read once per time to live. Errors
-    /// are ignored, because the lease's deadline covers an outage.
-    async fn entry_deleted(&self) {
-        loop {
-            let next_read = Instant::now() + self.lease.ttl;
-            match timeout_at(next_read, self.watch_entry()).await {
-                Ok(Ok(())) => return,
-                Ok(Err(error)) if error == Error::user_deleted() => return,
-                // The watch must resume soon, for example once a new password has arrived.
-                Ok(Err(_)) => sleep_until(next_read.min(Instant::now() + REWATCH_PAUSE)).await,
-                Err(_) => {}
-            }
+/// Resolves when a holder's entry is gone. If an operator deletes it, the lease stays alive, so the
+/// keep-alives would never report the loss.
+///
+/// A watch on a partitioned member stays silent, so the entry is also read once per time to live. Errors
+/// are ignored, because the lease's deadline covers an outage.
+pub async fn entry_deleted<A: Api>(api: &A, guard: &Guard, ttl: Duration) {
+    loop {
+        let next_read = Instant::now() + ttl;
+        match timeout_at(next_read, watch_entry(api, guard)).await {
+            Ok(Ok(())) => return,
+            Ok(Err(error)) if error == Error::user_deleted() => return,
+            // The watch must resume soon, for example once a new password has arrived.
+            Ok(Err(_)) => sleep_until(next_read.min(Instant::now() + REWATCH_PAUSE)).await,
+            Err(_) => {}
         }
     }
+}
 
-    async fn watch_entry(&self) -> Result<(), Error> {
-        let (api, key) = (&self.lease.api, KeyRange::key(self.guard.owner_key.clone()));
-        let range = Range { keys_only: true, ..Range::new(key.clone()) };
-        let answer = api.range_with(range, Consistency::default(), CallOptions::default()).await?;
-        if !answer.result.kvs.iter().any(|entry| entry.create_revision == self.token()) {
+async fn watch_entry<A: Api>(api: &A, guard: &Guard) -> Result<(), Error> {
+    let key = KeyRange::key(guard.owner_key.clone());
+    let range = Range { keys_only: true, ..Range::new(key.clone()) };
+    let answer = api.range_with(range, Consistency::default(), CallOptions::default()).await?;
+    if !answer.result.kvs.iter().any(|entry| entry.create_revision == guard.fencing_token) {
+        return Ok(());
+    }
+    let deletions = Watch { start_revision: answer.header.revision + 1, no_put: true, ..Watch::new(key) };
+    let mut updates = api.watch_with(deletions).await?;
+    while let Some(update) = updates.try_next().await? {
+        if matches!(update, WatchUpdate::Events { events, .. } if !events.is_empty()) {
             return Ok(());
         }
-        let deletions = Watch { start_revision: answer.header.revision + 1, no_put: true, ..Watch::new(key) };
-        let mut updates = api.watch_with(deletions).await?;
-        while let Some(update) = updates.try_next().await? {
-            if matches!(update, WatchUpdate::Events { events, .. } if !events.is_empty()) {
-                return Ok(());
-            }
-        }
-        pending().await
     }
+    pending().await
 }
 
 impl<A: Api> From<&Tenure<A>> for Guard {

@@ -244,7 +244,7 @@ impl<'a> Holder<'a, '_> {
                 () = self.service.unhealthy(guard) => Interruption::Unhealthy,
             }
         };
-        job::run_locked(self.args, self.context.global.output, guard, &mut self.signals, monitor).await
+        job::run_locked(self.args, &self.context.global, guard, &mut self.signals, monitor).await
     }
 
     async fn release(&mut self, guard: LockGuard<Client>) -> Result<(), Error> {

@@ -17,6 +17,11 @@ use crate::support::{SOON, cli, cluster::signal, eventually};
 /// Like `su - USER -c`: a step in another session and with another environment, whose parent passes no signal on.
 const IN_OWN_SESSION: &str = r#"setsid -fw env -i sh -c 'echo $$ > "$0"; exec sleep 600' "$0"; true"#;
 
+const IGNORES_SIGTERM: &str = r#"trap '' TERM; echo $$ > "$0"; exec sleep 600"#;
+
+/// No timer ends the command of this lock during a test.
+const PATIENT: [&str; 6] = ["lock", "job", "--ttl", "1h", "--kill-after", "1h"];
+
 struct Holder {
     process: Started,
     notes: BufReader<ChildStderr>,
@@ -43,6 +48,11 @@ impl Holder {
     fn says(&mut self, text: &str) {
         let found = (&mut self.notes).lines().map_while(Result::ok).any(|note| note.contains(text));
         assert!(found, "quorate did not say {text:?}");
+    }
+
+    async fn job_ends(&self) {
+        let has_ended = async || if is_running(self.job) { Err("it runs".into()) } else { Ok(()) };
+        eventually("the job ends", SOON, has_ended).await;
     }
 
     fn exit_code(&mut self) -> Option<i32> {
@@ -93,14 +103,37 @@ async fn a_lock_that_is_broken_ends_the_command_long_before_the_next_renewal() {
     {
         let mut holder = Holder::start(&jobs, &[command, &["--ttl", "1h"]].concat(), IN_OWN_SESSION).await;
         break_lock(&jobs, by_lease);
-        eventually(
-            "the job ends",
-            SOON,
-            async || if is_running(holder.job) { Err("it runs".into()) } else { Ok(()) },
-        )
-        .await;
+        holder.job_ends().await;
         assert_eq!(holder.exit_code(), Some(3));
     }
+}
+
+#[tokio::test]
+async fn a_broken_lock_ends_the_command_of_a_holder_that_is_killed_or_stopped() {
+    let jobs = Jobs::new().await;
+    for sent in [Signal::KILL, Signal::STOP] {
+        let mut holder = Holder::start(&jobs, &PATIENT, IGNORES_SIGTERM).await;
+        holder.signal(sent);
+        break_lock(&jobs, true);
+        holder.job_ends().await;
+        holder.says("sent SIGKILL to the command: the lock is lost");
+    }
+}
+
+#[tokio::test]
+async fn the_supervisor_watches_the_lock_with_the_credentials_of_the_holder() {
+    let jobs = Jobs::new().await;
+    let mut add_root = quorate(&jobs.cluster, &["user", "add", "root", "--role", "root"]);
+    add_root.env("QUORATE_NEW_PASSWORD", "open sesame");
+    cli::finish(add_root).expect(0);
+    jobs.cluster.cli(&["auth", "enable"]).expect(0);
+    let root = "root:open sesame";
+    let mut command = quorate(&jobs.cluster, &jobs.arguments(&PATIENT, IGNORES_SIGTERM));
+    command.env("QUORATE_USER", root);
+    let holder = Holder::of(&jobs, command).await;
+    holder.signal(Signal::KILL);
+    jobs.cluster.cli(&["del", "job/", "--prefix", "--user", root]).expect(0);
+    holder.job_ends().await;
 }
 
 #[tokio::test]
@@ -135,9 +168,9 @@ async fn a_job_that_cannot_be_ended_is_named_and_keeps_its_lock() {
 #[tokio::test]
 async fn sigkill_comes_after_the_chosen_time_and_is_announced() {
     let jobs = Jobs::new().await;
-    let stubborn = r#"trap '' TERM; echo $$ > "$0"; exec sleep 600"#;
     let mut holder =
-        Holder::start(&jobs, &["lock", "job", "--grace", "1h", "--kill-after", "200ms"], stubborn).await;
+        Holder::start(&jobs, &["lock", "job", "--grace", "1h", "--kill-after", "200ms"], IGNORES_SIGTERM)
+            .await;
     holder.signal(Signal::TERM);
     holder.says("sent SIGKILL to the command: still running 200ms after SIGTERM");
     assert_eq!(holder.exit_code(), Some(137));

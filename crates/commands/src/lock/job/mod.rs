@@ -6,6 +6,7 @@
 
 pub(super) mod descendants;
 mod leftovers;
+mod lookout;
 pub mod supervisor;
 pub(super) mod terminal;
 
@@ -30,7 +31,7 @@ use self::{
 };
 use crate::{
     Failure,
-    args::{HoldArgs, OutputForm},
+    args::{GlobalArgs, HoldArgs},
     note,
     signals::{Signals, Wanted},
 };
@@ -110,14 +111,14 @@ impl Interruption {
 /// `monitor` can interrupt the command too. It is dropped as soon as the command exits or is to be terminated.
 pub(super) async fn run_locked(
     args: &HoldArgs,
-    form: OutputForm,
+    global: &GlobalArgs,
     guard: &LockGuard<Client>,
     signals: &mut Signals,
     monitor: impl Future<Output = Interruption>,
 ) -> Result<Exit, Failure> {
     let failed = |why: io::Error| Failure::new(3, format!("cannot run a command under a lock: {why}"));
     let adoption = Adoption::begin().map_err(failed)?;
-    let supervised = Supervised::start(args, form, guard).map_err(failed)?;
+    let supervised = Supervised::start(args, global, guard).map_err(failed)?;
     let descendants =
         &adoption.without(supervised.supervisor()).of_command(supervised.group, &supervised.marker);
     let job = Job { args, descendants, guard, signals };

@@ -8,7 +8,8 @@
 //! 2. `quorate guard-locked` is the supervisor. The holder reports the deadline of the lock to it
 //!    through a pipe. If the pipe is closed, the holder has died. If the deadline is near and was
 //!    not extended, the holder has been stopped. In both cases the supervisor ends the command and all
-//!    its descendants.
+//!    its descendants. While the holder is silent, the supervisor also watches the lock, and kills them at once if
+//!    it is broken.
 
 use std::{
     ffi::OsStr,
@@ -34,17 +35,22 @@ use rustix::{
     io::{FdFlags, fcntl_setfd},
     process::{Pid, Signal},
 };
-use tokio::{io::AsyncReadExt, net::unix::pipe, time::timeout};
+use tokio::{
+    io::AsyncReadExt,
+    net::unix::pipe,
+    time::{sleep, timeout},
+};
 
 use super::{
     CHECK_INTERVAL, KILL_FRACTION,
     descendants::{Descendants, names},
     leftovers::exit_within,
+    lookout::Lookout,
 };
 use crate::credentials::{is_secret, withhold};
 use crate::{
     Failure,
-    args::{GuardLockedArgs, HoldArgs, OutputForm, RunLockedArgs},
+    args::{GlobalArgs, GuardLockedArgs, HoldArgs, RunLockedArgs},
     note,
     signals::Signals,
 };
@@ -52,6 +58,9 @@ use crate::{
 /// The supervisor sends SIGTERM when the lock has `ttl / TERM_FRACTION` left. A healthy holder sends its own
 /// SIGTERM earlier, when a quarter of the time to live is left.
 const TERM_FRACTION: u32 = 8;
+
+/// A holder that sends no report for this long may be stopped, and would not notice a broken lock.
+const SILENCE_MAX: Duration = Duration::from_millis(500);
 
 /// The prefix of the environment variables that identify a command's descendants.
 const MARKER_PREFIX: &str = "QUORATE_HOLDER_";
@@ -68,9 +77,11 @@ pub(crate) struct Supervised {
 
 impl Supervised {
     /// Starts a command with the lock's key and fencing token in its environment.
-    pub fn start(args: &HoldArgs, form: OutputForm, guard: &LockGuard<Client>) -> io::Result<Supervised> {
+    pub fn start(args: &HoldArgs, global: &GlobalArgs, guard: &LockGuard<Client>) -> io::Result<Supervised> {
+        let lookout = Lookout::new(global, guard.guard()).map_err(io::Error::other)?;
         let (start_rx, mut gate) = inherited_pipe()?;
-        let form = form.to_possible_value().map_or_else(String::new, |form| form.get_name().to_owned());
+        let form =
+            global.output.to_possible_value().map_or_else(String::new, |form| form.get_name().to_owned());
         // The name is unique, so that a nested lock does not overwrite the variable.
         let marker = format!("{MARKER_PREFIX}{}_{}", std::process::id(), guard.token());
         let command = group_leader("run-locked")?
@@ -83,7 +94,7 @@ impl Supervised {
         drop(start_rx);
         let group = Pid::from_child(&command);
         let (reports, lifeline) = inherited_pipe()?;
-        let supervisor = group_leader("guard-locked")?
+        let mut supervisor = group_leader("guard-locked")?
             .args(["--lifeline", &reports.as_raw_fd().to_string()])
             .args(["--ttl", &format!("{}ms", guard.ttl().as_millis())])
             .args(["--kill-after", &format!("{}ms", args.time_to_exit().as_millis())])
@@ -92,9 +103,12 @@ impl Supervised {
             // Remove the markers, so that an enclosing lock's supervisor does not kill this supervisor.
             .env_clear()
             .envs(std::env::vars_os().filter(|(name, _)| !is_marker(name) && !is_secret(name)))
-            .stdin(Stdio::null())
+            .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .spawn()?;
+        if let Some(mut input) = supervisor.stdin.take() {
+            input.write_all(&serde_json::to_vec(&lookout)?)?;
+        }
         let lifeline = pipe::Sender::from_owned_fd(lifeline.into())?;
         let supervised = Supervised { group, marker, supervisor, lifeline };
         supervised.report(guard.remaining());
@@ -165,26 +179,48 @@ pub async fn guard(args: GuardLockedArgs) -> Result<ExitCode, Failure> {
     let group = Pid::from_raw(args.group).ok_or_else(|| Failure::usage("0 is not a valid process group"))?;
     let reports = pipe::Receiver::from_file(File::open(descriptor_path(args.lifeline))?)?;
     let mut holder = Holder { reports, deadline: SystemClock.now() + args.ttl };
-    holder.wait_for_failure(args.ttl / TERM_FRACTION).await;
+    let lookout: Lookout = serde_json::from_reader(io::stdin().lock()).map_err(io::Error::from)?;
     let job = Descendants::of_another(group, &args.marker);
-    // Listed before the first signal, while each process still has its parent.
-    let running = job.running();
-    job.signal_group(Signal::TERM);
-    running
-        .iter()
-        .filter(|process| process.group != Some(group))
-        .for_each(|process| process.signal(Signal::TERM));
-    job.signal_group(Signal::CONT);
-    let time = holder.remaining().saturating_sub(args.ttl / KILL_FRACTION).min(args.kill_after);
-    if exit_within(time, || job.running()).await {
-        return Ok(ExitCode::SUCCESS);
-    }
+    let why = match holder.failure(&lookout, args.ttl).await {
+        Cause::LockBroken => Cause::LockBroken,
+        Cause::HolderFailed => {
+            terminate(&job);
+            let time = holder.remaining().saturating_sub(args.ttl / KILL_FRACTION).min(args.kill_after);
+            tokio::select! {
+                biased;
+                exited = exit_within(time, || job.running()) => match exited {
+                    true => return Ok(ExitCode::SUCCESS),
+                    false => Cause::HolderFailed,
+                },
+                () = lookout.lock_broken(args.ttl) => Cause::LockBroken,
+            }
+        }
+    };
     // Printing can block, so it comes last.
-    match &job.kill_all().await[..] {
-        [] => note("sent SIGKILL to the command: the holder of its lock was killed or stopped"),
-        left => note(format_args!("the lock is being lost, but {} cannot be ended", names(left))),
+    match (&job.kill_all().await[..], why) {
+        ([], Cause::HolderFailed) => {
+            note("sent SIGKILL to the command: the holder of its lock was killed or stopped")
+        }
+        ([], Cause::LockBroken) => note("sent SIGKILL to the command: the lock is lost"),
+        (left, _) => note(format_args!("the lock is being lost, but {} cannot be ended", names(left))),
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Sends one SIGTERM to each process.
+fn terminate(job: &Descendants) {
+    // Listed before the first signal, while each process still has its parent.
+    let mut outside = job.running();
+    outside.retain(|process| process.group != Some(job.group));
+    job.signal_group(Signal::TERM);
+    outside.iter().for_each(|process| process.signal(Signal::TERM));
+    job.signal_group(Signal::CONT);
+}
+
+/// Why the supervisor ends the command.
+enum Cause {
+    HolderFailed,
+    LockBroken,
 }
 
 /// The supervisor's view of the holder.
@@ -194,16 +230,32 @@ struct Holder {
 }
 
 impl Holder {
-    /// Resolves when the holder has died, or when less than `time` remains until the deadline.
+    /// Resolves when the holder has failed, or when the lock is broken while the holder is silent.
+    async fn failure(&mut self, lookout: &Lookout, ttl: Duration) -> Cause {
+        loop {
+            let broken = async {
+                sleep(SILENCE_MAX).await;
+                lookout.lock_broken(ttl).await;
+            };
+            tokio::select! {
+                biased;
+                reported = self.reports_in_time(ttl / TERM_FRACTION) => if !reported {
+                    return Cause::HolderFailed;
+                },
+                () = broken => return Cause::LockBroken,
+            }
+        }
+    }
+
+    /// Waits for a report. Returns false if the holder has died, or when less than `time` remains until the deadline.
     ///
     /// Checks the time only after all reports have been read. If this process was paused, the newest report
     /// may show that the lock was renewed.
-    async fn wait_for_failure(&mut self, time: Duration) {
+    async fn reports_in_time(&mut self, time: Duration) -> bool {
         loop {
             match timeout(CHECK_INTERVAL, self.read_report()).await {
-                Ok(true) => {}
-                Ok(false) => return,
-                Err(_) if self.remaining() <= time => return,
+                Ok(reported) => return reported,
+                Err(_) if self.remaining() <= time => return false,
                 Err(_) => {}
             }
         }

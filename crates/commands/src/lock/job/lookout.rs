@@ -1,0 +1,53 @@
+//! Lets the supervisor notice a broken lock while the holder is dead or stopped.
+
+use std::{ffi::OsString, future::pending, time::Duration};
+
+use quorate_client::{Client, ClientBuilder, Credentials, TlsFiles, recipes::lock::entry_deleted};
+use quorate_types::{Error, Guard, Revision};
+use serde::{Deserialize, Serialize};
+
+use crate::args::GlobalArgs;
+
+/// The holder's entry, and its access to the cluster. The supervisor reads this from standard input, because other
+/// processes could find the credentials in its arguments or its environment.
+#[derive(Deserialize, Serialize)]
+pub(super) struct Lookout {
+    owner_key: Vec<u8>,
+    fencing_token: Revision,
+    endpoints: Vec<String>,
+    timeout: Duration,
+    tls_files: Option<[OsString; 3]>,
+    login: Option<(String, String)>,
+}
+
+impl Lookout {
+    pub fn new(global: &GlobalArgs, guard: Guard) -> Result<Lookout, Error> {
+        let credentials = global.credentials()?;
+        let login = credentials.as_ref().and_then(Credentials::as_password);
+        Ok(Lookout {
+            owner_key: guard.owner_key.into(),
+            fencing_token: guard.fencing_token,
+            endpoints: global.endpoints.clone(),
+            timeout: global.timeout,
+            tls_files: global.tls().map(|TlsFiles { ca, cert, key }| [ca, cert, key].map(Into::into)),
+            login: login.map(|(user, password)| (user.to_owned(), password.expose().to_owned())),
+        })
+    }
+
+    /// Connects to the cluster, and resolves when the entry is gone. Without a connection it never resolves.
+    pub async fn lock_broken(&self, ttl: Duration) {
+        let Ok(client) = self.client() else { return pending().await };
+        let guard = Guard { owner_key: self.owner_key.clone().into(), fencing_token: self.fencing_token };
+        entry_deleted(&client, &guard, ttl).await;
+    }
+
+    fn client(&self) -> Result<Client, Error> {
+        let files = self.tls_files.clone().map(|files| files.map(Into::into));
+        let login = self.login.clone().map(|(user, password)| Credentials::password(user, password));
+        ClientBuilder::new(self.endpoints.clone())
+            .timeout(self.timeout)
+            .tls(files.map(|[ca, cert, key]| TlsFiles { ca, cert, key }))
+            .credentials(login)
+            .build()
+    }
+}
