@@ -62,6 +62,9 @@ pub struct HoldArgs {
     /// get more time while they work.
     #[arg(long, value_parser = super::parsers::duration, default_value = "10s", value_name = "TIME")]
     pub grace: Duration,
+    /// Apply --grace to daemons too, so that no process of COMMAND outlives the lock.
+    #[arg(long, requires = "command")]
+    pub no_daemons: bool,
     /// Time between SIGTERM and SIGKILL when COMMAND is interrupted [default: 10s, or --grace if that is longer]
     #[arg(long, value_parser = super::parsers::duration, value_name = "TIME")]
     pub kill_after: Option<Duration>,

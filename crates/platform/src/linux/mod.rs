@@ -56,7 +56,11 @@ pub fn abstract_socket(name: &[u8]) -> io::Result<SocketAddr> {
 
 /// Whether this process ignores a signal.
 pub fn is_signal_ignored(signal: Signal) -> bool {
-    let mask = field("/proc/self/status", "SigIgn").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
+    ignores("/proc/self/status", signal)
+}
+
+fn ignores(status: impl AsRef<Path>, signal: Signal) -> bool {
+    let mask = field(status, "SigIgn").and_then(|mask| u64::from_str_radix(&mask, 16).ok());
     mask.is_some_and(|mask| mask >> (signal.as_raw() - 1) & 1 == 1)
 }
 

@@ -11,9 +11,12 @@ use std::{
     time::Duration,
 };
 
-use rustix::{param::clock_ticks_per_second, process::Pid};
+use rustix::{
+    param::clock_ticks_per_second,
+    process::{Pid, Signal},
+};
 
-use super::{descriptor_path, field, read_lossy, size_field};
+use super::{descriptor_path, field, ignores, read_lossy, size_field};
 use crate::{Process, time_since_1970, time_since_boot};
 
 impl Process {
@@ -41,6 +44,16 @@ impl Process {
     pub fn reads_own_pipe(&self) -> Option<bool> {
         let input = pipe_id(&self.file("fd/0"));
         Some(input.is_some() && input != pipe_id(&descriptor_path(0)))
+    }
+
+    /// Whether the process is known to ignore a signal.
+    pub fn ignores(&self, signal: Signal) -> bool {
+        ignores(self.file("status"), signal)
+    }
+
+    /// The real user id.
+    pub fn user(&self) -> Option<u32> {
+        field(self.file("status"), "Uid")?.split_whitespace().next()?.parse().ok()
     }
 
     /// A number that grows whenever the process computes, reads or writes, or reaps a child that did.

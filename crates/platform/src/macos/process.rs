@@ -2,7 +2,7 @@
 
 use std::{ffi::OsString, time::Duration};
 
-use rustix::process::{Pid, getpgid};
+use rustix::process::{Pid, Signal, getpgid};
 use sysinfo::{DiskUsage, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, System, UpdateKind};
 
 use crate::Process;
@@ -32,6 +32,16 @@ impl Process {
 
     /// Returns `None`: sysinfo does not tell what the standard input of a process is.
     pub fn reads_own_pipe(&self) -> Option<bool> {
+        None
+    }
+
+    /// Returns false: sysinfo does not tell which signals a process ignores.
+    pub fn ignores(&self, _signal: Signal) -> bool {
+        false
+    }
+
+    /// Returns `None`: the user only matters together with the signals that a process ignores.
+    pub fn user(&self) -> Option<u32> {
         None
     }
 

@@ -60,6 +60,16 @@ impl Holder {
     }
 }
 
+/// Returns whether the process was running.
+fn kill_if_running(pid: &str) -> bool {
+    let pid = pid.trim().parse().expect("a process id");
+    let was_running = is_running(pid);
+    if was_running {
+        signal(pid, Signal::KILL);
+    }
+    was_running
+}
+
 fn break_lock(jobs: &Jobs, by_lease: bool) {
     let entry = jobs.cluster.cli(&["lock", "inspect", "job"]).expect(0).stdout;
     let columns: Vec<_> = entry.trim().split('\t').collect();
@@ -80,18 +90,41 @@ async fn a_step_in_another_session_does_not_outlive_the_lock() {
 #[tokio::test]
 async fn a_daemon_is_spared_only_after_a_normal_exit() {
     let jobs = Jobs::new().await;
-    for (end, code, is_spared) in [("exit 1", 1, true), ("kill -TERM $$", 143, false)] {
+    for (options, end, code, is_spared) in [
+        (&[][..], "exit 1", 1, true),
+        (&[], "kill -TERM $$", 143, false),
+        (&["--no-daemons"], "true", 0, false),
+    ] {
         let script = format!(
             r#"rm -f "$0"; setsid -f sh -c 'echo $$ > "$0"; exec sleep 600' "$0" >/dev/null 2>&1
             until [ -s "$0" ]; do sleep 0.01; done; {end}"#
         );
-        jobs.run(&["lock", "job", "--grace", "100ms"], &script).expect(code);
-        let daemon = jobs.written().trim().parse().expect("a process id");
-        let survived = is_running(daemon);
-        if survived {
-            signal(daemon, Signal::KILL);
-        }
-        assert_eq!(survived, is_spared, "{end}");
+        jobs.run(&[&["lock", "job", "--grace", "100ms"], options].concat(), &script).expect(code);
+        assert_eq!(kill_if_running(&jobs.written()), is_spared, "{end}");
+    }
+}
+
+#[tokio::test]
+async fn a_background_job_of_su_is_no_daemon() {
+    if !geteuid().is_root() {
+        println!("skipped: this test needs root");
+        return;
+    }
+    let (jobs, su) = (Jobs::new().await, "su -s /bin/sh nobody");
+    let starts = "until grep -qx sleep /proc/$!/comm; do sleep 0.01; done";
+    for (shell, prefix, is_spared) in [
+        (su, "", false),
+        (su, "setsid", true),
+        (su, "nohup", true),
+        // These two look like daemons that fork twice.
+        (su, "env --default-signal", true),
+        ("setsid -w sh", "", true),
+    ] {
+        let script = format!("{shell} -c '{prefix} sleep 60 >/dev/null 2>&1 & {starts}; echo $!'");
+        let done = jobs
+            .run(&["lock", "job", "--grace", "100ms"], &format!("env --default-signal {script}"))
+            .expect(0);
+        assert_eq!(kill_if_running(&done.stdout), is_spared, "{script}");
     }
 }
 

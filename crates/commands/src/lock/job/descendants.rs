@@ -15,7 +15,7 @@ use std::{
 };
 
 use quorate_platform::{Process, adopt_orphans};
-use rustix::process::{Pid, Signal, WaitOptions, getpid, kill_process_group, wait};
+use rustix::process::{Pid, Signal, WaitOptions, getpid, getuid, kill_process_group, wait};
 use tokio::{
     signal::unix::{self, SignalKind},
     time::{sleep, timeout},
@@ -28,6 +28,9 @@ const KILLS_MAX: u32 = 50;
 
 /// How often to look for the command's exit, in case SIGCHLD is blocked.
 const REAP_INTERVAL: Duration = Duration::from_millis(500);
+
+/// The time that a process which was just forked gets to set up its signals.
+const SETTLE_TIME: Duration = Duration::from_millis(200);
 
 /// The most processes that a message names.
 const NAMES_MAX: usize = 5;
@@ -108,7 +111,14 @@ impl Descendants {
         }
     }
 
-    /// From now on, an orphan in another session is a daemon, and does not count. Call it after a normal exit.
+    /// Waits until daemons can be told from the background jobs of `su`.
+    pub async fn settle(&self) {
+        if self.running().iter().any(may_be_left_by_su) {
+            sleep(SETTLE_TIME).await;
+        }
+    }
+
+    /// From now on, daemons do not count. Call it after a normal exit.
     pub fn spare_daemons(&self) {
         self.daemons.replace(Daemons::All);
     }
@@ -211,7 +221,7 @@ impl Descendants {
         match &*self.daemons.borrow() {
             _ if self.own.as_ref().is_none_or(|own| own.session == orphan.session) => false,
             Daemons::None => false,
-            Daemons::All => true,
+            Daemons::All => !is_background_job_of_su(orphan),
             Daemons::InSessions(sessions) => sessions.contains(&orphan.session),
         }
     }
@@ -237,6 +247,24 @@ impl Descendants {
         }
         self.running()
     }
+}
+
+/// Whether an orphan comes from something like `su USER -c 'job &'`, whose session is not the job's own choice.
+///
+/// A daemon that forks twice is in a session without a leader too. But a shell starts its background jobs with SIGINT and
+/// SIGQUIT ignored, as POSIX requires. A job under `nohup` is meant to stay.
+fn is_background_job_of_su(orphan: &Process) -> bool {
+    may_be_left_by_su(orphan)
+        && orphan.ignores(Signal::INT)
+        && orphan.ignores(Signal::QUIT)
+        && !orphan.ignores(Signal::HUP)
+}
+
+/// Whether a process has another user, and the leader of its session has exited.
+fn may_be_left_by_su(process: &Process) -> bool {
+    let leader = |session: Pid| Process::find(session.as_raw_nonzero().get().cast_unsigned());
+    process.user().is_some_and(|user| user != getuid().as_raw())
+        && process.session.is_some_and(|session| leader(session).is_none_or(|leader| leader.is_zombie))
 }
 
 fn identity(process: &Process) -> Identity {

@@ -179,7 +179,11 @@ impl Job<'_> {
         // From here on, Ctrl-C reaches this process, and ends the wait for the leftovers.
         let had_terminal = terminal.take_from(descendants.group);
         let code = || descendants.exit_status().map_or(u8::MAX, shell_exit_code);
-        if termination.is_none() && !SIGNAL_CODES.contains(&code()) {
+        if termination.is_none() && !SIGNAL_CODES.contains(&code()) && !self.args.no_daemons {
+            tokio::select! {
+                () = descendants.settle() => {}
+                () = expiring(self.guard) => {}
+            }
             descendants.spare_daemons();
         }
         let is_ctrl_c = termination.is_none() && had_terminal && code() == CTRL_C_CODE;
