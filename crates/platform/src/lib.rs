@@ -10,6 +10,7 @@
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
 compile_error!("Quorate supports Linux and macOS. On Windows, use WSL 2.");
 
+mod ctrl_c;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(target_os = "macos")]
@@ -25,6 +26,7 @@ use self::linux as system;
 #[cfg(target_os = "macos")]
 use self::macos as system;
 pub use self::{
+    ctrl_c::CtrlC,
     process::Process,
     system::{
         OWN_TERMINATING_SIGNALS, abstract_socket, act_as, adopt_orphans, anonymous_file_flags,

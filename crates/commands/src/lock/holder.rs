@@ -3,7 +3,6 @@
 
 use std::{future::pending, io, process::ExitCode, time::Duration};
 
-use futures::FutureExt;
 use quorate_client::{
     Client,
     recipes::{
@@ -11,8 +10,8 @@ use quorate_client::{
         once::{Due, Turn},
     },
 };
+use quorate_platform::CtrlC;
 use quorate_types::{Error, Guard, Held};
-use rustix::process::Signal;
 use tokio::time::sleep;
 
 use super::{
@@ -46,15 +45,14 @@ pub(super) async fn hold(
     turn: Option<Turn>,
 ) -> Result<ExitCode, Failure> {
     let service = Service { health: Health::new(&args), endpoint };
+    // Handlers run in the order of their registration, so Ctrl-C is recorded before anything reacts to it.
+    let ctrl_c = CtrlC::listen()?;
     let signals = Signals::all_but(&args.forward_signal)?;
-    let mut interrupt = Signals::receive(|signal| signal == Signal::INT)?;
     let mut holder = Holder { context, options, args: &args, signals, service, turn, took_ctrl_c: false };
     let outcome = holder.run().await;
     let took_ctrl_c = holder.took_ctrl_c;
     holder.close().await;
-    // Without a command, Ctrl-C is the regular way to release the lock.
-    let got_ctrl_c = !args.command.is_empty() && interrupt.next().now_or_never().is_some();
-    if outcome.is_ok() && (took_ctrl_c || got_ctrl_c && Terminal::open().is_own()) {
+    if outcome.is_ok() && (took_ctrl_c || ctrl_c.was_pressed() && Terminal::open().is_own()) {
         die_of_ctrl_c(took_ctrl_c);
     }
     outcome

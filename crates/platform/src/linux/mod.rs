@@ -24,6 +24,9 @@ pub use self::{
 };
 use crate::read_clock;
 
+/// The `si_code` of a signal from the terminal: `SI_KERNEL`.
+pub const KEYBOARD_SIGNAL_CODE: Option<i32> = Some(0x80);
+
 /// The signals that terminate a process on this system, but not on every system.
 pub const OWN_TERMINATING_SIGNALS: &[(Signal, &str)] =
     &[(Signal::STKFLT, "SIGSTKFLT"), (Signal::IO, "SIGIO"), (Signal::POWER, "SIGPWR")];

@@ -26,6 +26,9 @@ const DESCRIPTORS: &str = "/dev/fd";
 /// `OPEN_MAX`. The hard limit on open files is usually infinite, but `setrlimit` may refuse more than this.
 const OPEN_FILES_MAX: u64 = 10_240;
 
+/// No `si_code` is defined for a signal from the terminal.
+pub const KEYBOARD_SIGNAL_CODE: Option<i32> = None;
+
 /// The signals that terminate a process on this system, but not on every system.
 pub const OWN_TERMINATING_SIGNALS: &[(Signal, &str)] = &[];
 

@@ -5,10 +5,13 @@ use std::{
     process::{ChildStdout, Command, Stdio},
 };
 
+use rustix::process::geteuid;
+
 use super::{command::Started, leftovers::Jobs};
 use crate::support::cli::{self, Watchdog};
 
 const CTRL_C: &str = "\x03";
+const CTRL_Z: &str = "\x1a";
 
 struct Terminal {
     script: Started,
@@ -101,5 +104,59 @@ async fn ctrl_c_releases_the_lock_and_ends_the_calling_script() {
         let rest = terminal.rest();
         assert!(!rest.contains("went on"), "{job} {redirection}: {rest}");
         jobs.cluster.cli(&["lock", "inspect", "job"]).expect(1);
+    }
+}
+
+#[tokio::test]
+async fn ctrl_c_ends_the_script_around_a_lock_without_a_command() {
+    let jobs = Jobs::new().await;
+    let mut terminal = Terminal::run(&jobs, "lock --ttl 1h; echo went on");
+    terminal.shows("job/");
+    terminal.press(CTRL_C);
+    assert!(!terminal.rest().contains("went on"));
+    jobs.cluster.cli(&["lock", "inspect", "job"]).expect(1);
+}
+
+#[tokio::test]
+async fn sigint_from_a_script_is_not_taken_for_ctrl_c() {
+    let jobs = Jobs::new().await;
+    let (program, member) = (cli::binary(), jobs.cluster.client_addr(1));
+    let lock = format!("{} --endpoints {member} lock job", program.display());
+    let script = format!("exec 3< <(exec {lock}); read held <&3; kill -INT $!; wait $!; echo code $?");
+    Terminal::run(&jobs, &script).shows("code 0");
+}
+
+#[tokio::test]
+async fn the_steps_that_ctrl_c_misses_get_sigterm_without_a_grace_period() {
+    let jobs = Jobs::new().await;
+    let su = geteuid().is_root().then_some("su -s /bin/sh nobody");
+    for shell in ["sh", "setsid -fw sh"].into_iter().chain(su) {
+        // Reading a line proves that the command has the terminal.
+        let job = format!("read line; exec {shell} -c \"(echo started; exec sleep 600) & wait\"");
+        let mut terminal = Terminal::run(&jobs, &format!("lock --grace 1h -- sh -c '{job}'; echo went on"));
+        terminal.press("\n");
+        terminal.shows("started");
+        terminal.press(CTRL_C);
+        let rest = terminal.rest();
+        assert!(rest.contains("interrupted by Ctrl-C") && !rest.contains("went on"), "{shell}: {rest}");
+    }
+}
+
+#[tokio::test]
+async fn ctrl_z_in_a_pipeline_does_not_cost_the_lock() {
+    let jobs = Jobs::new().await;
+    let (program, member, file) = (cli::binary(), jobs.cluster.client_addr(1), jobs.file.display());
+    let job = format!("echo started; until rm {file} 2>/dev/null; do sleep 0.05; done; echo finished");
+    let pipeline = format!("{} --endpoints {member} lock job -- sh -c '{job}' | cat", program.display());
+    // In the second line, the shell suspends the script that has started the pipeline.
+    for line in [format!("{pipeline} && read key"), format!("({pipeline}); read key; fg >/dev/null")] {
+        let mut terminal = Terminal::run(&jobs, &format!("set -mo pipefail; {line}; echo code $?"));
+        terminal.shows("started");
+        terminal.press(CTRL_Z);
+        terminal.shows("Ctrl-Z does not suspend");
+        std::fs::write(&jobs.file, "").expect("a file");
+        terminal.press("\n");
+        terminal.shows("finished");
+        terminal.shows("code 0");
     }
 }

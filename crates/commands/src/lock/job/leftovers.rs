@@ -65,6 +65,18 @@ impl Leftovers<'_> {
         kill_unless_exited(time, || self.0.running()).await;
     }
 
+    /// Sends SIGTERM to the processes that Ctrl-C has missed, and SIGKILL after `time`. Those that it has reached may be
+    /// cleaning up, and output writers end with their input.
+    pub async fn pass_on_ctrl_c(&self, time: Duration) {
+        let missed = || {
+            let mut processes = self.0.except_writers();
+            processes.retain(|process| process.group != Some(self.0.group) || process.ignores(Signal::INT));
+            processes
+        };
+        send(&missed(), Signal::TERM, "interrupted by Ctrl-C");
+        kill_unless_exited(time, missed).await;
+    }
+
     /// Kills the processes now.
     pub fn kill(&self, why: &str) {
         self.0.admit_no_more_daemons();

@@ -117,6 +117,7 @@ pub(super) async fn run_locked(
     monitor: impl Future<Output = Interruption>,
 ) -> Result<Exit, Failure> {
     let failed = |why: io::Error| Failure::new(3, format!("cannot run a command under a lock: {why}"));
+    terminal::withstand_ctrl_z();
     let adoption = Adoption::begin().map_err(failed)?;
     let supervised = Supervised::start(args, global, guard).map_err(failed)?;
     let descendants =
@@ -187,7 +188,7 @@ impl Job<'_> {
             descendants.spare_daemons();
         }
         let is_ctrl_c = termination.is_none() && had_terminal && code() == CTRL_C_CODE;
-        let interruption = self.end_leftovers(termination).await;
+        let interruption = self.end_leftovers(termination, is_ctrl_c).await;
         let is_lost = self.outlast_survivors().await;
         match interruption {
             _ if is_lost => Exit::LockLost,
@@ -246,8 +247,14 @@ impl Job<'_> {
 
     /// Lets the leftovers finish, unless the command was interrupted or an interruption arrives now. Returns
     /// that interruption.
-    async fn end_leftovers(&mut self, earlier: Option<Termination>) -> Option<Interruption> {
+    async fn end_leftovers(&mut self, earlier: Option<Termination>, is_ctrl_c: bool) -> Option<Interruption> {
         let leftovers = Leftovers(self.descendants);
+        let finished = async {
+            if is_ctrl_c {
+                leftovers.pass_on_ctrl_c(self.args.time_to_exit()).await;
+            }
+            leftovers.finish(self.args.grace).await;
+        };
         let (cause, time) = match earlier {
             // Those outside of the group have had no SIGTERM yet, so they get some time even if the command took all.
             Some(Termination { cause, began, time }) => {
@@ -255,7 +262,7 @@ impl Job<'_> {
             }
             None => tokio::select! {
                 biased;
-                () = leftovers.finish(self.args.grace) => return None,
+                () = finished => return None,
                 cause = Interruption::next(self.guard, TERM_FRACTION, self.signals) => {
                     (cause, self.args.kill_after.unwrap_or(KILL_AFTER))
                 }

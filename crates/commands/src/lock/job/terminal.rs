@@ -4,6 +4,7 @@ use std::{
     convert::Infallible,
     fs::File,
     io::{self, IsTerminal},
+    sync::Once,
     time::Duration,
 };
 
@@ -26,6 +27,8 @@ use crate::{note, signals::Signals};
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 /// Every so many looks include the command's descendants, for which all processes must be listed.
 const LOOKS_PER_LIST: u32 = 10;
+/// How often a pipeline is resumed after Ctrl-Z. A pager restores the screen before it stops, and can miss the first time.
+const RESUMES: u32 = 10;
 
 pub(crate) struct Terminal(Option<File>);
 
@@ -110,6 +113,35 @@ fn stopped(job: &Descendants, all: bool) -> Vec<Process> {
     let mut processes = if all { job.running() } else { command().into_iter().collect() };
     processes.retain(|process| process.is_stopped);
     processes
+}
+
+/// Keeps Ctrl-Z from stopping this process, which could then not renew its lock. A signal handler cannot be removed, so
+/// this lasts until the process exits.
+pub(super) fn withstand_ctrl_z() {
+    static STARTED: Once = Once::new();
+    STARTED.call_once(|| {
+        let terminal = Terminal::open();
+        if terminal.0.is_some()
+            && let Ok(presses) = Signals::of(&[(Signal::TSTP, "SIGTSTP")])
+        {
+            tokio::spawn(resume_pipeline(terminal, presses));
+        }
+    });
+}
+
+/// Resumes the rest of this process's group after each Ctrl-Z, because a shell does not return to its prompt while one
+/// process of a pipeline runs. If the shell has suspended a calling script and taken the terminal, `fg` resumes the group.
+async fn resume_pipeline(terminal: Terminal, mut presses: Signals) {
+    loop {
+        presses.next_of_any().await;
+        for _ in 0..RESUMES {
+            sleep(LOOK_INTERVAL).await;
+            if terminal.is_own() {
+                let _ = kill_current_process_group(Signal::CONT);
+            }
+        }
+        note("Ctrl-Z does not suspend a command under a lock");
+    }
 }
 
 /// Ends this process by SIGINT. A shell goes on with its script after Ctrl-C unless it has received that signal, and
