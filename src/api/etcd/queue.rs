@@ -2,7 +2,7 @@
 //! a slash, and the lease id in hexadecimal. The oldest entry holds the lock, and its create
 //! revision is the fencing token.
 
-use std::{future::Future, time::Duration};
+use std::{future::Future, mem, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, stream};
@@ -78,6 +78,9 @@ pub struct Entry {
     is_shared: bool,
     /// Whether the queue was empty. The write that created the entry has then claimed the grant too.
     found_free: bool,
+    /// The level of the next read of the queue. After this call's own write or a deletion, it needs no quorum: any state
+    /// that includes that change existed at some moment during the call.
+    next_read: Level,
     runtime: Handle,
 }
 
@@ -114,6 +117,10 @@ impl Entry {
         };
         // A stored response says nothing about the queue as it is now.
         let found_free = answer.result.succeeded && !answer.write.deduplicated;
+        let next_read = match answer.write.deduplicated {
+            true => Level::Linearizable,
+            false => Level::Session { min_revision: answer.header.revision },
+        };
         let old = found_pair(answer.result);
         Ok(Entry {
             node,
@@ -126,6 +133,7 @@ impl Entry {
             claim,
             is_shared,
             found_free,
+            next_read,
             old_value: old.map(|old| old.value),
             runtime: Handle::current(),
         })
@@ -172,9 +180,11 @@ impl Entry {
         if self.found_free {
             return Ok(Some(self.granted(self.header.clone())));
         }
-        let (header, blocker) = self.blocker().await?;
+        let level = mem::replace(&mut self.next_read, Level::Linearizable);
+        let (header, blocker) = self.blocker(level).await?;
         if let Some(blocker) = blocker {
-            return self.wait_for_deletion(blocker, header.revision, POLL_INTERVAL).await.map(|()| None);
+            self.next_read = self.wait_for_deletion(blocker, header.revision, POLL_INTERVAL).await?;
+            return Ok(None);
         }
         if let Some(claim) = &mut self.claim {
             let guards = vec![Guard { owner_key: self.key.clone(), fencing_token: self.created }];
@@ -191,7 +201,7 @@ impl Entry {
     }
 
     /// Returns the entry before this one, or `None` if this one is the oldest.
-    async fn blocker(&self) -> Result<(Header, Option<Bytes>), Error> {
+    async fn blocker(&self, level: Level) -> Result<(Header, Option<Bytes>), Error> {
         let range = Range {
             limit: 2,
             sort_by: SortBy::CreateRevision,
@@ -200,7 +210,7 @@ impl Entry {
             max_create_revision: self.created,
             ..Range::new(self.keys.clone())
         };
-        let read = self.node.range_with(range, Level::Linearizable.into(), CallOptions::default());
+        let read = self.node.range_with(range, level.into(), CallOptions::default());
         let answer = read.await?;
         let mut newest = answer.result.kvs.into_iter().map(|kv| kv.key);
         if newest.next().is_none_or(|key| key != self.key) {
@@ -214,13 +224,13 @@ impl Entry {
     }
 
     /// Waits until `blocker` or this entry is deleted. Each poll reads only `blocker`: if every waiter read
-    /// the whole queue, the total work would be quadratic in the queue's length.
+    /// the whole queue, the total work would be quadratic in the queue's length. Returns the level of the next read.
     async fn wait_for_deletion(
         &self,
         blocker: Bytes,
         after: Revision,
         poll_interval: Duration,
-    ) -> Result<(), Error> {
+    ) -> Result<Level, Error> {
         let watch = |key: &Bytes| {
             let keys = KeyRange::key(key.clone());
             self.node.watch_with(Watch { start_revision: after + 1, no_put: true, ..Watch::new(keys) })
@@ -228,14 +238,17 @@ impl Entry {
         let mut deletions = stream::select(watch(&blocker).await?, watch(&self.key).await?);
         loop {
             match timeout(poll_interval, deletions.next()).await {
-                Ok(Some(Ok(WatchUpdate::Events { .. })) | None) => return Ok(()),
+                Ok(Some(Ok(WatchUpdate::Events { header, .. }))) => {
+                    return Ok(Level::Session { min_revision: header.revision });
+                }
+                Ok(None) => return Ok(Level::Linearizable),
                 Ok(Some(Err(error))) => return Err(error),
                 Ok(Some(Ok(_))) => continue,
                 Err(_) => {}
             }
             let range = Range { count_only: true, ..Range::new(KeyRange::key(blocker.clone())) };
             match self.node.range_with(range, Level::Linearizable.into(), CallOptions::default()).await {
-                Ok(answer) if answer.result.count == 0 => return Ok(()),
+                Ok(answer) if answer.result.count == 0 => return Ok(Level::Linearizable),
                 Err(error) if !is_temporary(&error) => return Err(error),
                 _ => {}
             }
@@ -300,7 +313,8 @@ impl Drop for Entry {
 
 /// Returns whether a request that failed with this error can succeed later.
 fn is_temporary(error: &Error) -> bool {
-    error.retryable() || matches!(error, Error::Deadline { .. } | Error::Compacted { .. })
+    error.retryable()
+        || matches!(error, Error::Deadline { .. } | Error::WaitTimeout { .. } | Error::Compacted { .. })
 }
 
 async fn new_lease(node: &Node, options: CallOptions) -> Result<LeaseId, Error> {
@@ -332,9 +346,12 @@ mod tests {
         let (abandoned, other) = (enter(lease().await).await, enter(lease().await).await);
         enter(abandoned.lease).await.wait().await.expect("the retry gets the lock");
         abandoned.deletion().await;
-        assert_eq!(other.blocker().await.unwrap().1.as_ref(), Some(&abandoned.key));
+        assert_eq!(other.blocker(Level::Linearizable).await.unwrap().1.as_ref(), Some(&abandoned.key));
         other.deletion().await;
-        assert!(matches!(other.blocker().await, Err(Error::LockLost { .. })), "the waiter left");
+        assert!(
+            matches!(other.blocker(Level::Linearizable).await, Err(Error::LockLost { .. })),
+            "the waiter left"
+        );
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,7 +6,7 @@ use quorate_client::{
     api::KvApi,
     recipes::{election, lock},
 };
-use quorate_types::{CallOptions, Delete, KeyRange, LockKey, LockMode, Put};
+use quorate_types::{CallOptions, Delete, KeyRange, LockKey, LockMode, LockProgress, Put};
 
 use super::{
     faulty::Faulty,
@@ -69,4 +69,15 @@ async fn try_acquire_reads_part_of_a_long_queue_and_recognizes_the_holder() {
     assert_eq!(token_of(other).await, None);
     assert_eq!(store.keys_read() - before, 64);
     assert_eq!(token_of(holder).await, Some(token));
+}
+
+#[tokio::test]
+async fn an_exclusive_waiter_reads_only_a_few_entries_and_knows_its_position() {
+    let nodes = Nodes::three().await;
+    let store = Faulty::new(nodes.node(0));
+    create(&store, (1..=20).map(key_of)).await;
+    let request = acquire_of("long", nodes.lease(LONG).await, LockMode::Exclusive);
+    let mut waiter = lock::acquire(&store, request, CallOptions::default()).await.expect("an entry");
+    assert!(matches!(waiter.next().await, Ok(LockProgress::Queued { position: 20, .. })));
+    assert_eq!(store.keys_read(), 8);
 }

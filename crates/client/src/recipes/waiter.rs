@@ -15,8 +15,8 @@ use futures::{
     stream::{self, Stream},
 };
 use quorate_types::{
-    Acquire, CallOptions, Error, Header, Held, KeyRange, LockKey, LockProgress, Revision, Watch, WatchUpdate,
-    mutant::Mutant,
+    Acquire, CallOptions, Error, Header, Held, KeyRange, LockKey, LockMode, LockProgress, Revision, Watch,
+    WatchUpdate, mutant::Mutant,
 };
 use tokio::time::{Duration, Instant, sleep_until};
 
@@ -34,6 +34,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The longest time between two polls. A waiter does not notice when it moves up in the queue, so without a
 /// cap its interval would stay long.
 const POLL_INTERVAL_MAX: Duration = Duration::from_secs(60);
+
+/// Any entry ahead blocks an exclusive waiter, so it reads only enough to get past a few unrelated keys.
+const NEWEST_ENTRIES_IF_EXCLUSIVE: u64 = 8;
 
 /// An entry in a lock's queue that has not been granted yet. Dropping it deletes the entry in the background.
 ///
@@ -213,7 +216,9 @@ impl<A: Api> Waiter<A> {
         }
         let (created_until, min_revision) = (self.entry.token, std::mem::take(&mut self.changed_at));
         let all = Query { created_until, min_revision, ..Query::new(&self.entry.acquire.name) };
-        let newest = Query { newest: Some(NEWEST_ENTRIES), ..all.clone() };
+        let is_exclusive = self.entry.acquire.mode == LockMode::Exclusive;
+        let entries = if is_exclusive { NEWEST_ENTRIES_IF_EXCLUSIVE } else { NEWEST_ENTRIES };
+        let newest = Query { newest: Some(entries), ..all.clone() };
         let standing = self.standing_in(&newest).await?;
         match standing {
             Standing { blocker: None, is_complete: false, .. } => self.standing_in(&all).await,
