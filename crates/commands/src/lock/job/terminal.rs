@@ -47,11 +47,12 @@ impl Terminal {
             let stopped = stopped(job, look == 0 && self.0.is_some());
             let asks = !job.is_stopped_on_purpose()
                 && stopped.iter().any(|process| process.group == Some(job.group));
+            // Listen first: once the command has the terminal, a request for it would stop this process.
+            if asks && is_shared && asked_back.is_none() && self.is_own() {
+                asked_back = Signals::of_terminal_access().ok();
+            }
             if (asks || !is_shared) && own_group().is_some_and(|own| self.hand_over(own, job.group)) {
                 job.signal_group(Signal::CONT);
-                if is_shared && asked_back.is_none() {
-                    asked_back = Signals::of_terminal_access().ok();
-                }
             } else if look == 0 {
                 if was_stopped && !stopped.is_empty() && !has_told {
                     has_told = true;
