@@ -84,7 +84,7 @@ async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
 #[tokio::test]
 async fn a_step_that_cannot_have_the_terminal_is_named() {
     let jobs = Jobs::new().await;
-    let mut terminal = Terminal::run(&jobs, "lock -- sh -c 'timeout 60 head -1 /dev/tty; true'");
+    let mut terminal = Terminal::run(&jobs, "lock -- sh -c 'timeout 60 head -1 /dev/tty & wait'");
     terminal.shows("is stopped, and the lock stays held");
     terminal.press(CTRL_C);
     terminal.rest();
