@@ -57,6 +57,9 @@ impl Service<Request<Body>> for Services {
             (_, Some("Range")) => self.etcd_kv.call(request, |kv, request| EtcdKv::range(kv, request)),
             (_, Some("Put")) => self.etcd_kv.call(request, |kv, request| EtcdKv::put(kv, request)),
             (_, Some("Txn")) => self.etcd_kv.call(request, |kv, request| EtcdKv::txn(kv, request)),
+            (_, Some("DeleteRange")) => {
+                self.etcd_kv.call(request, |kv, request| EtcdKv::delete_range(kv, request))
+            }
             (_, Some(_)) => self.etcd_kv.server.call(request),
             (None, None) => return Either::Right(self.others.call(request)),
         })

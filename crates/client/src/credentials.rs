@@ -91,6 +91,12 @@ impl Credentials {
         (secret != self.secret).then_some(secret)
     }
 
+    /// The token, unless this is a password.
+    #[doc(hidden)]
+    pub fn as_token(&self) -> Option<&Secret> {
+        self.user.is_none().then_some(&self.secret)
+    }
+
     /// The user and the password, unless this is a token.
     #[doc(hidden)]
     pub fn as_password(&self) -> Option<(&str, &Secret)> {

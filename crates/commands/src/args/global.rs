@@ -72,10 +72,10 @@ pub struct GlobalArgs {
     user: Option<Secret>,
     /// Password of --user; - is stdin [env: QUORATE_PASSWORD_FILE]
     #[arg(long, global = true, env = "QUORATE_PASSWORD_FILE", hide_env = true, value_name = "FILE")]
-    password_file: Option<PathBuf>,
+    pub(crate) password_file: Option<PathBuf>,
     /// Token from `auth login` [env: QUORATE_TOKEN_FILE]
     #[arg(long, global = true, env = "QUORATE_TOKEN_FILE", hide_env = true, value_name = "FILE")]
-    token_file: Option<PathBuf>,
+    pub(crate) token_file: Option<PathBuf>,
     /// Set once they have been read, because a prompt or standard input gives them only once.
     #[arg(skip)]
     credentials: OnceLock<Option<Credentials>>,

@@ -57,12 +57,11 @@ impl Source {
 
     /// Returns the token in `file`, or else in the variable.
     pub fn token(&self, file: Option<&Path>) -> Result<Option<Credentials>, Error> {
-        let trim = |token: Secret| Secret::from(token.expose().trim());
         Ok(self.read(file)?.map(|token| self.following(file, Credentials::token(trim(token)), trim)))
     }
 
     /// Makes a client read `file` again when its secret is refused. Standard input and pipes can be read only once.
-    fn following(
+    pub fn following(
         self,
         file: Option<&Path>,
         credentials: Credentials,
@@ -98,6 +97,11 @@ impl Source {
         let password = text::decode(&typed).and_then(|text| single_line(&text));
         password.map_err(|why| Error::Invalid(format!("the password: {why}")))
     }
+}
+
+/// Removes the spaces around a token.
+pub(crate) fn trim(token: Secret) -> Secret {
+    token.expose().trim().into()
 }
 
 /// Keeps the secrets in this process's environment from a child.

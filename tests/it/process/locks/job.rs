@@ -160,13 +160,26 @@ async fn the_supervisor_watches_the_lock_with_the_credentials_of_the_holder() {
     add_root.env("QUORATE_NEW_PASSWORD", "open sesame");
     cli::finish(add_root).expect(0);
     jobs.cluster.cli(&["auth", "enable"]).expect(0);
-    let root = "root:open sesame";
-    let mut command = quorate(&jobs.cluster, &jobs.arguments(&PATIENT, IGNORES_SIGTERM));
-    command.env("QUORATE_USER", root);
-    let holder = Holder::of(&jobs, command).await;
-    holder.signal(Signal::KILL);
-    jobs.cluster.cli(&["del", "job/", "--prefix", "--user", root]).expect(0);
-    holder.job_ends().await;
+    let token = jobs.cluster.cli(&["auth", "login", "--user", "root:open sesame"]).expect(0).stdout;
+    let lock = || quorate(&jobs.cluster, &jobs.arguments(&PATIENT, IGNORES_SIGTERM));
+    let kill_and_break = async |holder: Holder, root: &str| {
+        holder.signal(Signal::KILL);
+        jobs.cluster.cli(&["del", "job/", "--prefix", "--user", root]).expect(0);
+        holder.job_ends().await;
+    };
+    let mut with_token = lock();
+    with_token.env("QUORATE_TOKEN", token);
+    kill_and_break(Holder::of(&jobs, with_token).await, "root:open sesame").await;
+
+    let (mut with_file, file) = (lock(), jobs.file.with_extension("password"));
+    fs::write(&file, "open sesame").expect("a file");
+    with_file.env("QUORATE_USER", "root").env("QUORATE_PASSWORD_FILE", &file);
+    let holder = Holder::of(&jobs, with_file).await;
+    fs::write(&file, "open barley").expect("a file");
+    let mut change = quorate(&jobs.cluster, &["user", "passwd", "root", "--user", "root:open sesame"]);
+    change.env("QUORATE_NEW_PASSWORD", "open barley");
+    cli::finish(change).expect(0);
+    kill_and_break(holder, "root:open barley").await;
 }
 
 #[tokio::test]

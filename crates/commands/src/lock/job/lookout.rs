@@ -1,12 +1,15 @@
 //! Lets the supervisor notice a broken lock while the holder is dead or stopped.
 
-use std::{ffi::OsString, future::pending, time::Duration};
+use std::{convert::identity, ffi::OsString, future::pending, path::Path, time::Duration};
 
 use quorate_client::{Client, ClientBuilder, Credentials, TlsFiles, recipes::lock::entry_deleted};
 use quorate_types::{Error, Guard, Revision};
 use serde::{Deserialize, Serialize};
 
-use crate::args::GlobalArgs;
+use crate::{
+    args::GlobalArgs,
+    credentials::{PASSWORD, TOKEN, trim},
+};
 
 /// The holder's entry, and its access to the cluster. The supervisor reads this from standard input, because other
 /// processes could find the credentials in its arguments or its environment.
@@ -18,12 +21,17 @@ pub(super) struct Lookout {
     timeout: Duration,
     tls_files: Option<[OsString; 3]>,
     login: Option<(String, String)>,
+    token: Option<String>,
+    /// Where to find the new password or token if it has changed since the start.
+    secret_file: Option<OsString>,
 }
 
 impl Lookout {
     pub fn new(global: &GlobalArgs, guard: Guard) -> Result<Lookout, Error> {
         let credentials = global.credentials()?;
         let login = credentials.as_ref().and_then(Credentials::as_password);
+        let token = credentials.as_ref().and_then(Credentials::as_token);
+        let secret_file = if login.is_some() { &global.password_file } else { &global.token_file };
         Ok(Lookout {
             owner_key: guard.owner_key.into(),
             fencing_token: guard.fencing_token,
@@ -31,6 +39,8 @@ impl Lookout {
             timeout: global.timeout,
             tls_files: global.tls().map(|TlsFiles { ca, cert, key }| [ca, cert, key].map(Into::into)),
             login: login.map(|(user, password)| (user.to_owned(), password.expose().to_owned())),
+            token: token.map(|token| token.expose().to_owned()),
+            secret_file: secret_file.clone().map(Into::into),
         })
     }
 
@@ -41,13 +51,22 @@ impl Lookout {
         entry_deleted(&client, &guard, ttl).await;
     }
 
+    fn credentials(&self) -> Option<Credentials> {
+        let file = self.secret_file.as_ref().map(Path::new);
+        Some(match self.login.clone() {
+            Some((user, password)) => {
+                PASSWORD.following(file, Credentials::password(user, password), identity)
+            }
+            None => TOKEN.following(file, Credentials::token(self.token.clone()?), trim),
+        })
+    }
+
     fn client(&self) -> Result<Client, Error> {
         let files = self.tls_files.clone().map(|files| files.map(Into::into));
-        let login = self.login.clone().map(|(user, password)| Credentials::password(user, password));
         ClientBuilder::new(self.endpoints.clone())
             .timeout(self.timeout)
             .tls(files.map(|[ca, cert, key]| TlsFiles { ca, cert, key }))
-            .credentials(login)
+            .credentials(self.credentials())
             .build()
     }
 }
