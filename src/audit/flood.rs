@@ -20,6 +20,8 @@ pub(super) struct Sender {
     pub address: Option<IpAddr>,
     /// The user, if the sender has proved to be one.
     pub user: Option<String>,
+    /// Calls about users and roles have their own count, so that refused reads cannot hide them.
+    pub concerns_users: bool,
 }
 
 #[derive(Debug, Default)]

@@ -195,9 +195,9 @@ impl Line {
         };
     }
 
-    /// Says whether the command can be applied. If it cannot, hanging up does not exempt its line from the limit.
-    pub fn set_may_be_applied(&mut self, may_be_applied: bool) {
-        self.may_have_changed = may_be_applied;
+    /// Says whether the command can change anything. If it cannot, hanging up does not exempt its line from the limit.
+    pub fn set_may_change(&mut self, may_change: bool) {
+        self.may_have_changed = may_change;
     }
 
     /// Sets the outcome of a command.
@@ -214,6 +214,7 @@ impl Line {
             _ if *deduplicated => false,
             Outcome::Txn(result) | Outcome::Deferred(result) => self.list_writes(Some(result)),
             Outcome::Delete(result) => result.deleted > 0,
+            Outcome::Revoke(revoked) => revoked.deleted > 0,
             _ => true,
         };
     }
@@ -256,7 +257,7 @@ impl Line {
             (Event::Login, outcome) if outcome != OK => None,
             _ => self.user.clone(),
         };
-        Some(Sender { address: self.call.address, user })
+        Some(Sender { address: self.call.address, user, concerns_users: self.call.method.contains(".Auth") })
     }
 }
 

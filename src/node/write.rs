@@ -88,7 +88,7 @@ impl Node {
         call.permit = Some(node.admission.write(&call)?);
         let mut line = self.audited.as_ref().and_then(|audited| audited.command(&command));
         if let Some(line) = &mut line {
-            Box::pin(self.foresee_refusal(line, &command, &call)).await?;
+            Box::pin(self.foresee_effect(line, &command, &call)).await?;
         }
         let began = Instant::now();
         let pending = node.measures.begin_proposal();
@@ -122,16 +122,20 @@ impl Node {
         Ok(WriteAnswer { header, result, write: WriteEvidence { log_index, log_term, deduplicated } })
     }
 
-    /// Tells the audit log whether the caller may run a command. A forbidden command is proposed all the same, because
+    /// Tells the audit log whether a command can change anything. A forbidden command is proposed all the same, because
     /// it may be a retry that must get its stored answer.
-    async fn foresee_refusal(&self, line: &mut Line, command: &Command, call: &Call) -> Result<(), Error> {
-        if self.check(Need::Run(command)).is_ok() {
+    async fn foresee_effect(&self, line: &mut Line, command: &Command, call: &Call) -> Result<(), Error> {
+        let may_change = || {
+            let has_no_keys = matches!(command.op, Operation::Revoke(lease) if self.inner.state.lease_key_count(lease) == 0);
+            !has_no_keys && self.check(Need::Run(command)).is_ok()
+        };
+        if may_change() {
             return Ok(());
         }
-        line.set_may_be_applied(false);
+        line.set_may_change(false);
         let caught_up = self.inner.catch_up_with_leader(call).await;
         match caught_up {
-            Ok(()) => line.set_may_be_applied(self.check(Need::Run(command)).is_ok()),
+            Ok(()) => line.set_may_change(may_change()),
             Err(_) => line.ended(&caught_up),
         }
         caught_up

@@ -85,7 +85,7 @@ impl LockKey {
     }
 
     /// Whether a pair is a queue entry beyond doubt. Its key must name its own lease, and not by coincidence: clients
-    /// choose small ids, and number their keys in the same way.
+    /// choose small ids, and number their keys in the same way. The state machine calls this, so it is a rule of the log format.
     pub fn is_certain_entry(pair: &KeyValue) -> bool {
         let is_long =
             split_etcd_key(&pair.key).is_some_and(|(_, digits)| digits.len() >= *GENERATED_DIGITS.start());
@@ -95,7 +95,7 @@ impl LockKey {
             && (is_native || is_long || pair.value.is_empty())
     }
 
-    /// Whether `key` is the key of a queue entry that was created with `lease`, through either API. The state machine
+    /// Whether `key` has the form of a queue entry that was created with `lease`, through either API. The state machine
     /// calls this, so it is a rule of the log format.
     #[doc(hidden)]
     pub fn names_lease(key: &Bytes, lease: LeaseId) -> bool {

@@ -3,7 +3,7 @@
 use quorate_client::api::AuthApi;
 use quorate_store::state::AuthUpdate;
 use quorate_types::{
-    AuthChange, AuthStatus, CallOptions, Error, Header, Permission, Refusal, Role, Secret, User,
+    AuthChange, AuthStatus, CallOptions, Error, Header, Permission, ROOT, Refusal, Role, Secret, User,
     error::printable,
 };
 
@@ -76,9 +76,17 @@ impl Node {
                 Some(update) => update,
                 None => return Ok(self.header(&call.request_id)),
             },
-            AuthChange::DeleteUser { user } => AuthUpdate::DeleteUser { user },
+            AuthChange::DeleteUser { user } => {
+                passwords.check_dispensable(&user).await?;
+                AuthUpdate::DeleteUser { user }
+            }
             AuthChange::GrantRole { user, role } => AuthUpdate::GrantRole { user, role },
-            AuthChange::RevokeRole { user, role } => AuthUpdate::RevokeRole { user, role },
+            AuthChange::RevokeRole { user, role } => {
+                if role == ROOT {
+                    passwords.check_dispensable(&user).await?;
+                }
+                AuthUpdate::RevokeRole { user, role }
+            }
             AuthChange::AddRole { role } => AuthUpdate::AddRole { role },
             AuthChange::DeleteRole { role } => AuthUpdate::DeleteRole { role },
             AuthChange::GrantPermission { role, permission } => {

@@ -70,10 +70,17 @@ impl Passwords<'_> {
         Ok(AuthUpdate::Enable)
     }
 
-    /// Fails if no client could act as root, once the user `losing_password` has no password.
-    fn check_root_can_log_in(&self, losing_password: Option<&str>) -> Result<(), Error> {
+    /// Fails if `user` is the last administrator who can log in. The state machine protects the user `root` itself.
+    pub async fn check_dispensable(&self, user: &str) -> Result<(), Error> {
+        self.node.inner.catch_up_with_leader(self.call).await?;
+        let is_at_risk = user != ROOT && self.node.is_auth_enabled() && self.node.check(Need::Root).is_ok();
+        if is_at_risk { self.check_root_can_log_in(Some(user)) } else { Ok(()) }
+    }
+
+    /// Fails if no client could act as root, apart from the user `except`.
+    fn check_root_can_log_in(&self, except: Option<&str>) -> Result<(), Error> {
         let can_log_in = |(name, user): (&String, &UserRecord)| {
-            user.roles.contains(ROOT) && user.password_hash.is_some() && losing_password != Some(name)
+            user.roles.contains(ROOT) && user.password_hash.is_some() && except != Some(name)
         };
         let has_certificates = !self.node.config().tls_client_ca.as_os_str().is_empty();
         if has_certificates

@@ -2,10 +2,14 @@
 
 use std::{convert::Infallible, sync::Arc};
 
+use quorate_types::{CallOptions, Error};
 use tokio::sync::Notify;
 use tracing::warn;
 
-use crate::node::Inner;
+use crate::{
+    node::{Inner, Node},
+    raft::format::ROTATION_FORMAT,
+};
 
 /// Makes idle watches check their permission after each change, and warns once about an open peer port.
 pub async fn follow_changes(node: Arc<Inner>, changed: Arc<Notify>) -> Infallible {
@@ -23,4 +27,16 @@ pub async fn follow_changes(node: Arc<Inner>, changed: Arc<Notify>) -> Infallibl
         }
         changed.notified().await;
     }
+}
+
+/// Creates a signing key if the removal of a member has discarded it. This cannot wait for the next login, because
+/// operators must be able to log in after the quorum is lost.
+pub async fn replace_discarded_key(node: &Arc<Inner>) -> Result<(), Error> {
+    let (auth, ids) = (node.state.auth(), node.members.ids());
+    let has_lost_member = node.members.highest_id() > ids.len() as u64;
+    let is_discarded = auth.is_enabled() && auth.signing_key().is_none() && has_lost_member;
+    if is_discarded && node.members.log_format() >= ROTATION_FORMAT && ids.contains(&node.config.id) {
+        Node::trusted(node.clone()).create_signing_key(CallOptions::default()).await?;
+    }
+    Ok(())
 }

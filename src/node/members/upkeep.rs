@@ -15,6 +15,7 @@ use crate::{
     discovery::discover,
     node::{
         Inner,
+        auth::upkeep::replace_discarded_key,
         data_dir::join::{ask, follow_redirect},
     },
     raft::{members::MemberStatus, types::StoredMembership, wire::JoinRequest},
@@ -44,7 +45,7 @@ pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
         let committed = node.state.view().applied.map(|at| at.index);
         sleep(COMPLETION_INTERVAL).await;
         if node.leads()
-            && let Err(error) = node.complete_next(committed).await
+            && let Err(error) = node.complete_next(committed).await.and(replace_discarded_key(&node).await)
         {
             debug!(%error, "cannot complete a membership change yet");
         }

@@ -80,14 +80,21 @@ async fn the_key_of_a_removed_member_signs_no_more_tokens_but_running_clients_go
     let nobody = Caller::anonymous(&cluster.endpoints()[0]);
     cluster.client().ready().timeout(SOON).await.unwrap();
     enable(&nobody).await;
-    // No member has seen root's token, so it is like one that was signed with a copy of the key.
-    let (ann, unseen) = (login(&nobody, "ann").await, login(&nobody, "root").await);
+    // Member 1 has not seen root's token, so it is like one that was signed with a copy of the key.
+    let elsewhere = login(&Caller::anonymous(&cluster.endpoints()[2]), "root").await;
+    let (ann, unseen) = (login(&nobody, "ann").await, nobody.with_token(&elsewhere.token.unwrap()));
+    let revision = async || nobody.call("Auth.Status", json!({})).await.0["auth_revision"].as_u64();
+    let before = revision().await;
     let mut stream = watch(&ann).await;
     eventually("member 3 is removed", SOON, async || {
         match cluster.node(1).change_members(MemberChange::Remove(3), false, CallOptions::default()).await {
             Ok(_) | Err(quorate::Error::MemberNotFound(_)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
+    })
+    .await;
+    eventually("a new key exists without a login", SOON, async || {
+        (revision().await > before).then_some(()).ok_or(String::new())
     })
     .await;
     ann.call("KV.Put", key("ann/a")).await.served();
@@ -98,10 +105,16 @@ async fn the_key_of_a_removed_member_signs_no_more_tokens_but_running_clients_go
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_change_leaves_root_without_a_way_to_log_in() {
-    let Fixture { root, cluster: _cluster, .. } = Fixture::start().await;
+    let Fixture { root, ann, cluster: _cluster, .. } = Fixture::start().await;
     let without_password = json!({ "user": { "user": "root" } });
     assert!(root.call("DeclareUser", without_password.clone()).await.mentions("give root a password"));
-    root.call("AuthDisable", json!({})).await.served();
+    let role = json!({ "user": "ann", "role": "root" });
+    root.call("Auth.Change", json!({ "grant_role": role })).await.served();
     root.call("DeclareUser", without_password).await.served();
+    for change in [json!({ "revoke_role": role }), json!({ "delete_user": "ann" })] {
+        assert!(ann.call("Auth.Change", change).await.mentions("give root a password"));
+    }
+    ann.call("AuthDisable", json!({})).await.served();
+    ann.call("Auth.Change", json!({ "revoke_role": role })).await.served();
     assert!(root.call("AuthEnable", json!({})).await.mentions("give root a password"));
 }

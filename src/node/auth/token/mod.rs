@@ -60,8 +60,12 @@ impl Node {
             false => Refusal::AuthDisabled.into(),
         })?;
         let expires_ms = unix_ms(&self.inner.env).saturating_add(self.token_ttl_ms());
-        Ok(Claims { revision: present.revision(), expires_ms, password_version, user: user.into(), expiry }
-            .sign(key))
+        let token =
+            Claims { revision: present.revision(), expires_ms, password_version, user: user.into(), expiry }
+                .sign(key);
+        // This member remembers the token, in case the key is discarded before its first use.
+        self.bearer_of(token.as_bytes());
+        Ok(token)
     }
 
     pub(crate) fn token_ttl_ms(&self) -> u64 {
@@ -74,7 +78,7 @@ impl Node {
     }
 
     /// Offers a key to the cluster, and waits until this member has whichever key came first.
-    async fn create_signing_key(&self, options: CallOptions) -> Result<(), Error> {
+    pub(super) async fn create_signing_key(&self, options: CallOptions) -> Result<(), Error> {
         let member = self.on_behalf_of(self.origin, Caller::Trusted);
         let options = CallOptions {
             timeout: options.timeout,

@@ -127,6 +127,10 @@ fn a_deleted_user_loses_its_sessions_and_locks_but_no_data() {
         {
             run(&mut machine, by("ann", put(key, lease)));
         }
+        run(
+            &mut machine,
+            Operation::Put(Put { key: "s/6".into(), value: "no lock".into(), lease: 6, ..Put::default() }),
+        );
         let mut machine = through_snapshot(&machine);
         run_by(rules, &mut machine, Operation::Auth(Box::new(AuthUpdate::DeleteUser { user: "ann".into() })));
         let state = machine.reader();
