@@ -63,8 +63,24 @@ Examples:
   quorate cluster kill leader
   quorate cluster status
   quorate cluster restart 1
+  quorate cluster isolate leader && quorate cluster heal
+  quorate cluster run -- pytest
   quorate cluster stop && quorate cluster clean
   quorate cluster start --nodes 5 --tls --dir five --base-port 8400 -o json";
+
+pub(super) const CLUSTER_RUN: &str = "\
+The command finds the cluster in QUORATE_ENDPOINTS. It can call `quorate cluster kill`, `isolate` and the \
+others without --dir. When the command ends, or this process is killed, the nodes and all processes that the \
+command has started are killed. Data and logs are in a temporary directory, which is then deleted. With --dir, \
+they are kept in that directory.
+
+Exit codes: that of the command, or 128 plus its signal; 2 usage error, 3 the cluster did not start, 126 the \
+command cannot be run, 127 it was not found.
+
+Examples:
+  quorate cluster run -- go test ./...
+  quorate cluster run --nodes 5 --tls --dir logs -- pytest
+  quorate cluster run -- sh -c 'quorate put a 1 && quorate cluster kill leader && quorate get a'";
 
 pub(super) const BACKUP: &str = "\
 A backup contains the state at one revision, with its leases and sessions and the history that is not \

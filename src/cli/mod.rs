@@ -72,6 +72,9 @@ pub fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, ExitCode> 
 /// # Errors
 /// If that is impossible, prints a message and returns the exit code.
 pub fn adopt_owner(cli: &Cli) -> Result<(), ExitCode> {
+    if matches!(&cli.command, Command::Cluster(args) if args.is_run()) {
+        return Ok(());
+    }
     owner::adopt(&cli.command).map_err(|failure| fail(failure, cli.global.output, &mut io::stdout()))
 }
 
@@ -84,6 +87,7 @@ pub fn runtime(cli: &Cli) -> io::Result<Runtime> {
         Command::Serve(args) => args.threads.map_or_else(server_threads, usize::from),
         #[cfg(feature = "lab")]
         Command::Lab(command) if command.is_server() => server_threads(),
+        Command::Cluster(_) => 1,
         Command::RunLocked(_) | Command::GuardLocked(_) | Command::RunHealthCheck(_) => 1,
         _ => processors(),
     };

@@ -11,6 +11,7 @@
 compile_error!("Quorate supports Linux and macOS. On Windows, use WSL 2.");
 
 mod ctrl_c;
+pub mod descriptors;
 #[cfg(target_os = "linux")]
 mod linux;
 #[cfg(target_os = "macos")]

@@ -1,20 +1,62 @@
 //! The arguments of `cluster`.
 
-use std::{env, path::PathBuf};
+use std::{env, ffi::OsString, path::PathBuf};
 
-use clap::{Args, Subcommand};
+use clap::{
+    ArgMatches, Args, Command, FromArgMatches, Subcommand, builder::BoolishValueParser, parser::ValueSource,
+};
 use quorate_types::NodeId;
 
 use super::{error::ClusterError, settings};
+use crate::cli::help;
+
+/// The variable through which the commands inside `run` find its cluster.
+pub(super) const DIR_VARIABLE: &str = "QUORATE_CLUSTER_DIR";
 
 /// The arguments of `cluster`.
 #[derive(Debug, Args)]
 pub struct ClusterArgs {
     #[command(subcommand)]
     pub(super) command: ClusterCommand,
+    // This precedes `dir`, because clap removes each value that it has read.
+    #[command(flatten)]
+    pub(super) dir_source: DirSource,
     /// Directory for data, logs and pid files.
-    #[arg(long, global = true, default_value = ".cluster", value_name = "DIR")]
+    #[arg(long, global = true, env = DIR_VARIABLE, default_value = ".cluster", value_name = "DIR")]
     pub dir: PathBuf,
+}
+
+impl ClusterArgs {
+    /// Whether this is `run`, which creates a cluster of its own.
+    pub fn is_run(&self) -> bool {
+        matches!(self.command, ClusterCommand::Run(_))
+    }
+}
+
+/// Where the value of `--dir` comes from. `run` uses neither the default nor the directory of an enclosing `run`.
+#[derive(Debug)]
+pub(super) struct DirSource {
+    pub is_command_line: bool,
+}
+
+impl FromArgMatches for DirSource {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<DirSource, clap::Error> {
+        Ok(DirSource { is_command_line: matches.value_source("dir") == Some(ValueSource::CommandLine) })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        DirSource::from_arg_matches(matches).map(|source| *self = source)
+    }
+}
+
+impl Args for DirSource {
+    fn augment_args(command: Command) -> Command {
+        command
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        command
+    }
 }
 
 #[derive(Debug, Subcommand)]
@@ -26,6 +68,9 @@ pub(super) enum ClusterCommand {
         #[command(flatten)]
         program: ProgramArgs,
     },
+    /// Run a command with a cluster of its own on free ports, and remove the cluster afterwards.
+    #[command(after_help = help::CLUSTER_RUN)]
+    Run(RunArgs),
     /// Stop all nodes (SIGTERM, then SIGKILL after 10 s). The data is kept.
     Stop,
     /// Show every node.
@@ -39,6 +84,10 @@ pub(super) enum ClusterCommand {
         /// The id of the node.
         id: NodeId,
     },
+    /// Cut the links between a node and the others. Clients still reach it.
+    Isolate(NodeArgs),
+    /// Restore all links, and wait until the isolated nodes have caught up.
+    Heal,
     /// Stop a node if it is running, start it, and wait until it is ready.
     Restart {
         #[command(flatten)]
@@ -48,6 +97,33 @@ pub(super) enum ClusterCommand {
     },
     /// Delete the data, logs and certificates of a stopped cluster.
     Clean,
+    /// Carry the traffic between the nodes. For internal use.
+    #[command(hide = true)]
+    Relay,
+    /// Clean up after `run`, once standard input is closed. For internal use.
+    #[command(hide = true)]
+    Sweep {
+        /// The number that identifies the run.
+        run: u64,
+    },
+}
+
+impl ClusterCommand {
+    /// Whether the command may call nodes that have authentication on.
+    pub fn logs_in(&self) -> bool {
+        !matches!(self, Self::Run(_) | Self::Stop | Self::Clean | Self::Relay | Self::Sweep { .. })
+    }
+}
+
+#[derive(Debug, Args)]
+pub(super) struct RunArgs {
+    #[command(flatten)]
+    pub settings: SettingsArgs,
+    #[command(flatten)]
+    pub program: ProgramArgs,
+    /// The command and its arguments.
+    #[arg(required = true, trailing_var_arg = true, value_name = "COMMAND")]
+    pub command: Vec<OsString>,
 }
 
 /// The settings that the user asks for. An existing cluster supplies those that are missing.
@@ -56,7 +132,7 @@ pub(super) struct SettingsArgs {
     /// Number of nodes [default: 3]
     #[arg(long, value_name = "3|5", value_parser = settings::parse_nodes)]
     pub nodes: Option<u16>,
-    /// Node i serves clients on port N+i, and peers on N+100+i [default: 7400]
+    /// Node i serves clients on port N+i, and peers on N+100+i [default: 7400; for run, free ports]
     #[arg(long, value_name = "N", value_parser = settings::parse_base_port)]
     pub base_port: Option<u16>,
     /// Implementation of the Raft log [default: wal]
@@ -73,6 +149,9 @@ pub(super) struct ProgramArgs {
     /// The program that the nodes run, such as another version [default: this one]
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
+    /// Connect the nodes without the relay that `isolate` needs. Use this for benchmarks.
+    #[arg(long, env = "QUORATE_CLUSTER_DIRECT", value_parser = BoolishValueParser::new())]
+    pub direct: bool,
 }
 
 impl ProgramArgs {

@@ -1,18 +1,26 @@
-//! The directory of a cluster: `settings`, `certs`, and for each node `node-ID/{data,log,pid}`.
+//! The directory of a cluster: `settings`, `certs`, `relay`, and for each node `node-ID/{data,log,pid}`.
 
 use std::{
+    env,
     fs::{self, File, TryLockError},
     io::{self, ErrorKind},
     path::{self, Path, PathBuf},
+    process::Command,
     time::Duration,
 };
 
 use quorate_client::Credentials;
-use quorate_commands::launcher::MemberDir;
+use quorate_commands::{SECRET_VARIABLES, launcher::MemberDir};
 use quorate_store::atomic_file::{self, ignore_not_found};
 use quorate_types::input::text;
 
-use super::{error::ClusterError, settings::Settings, until};
+use super::{
+    error::ClusterError,
+    local::LocalCluster,
+    relay::{self, Relay},
+    settings::{NODES_MAX, Settings},
+    until,
+};
 
 /// The name of the file with the settings.
 pub const SETTINGS: &str = "settings";
@@ -46,6 +54,26 @@ impl ClusterDir {
 
     pub fn certs(&self) -> PathBuf {
         self.path.join("certs")
+    }
+
+    pub fn relay(&self) -> Relay {
+        Relay::new(&self.path)
+    }
+
+    /// Returns a cluster with every node that could run here. It finds processes even if the settings are gone.
+    pub fn any_cluster(&self) -> LocalCluster {
+        LocalCluster { dir: self.clone(), settings: Settings { nodes: NODES_MAX, ..Settings::default() } }
+    }
+
+    /// Prepares a subcommand of `cluster` for this directory.
+    pub fn own_command(&self, subcommand: &str) -> Result<Command, ClusterError> {
+        let mut command =
+            Command::new(env::current_exe().map_err(ClusterError::io("cannot find this program"))?);
+        command.args(["cluster", subcommand, "--dir"]).arg(&self.path);
+        for name in SECRET_VARIABLES {
+            command.env_remove(name);
+        }
+        Ok(command)
     }
 
     fn settings_file(&self) -> PathBuf {
@@ -93,7 +121,12 @@ impl ClusterDir {
     /// directory is gone.
     pub fn delete(&self, settings: Settings) -> Result<bool, ClusterError> {
         for id in settings.ids() {
-            delete_node(MemberDir::new(&self.path, id).path())?;
+            // `launcher` is a link that scripts/cluster.sh makes.
+            delete_files(MemberDir::new(&self.path, id).path(), &["data", "log", "pid", "launcher"])?;
+        }
+        let relay = self.relay().daemon.dir;
+        if relay.is_dir() {
+            delete_files(&relay, &["log", "pid", relay::WANTED, relay::STATE])?;
         }
         // In a directory that is also used otherwise, the CA may be the user's own.
         if settings.tls && self.holds_only(&[self.certs(), self.settings_file()])? {
@@ -111,10 +144,9 @@ impl ClusterDir {
     }
 }
 
-/// Deletes the files of a node, and its directory unless the user keeps other files there.
-fn delete_node(dir: &Path) -> Result<(), ClusterError> {
-    // `launcher` is a link that scripts/cluster.sh makes.
-    for name in ["data", "log", "pid", "launcher"] {
+/// Deletes these files, and their directory unless the user keeps other files there.
+fn delete_files(dir: &Path, names: &[&str]) -> Result<(), ClusterError> {
+    for name in names {
         delete_tree(&dir.join(name))?;
     }
     let _ = fs::remove_dir(dir);

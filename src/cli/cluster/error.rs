@@ -11,8 +11,20 @@ use super::{report::quoted, settings::Settings};
 pub(super) enum ClusterError {
     #[error("there is no cluster in {}: create one with `quorate cluster start --dir {}`", .0.display(), quoted(.0))]
     NoCluster(PathBuf),
-    #[error("node {0} is not running")]
-    NotRunning(NodeId),
+    #[error("{0} is not running")]
+    NotRunning(String),
+    #[error(
+        "no relay connects the nodes, so no link can be cut: `stop` the cluster, and run `quorate cluster start` without --direct"
+    )]
+    NoRelay,
+    #[error("the relay between the nodes does not respond: see {}", .0.display())]
+    RelayFailed(PathBuf),
+    #[error("{} already has a cluster: `stop` and `clean` it first, or leave out --dir", .0.display())]
+    Taken(PathBuf),
+    #[error("too few ports are free on the loopback interface: run fewer clusters at once")]
+    NoFreePorts,
+    #[error("cannot run {}: {source}", program.display())]
+    Command { program: PathBuf, source: io::Error },
     #[error("no running node is the leader: `status` shows which nodes run")]
     NoLeader,
     #[error("there is no node {id}: the id must be between 1 and {nodes}")]
@@ -33,8 +45,8 @@ pub(super) enum ClusterError {
     Exited { id: NodeId, cause: String },
     #[error("node {id} is not ready after {seconds} s: {why}")]
     NotReady { id: NodeId, seconds: u64, why: String },
-    #[error("node {id} (pid {pid}) does not react to signals: it may belong to another user")]
-    Unresponsive { id: NodeId, pid: u32 },
+    #[error("{name} (pid {pid}) does not react to signals: it may belong to another user")]
+    Unresponsive { name: String, pid: u32 },
     #[error(transparent)]
     Refused(Error),
     #[error("interrupted by {0}")]
@@ -56,13 +68,15 @@ impl From<ClusterError> for Failure {
         let (code, reason) = match error {
             Refused(refusal) => return refusal.into(),
             NoCluster(_) => (1, "no_cluster"),
-            NotRunning(_) => (1, "not_running"),
+            NotRunning(_) | NoRelay => (1, "not_running"),
             NoLeader => (1, "no_leader"),
-            NoSuchNode { .. } | ForeignSettings { .. } | OtherCluster { .. } => (2, "invalid"),
+            NoSuchNode { .. } | ForeignSettings { .. } | OtherCluster { .. } | Taken(_) => (2, "invalid"),
             AlreadyRunning(_) | StillRunning(_) => (3, "running"),
-            PortInUse(_) => (3, "port_in_use"),
+            PortInUse(_) | NoFreePorts => (3, "port_in_use"),
             Exited { .. } | NotReady { .. } => (3, "not_ready"),
-            Busy(_) | Unresponsive { .. } | Interrupted(_) | Io { .. } => (3, "failed"),
+            Command { ref source, .. } if source.kind() == io::ErrorKind::NotFound => (127, "failed"),
+            Command { .. } => (126, "failed"),
+            Busy(_) | RelayFailed(_) | Unresponsive { .. } | Interrupted(_) | Io { .. } => (3, "failed"),
         };
         Failure { object: Some(ErrorObject::local(reason, &error)), ..Failure::new(code, error) }
     }

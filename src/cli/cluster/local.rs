@@ -4,7 +4,7 @@ use std::{path::Path, process::Command, time::Duration};
 
 use futures::future::join_all;
 use quorate_client::{Client, ClientBuilder, TlsFiles, pb::v1::StatusResponse};
-use quorate_commands::launcher::{Bootstrap, Certificates, MemberDir};
+use quorate_commands::launcher::{Bootstrap, Certificates};
 use quorate_types::{CallOptions, Error, NodeId};
 use tokio::time::{Instant, sleep};
 
@@ -28,14 +28,17 @@ impl LocalCluster {
         Ok(dir.settings()?.map(|settings| LocalCluster { dir: dir.clone(), settings }))
     }
 
+    /// Like [`LocalCluster::find`], but also returns a cluster of which only the processes are left.
+    pub fn find_even_if_deleted(dir: &ClusterDir) -> Result<Option<LocalCluster>, ClusterError> {
+        Ok(LocalCluster::find(dir)?.or_else(|| Some(dir.any_cluster()).filter(LocalCluster::is_running)))
+    }
+
     pub fn open(dir: &ClusterDir) -> Result<LocalCluster, ClusterError> {
         LocalCluster::find(dir)?.ok_or_else(|| ClusterError::NoCluster(dir.path().to_owned()))
     }
 
     pub fn nodes(&self) -> Vec<Node> {
-        let dir = self.dir.path();
-        let node = |id| Node { id, addrs: self.settings.addrs(id), dir: MemberDir::new(dir, id) };
-        self.settings.ids().map(node).collect()
+        self.settings.ids().map(|id| Node::new(self.dir.path(), id, self.settings.addrs(id))).collect()
     }
 
     /// Returns the node that the user means.
@@ -50,12 +53,13 @@ impl LocalCluster {
 
     /// Whether any node is running or paused.
     pub fn is_running(&self) -> bool {
-        self.nodes().iter().any(|node| node.process().is_some())
+        self.nodes().iter().any(|node| node.daemon.process().is_some())
     }
 
-    /// Stops all nodes at the same time.
+    /// Stops all nodes at the same time, and then the relay.
     pub async fn stop(&self) -> Result<(), ClusterError> {
-        join_all(self.nodes().iter().map(Node::stop)).await.into_iter().collect()
+        let stopped = join_all(self.nodes().iter().map(|node| node.daemon.stop())).await;
+        stopped.into_iter().chain([self.dir.relay().daemon.stop().await]).collect()
     }
 
     /// Returns the command that runs a node.
@@ -63,6 +67,8 @@ impl LocalCluster {
         let founders = self.settings.ids().map(|id| (id, self.settings.addrs(id)));
         let mut serve = Bootstrap::founder(node.id, founders, &node.dir.data()).serve(Command::new(program));
         serve.args(["--log-store", self.settings.log_store]);
+        let proxies = self.dir.relay().state().and_then(|mut state| state.peer_dial.remove(&node.id));
+        serve.args(proxies.iter().flatten().flat_map(|proxy| ["--peer-dial", proxy]));
         if let Some(certificates) = self.certificates() {
             certificates.add_to(&mut serve);
         }
@@ -91,12 +97,13 @@ impl LocalCluster {
         self.client(node)?.get("ready-probe").await.map(drop)
     }
 
-    /// Returns the running node that claims to lead. If several do, the one with the highest term wins.
+    /// Returns the running node that claims to lead and is not isolated. Of several, the highest term wins.
     pub async fn leader(&self) -> Option<NodeId> {
         let answers = join_all(self.awake_nodes().iter().map(|node| self.status(node))).await;
         let leaders = answers.into_iter().flatten().filter(|status| status.leader_id == status.id);
         let term = |status: &StatusResponse| status.header.as_ref().map_or(0, |header| header.term);
-        leaders.max_by_key(term).map(|status| status.id)
+        let isolated = self.dir.relay().isolated();
+        leaders.filter(|status| !isolated.contains(&status.id)).max_by_key(term).map(|status| status.id)
     }
 
     async fn wait_for_leader(&self) -> Result<NodeId, ClusterError> {
@@ -119,13 +126,21 @@ impl LocalCluster {
         answers.into_iter().filter_map(Result::err).find(|error| error.refusal().is_some())
     }
 
-    fn awake_nodes(&self) -> Vec<Node> {
+    /// Whether a majority of the nodes is running, and neither paused nor isolated.
+    pub fn has_quorum(&self) -> bool {
+        let isolated = self.dir.relay().isolated();
+        let connected = self.awake_nodes().into_iter().filter(|node| !isolated.contains(&node.id));
+        connected.count() > usize::from(self.settings.nodes / 2)
+    }
+
+    /// Returns the nodes that are running and not paused.
+    pub fn awake_nodes(&self) -> Vec<Node> {
         let mut nodes = self.nodes();
-        nodes.retain(|node| node.process().is_some_and(|process| !process.is_stopped));
+        nodes.retain(|node| node.daemon.process().is_some_and(|process| !process.is_stopped));
         nodes
     }
 
-    async fn status(&self, node: &Node) -> Result<StatusResponse, Error> {
+    pub async fn status(&self, node: &Node) -> Result<StatusResponse, Error> {
         self.client(node)?.status(&node.addrs.client, CallOptions::default()).await
     }
 

@@ -2,15 +2,21 @@
 //!
 //! No process supervises the nodes. Each command learns what it needs from the cluster's directory (`dir`),
 //! and locks the directory while it changes anything. [`quorate_commands::launcher`] starts the nodes.
+//! They reach each other through the `relay`, which can cut their links. The `sweeper` cleans up after `run`.
 
 mod args;
+mod daemon;
 mod dir;
 mod error;
 mod local;
 mod node;
+mod partition;
+mod relay;
 mod report;
+mod run;
 mod settings;
 mod start;
+mod sweeper;
 
 use std::{io::Write, process::ExitCode, time::Duration};
 
@@ -20,6 +26,7 @@ use tokio::time::{Instant, sleep};
 pub use self::{args::ClusterArgs, dir::SETTINGS};
 use self::{
     args::{ClusterCommand, Target},
+    daemon::Daemon,
     dir::ClusterDir,
     error::ClusterError,
     local::LocalCluster,
@@ -38,29 +45,41 @@ pub(super) async fn run(
     out: &mut dyn Write,
 ) -> Result<ExitCode, Failure> {
     let dir = &mut ClusterDir::new(&args.dir)?;
-    if !matches!(args.command, ClusterCommand::Stop | ClusterCommand::Clean) {
+    if args.command.logs_in() {
         dir.credentials = global.credentials()?;
     }
-    let mut report = Report { out, form: global.output };
+    let mut report = Report { out, form: global.output, dir };
     match args.command {
         ClusterCommand::Start { settings, program } => {
-            let cluster = start::start(dir, &settings, &program.path()?).await?;
+            let cluster = start::start(dir, &settings, &program).await?;
             report.started(&cluster, &program.name()).await?;
         }
-        ClusterCommand::Stop => report.dir(dir.path(), stop(dir).await?)?,
+        ClusterCommand::Run(command) => {
+            return Ok(run::run(command, args.dir_source.is_command_line.then_some(dir)).await?);
+        }
+        ClusterCommand::Stop => report.outcome(stop(dir).await?)?,
         ClusterCommand::Status => status(dir, global, report).await?,
-        ClusterCommand::Kill(node) => report.node(&act(dir, node.target, Node::kill).await?, "was killed")?,
+        ClusterCommand::Kill(node) => {
+            report.node(&act(dir, node.target, Daemon::kill).await?, "was killed")?
+        }
         ClusterCommand::Pause(node) => {
-            report.node(&act(dir, node.target, Node::pause).await?, "is paused")?
+            report.node(&act(dir, node.target, Daemon::pause).await?, "is paused")?
         }
         ClusterCommand::Resume { id } => {
-            report.node(&act(dir, Target::Node(id), Node::resume).await?, "has resumed")?;
+            report.node(&act(dir, Target::Node(id), Daemon::resume).await?, "has resumed")?;
         }
+        ClusterCommand::Isolate(node) => {
+            let node = partition::isolate(dir, node.target).await?;
+            report.node(&node, &format!("is isolated; clients still reach it at {}", node.addrs.client))?;
+        }
+        ClusterCommand::Heal => report.outcome(partition::heal(dir).await.map(|()| Outcome::Healed)?)?,
         ClusterCommand::Restart { node, program } => {
-            let node = start::restart(dir, node.target, &program.path()?).await?;
+            let node = start::restart(dir, node.target, &program).await?;
             report.node(&node, &format!("is ready at {}", node.addrs.client))?;
         }
-        ClusterCommand::Clean => report.dir(dir.path(), clean(dir).await?)?,
+        ClusterCommand::Clean => report.outcome(clean(dir).await?)?,
+        ClusterCommand::Relay => dir.relay().serve(&LocalCluster::open(dir)?).await?,
+        ClusterCommand::Sweep { run } => sweeper::sweep(dir, run).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -69,27 +88,28 @@ pub(super) async fn run(
 async fn act(
     dir: &ClusterDir,
     target: Target,
-    action: impl AsyncFnOnce(&Node) -> Result<(), ClusterError>,
+    action: impl AsyncFnOnce(&Daemon) -> Result<(), ClusterError>,
 ) -> Result<Node, ClusterError> {
     let _lock = dir.lock().await?;
     let node = LocalCluster::open(dir)?.node(target).await?;
-    action(&node).await?;
+    action(&node.daemon).await?;
     Ok(node)
 }
 
 async fn stop(dir: &ClusterDir) -> Result<Outcome, ClusterError> {
     let _lock = dir.lock().await?;
-    let Some(cluster) = LocalCluster::find(dir)? else { return Ok(Outcome::NoCluster) };
+    let Some(cluster) = LocalCluster::find_even_if_deleted(dir)? else { return Ok(Outcome::NoCluster) };
     cluster.stop().await?;
     Ok(Outcome::Stopped)
 }
 
 async fn clean(dir: &ClusterDir) -> Result<Outcome, ClusterError> {
     let _lock = dir.lock().await?;
-    let Some(cluster) = LocalCluster::find(dir)? else { return Ok(Outcome::NoCluster) };
+    let Some(cluster) = LocalCluster::find_even_if_deleted(dir)? else { return Ok(Outcome::NoCluster) };
     if cluster.is_running() {
         return Err(ClusterError::StillRunning(dir.path().to_owned()));
     }
+    dir.relay().daemon.stop().await?;
     Ok(if dir.delete(cluster.settings)? { Outcome::Deleted } else { Outcome::Emptied })
 }
 

@@ -8,24 +8,21 @@ use std::{
     path::Path,
 };
 
-use quorate_client::TlsFiles;
-use quorate_commands::{OutputForm, output};
+use quorate_commands::{
+    OutputForm,
+    launcher::{TLS_VARIABLES, client_variables},
+    output,
+};
 use quorate_types::NodeId;
 use serde::Serialize;
 
-use super::{
-    local::LocalCluster,
-    node::{Node, pid_of},
-};
-
-/// The variables that give clients their CA, certificate and key.
-const TLS_VARIABLES: [&str; 3] =
-    ["QUORATE_CLIENT_TLS_CA", "QUORATE_CLIENT_TLS_CERT", "QUORATE_CLIENT_TLS_KEY"];
+use super::{daemon::pid_of, dir::ClusterDir, local::LocalCluster, node::Node};
 
 /// Standard output, in the form that the user chose.
 pub(super) struct Report<'a> {
     pub out: &'a mut dyn Write,
     pub form: OutputForm,
+    pub dir: &'a ClusterDir,
 }
 
 impl Report<'_> {
@@ -60,23 +57,27 @@ impl Report<'_> {
             return output::json(self.out, &ClusterObject::new(cluster).await);
         }
         for node in cluster.nodes() {
-            let NodeObject { id, state, pid, client_addr, peer_addr, .. } = NodeObject::new(&node);
+            let NodeObject { id, state, pid, client_addr, peer_addr, isolated, .. } =
+                NodeObject::new(&node, self.dir);
+            let isolated = if isolated { "  isolated" } else { "" };
             let state = pid.map_or(state.to_owned(), |pid| format!("{state} (pid {pid})"));
-            writeln!(self.out, "node {id}  {state:<22} clients {client_addr}  peers {peer_addr}")?;
+            writeln!(self.out, "node {id}  {state:<22} clients {client_addr}  peers {peer_addr}{isolated}")?;
         }
         Ok(())
     }
 
     /// Says what has happened to a node, such as "was killed".
     pub fn node(&mut self, node: &Node, event: &str) -> io::Result<()> {
-        self.either(&NodeObject::new(node), format!("node {} {event}", node.id))
+        self.either(&NodeObject::new(node, self.dir), format!("node {} {event}", node.id))
     }
 
-    /// Says what has happened to a directory.
-    pub fn dir(&mut self, dir: &Path, outcome: Outcome) -> io::Result<()> {
-        let dir = dir.display().to_string();
+    /// Says what has happened to the whole cluster.
+    pub fn outcome(&mut self, outcome: Outcome) -> io::Result<()> {
+        let dir = self.dir.path().display().to_string();
         let text = match outcome {
             Outcome::NoCluster => format!("there is no cluster in {dir}"),
+            Outcome::Healed => "no node is isolated any more".to_owned(),
+            Outcome::Stopped if !self.dir.path().exists() => format!("stopped; {dir} is gone"),
             Outcome::Stopped => format!("stopped; the data is still in {dir} (`clean` deletes it)"),
             Outcome::Deleted => format!("deleted {dir}"),
             Outcome::Emptied => format!("deleted the cluster in {dir}, and kept everything else there"),
@@ -89,12 +90,13 @@ impl Report<'_> {
     }
 }
 
-/// What `stop` or `clean` did.
+/// What `stop`, `heal` or `clean` did.
 #[derive(Clone, Copy, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Outcome {
     NoCluster,
     Stopped,
+    Healed,
     Deleted,
     /// The cluster is deleted, but its directory remains.
     Emptied,
@@ -122,7 +124,7 @@ impl ClusterObject {
             endpoints: cluster.settings.endpoints(),
             variables: variables(cluster).into_iter().collect(),
             leader: cluster.leader().await,
-            nodes: cluster.nodes().iter().map(NodeObject::new).collect(),
+            nodes: cluster.nodes().iter().map(|node| NodeObject::new(node, &cluster.dir)).collect(),
         }
     }
 }
@@ -131,6 +133,7 @@ impl ClusterObject {
 struct NodeObject {
     id: NodeId,
     state: &'static str,
+    isolated: bool,
     pid: Option<u32>,
     client_addr: String,
     peer_addr: String,
@@ -138,8 +141,8 @@ struct NodeObject {
 }
 
 impl NodeObject {
-    fn new(node: &Node) -> NodeObject {
-        let process = node.process();
+    fn new(node: &Node, dir: &ClusterDir) -> NodeObject {
+        let process = node.daemon.process();
         NodeObject {
             id: node.id,
             state: match &process {
@@ -147,6 +150,7 @@ impl NodeObject {
                 Some(process) if process.is_stopped => "paused",
                 Some(_) => "running",
             },
+            isolated: dir.relay().isolated().contains(&node.id),
             pid: process.as_ref().map(pid_of),
             client_addr: node.addrs.client.clone(),
             peer_addr: node.addrs.peer.clone(),
@@ -157,12 +161,7 @@ impl NodeObject {
 
 /// Returns the variables that client commands need to reach the cluster.
 fn variables(cluster: &LocalCluster) -> Vec<(&'static str, String)> {
-    let mut variables = vec![("QUORATE_ENDPOINTS", cluster.settings.endpoints().join(","))];
-    if let Some(TlsFiles { ca, cert, key }) = cluster.client_tls() {
-        variables
-            .extend(TLS_VARIABLES.into_iter().zip([ca, cert, key].map(|file| file.display().to_string())));
-    }
-    variables
+    client_variables(&cluster.settings.endpoints(), cluster.client_tls())
 }
 
 /// Quotes a word for a shell, if it needs quotes.

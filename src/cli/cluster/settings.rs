@@ -2,7 +2,7 @@
 
 use std::{fmt, ops::RangeInclusive, str::FromStr};
 
-use quorate_commands::launcher::{Addrs, HOST};
+use quorate_commands::launcher::{Addrs, HOST, ports};
 use quorate_types::{NodeId, input::unquote};
 
 use super::args::SettingsArgs;
@@ -10,7 +10,8 @@ use super::args::SettingsArgs;
 /// The base ports that need no privileges, and leave room for the ports of all nodes.
 const BASE_PORTS: RangeInclusive<u16> = 1024..=65400;
 /// The distance between a node's client port and its peer port.
-const PEER_OFFSET: u64 = 100;
+const PEER_OFFSET: u16 = 100;
+pub(super) const NODES_MAX: u16 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Settings {
@@ -42,7 +43,7 @@ impl Settings {
     }
 
     pub fn addrs(self, id: NodeId) -> Addrs {
-        let addr = |offset| format!("{HOST}:{}", u64::from(self.base_port) + offset + id);
+        let addr = |offset: u16| format!("{HOST}:{}", u64::from(self.base_port + offset) + id);
         Addrs::new(addr(PEER_OFFSET), addr(0))
     }
 
@@ -80,6 +81,11 @@ impl fmt::Display for Settings {
             yes_or_no(tls)
         )
     }
+}
+
+/// Returns a base port that no other `run` gets while this process lives.
+pub(super) fn free_base_port() -> Option<u16> {
+    ports::free_base(&(1..=NODES_MAX).flat_map(|id| [id, PEER_OFFSET + id]).collect::<Vec<_>>())
 }
 
 fn field<T>(file: &str, name: &str, parse: fn(&str) -> Result<T, String>) -> Result<T, String> {

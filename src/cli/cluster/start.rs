@@ -1,6 +1,6 @@
 //! `start` and `restart`.
 
-use std::{path::Path, time::Duration};
+use std::time::Duration;
 
 use futures::TryFutureExt;
 use quorate_commands::{
@@ -9,7 +9,7 @@ use quorate_commands::{
 };
 
 use super::{
-    args::{SettingsArgs, Target},
+    args::{ProgramArgs, SettingsArgs, Target},
     dir::ClusterDir,
     error::ClusterError,
     local::LocalCluster,
@@ -26,7 +26,7 @@ const LOG_LINES: usize = 15;
 pub(super) async fn start(
     dir: &ClusterDir,
     given: &SettingsArgs,
-    program: &Path,
+    program: &ProgramArgs,
 ) -> Result<LocalCluster, ClusterError> {
     if !dir.path().exists() {
         // A start that is refused should not leave a directory behind.
@@ -37,7 +37,7 @@ pub(super) async fn start(
     let cluster = plan(dir, given).await?;
     dir.save(cluster.settings)?;
     if cluster.settings.tls {
-        Certificates::create(program, dir.certs())
+        Certificates::create(&program.path()?, dir.certs())
             .map_err(ClusterError::io("cannot generate certificates"))?;
     }
     let mut signals = Signals::all().map_err(ClusterError::io("cannot receive signals"))?;
@@ -56,7 +56,7 @@ pub(super) async fn start(
 /// Returns the cluster that `start` would run, unless something is in its way.
 async fn plan(dir: &ClusterDir, given: &SettingsArgs) -> Result<LocalCluster, ClusterError> {
     let existing = LocalCluster::find(dir)?;
-    if existing.as_ref().is_some_and(LocalCluster::is_running) {
+    if dir.any_cluster().is_running() {
         return Err(ClusterError::AlreadyRunning(dir.path().to_owned()));
     }
     let found = existing.map(|cluster| cluster.settings);
@@ -72,11 +72,15 @@ async fn plan(dir: &ClusterDir, given: &SettingsArgs) -> Result<LocalCluster, Cl
 }
 
 /// Restarts a node. If it is not ready in time, it keeps running: it may only lack a quorum.
-pub(super) async fn restart(dir: &ClusterDir, target: Target, program: &Path) -> Result<Node, ClusterError> {
+pub(super) async fn restart(
+    dir: &ClusterDir,
+    target: Target,
+    program: &ProgramArgs,
+) -> Result<Node, ClusterError> {
     let lock = dir.lock().await?;
     let cluster = LocalCluster::open(dir)?;
     let node = cluster.node(target).await?;
-    node.stop().await?;
+    node.daemon.stop().await?;
     node.check_ports().await?;
     let starting = launch(&cluster, [&node], program).await?;
     // The node may need a quorum that only another `restart` can bring back.
@@ -96,15 +100,23 @@ struct Starting<'a> {
 async fn launch<'a>(
     cluster: &LocalCluster,
     nodes: impl IntoIterator<Item = &'a Node>,
-    program: &Path,
+    program: &ProgramArgs,
 ) -> Result<Vec<Starting<'a>>, ClusterError> {
     for name in launcher::ignored_variables() {
         report::warn(format!("{name} is ignored: it does not apply to the nodes of a local cluster"));
     }
+    // A node learns the relay's ports only when it starts, so the first node decides for all.
+    if !cluster.is_running() {
+        let relay = cluster.dir.relay();
+        relay.daemon.stop().await?;
+        if !program.direct {
+            relay.start(&cluster.dir).await?;
+        }
+    }
     let mut starting = Vec::new();
     for node in nodes {
         let log_offset = node.dir.log_bytes();
-        let process = node.launch(cluster.serve_command(node, program)).await?;
+        let process = node.daemon.launch(cluster.serve_command(node, &program.path()?)).await?;
         starting.push(Starting { node, process, log_offset });
     }
     Ok(starting)

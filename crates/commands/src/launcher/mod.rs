@@ -1,6 +1,6 @@
 //! Starts members as processes on this machine, for `quorate cluster`, `quorate torture` and the tests.
 //!
-//! The caller chooses the addresses, which may be those of proxies, and takes three steps for each member:
+//! The caller chooses the addresses, from [`ports`] or of a [`proxy`], and takes three steps for each member:
 //!
 //! 1. [`Bootstrap`] builds the `serve` command. The caller may add flags, such as those of [`Certificates`].
 //! 2. [`Process`] runs the command, with its output in the member's [`MemberDir`].
@@ -8,13 +8,19 @@
 
 mod bootstrap;
 mod certificates;
+mod client;
+mod group;
 mod member_dir;
+pub mod ports;
 mod process;
+pub mod proxy;
 mod ready;
 
 pub use self::{
     bootstrap::{Addrs, Bootstrap, ignored_variables},
     certificates::Certificates,
+    client::{TLS_VARIABLES, client_variables, connect_client},
+    group::Group,
     member_dir::MemberDir,
     process::{Process, peak_mib},
     ready::{StartError, wait_ready},

@@ -9,6 +9,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_platform::descriptors::withhold_descriptors;
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::time::sleep;
 
@@ -30,13 +31,23 @@ pub struct Process {
 }
 
 impl Process {
-    /// Starts a process, and appends its output to the log in `dir`.
+    /// Starts a process, and appends its output to the log in `dir`. It inherits no descriptors.
     ///
     /// # Errors
     /// Fails if the log cannot be opened, or the program cannot be run.
     pub fn start(mut command: Command, dir: &Path) -> io::Result<Process> {
         let log = MemberDir(dir.to_owned()).open_log()?;
-        let child = command.stdin(Stdio::null()).stderr(log.try_clone()?).stdout(log).spawn()?;
+        command.stdin(Stdio::null()).stdout(log);
+        Process::start_connected(command, dir)
+    }
+
+    /// Like [`Process::start`], but the command keeps the standard input and output that the caller has given it.
+    ///
+    /// # Errors
+    /// The same as for [`Process::start`].
+    pub fn start_connected(mut command: Command, dir: &Path) -> io::Result<Process> {
+        let log = MemberDir(dir.to_owned()).open_log()?;
+        let child = withhold_descriptors(&mut command).stderr(log).spawn()?;
         Ok(Process { child: Mutex::new(child), is_detached: false })
     }
 

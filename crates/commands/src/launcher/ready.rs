@@ -7,8 +7,9 @@ use tokio::time::{Instant, sleep};
 
 use super::Process;
 
-/// The pause between two probes.
-const PROBE_INTERVAL: Duration = Duration::from_millis(20);
+/// The pause between two probes. It grows with the wait, so that probes do not slow down a machine that is busy.
+const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(20);
+const PROBE_INTERVAL_MAX: Duration = Duration::from_millis(500);
 
 /// Why a member did not become ready.
 #[derive(Debug, thiserror::Error)]
@@ -47,7 +48,7 @@ pub async fn wait_ready<F: Future<Output = Result<(), String>>>(
     limit: Duration,
     probe: impl Fn() -> F,
 ) -> Result<(), StartError> {
-    let deadline = Instant::now() + limit;
+    let start = Instant::now();
     loop {
         let answer = probe().await;
         // An exit outweighs a success, because the answer may come from another program that has the port.
@@ -56,8 +57,8 @@ pub async fn wait_ready<F: Future<Output = Result<(), String>>>(
         }
         match answer {
             Ok(()) => return Ok(()),
-            Err(why) if Instant::now() >= deadline => return Err(StartError::TimedOut(why)),
-            Err(_) => sleep(PROBE_INTERVAL).await,
+            Err(why) if start.elapsed() >= limit => return Err(StartError::TimedOut(why)),
+            Err(_) => sleep((start.elapsed() / 10).clamp(PROBE_INTERVAL_MIN, PROBE_INTERVAL_MAX)).await,
         }
     }
 }

@@ -2,21 +2,29 @@
 
 mod commands;
 mod failures;
+mod leftovers;
+mod partitions;
+mod run;
 mod script;
 mod strangers;
 
 use std::{
-    fs,
+    env, fs,
     net::TcpListener,
     path::{Path, PathBuf},
     process::{self, Command},
     sync::atomic::{AtomicU32, Ordering},
 };
 
+use quorate_platform::Process;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::support::cli::{self, Done};
+use crate::support::{
+    SOON,
+    cli::{self, Done},
+    eventually,
+};
 
 /// A place for a cluster: free ports, and a directory whose name needs quotes. Dropping it stops the cluster.
 struct Place {
@@ -39,6 +47,29 @@ impl Place {
 
     fn run(&self, arguments: &[&str]) -> Done {
         cli::finish(self.command(arguments))
+    }
+
+    /// Prepares a script that has `quorate` on its path, and its temporary files here.
+    fn shell(&self, script: &str) -> Command {
+        let path = format!("{}:{}", cli::binary().parent().unwrap().display(), env::var("PATH").unwrap());
+        let mut shell = cli::isolated(Command::new("sh"));
+        shell.args(["-c", script]).current_dir(&self.parent).env("PATH", path).env(self.marker(), "1");
+        shell.env("TMPDIR", self.parent.path()).env("QUORATE_CLUSTER_DIR", &self.dir);
+        shell
+    }
+
+    fn marker(&self) -> String {
+        format!("PLACE_{}", self.base_port)
+    }
+
+    /// Returns the command lines of the processes that descend from [`Place::shell`].
+    fn processes(&self) -> Vec<String> {
+        let ours = Process::all().into_iter().filter(|process| process.has_variable(&self.marker()));
+        ours.map(|process| format!("{:?}", process.arguments())).collect()
+    }
+
+    async fn wait_for_all_processes(&self) {
+        eventually("all processes end", SOON, async || self.processes().pop().map_or(Ok(()), Err)).await;
     }
 
     fn start_command(&self, options: &[&str]) -> Command {

@@ -5,8 +5,6 @@ mod certificates;
 mod command;
 mod disk;
 mod etcd;
-pub mod ports;
-pub mod proxy;
 mod socks;
 
 use std::{
@@ -17,7 +15,7 @@ use std::{
 };
 
 use quorate_commands::launcher::{self, MemberDir};
-pub use quorate_commands::launcher::{Process, peak_mib};
+pub use quorate_commands::launcher::{Process, peak_mib, ports, proxy};
 
 pub(crate) use self::command::Admission;
 pub use self::{certificates::Certificates, disk::SmallDisk};

@@ -2,12 +2,15 @@
 //! member's port while the member is restarting.
 
 use std::{
+    collections::BTreeSet,
     net::{TcpListener, UdpSocket},
     ops::Range,
     process,
 };
 
 use parking_lot::Mutex;
+
+use super::HOST;
 
 const FIRST_PORT: u16 = 10_000;
 /// A process claims ports in blocks of this size.
@@ -42,10 +45,28 @@ pub fn claim(port: u16) -> bool {
     UdpSocket::bind(("127.0.0.1", port)).map(|socket| CLAIMS.lock().push(socket)).is_ok()
 }
 
+/// Returns a port such that the ports at these `offsets` from it are free, and claims them all until this process
+/// exits. `None` if there is none.
+pub fn free_base(offsets: &[u16]) -> Option<u16> {
+    let blocks: BTreeSet<u16> = offsets.iter().map(|offset| offset - offset % BLOCK_PORTS).collect();
+    let end = FIRST_PORT + BLOCKS * BLOCK_PORTS;
+    first_ports().filter(|base| blocks.iter().all(|block| *block < end - base)).find_map(|base| {
+        let claims = blocks.iter().map(|block| UdpSocket::bind((HOST, base + block)).ok());
+        let claims: Vec<_> = claims.collect::<Option<_>>()?;
+        offsets.iter().try_for_each(|offset| TcpListener::bind((HOST, base + offset)).map(drop)).ok()?;
+        CLAIMS.lock().extend(claims);
+        Some(base)
+    })
+}
+
 fn claim_block() -> Option<Range<u16>> {
+    first_ports().find(|first| claim(*first)).map(|first| first..first + BLOCK_PORTS)
+}
+
+/// Returns the first port of each block. Each process begins with another block.
+fn first_ports() -> impl Iterator<Item = u16> {
     let start = (process::id() % u32::from(BLOCKS)) as u16;
-    let mut firsts = (0..BLOCKS).map(|offset| FIRST_PORT + (start + offset) % BLOCKS * BLOCK_PORTS);
-    firsts.find(|first| claim(*first)).map(|first| first..first + BLOCK_PORTS)
+    (0..BLOCKS).map(move |offset| FIRST_PORT + (start + offset) % BLOCKS * BLOCK_PORTS)
 }
 
 #[cfg(test)]

@@ -21,8 +21,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_client::env::random;
 use quorate_types::NodeId;
-use rand::{RngExt, SeedableRng, rngs::SmallRng};
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
@@ -172,7 +172,7 @@ impl Network {
     }
 
     /// Returns the proxy through which member `from` dials member `to`.
-    pub(super) fn peer_addr(&self, from: NodeId, to: NodeId) -> Option<&str> {
+    pub fn peer_addr(&self, from: NodeId, to: NodeId) -> Option<&str> {
         self.proxies.get(&(from, to)).map(String::as_str)
     }
 
@@ -316,7 +316,7 @@ async fn forward(near: TcpStream, link: &Link, faults: &mut watch::Receiver<Faul
     };
     tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake).await??;
     let far = TcpStream::connect(&link.target).await?;
-    let connection = link.requests.counters.connections.fetch_add(1, Ordering::Relaxed);
+    link.requests.counters.connections.fetch_add(1, Ordering::Relaxed);
     // Nagle's algorithm would delay small messages by up to 40 ms.
     near.set_nodelay(true)?;
     far.set_nodelay(true)?;
@@ -324,8 +324,8 @@ async fn forward(near: TcpStream, link: &Link, faults: &mut watch::Receiver<Faul
     let (far_read, far_write) = far.into_split();
     // When one side closes, close the other too, so that peers notice a dead process.
     tokio::select! {
-        ended = copy(near_read, far_write, &link.requests, connection, faults.clone()) => ended,
-        ended = copy(far_read, near_write, &link.answers, connection, faults.clone()) => ended,
+        ended = copy(near_read, far_write, &link.requests, faults.clone()) => ended,
+        ended = copy(far_read, near_write, &link.answers, faults.clone()) => ended,
     }
 }
 
@@ -350,12 +350,11 @@ async fn copy(
     source: impl AsyncRead + Unpin,
     sink: impl AsyncWrite + Unpin,
     flow: &Flow,
-    connection: u64,
     faults: watch::Receiver<Faults>,
 ) -> io::Result<()> {
     // Reading and writing are separate, so that a delay adds latency without limiting throughput.
     let (sender, receiver) = mpsc::channel(CHUNKS_MAX);
-    let read = read_chunks(source, sender, flow, connection, faults.clone());
+    let read = read_chunks(source, sender, flow, faults.clone());
     tokio::try_join!(read, write_chunks(sink, receiver, flow, faults))?;
     Ok(())
 }
@@ -365,12 +364,8 @@ async fn read_chunks(
     mut source: impl AsyncRead + Unpin,
     chunks: mpsc::Sender<Chunk>,
     flow: &Flow,
-    connection: u64,
     faults: watch::Receiver<Faults>,
 ) -> io::Result<()> {
-    // Losses cannot be reproduced from the run's seed, because chunk boundaries depend on timing.
-    let (from, to) = flow.direction;
-    let mut rng = SmallRng::seed_from_u64(from ^ to.rotate_left(32) ^ connection.rotate_left(16));
     let mut last_arrival = Instant::now();
     let mut buffer = vec![0; CHUNK_BYTES];
     loop {
@@ -380,7 +375,8 @@ async fn read_chunks(
         };
         let Effect { delay, seconds_per_byte, loss, .. } = faults.borrow().effect(flow.direction);
         let transmission = Duration::from_secs_f64(bytes.len() as f64 * seconds_per_byte);
-        if loss > 0.0 && rng.random_bool(loss.min(1.0)) {
+        // A seed would not make losses reproducible, because chunk boundaries depend on timing.
+        if loss > 0.0 && random() as f64 <= loss * u64::MAX as f64 {
             flow.counters.closed.fetch_add(1, Ordering::Relaxed);
             return Err(io::ErrorKind::ConnectionReset.into());
         }

@@ -1,0 +1,81 @@
+//! `cluster run` gives a command its own cluster, and leaves nothing behind.
+
+use std::{
+    collections::BTreeSet,
+    io::{BufRead, BufReader},
+    process::{Child, Command, Stdio},
+    thread,
+};
+
+use rustix::process::Signal;
+
+use super::{Place, assert_fails, names_in};
+use crate::support::{cli, cluster::signal};
+
+fn run(place: &Place, script: &str) -> Command {
+    let mut command = place.shell(r#"exec quorate cluster run -- sh -ec "$0""#);
+    command.arg(script);
+    command
+}
+
+/// Starts a script, and waits until it prints `ready`.
+fn spawn(place: &Place, script: &str) -> Child {
+    let mut child = run(place, script).stdout(Stdio::piped()).spawn().unwrap();
+    assert!(BufReader::new(child.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap() == "ready"));
+    child
+}
+
+#[test]
+fn twenty_runs_at_once_have_a_cluster_each() {
+    let place = Place::new();
+    // Each script waits for the others, so all clusters exist at the same time.
+    let script = r#"quorate get a --timeout 30s || [ $? = 1 ]; touch $$.up
+        until set -- *.up; [ $# = 20 ]; do sleep 0.5; done; echo "$QUORATE_ENDPOINTS""#;
+    let run = || {
+        // With the usual heartbeat, sixty idle members of a test build need more than a small machine.
+        let mut run = run(&place, script);
+        run.env("QUORATE_HEARTBEAT", "1s");
+        run.env("QUORATE_ELECTION_TIMEOUT_MIN", "6s").env("QUORATE_ELECTION_TIMEOUT_MAX", "12s");
+        cli::finish(run).expect(0).stdout
+    };
+    let endpoints = thread::scope(|scope| {
+        let runs = [(); 20].map(|()| scope.spawn(run));
+        BTreeSet::from(runs.map(|run| run.join().unwrap()))
+    });
+    assert_eq!(endpoints.len(), 20);
+    assert_eq!(place.processes(), [""; 0]);
+    assert!(names_in(place.parent.path()).iter().all(|name| name.ends_with(".up")));
+}
+
+#[tokio::test]
+async fn nothing_stays_after_sigkill() {
+    let place = Place::new();
+    let script = "quorate cluster restart 1; quorate cluster pause 2; (sleep 100 &)
+        quorate cluster run -- sh -c 'echo ready; sleep 100'";
+    let mut child = spawn(&place, script);
+    assert_eq!(names_in(place.parent.path()).len(), 2);
+    child.kill().unwrap();
+    child.wait().unwrap();
+    place.wait_for_all_processes().await;
+    assert_eq!(names_in(place.parent.path()), [""; 0]);
+}
+
+#[test]
+fn the_command_gets_signals_and_decides_the_exit_code() {
+    let place = Place::new();
+    let mut child = spawn(&place, "trap 'exit 42' TERM; echo ready; sleep 100 & wait");
+    signal(child.id(), Signal::TERM);
+    assert_eq!(child.wait().unwrap().code(), Some(42));
+    assert_fails(cli::finish(place.shell("quorate cluster run ./missing")), 127, "cannot run ./missing");
+    assert_eq!([place.processes(), names_in(place.parent.path())], [[""; 0]; 2]);
+}
+
+#[test]
+fn a_named_directory_is_kept_and_not_used_twice() {
+    let place = Place::new();
+    let run = || cli::finish(place.shell("quorate cluster run --tls --dir kept -- quorate status"));
+    run().expect(0);
+    assert_fails(run(), 2, "already has a cluster");
+    assert!(place.parent.path().join("kept/node-3/log").exists());
+    assert_eq!(place.processes(), [""; 0]);
+}
