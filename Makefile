@@ -29,7 +29,7 @@ compiler:
 build: compiler ## Build target/release/quorate: make build [FEATURES=cloud,otlp]
 	$(CARGO) build --release --locked --bin quorate $(if $(FEATURES),--features $(FEATURES))
 
-check: deps ## Check without changing anything: format, clippy, documentation, scripts, Python, JavaScript, dependencies, deploy/, macOS
+check: deps ## Check without changing anything: format, clippy, documentation, scripts, Python, Go, JavaScript, dependencies, deploy/, macOS
 	$(CARGO) fmt --all -- --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
@@ -38,6 +38,7 @@ check: deps ## Check without changing anything: format, clippy, documentation, s
 	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh deploy/debian/p* .ci/run; fi
 	if command -v ruff >/dev/null; then ruff check --no-cache scripts/failover; fi
 	if command -v mypy >/dev/null; then mypy --strict --cache-dir target/mypy scripts/failover; fi
+	@scripts/check-examples.sh
 	@scripts/browser.sh check
 	@scripts/check-deploy.sh
 	@scripts/check-macos.sh
@@ -73,7 +74,7 @@ fix: ## Format the code, and apply the fixes that clippy suggests
 
 # The tests that `make test` leaves to `make test-all`: most of the simulator, and processes under long load.
 LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) \
-	+ (binary(it) & test(/^(raft::openraft_suite|process::(bench|chaos|leases|locks::(counter|ends|once)|overload|recency|runbook|slow_links|snapshot|torture|watch))::/))
+	+ (binary(it) & test(/^(raft::openraft_suite|process::(bench|chaos|leases|locks::(counter|ends|once)|overload|recency|runbook|slow_links|snapshot|torture|torture_client::(libraries|verdicts)|watch))::/))
 HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
 NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 

@@ -64,6 +64,11 @@ if [ -x "$tools/bin/pip" ] && ! [ -x "$tools/bin/mypy" ]; then
         echo "note: ruff and mypy could not be installed: Python is not checked"
 fi
 
+if [ -x "$tools/bin/pip" ] && ! "$tools/bin/python3" -c 'import aetcd' 2>/dev/null; then
+    "$tools/bin/pip" install --quiet --disable-pip-version-check aetcd==1.0.0 ||
+        echo "note: aetcd could not be installed: its example is not tested"
+fi
+
 command -v shellcheck >/dev/null 2>&1 || debian shellcheck ||
     echo "note: shellcheck could not be installed: shell scripts are not checked"
 

@@ -29,6 +29,7 @@ mod slow_links;
 mod snapshot;
 mod tls;
 mod torture;
+mod torture_client;
 mod trace;
 mod ttl;
 mod watch;

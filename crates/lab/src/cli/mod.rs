@@ -89,6 +89,9 @@ Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyon
 Workloads (--workload, comma-separated, or `all`):
   register cas txn append set counter lock lease watch election
 
+With --client, copies of your program take the place of the built-in clients, for the workloads register, \
+cas, set and lock. The nemeses client-pause and client-kill pause and kill the copies.
+
 With --store etcd, the members are etcd's and the clients use its API. `all` then skips counter, \
 clock, disk-full, corrupt, hostile, members, bandwidth and wipe, and says so.
 
@@ -99,6 +102,7 @@ Examples:
   quorate torture --script contrast --workload register --out contrast
   quorate torture --script clock --workload register --out clocks
   quorate torture --store etcd --program /usr/bin/etcd --out etcd
+  quorate torture --client 'python3 client.py' --out mine
   quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 --duration 5m --out theirs";
 
 const BENCH: &str = "\

@@ -17,6 +17,7 @@
 //! - `hostile`: clients that try to exhaust a member's resources.
 //! - `workload`: the clients.
 //! - `locker`: the ways in which they take a lock.
+//! - `external`: the user's own clients, which can replace those of `workload`.
 //! - `monitor`: status requests to each member, bypassing the faulty network.
 //! - `recorder`: the history, with one clock for all clients.
 //! - `run`: the phases of a run.
@@ -29,6 +30,7 @@
 pub mod access;
 pub mod cluster;
 pub(crate) mod etcd;
+pub(crate) mod external;
 pub mod hostile;
 pub mod locker;
 mod monitor;
@@ -40,13 +42,16 @@ mod workload;
 
 use std::{io, path::PathBuf, sync::Arc, time::Duration};
 
-pub(crate) use self::run::{Subject, run_boxed};
 pub use self::{
     nemesis::{Drill, Nemesis, Script},
     recorder::LiveStats,
     run::{Phase, run, run_with_drills},
     summary::{HostileImpact, LevelCounts, Outcome, Summary},
     workload::Part,
+};
+pub(crate) use self::{
+    run::{Subject, run_boxed},
+    summary::Conclusion,
 };
 use quorate_client::{
     TlsFiles,

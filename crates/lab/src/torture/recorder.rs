@@ -25,6 +25,8 @@ pub struct Recorder {
     next_process: AtomicU64,
     /// The highest revision that any client has received in an answer.
     acknowledged: AtomicU64,
+    /// Whether the headers of answers are recorded.
+    keeps_headers: bool,
     inner: Mutex<Inner>,
 }
 
@@ -44,6 +46,8 @@ pub struct Tally {
     pub faults: BTreeMap<&'static str, (u64, u64)>,
     /// Drills that did not have their required outcome.
     pub violations: Vec<String>,
+    /// Whether the run ended early, because the user's client broke the protocol.
+    pub is_aborted: bool,
 }
 
 /// The number of warnings to keep. Later ones are usually repeats.
@@ -91,8 +95,14 @@ impl Recorder {
             next_index: AtomicU64::new(0),
             next_process: AtomicU64::new(0),
             acknowledged: AtomicU64::new(0),
+            keeps_headers: true,
             inner: Mutex::new(inner),
         })
+    }
+
+    /// Leaves out the headers of all answers. The checker needs revisions in every answer, or in none.
+    pub fn without_headers(self) -> Recorder {
+        Recorder { keeps_headers: false, ..self }
     }
 
     /// The time since the run started, as a history timestamp.
@@ -123,7 +133,8 @@ impl Recorder {
 
     /// Records a completed operation. `acknowledged` is the value of [`Recorder::acknowledged`]
     /// before the call.
-    pub fn operation(&self, operation: Operation, acknowledged: Revision) {
+    pub fn operation(&self, mut operation: Operation, acknowledged: Revision) {
+        operation.seen = operation.seen.filter(|_| self.keeps_headers);
         if operation.is_ok() {
             self.acknowledged.fetch_max(operation.revision(), Ordering::SeqCst);
         }

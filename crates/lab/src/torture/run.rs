@@ -13,6 +13,7 @@ use futures::{
 };
 use quorate_check::{self as check, History, history::About, report};
 use quorate_client::{ClientBuilder, Credentials, TlsFiles, env::random};
+use quorate_commands::launcher::Group;
 use quorate_types::{Error, KeyRange, ROOT};
 use tokio::{
     sync::Mutex,
@@ -26,10 +27,11 @@ use super::{
     access::{self, GUEST, Revocations, Rotations, WORKER},
     cluster::{Certificates, Cluster, Spec},
     etcd,
+    external::{Fleet, Program},
     monitor::Monitor,
     nemesis::{Drill, FaultInjector, Nemesis, Plan, SharedCluster},
-    recorder::{LiveStats, Recorder},
-    summary::{Convergence, Summary},
+    recorder::{LiveStats, Recorder, Tally},
+    summary::{Conclusion, Convergence, Summary},
     workload::Workload,
 };
 
@@ -59,6 +61,8 @@ pub(crate) struct Subject {
     pub credentials: Option<Credentials>,
     /// Says which faults and workloads were left out because they do not apply to the store.
     pub skipped: Option<String>,
+    /// The user's program, if it replaces the built-in clients.
+    pub client: Option<Program>,
 }
 
 /// How often the leader is recorded and progress is reported.
@@ -116,7 +120,8 @@ pub async fn run_with_drills(
     drills: &[Drill],
     on_progress: impl Fn(Phase, &LiveStats) + Send,
 ) -> Result<Summary, TortureError> {
-    run_boxed(options, &Subject { drills: drills.to_vec(), ..Subject::default() }, &on_progress).await
+    let subject = Subject { drills: drills.to_vec(), ..Subject::default() };
+    Ok(run_boxed(options, &subject, &on_progress).await?.summary)
 }
 
 /// Boxes the run, so that its code is compiled once, in this crate, rather than in each caller.
@@ -124,7 +129,7 @@ pub(crate) fn run_boxed<'a>(
     options: &'a Options,
     subject: &'a Subject,
     on_progress: &'a dyn Fn(Phase, &LiveStats),
-) -> LocalBoxFuture<'a, Result<Summary, TortureError>> {
+) -> LocalBoxFuture<'a, Result<Conclusion, TortureError>> {
     Box::pin(run_phases(options, subject, on_progress))
 }
 
@@ -132,17 +137,24 @@ async fn run_phases(
     options: &Options,
     subject: &Subject,
     on_progress: &dyn Fn(Phase, &LiveStats),
-) -> Result<Summary, TortureError> {
+) -> Result<Conclusion, TortureError> {
     let drills = if options.script.is_none() { &subject.drills[..] } else { &[] };
     let title = title(options, subject.store)?;
     create_out_dir(&options.out)?;
     on_progress(Phase::Starting, &LiveStats::default());
-    let testbed = Testbed::prepare(options, subject, drills).await?;
+    let _ = quorate_platform::raise_descriptor_limit();
+    let group = Group::create().map_err(TortureError::io("cannot create a process group"))?;
+    let testbed = Testbed::prepare(options, subject, drills, &group).await?;
+    let fleet = match &subject.client {
+        Some(program) => Some(Fleet::start(program, testbed.workload(options), &options.out).await),
+        None => None,
+    };
     let about = about(options, &title, testbed.monitor.ids().len());
     let recorder = Recorder::create(&options.out.join("history.jsonl"), about);
-    let recorder = Arc::new(recorder.map_err(TortureError::io("cannot create the history file"))?);
+    let recorder = recorder.map_err(TortureError::io("cannot create the history file"))?;
+    let recorder = Arc::new(if fleet.is_some() { recorder.without_headers() } else { recorder });
     subject.skipped.iter().for_each(|skipped| recorder.warn(skipped.clone()));
-    testbed.inject_faults(options, drills, &recorder, on_progress).await?;
+    testbed.inject_faults(options, drills, fleet.as_ref(), &recorder, on_progress).await?;
     on_progress(Phase::Converging, &recorder.live());
     let convergence = testbed.converge(options, &recorder).await;
     on_progress(Phase::Checking, &recorder.live());
@@ -150,14 +162,21 @@ async fn run_phases(
     let recorder = Arc::into_inner(recorder).ok_or_else(|| {
         TortureError::Broken("a client is still running after the end of the run".to_owned())
     })?;
-    let (live, tally) = (recorder.live(), recorder.tally());
+    let is_aborted = fleet.as_ref().is_some_and(|fleet| fleet.aborted.is_cancelled());
+    let (live, tally) = (recorder.live(), Tally { is_aborted, ..recorder.tally() });
     let history = recorder.finish().map_err(TortureError::io("cannot write the history"))?;
-    let (history, findings) = check_history(history).await?;
+    let (history, mut findings) = check_history(history).await?;
+    if let Some(fleet) = &fleet {
+        fleet.check(&history, &mut findings);
+    }
     report::save(&history, &findings, &options.out.join("report.html"))
         .map_err(TortureError::io("cannot write the report"))?;
     let summary = Summary::new(options, &history, &findings, &live, tally, convergence);
-    summary.write(&options.out.join("summary.json")).map_err(TortureError::io("cannot write the summary"))?;
-    Ok(summary)
+    let conclusion = Conclusion::new(summary, fleet.as_deref());
+    conclusion
+        .write(&options.out.join("summary.json"))
+        .map_err(TortureError::io("cannot write the summary"))?;
+    Ok(conclusion)
 }
 
 /// The cluster under test.
@@ -182,6 +201,7 @@ impl Testbed {
         options: &Options,
         subject: &Subject,
         drills: &[Drill],
+        group: &Group,
     ) -> Result<Testbed, TortureError> {
         let (store, credentials) = (subject.store, subject.credentials.clone());
         let tag = format!("{:08x}", random() as u32);
@@ -214,7 +234,7 @@ impl Testbed {
             small_disks: options.may_draw(Nemesis::DiskFull),
         };
         let founders = if drills.contains(&Drill::Wipe) { 1 } else { options.nodes };
-        let mut cluster = Cluster::found(spec, store, founders).await?;
+        let mut cluster = Cluster::found(spec, store, founders, Some(group.id())).await?;
         if subject.with_auth {
             cluster.log_in(access::credentials(ROOT))?;
             let keys: Vec<_> =
@@ -263,14 +283,19 @@ impl Testbed {
         &self,
         options: &Options,
         drills: &[Drill],
+        fleet: Option<&Arc<Fleet>>,
         recorder: &Arc<Recorder>,
         on_progress: &dyn Fn(Phase, &LiveStats),
     ) -> Result<(), TortureError> {
         let (stop, heal) = (CancellationToken::new(), CancellationToken::new());
-        let mut tasks = self.workload(options).start(recorder, &stop)?;
+        let (mut tasks, aborted) = match fleet {
+            Some(fleet) => (fleet.work(recorder, &stop), fleet.aborted.clone()),
+            None => (self.workload(options).start(recorder, &stop)?, CancellationToken::new()),
+        };
         let leaders = record_leaders(self.monitor.clone(), recorder.clone());
         tasks.spawn(stop.clone().run_until_cancelled_owned(leaders).map(drop));
-        if let Some((revocations, rotations)) = self.access_checks()? {
+        // The user's clients could not learn a new password.
+        if let Some((revocations, rotations)) = self.access_checks()?.filter(|_| fleet.is_none()) {
             let (recorder, stop) = (|| recorder.clone(), || stop.clone());
             tasks.spawn(check_rounds("revocation", revocations, |it| it.round().boxed(), recorder(), stop()));
             tasks.spawn(check_rounds(
@@ -286,25 +311,33 @@ impl Testbed {
             .clone()
             .map(|cluster| FaultInjector::new(cluster, recorder.clone(), heal.clone(), options.nodes));
         let mut faults = JoinSet::new();
+        if let Some(fleet) = fleet {
+            faults.spawn(fleet.clone().inject_faults(recorder.clone(), heal.clone()));
+        }
         if let Some(injector) = injector.clone() {
             let observer = injector.clone();
             let crashes = async move { observer.report_crashes().await };
             tasks.spawn(stop.clone().run_until_cancelled_owned(crashes).map(drop));
-            let plan = match options.script {
-                Some(script) => Plan::scripted(script, options.duration),
-                None => Plan::random(&options.nemeses, options.duration, options.seed),
+            let plan = match (options.script, fleet) {
+                (Some(script), _) => Plan::scripted(script, options.duration),
+                (None, Some(fleet)) => {
+                    Plan::for_clients(&options.nemeses, fleet.ttl(), options.duration, options.seed)
+                }
+                (None, None) => Plan::random(&options.nemeses, options.duration, options.seed),
             };
             let (drills, seed) = (drills.to_vec(), options.seed);
             faults.spawn(async move { injector.run(plan, &drills, seed).await });
         }
-        report_until(options.duration, recorder, |live| on_progress(Phase::Faults, live)).await;
+        let phase = report_until(options.duration, recorder, |live| on_progress(Phase::Faults, live));
+        aborted.run_until_cancelled(phase).await;
         heal.cancel();
         join_all(faults).await?;
         if let Some(injector) = &injector {
             injector.heal_all().await;
         }
         let end = recorder.elapsed() + HEALING_TIME;
-        report_until(end, recorder, |live| on_progress(Phase::Healing, live)).await;
+        let phase = report_until(end, recorder, |live| on_progress(Phase::Healing, live));
+        aborted.run_until_cancelled(phase).await;
         stop.cancel();
         join_all(tasks).await
     }

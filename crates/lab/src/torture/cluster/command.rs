@@ -1,6 +1,6 @@
 //! The command line and the configuration file of a member.
 
-use std::{fs, os::unix::process::CommandExt, process::Command};
+use std::{fs, process::Command};
 
 use quorate_client::env::{CLOCK_VARIABLE, DISK_VARIABLE};
 use quorate_commands::launcher::{Addrs, Bootstrap};
@@ -48,9 +48,6 @@ impl Cluster {
         }
         command.env(CLOCK_VARIABLE, member.dir.path().join(CLOCK_FILE));
         command.env(DISK_VARIABLE, member.dir.path().join(super::DISK_FILE));
-        if let Some(group) = self.group {
-            command.process_group(group.cast_signed());
-        }
         Ok(command)
     }
 

@@ -10,6 +10,7 @@ mod socks;
 use std::{
     collections::BTreeMap,
     fs, io,
+    os::unix::process::CommandExt,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -92,7 +93,7 @@ impl Cluster {
     /// minute.
     pub async fn start(spec: Spec) -> Result<Cluster, TortureError> {
         let founders = spec.nodes;
-        Cluster::found(spec, Store::Quorate, founders).await
+        Cluster::found(spec, Store::Quorate, founders, None).await
     }
 
     /// Like [`Cluster::start`], but every member joins an existing process group, so that one signal ends them all.
@@ -101,7 +102,7 @@ impl Cluster {
     /// The same as for [`Cluster::start`].
     pub async fn start_in_group(spec: Spec, group: u32) -> Result<Cluster, TortureError> {
         let founders = spec.nodes;
-        Cluster::found_in_group(spec, Store::Quorate, founders, Some(group)).await
+        Cluster::found(spec, Store::Quorate, founders, Some(group)).await
     }
 
     /// The flags that members get when they are next launched.
@@ -111,11 +112,7 @@ impl Cluster {
 
     /// Like [`Cluster::start`], but only the first `founders` members found the cluster. The other voters join
     /// it.
-    pub(crate) async fn found(spec: Spec, store: Store, founders: u64) -> Result<Cluster, TortureError> {
-        Cluster::found_in_group(spec, store, founders, None).await
-    }
-
-    async fn found_in_group(
+    pub(crate) async fn found(
         spec: Spec,
         store: Store,
         founders: u64,
@@ -256,10 +253,13 @@ impl Cluster {
         if self.is_alive(id) {
             return Ok(());
         }
-        let command = match &self.etcd_routers {
+        let mut command = match &self.etcd_routers {
             Some(routers) => self.etcd_command(id, routers),
             None => self.command(id)?,
         };
+        if let Some(group) = self.group {
+            command.process_group(group.cast_signed());
+        }
         let member = self.member(id)?;
         let started = Process::start(command, member.dir.path());
         member.process = Some(started.map_err(TortureError::io(&format!("cannot start member {id}")))?);

@@ -30,7 +30,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::{
     drill::Drill,
-    plan::{Plan, PlannedFault, Script},
+    plan::{Plan, PlannedFault, Script, outlasting},
 };
 use super::{cluster::Cluster, recorder::Recorder};
 use quorate_check::history::{Fault, FaultKind};
@@ -170,7 +170,10 @@ impl FromStr for Nemesis {
         all.find(|nemesis| nemesis.name() == text).ok_or_else(|| {
             let names = Nemesis::ALL.map(Nemesis::name).join(", ");
             let drills = Drill::ALL.iter().map(|drill| drill.name()).collect::<Vec<_>>().join(", ");
-            format!("unknown nemesis {text:?}: expected one of all, none, {names}, {drills}, clock-beyond")
+            format!(
+                "unknown nemesis {text:?}: expected one of all, none, {names}, {drills}, clock-beyond, \
+                 client-pause, client-kill"
+            )
         })
     }
 }
@@ -236,6 +239,11 @@ impl FaultInjector {
             let wait = planned.start.saturating_sub(self.recorder.elapsed());
             if self.heal.run_until_cancelled(sleep(wait)).await.is_none() {
                 break;
+            }
+            if let Some(recovery) = planned.recovery {
+                self.inject(planned).await;
+                self.wait(recovery).await;
+                continue;
             }
             let injector = self.clone();
             faults.spawn(async move { injector.inject(planned).await });

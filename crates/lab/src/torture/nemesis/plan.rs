@@ -3,7 +3,11 @@
 use std::time::Duration;
 
 use quorate_types::NodeId;
-use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rand::{
+    RngExt, SeedableRng,
+    rngs::SmallRng,
+    seq::{IndexedRandom, SliceRandom},
+};
 
 use super::Nemesis;
 
@@ -42,6 +46,8 @@ pub struct PlannedFault {
     pub duration: Duration,
     /// The seed for the details of the fault.
     pub seed: u64,
+    /// If set, the next fault waits until this one has ended and this time has passed.
+    pub recovery: Option<Duration>,
 }
 
 /// The faults of a run, ordered by start time.
@@ -84,6 +90,18 @@ const CLOCK: [ScriptedFault; 6] = [
 /// The fault-free period at the start of a run.
 pub(super) const QUIET_TIME: Duration = Duration::from_secs(3);
 
+/// The faults that leave a member's clients without answers, in the order in which [`Plan::for_clients`] uses them.
+const OUTAGES: [Nemesis; 4] = [Nemesis::Pause, Nemesis::Client, Nemesis::Kill, Nemesis::Partition];
+
+/// In [`Plan::for_clients`], the duration of the other faults, and the time after each fault.
+const DISTURBANCE_TIME: Duration = Duration::from_millis(1500);
+const RECOVERY_TIME: Duration = Duration::from_secs(1);
+
+/// Returns how long a fault must last for a lock to expire and pass to a rival, even if that needs an election.
+pub fn outlasting(ttl: Duration) -> Duration {
+    ttl + Duration::from_millis(2500)
+}
+
 impl Plan {
     /// Generates a random plan of overlapping faults, chosen from `nemeses`, that spans
     /// `run_duration`.
@@ -99,8 +117,36 @@ impl Plan {
                 0..=2 => Target::Leader,
                 _ => Target::Follower(rng.random()),
             };
-            faults.push(PlannedFault { start, nemesis, target, duration, seed: rng.random() });
+            faults.push(PlannedFault {
+                start,
+                nemesis,
+                target,
+                duration,
+                seed: rng.random(),
+                recovery: None,
+            });
             start += Duration::from_millis(rng.random_range(800..4500));
+        }
+        Plan { faults }
+    }
+
+    /// Generates a plan for testing clients. Outages that outlast a lock's `ttl` alternate with the other faults.
+    /// No faults overlap, so a client that fails over can keep its lock.
+    pub fn for_clients(nemeses: &[Nemesis], ttl: Duration, run_duration: Duration, seed: u64) -> Plan {
+        let (mut rng, mut faults, mut start) = (SmallRng::seed_from_u64(seed), Vec::new(), QUIET_TIME);
+        let mut others: Vec<_> = nemeses.iter().filter(|nemesis| !OUTAGES.contains(nemesis)).collect();
+        others.shuffle(&mut rng);
+        let outages = OUTAGES.iter().filter(|outage| nemeses.contains(outage));
+        let mut outages = outages.map(|outage| (*outage, outlasting(ttl))).cycle();
+        let mut others = others.into_iter().map(|other| (*other, DISTURBANCE_TIME)).cycle();
+        let recovery = Some(RECOVERY_TIME);
+        while start < run_duration && !nemeses.is_empty() {
+            for (nemesis, duration) in outages.next().into_iter().chain(others.next()) {
+                let target =
+                    if rng.random_ratio(1, 3) { Target::Leader } else { Target::Follower(rng.random()) };
+                faults.push(PlannedFault { start, nemesis, target, duration, seed: rng.random(), recovery });
+                start += duration + RECOVERY_TIME;
+            }
         }
         Plan { faults }
     }
@@ -117,6 +163,7 @@ impl Plan {
             target: *target,
             duration: run_duration.mul_f64(*duration),
             seed,
+            recovery: None,
         };
         Plan { faults: (0..).zip(faults).map(planned).collect() }
     }

@@ -19,6 +19,7 @@ use serde::Serialize;
 pub use self::hostile::HostileImpact;
 use super::{
     Options,
+    external::{Fleet, LockCounts},
     recorder::{LiveStats, Tally},
     workload::count_in,
 };
@@ -108,6 +109,30 @@ pub struct Summary {
     pub out: PathBuf,
 }
 
+/// The contents of `summary.json`.
+#[derive(Serialize)]
+pub(crate) struct Conclusion {
+    #[serde(flatten)]
+    pub summary: Summary,
+    /// The locks of the user's own clients.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub locks: Option<LockCounts>,
+}
+
+impl Conclusion {
+    pub fn new(mut summary: Summary, fleet: Option<&Fleet>) -> Conclusion {
+        if fleet.is_some() {
+            // Staleness is measured in revisions, which the user's clients do not report.
+            summary.levels.clear();
+        }
+        Conclusion { summary, locks: fleet.and_then(Fleet::lock_counts) }
+    }
+
+    pub fn write(&self, path: &Path) -> io::Result<()> {
+        json::write(File::create(path)?, self)
+    }
+}
+
 /// A run with fewer successful operations per second than this is void.
 const OPERATIONS_PER_SECOND_MIN: u64 = 5;
 
@@ -138,7 +163,8 @@ impl Summary {
             hostile: HostileImpact::measure(history, live.peak_mib),
             out: options.out.clone(),
         };
-        summary.decide(findings.verdict(), live, convergence, void_reasons(options, history, live));
+        let void = if tally.is_aborted { Vec::new() } else { void_reasons(options, history, live) };
+        summary.decide(findings.verdict(), live, convergence, void);
         summary.add_violations(tally.violations);
         summary
     }
@@ -210,10 +236,13 @@ fn void_reasons(options: &Options, history: &History, live: &LiveStats) -> Vec<S
     reasons
 }
 
-/// Returns why the checker's verdict is not `ok`.
+/// Returns why the checker's verdict is not `ok`: the shortest violation of each anomaly, or what is inconclusive.
 fn reasons(findings: &Findings) -> Vec<String> {
-    let violation = findings.witness().map(|violation| violation.why.as_str());
-    violation.or(findings.inconclusive()).map(str::to_owned).into_iter().collect()
+    let (mut violations, mut anomalies) = (Vec::from_iter(&findings.violations), BTreeSet::new());
+    violations.sort_by_key(|violation| violation.operations.len());
+    violations.retain(|violation| anomalies.insert(violation.anomaly));
+    let violations = violations.into_iter().map(|violation| violation.why.as_str());
+    violations.chain(findings.inconclusive()).map(str::to_owned).collect()
 }
 
 fn levels(history: &History, findings: &Findings) -> BTreeMap<&'static str, LevelCounts> {

@@ -1,5 +1,7 @@
 //! `torture`: injects faults into a cluster under load, and checks its guarantees.
 
+mod client;
+
 use std::{
     cell::Cell,
     collections::BTreeSet,
@@ -16,10 +18,11 @@ use quorate_client::env::random;
 use quorate_commands::{Failure, GlobalArgs, OutputForm, note, output, progress::Progress, signals::Signals};
 use quorate_types::Level;
 
+use self::client::ClientArgs;
 use super::duration_from;
 use crate::torture::{
-    self, Drill, LiveStats, Nemesis, Options, Part, Phase, Script, Store, Subject, Summary, TortureError,
-    etcd,
+    self, Conclusion, Drill, LiveStats, Nemesis, Options, Phase, Script, Store, Subject, Summary,
+    TortureError, etcd, external::LockCounts,
 };
 
 #[derive(Debug, Args)]
@@ -40,7 +43,7 @@ pub struct TortureArgs {
     /// Seed for the faults and the clients' operations [default: random, and printed]
     #[arg(long, value_name = "N")]
     pub seed: Option<u64>,
-    /// Faults to inject [default: all; none with --endpoints]
+    /// Faults to inject [default: all; fewer with --client; none with --endpoints]
     #[arg(long, value_delimiter = ',', value_name = "KIND")]
     pub nemesis: Vec<String>,
     /// Run a fixed sequence of faults instead of random ones.
@@ -59,6 +62,8 @@ pub struct TortureArgs {
     /// Enable authentication: clients log in, and a role is granted and revoked throughout.
     #[arg(long)]
     auth: bool,
+    #[command(flatten)]
+    client: ClientArgs,
     /// Output directory for history, logs and report. Must be empty or not exist.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
@@ -120,12 +125,14 @@ impl TortureArgs {
             (None, Store::Etcd) => "etcd".into(),
         };
         let endpoints = if global.endpoints_explicit { global.endpoints.clone() } else { Vec::new() };
-        let parts = parse_names(&self.workload, &Part::ALL)?;
+        let parts = self.client.parts(&self.workload)?;
         if parts.is_empty() {
             return Err(Failure::usage("--workload selects nothing"));
         }
-        let (nemeses, drills) = self.faults(&endpoints)?;
-        let target = self.duration.as_secs() * u64::from(self.rate);
+        let mut faults = self.fault_names(&endpoints);
+        let client = self.client.program(&mut faults)?;
+        let (nemeses, drills) = self.faults(&faults, &endpoints)?;
+        let target = self.duration.as_secs() * (u64::from(self.rate) + self.client.extra_rate());
         if target > OPERATIONS_MAX {
             return Err(Failure::usage(format!(
                 "{target} operations exceed the maximum of {OPERATIONS_MAX}: lower --rate or --duration"
@@ -154,8 +161,11 @@ impl TortureArgs {
         if self.store == Store::Etcd && (self.auth || credentials.is_some()) {
             return Err(Failure::usage("--auth and --user do not apply to etcd"));
         }
+        if client.is_some() && credentials.as_ref().is_some_and(|given| given.as_password().is_none()) {
+            return Err(Failure::usage("--client cannot pass on a token: use --user"));
+        }
         let mut subject =
-            Subject { store: self.store, drills, with_auth: self.auth, credentials, skipped: None };
+            Subject { store: self.store, drills, with_auth: self.auth, credentials, skipped: None, client };
         if self.store == Store::Etcd {
             let named = [&self.nemesis[..], &self.workload[..]].concat();
             etcd::restrict(&mut options, &mut subject, &named).map_err(Failure::usage)?;
@@ -163,11 +173,17 @@ impl TortureArgs {
         Ok((options, subject))
     }
 
-    /// Returns the faults to inject. Faults require a cluster that this command has started itself.
-    fn faults(&self, endpoints: &[String]) -> Result<(Vec<Nemesis>, Vec<Drill>), Failure> {
-        let all = ["all".to_owned()];
+    /// Returns the names in `--nemesis`, or its default.
+    fn fault_names(&self, endpoints: &[String]) -> Vec<String> {
+        if self.nemesis.is_empty() && endpoints.is_empty() && self.script.is_none() {
+            return self.client.default_faults().iter().map(|name| (*name).to_owned()).collect();
+        }
+        self.nemesis.clone()
+    }
+
+    /// Returns the faults of members. They require a cluster that this command has started itself.
+    fn faults(&self, names: &[String], endpoints: &[String]) -> Result<(Vec<Nemesis>, Vec<Drill>), Failure> {
         let own = endpoints.is_empty();
-        let names = if self.nemesis.is_empty() && own { &all[..] } else { &self.nemesis[..] };
         let is_chosen = |drill: &Drill| names.iter().any(|name| name == "all" || name == drill.name());
         let drills: Vec<Drill> = Drill::ALL.iter().copied().filter(is_chosen).collect();
         let others = names.iter().filter(|name| drills.iter().all(|drill| drill.name() != *name));
@@ -199,18 +215,18 @@ pub(super) async fn torture(
         progress.print(&progress_line(phase, &elapsed, live), is_new);
     };
     let run = torture::run_boxed(&options, &subject, &on_progress);
-    let summary = tokio::select! {
-        summary = run => summary.map_err(torture_failed),
+    let conclusion = tokio::select! {
+        conclusion = run => conclusion.map_err(torture_failed),
         // Dropping the run kills its members.
         signal = signals.next() => Err(Failure::new(3, format!("interrupted by {signal}"))),
     };
     progress.clear();
-    let summary = summary?;
+    let conclusion = conclusion?;
     match global.output {
-        OutputForm::Json => output::json(out, &summary)?,
-        _ => print(&summary, subject.store, out)?,
+        OutputForm::Json => output::json(out, &conclusion)?,
+        _ => print(&conclusion, subject.store, out)?,
     }
-    Ok(match summary.verdict {
+    Ok(match conclusion.summary.verdict {
         torture::Outcome::Ok => ExitCode::SUCCESS,
         torture::Outcome::Violated => ExitCode::FAILURE,
         torture::Outcome::Unknown | torture::Outcome::Void => ExitCode::from(2),
@@ -244,7 +260,8 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats) -> String {
     )
 }
 
-fn print(summary: &Summary, store: Store, out: &mut dyn Write) -> io::Result<()> {
+fn print(conclusion: &Conclusion, store: Store, out: &mut dyn Write) -> io::Result<()> {
+    let Conclusion { summary, locks } = conclusion;
     let verdict = match summary.verdict {
         torture::Outcome::Ok => "every guarantee held",
         torture::Outcome::Violated => "VIOLATED",
@@ -266,7 +283,16 @@ fn print(summary: &Summary, store: Store, out: &mut dyn Write) -> io::Result<()>
         [vec![(*level).to_owned()], counts.to_vec()].concat()
     });
     let head = ["LEVEL", "OK", "FAILED", "STALE", "VIOLATIONS", "EXCUSED"];
-    writeln!(out, "{}", output::table(&head, rows))?;
+    if !summary.levels.is_empty() {
+        writeln!(out, "{}", output::table(&head, rows))?;
+    }
+    if let Some(LockCounts { holders, acquired, lost_by_healthy_holders, lost_by_paused_holders }) = locks {
+        writeln!(
+            out,
+            "locks: {holders} holders at a time, {acquired} acquired, {lost_by_healthy_holders} lost by healthy \
+             holders, {lost_by_paused_holders} lost by paused holders"
+        )?;
+    }
     if let Some(reads) = summary.levels.get(Level::Eventual.name()).filter(|_| store == Store::Etcd) {
         let torture::LevelCounts { ok, stale, .. } = reads;
         writeln!(out, "{stale} of {ok} serializable reads (`eventual`) were stale, which etcd allows")?;

@@ -1,0 +1,128 @@
+//! The tier `client`. The checker needs revisions to find a repeated write or a missing guard, and the answers of
+//! the user's clients have none. These checks use the keys' final versions and real time instead.
+
+use std::collections::{BTreeMap, HashMap};
+
+use quorate_check::{
+    Findings, History, Verdict,
+    history::{Action, Operation, Outcome},
+    verdict::Violation,
+};
+
+use super::Breach;
+
+const TIER: &str = "client";
+
+pub(super) fn check(history: &History, breach: Option<&Breach>, findings: &mut Findings) {
+    findings.tier(TIER).checked = history.operations.len() as u64;
+    check_coverage(history, findings);
+    if let Some(Breach { why, operation }) = breach {
+        findings.violated(violation("broken-client", why.clone(), Vec::from_iter(*operation)));
+    }
+    check_versions(history, findings);
+    check_guards(history, findings);
+}
+
+fn violation(anomaly: &'static str, why: String, operations: Vec<u64>) -> Violation {
+    Violation { tier: TIER, anomaly, level: None, why, operations }
+}
+
+/// Makes the run void if some kind of request never succeeded. Only guarded writes are optional.
+fn check_coverage(history: &History, findings: &mut Findings) {
+    let mut outcomes: BTreeMap<&str, &Outcome> = BTreeMap::new();
+    for operation in &history.operations {
+        let name = match operation.action {
+            Action::Read { .. } => "read",
+            Action::Write { .. } => "write",
+            Action::Cas { .. } => "cas",
+            Action::Acquire { .. } => "acquire",
+            Action::Renew { .. } => "held",
+            Action::Release { .. } => "release",
+            _ => continue,
+        };
+        if operation.is_ok() || !outcomes.contains_key(name) {
+            outcomes.insert(name, &operation.outcome);
+        }
+    }
+    for (name, outcome) in outcomes {
+        if let Outcome::Fail(error) | Outcome::Unknown(error) = outcome {
+            let tier = findings.tier(TIER);
+            tier.verdict = Verdict::Void;
+            tier.add_note(format!("no `{name}` succeeded (the first error: {error})"));
+        }
+    }
+}
+
+/// Reports the keys that were changed more often than their writes can explain.
+fn check_versions(history: &History, findings: &mut Findings) {
+    let mut writes: HashMap<&str, Vec<&Operation>> = HashMap::new();
+    for operation in &history.operations {
+        match &operation.action {
+            _ if matches!(operation.outcome, Outcome::Fail(_)) => {}
+            Action::Write { key, .. }
+            | Action::Cas { key, swapped: Some(true) | None, .. }
+            | Action::Guarded { key, done: Some(true) | None, .. } => {
+                writes.entry(key).or_default().push(operation)
+            }
+            // These are the run's own reads, after the clients have ended.
+            Action::Range { found: Some(pairs), .. } => {
+                let excess = pairs.iter().filter_map(|(key, found)| {
+                    excess(key, found.version, &writes.remove(&**key)?, operation)
+                });
+                excess.for_each(|violation| findings.violated(violation));
+            }
+            _ => {}
+        }
+    }
+}
+
+fn excess(key: &str, version: u64, writes: &[&Operation], read: &Operation) -> Option<Violation> {
+    match writes {
+        _ if version <= writes.len() as u64 => None,
+        [write] => {
+            let why = format!("operation {} wrote {key} once, but was applied {version} times", write.index);
+            Some(violation("applied-twice", why, vec![write.index, read.index]))
+        }
+        _ => {
+            let why = format!(
+                "{key} was changed {version} times by at most {} writes: one was applied twice, or was reported as \
+                 not applied",
+                writes.len()
+            );
+            Some(violation(
+                "applied-twice",
+                why,
+                vec![writes.first()?.index, writes.last()?.index, read.index],
+            ))
+        }
+    }
+}
+
+/// Reports guarded writes that were applied although the lock had passed to another client before they began.
+fn check_guards(history: &History, findings: &mut Findings) {
+    let mut grants: HashMap<&str, BTreeMap<u64, &Operation>> = HashMap::new();
+    for operation in &history.operations {
+        match &operation.action {
+            Action::Acquire { lock, token: Some(token), .. } => {
+                grants.entry(lock).or_default().entry(*token).or_insert(operation);
+            }
+            Action::Guarded { lock, token, done: Some(true), .. } => {
+                let mut later = grants.entry(lock).or_default().range(token..);
+                if let Some((higher, grant)) =
+                    later.find(|(other, grant)| *other > token && grant.ret < operation.call)
+                {
+                    let why = format!(
+                        "operation {} wrote with token {token} for {lock} after operation {} got token {higher}",
+                        operation.index, grant.index
+                    );
+                    findings.violated(violation(
+                        "stale-token-write",
+                        why,
+                        vec![grant.index, operation.index],
+                    ));
+                }
+            }
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Sends one client its operations, and records them.
+//!
+//! All times are those of the recorder. A client that answers `held` with true has believed that at some moment after
+//! the request was sent. So its hold is recorded as lasting until that request, however late the answer comes, and a
+//! client that is paused in between is not blamed.
+
+use std::{fmt::Display, sync::Arc, time::Duration};
+
+use quorate_check::history::{Action, Found, Nanos, Operation};
+use quorate_types::Level;
+use rand::{SeedableRng, rngs::SmallRng};
+use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::{
+    Fleet,
+    instance::{Control, Instance, NoAnswer},
+    protocol::{Answer, Request},
+};
+use crate::torture::{Part, recorder::Recorder};
+
+/// The pause after a failure. Each write with an unknown outcome makes the history harder to check.
+const FAILURE_PAUSE: Duration = Duration::from_millis(200);
+
+pub struct Driver {
+    pub fleet: Arc<Fleet>,
+    pub rng: SmallRng,
+    instance: Instance,
+    recorder: Arc<Recorder>,
+    stop: CancellationToken,
+    process: u64,
+    session: u64,
+    /// The number of values that the driver has generated.
+    values: u64,
+}
+
+impl Driver {
+    pub fn new(
+        fleet: Arc<Fleet>,
+        instance: Instance,
+        recorder: Arc<Recorder>,
+        stop: CancellationToken,
+    ) -> Driver {
+        let rng =
+            SmallRng::seed_from_u64(fleet.workload.seed ^ (instance.control.number as u64).rotate_left(32));
+        let (process, session) = (recorder.next_process(), recorder.next_process());
+        Driver { fleet, rng, instance, recorder, stop, process, session, values: 0 }
+    }
+
+    pub fn control(&self) -> &Control {
+        &self.instance.control
+    }
+
+    pub fn key(&self, part: Part, rest: impl Display) -> String {
+        format!("{part}/{}/{rest}", self.fleet.workload.tag)
+    }
+
+    /// Returns a key that changes every `period_s` seconds, so that no key accumulates a long history.
+    pub fn rotating_key(&self, part: Part, period_s: u64, rest: impl Display) -> String {
+        self.key(part, format_args!("{}/{rest}", self.recorder.elapsed().as_secs() / period_s))
+    }
+
+    pub fn unique_value(&mut self) -> String {
+        self.values += 1;
+        format!("{}.{}", self.control().number, self.values)
+    }
+
+    /// Returns false if the run ends first.
+    pub async fn sleep_until(&self, time: Instant) -> bool {
+        self.stop.run_until_cancelled(sleep_until(time)).await.is_some() && !self.fleet.aborted.is_cancelled()
+    }
+
+    /// Waits until `time`, and restarts the client if it was killed. Returns false at the end of the run.
+    pub async fn next_turn(&mut self, time: Instant) -> bool {
+        let continues = self.sleep_until(time).await;
+        if continues && self.is_killed() {
+            let Some(instance) = self.fleet.launch(self.control().number).await else { return false };
+            (self.instance, self.session) = (instance, self.recorder.next_process());
+        }
+        continues
+    }
+
+    pub fn is_killed(&self) -> bool {
+        self.control().state.lock().is_killed
+    }
+
+    /// Runs and records an operation. Returns the answer if it is `ok`.
+    pub async fn run(&mut self, part: Part, request: Request<'_>) -> Option<Answer> {
+        if self.is_killed() || self.fleet.aborted.is_cancelled() {
+            return None;
+        }
+        let (index, call) = (self.recorder.next_index(), self.recorder.now());
+        let asked = self.instance.ask(&request, self.fleet.program.timeout);
+        let answer = self.fleet.aborted.run_until_cancelled(asked).await.unwrap_or(Err(NoAnswer::Killed));
+        let ret = self.recorder.now();
+        let outcome = match &answer {
+            Ok(answer) => answer.outcome(&request),
+            Err(NoAnswer::Killed) => request.unknown("the client was killed"),
+            Err(NoAnswer::Breach(_)) => request.unknown("the client broke the protocol"),
+        };
+        let answer =
+            answer.map_err(|failure| self.fleet.report(failure, Some(index))).ok().filter(Answer::is_ok);
+        self.record(Operation {
+            index,
+            process: self.process,
+            session: self.session,
+            part: Some(part.name().into()),
+            call,
+            ret,
+            action: action(request, answer.as_ref(), call, ret)?,
+            outcome,
+            level: matches!(request, Request::Read { .. }).then_some(Level::Linearizable),
+            seen: None,
+        });
+        if answer.is_none() {
+            self.sleep_until(Instant::now() + FAILURE_PAUSE).await;
+        }
+        answer
+    }
+
+    fn record(&mut self, operation: Operation) {
+        if operation.is_unknown() {
+            self.process = self.recorder.next_process();
+        }
+        self.recorder.operation(operation, 0);
+    }
+
+    pub async fn finish(self) {
+        self.instance.finish().await;
+    }
+}
+
+/// Translates a request, and its answer if that is `ok`, for the history. `start` is not recorded.
+fn action(request: Request, answer: Option<&Answer>, call: Nanos, ret: Nanos) -> Option<Action> {
+    Some(match request {
+        Request::Start => return None,
+        Request::Read { key } => {
+            let found = |value: String| Found { value: value.into(), ..Found::default() };
+            Action::Read {
+                key: key.into(),
+                found: answer.map(|answer| answer.value.clone().flatten().map(found)),
+            }
+        }
+        Request::Write { key, value } => Action::Write { key: key.into(), value: value.into() },
+        Request::Cas { key, old, new } => {
+            let swapped = answer.and_then(|answer| answer.swapped);
+            Action::Cas { key: key.into(), old: Some(old.into()), new: new.into(), swapped }
+        }
+        Request::Acquire { lock, .. } => {
+            // The grant may have expired on its way here, so the hold is empty until `held` extends it.
+            let token = answer.and_then(|answer| answer.token);
+            Action::Acquire { lock: lock.into(), token, sure_until: token.map(|_| ret) }
+        }
+        Request::Held { lock, token } => {
+            let is_held = answer.is_some_and(|answer| answer.held == Some(true));
+            Action::Renew { lock: lock.into(), token, sure_until: is_held.then_some(call) }
+        }
+        Request::Guarded { lock, token, key, value } => {
+            let done = answer.and_then(|answer| answer.done);
+            Action::Guarded { lock: lock.into(), token, key: key.into(), value: value.into(), done }
+        }
+        Request::Release { lock, token } => Action::Release { lock: lock.into(), token },
+    })
+}

@@ -1,0 +1,183 @@
+//! One process of the user's program, with the processes that it starts.
+
+use std::{
+    fs::File,
+    io::{self, Read, Seek, SeekFrom},
+    os::unix::process::CommandExt,
+    path::{Path, PathBuf},
+    pin::pin,
+    process::Command,
+    sync::Arc,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use quorate_commands::launcher::{Group, Process};
+use tokio::{
+    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
+    net::unix::pipe,
+    time::{Instant, sleep, timeout},
+};
+
+use super::protocol::{Answer, Request, printable};
+
+/// The longest line that is read. Answers are short, so a longer line breaks the protocol.
+const LINE_BYTES_MAX: u64 = 64 << 10;
+/// The step in which the wait for an answer is measured. A stall of the whole machine counts as one step.
+const TICK: Duration = Duration::from_millis(100);
+/// How long a process has to exit once its input or output is closed.
+const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Why a request has no answer.
+pub enum NoAnswer {
+    /// The run has killed the client.
+    Killed,
+    /// The client has crashed, hangs, or has printed something else. Contains the message for the user.
+    Breach(String),
+}
+
+/// The part of an [`Instance`] that the nemesis shares. Dropping it kills the processes.
+pub struct Control {
+    pub number: usize,
+    pub group: Group,
+    pub process: Process,
+    pub state: Mutex<State>,
+}
+
+#[derive(Default)]
+pub struct State {
+    pub paused_until: Option<Instant>,
+    /// How often the process has been paused or resumed.
+    pub interruptions: u64,
+    pub is_killed: bool,
+    pub holds_lock: bool,
+}
+
+pub struct Instance {
+    pub control: Arc<Control>,
+    input: pipe::Sender,
+    output: BufReader<pipe::Receiver>,
+    log: PathBuf,
+    requests: u64,
+    /// The number of lines of output so far.
+    lines: u64,
+}
+
+impl Instance {
+    /// Starts the command, with its standard error in the log in `dir`.
+    pub fn start(number: usize, mut command: Command, dir: &Path) -> io::Result<Instance> {
+        let ((stdin, input), (output, stdout), group) = (io::pipe()?, io::pipe()?, Group::create()?);
+        command.stdin(stdin).stdout(stdout).process_group(group.id().cast_signed());
+        let process = Process::start_connected(command, dir)?;
+        Ok(Instance {
+            control: Arc::new(Control { number, group, process, state: Mutex::default() }),
+            input: pipe::Sender::from_owned_fd(input.into())?,
+            output: BufReader::new(pipe::Receiver::from_owned_fd(output.into())?),
+            log: dir.join("log"),
+            requests: 0,
+            lines: 0,
+        })
+    }
+
+    /// Sends a request, and waits for its answer. Time in which the process is paused does not count.
+    pub async fn ask(&mut self, request: &Request<'_>, patience: Duration) -> Result<Answer, NoAnswer> {
+        self.requests += 1;
+        let (id, control, limit) = (self.requests, self.control.clone(), patience + request.wait());
+        let sent = request.line(id);
+        let asked = format!("line {id} of its input, {sent}");
+        let what = match control.within(limit, self.exchange(&sent)).await {
+            Some(Some(line)) => match parse(&line, id, request) {
+                Ok(answer) => return Ok(answer),
+                Err(why) => format!(
+                    "printed `{}` in line {} of its output: {why}. It had to answer {asked}",
+                    printable(&text(&line)),
+                    self.lines
+                ),
+            },
+            None if control.process.is_alive() => format!(
+                "did not answer {asked}, within {limit:?}: flush each line, give each call a deadline, or raise \
+                 --client-timeout"
+            ),
+            _ => format!("{} before it answered {asked}{}", control.end().await, self.last_words()),
+        };
+        if control.state.lock().is_killed {
+            return Err(NoAnswer::Killed);
+        }
+        Err(NoAnswer::Breach(format!("client {} {what}; see {}", control.number, self.log.display())))
+    }
+
+    /// Sends a line, and returns the next line that is not empty. Returns `None` at the end of the output.
+    async fn exchange(&mut self, request: &str) -> Option<Vec<u8>> {
+        // If the process has exited, its output says more than this error.
+        let _ = self.input.write_all(format!("{request}\n").as_bytes()).await;
+        loop {
+            let mut line = Vec::new();
+            let read = (&mut self.output).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await;
+            read.ok().filter(|bytes| *bytes > 0)?;
+            self.lines += 1;
+            if !text(&line).is_empty() {
+                return Some(line);
+            }
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Quotes the last line of the log, if there is one.
+    fn last_words(&self) -> String {
+        let mut tail = Vec::new();
+        let _ = File::open(&self.log).and_then(|mut log| {
+            log.seek(SeekFrom::Start(log.metadata()?.len().saturating_sub(LINE_BYTES_MAX)))?;
+            log.take(LINE_BYTES_MAX).read_to_end(&mut tail)
+        });
+        text(&tail)
+            .lines()
+            .last()
+            .map_or(String::new(), |line| format!(". Its log ends with `{}`", printable(line)))
+    }
+
+    /// Closes the input, and gives the process a moment to exit.
+    pub async fn finish(self) {
+        drop(self.input);
+        self.control.end().await;
+    }
+}
+
+impl Control {
+    /// Waits for `work`. Returns `None` once the process has exited, or has been awake for `limit`.
+    async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+        let (mut work, mut awake, mut was_alive) = (pin!(work), Duration::ZERO, true);
+        loop {
+            match timeout(TICK, &mut work).await {
+                Ok(done) => return Some(done),
+                Err(_) if awake >= limit || !was_alive => return None,
+                Err(_) if self.state.lock().paused_until.is_none() => awake += TICK,
+                Err(_) => {}
+            }
+            was_alive = self.process.is_alive();
+        }
+    }
+
+    /// Waits briefly for the process to exit, and describes what it has done.
+    async fn end(&self) -> String {
+        let deadline = Instant::now() + EXIT_TIMEOUT;
+        while self.process.is_alive() && Instant::now() < deadline {
+            sleep(TICK).await;
+        }
+        self.process.ended().map_or("closed its output".into(), |status| format!("ended ({status})"))
+    }
+}
+
+fn parse(line: &[u8], id: u64, request: &Request) -> Result<Answer, String> {
+    if line.len() as u64 == LINE_BYTES_MAX {
+        return Err(format!("a line must be shorter than {} KiB", LINE_BYTES_MAX >> 10));
+    }
+    if line.contains(&0) {
+        return Err("it is not text in UTF-8".into());
+    }
+    Answer::parse(&text(line), id, request)
+}
+
+/// Decodes output, without a byte order mark and the white space around it.
+fn text(bytes: &[u8]) -> String {
+    String::from_utf8_lossy(bytes).trim_start_matches('\u{feff}').trim().to_owned()
+}

@@ -1,0 +1,184 @@
+//! Runs with `--client`: copies of the user's program take the place of the built-in clients.
+//!
+//! - `protocol`: the lines that are exchanged, as `docs/torture-client.md` describes them.
+//! - `instance`: one process of the program.
+//! - `driver`: sends a client its operations, records them, and restarts it after it was killed.
+//! - `workload`: which operations are sent.
+//! - `nemesis`: pauses and kills clients.
+//! - `checks`: what is checked in addition to the usual tiers.
+
+mod checks;
+mod driver;
+mod instance;
+mod nemesis;
+mod protocol;
+mod workload;
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    process::Command,
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use quorate_check::{Findings, History};
+use quorate_commands::{SECRET_VARIABLES, launcher};
+use serde::Serialize;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use self::{
+    driver::Driver,
+    instance::{Control, Instance, NoAnswer},
+    protocol::Request,
+    workload::Role,
+};
+pub use self::{
+    nemesis::ClientFault,
+    workload::{PARTS, POLLS_PER_SECOND},
+};
+use super::{recorder::Recorder, workload::Workload};
+
+/// The user's program, and how it is tested.
+#[derive(Clone, Debug)]
+pub struct Program {
+    /// A command line for the shell.
+    pub command: String,
+    /// The number of locks. Each has a holder and a rival.
+    pub holders: u16,
+    /// The time to live of a lock, in whole seconds.
+    pub ttl: Duration,
+    /// How long the program may take to answer.
+    pub timeout: Duration,
+    pub faults: Vec<ClientFault>,
+}
+
+/// How often locks were acquired and lost. A loss is not a violation, if the holder notices it in time.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct LockCounts {
+    pub holders: u16,
+    pub acquired: u64,
+    /// Locks that were lost although their holder was neither paused nor killed.
+    pub lost_by_healthy_holders: u64,
+    pub lost_by_paused_holders: u64,
+}
+
+/// A crash, a hang or a line that breaks the protocol.
+struct Breach {
+    why: String,
+    /// The index of the operation that was not answered.
+    operation: Option<u64>,
+}
+
+/// All clients of a run. They are numbered from 1.
+pub struct Fleet {
+    program: Program,
+    roles: Vec<Role>,
+    workload: Workload,
+    out: PathBuf,
+    /// The clients that have started, until they get their drivers.
+    started: Mutex<Vec<(Role, Instance)>>,
+    /// The latest process of each client.
+    running: Mutex<BTreeMap<usize, Weak<Control>>>,
+    locks: Mutex<LockCounts>,
+    breach: OnceLock<Breach>,
+    /// Cancelled at the first breach, which ends the run.
+    pub aborted: CancellationToken,
+}
+
+impl Fleet {
+    /// Starts the clients, and waits until all have answered or one has failed.
+    pub async fn start(program: &Program, workload: Workload, out: &Path) -> Arc<Fleet> {
+        let fleet = Fleet {
+            program: program.clone(),
+            roles: Role::all(&workload.parts, program.holders),
+            workload,
+            out: out.to_owned(),
+            started: Mutex::default(),
+            running: Mutex::default(),
+            locks: Mutex::new(LockCounts { holders: program.holders, ..LockCounts::default() }),
+            breach: OnceLock::new(),
+            aborted: CancellationToken::new(),
+        };
+        let mut roles = (1..).zip(fleet.roles.clone());
+        let start = async |(number, role)| Some((role, fleet.launch(number).await?));
+        // The first client starts alone, because a command such as `go run` first fills a cache.
+        let first = join_all(roles.by_ref().take(1).map(&start)).await;
+        let others = join_all(roles.map(&start)).await;
+        fleet.started.lock().extend(first.into_iter().chain(others).flatten());
+        Arc::new(fleet)
+    }
+
+    /// Runs the workloads until `stop` is cancelled.
+    pub fn work(self: &Arc<Fleet>, recorder: &Arc<Recorder>, stop: &CancellationToken) -> JoinSet<()> {
+        let driver = |instance| Driver::new(self.clone(), instance, recorder.clone(), stop.clone());
+        self.started.lock().drain(..).map(|(role, instance)| role.play(driver(instance))).collect()
+    }
+
+    /// Adds the findings that are specific to the user's clients.
+    pub fn check(&self, history: &History, findings: &mut Findings) {
+        checks::check(history, self.breach.get(), findings);
+    }
+
+    /// The time to live of a lock.
+    pub fn ttl(&self) -> Duration {
+        self.program.ttl
+    }
+
+    /// Returns `None` if no lock was acquired.
+    pub fn lock_counts(&self) -> Option<LockCounts> {
+        Some(*self.locks.lock()).filter(|counts| counts.acquired > 0)
+    }
+
+    /// Starts a client, and waits for its first answer. Returns `None` if the run is aborted.
+    async fn launch(&self, number: usize) -> Option<Instance> {
+        let launch = async {
+            let dir = self.out.join(format!("client-{number}"));
+            let mut instance = Instance::start(number, self.command(number), &dir)
+                .map_err(|error| NoAnswer::Breach(format!("client {number} cannot be started: {error}")))?;
+            instance.ask(&Request::Start, self.program.timeout).await?;
+            self.running.lock().insert(number, Arc::downgrade(&instance.control));
+            Ok(instance)
+        };
+        let launched = self.aborted.run_until_cancelled(launch).await?;
+        launched.map_err(|failure| self.report(failure, None)).ok()
+    }
+
+    fn command(&self, number: usize) -> Command {
+        let Workload { tls, credentials, .. } = &self.workload;
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", &self.program.command]).env("PYTHONUNBUFFERED", "1");
+        launcher::connect_client(&mut command, &self.endpoints(number), tls.clone());
+        for name in SECRET_VARIABLES.into_iter().chain(["QUORATE_USER"]) {
+            command.env_remove(name);
+        }
+        if let Some((user, password)) = credentials.as_ref().and_then(|credentials| credentials.as_password())
+        {
+            command.env("QUORATE_USER", user).env("QUORATE_PASSWORD", password.expose());
+        }
+        command
+    }
+
+    /// Returns a client's endpoints. They begin with different members, for clients that use only the first.
+    fn endpoints(&self, number: usize) -> Vec<String> {
+        let mut endpoints = self.workload.endpoints.clone();
+        endpoints.rotate_left((number - 1) % self.workload.endpoints.len());
+        // A holder and its rival each lack another member. Otherwise the fault that costs the holder its lock would
+        // also block the rival, and so hide that the lock is free.
+        if matches!(self.roles[number - 1], Role::Lock(_)) && endpoints.len() > 2 {
+            endpoints.pop();
+        }
+        endpoints
+    }
+
+    /// Aborts the run if the client is to blame for a missing answer.
+    fn report(&self, failure: NoAnswer, operation: Option<u64>) {
+        if let NoAnswer::Breach(why) = failure {
+            self.breach.get_or_init(|| Breach { why, operation });
+            self.aborted.cancel();
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! Pauses and kills the user's clients, one at a time.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use quorate_check::history::{Fault, FaultKind};
+use rand::{RngExt, SeedableRng, rngs::SmallRng, seq::IndexedRandom};
+use rustix::process::Signal;
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::sync::CancellationToken;
+
+use super::{Fleet, instance::Control};
+use crate::torture::{nemesis::outlasting, recorder::Recorder};
+
+/// The time before each fault.
+const GAP: Duration = Duration::from_millis(1500);
+
+/// A fault of a client, as chosen with `--nemesis`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientFault {
+    /// SIGSTOP for longer than a lock lives.
+    Pause,
+    /// SIGKILL. The client's driver then starts it again.
+    Kill,
+}
+
+impl ClientFault {
+    pub const ALL: [ClientFault; 2] = [ClientFault::Pause, ClientFault::Kill];
+
+    /// The name on the command line and in the summary.
+    pub fn name(self) -> &'static str {
+        match self {
+            ClientFault::Pause => "client-pause",
+            ClientFault::Kill => "client-kill",
+        }
+    }
+}
+
+impl Fleet {
+    /// Injects the chosen faults in turn, until `heal` is cancelled.
+    pub async fn inject_faults(self: Arc<Fleet>, recorder: Arc<Recorder>, heal: CancellationToken) {
+        let mut rng = SmallRng::seed_from_u64(self.workload.seed);
+        for fault in self.program.faults.iter().cycle() {
+            if heal.run_until_cancelled(sleep(GAP)).await.is_none() {
+                return;
+            }
+            let prefers_holder = *fault == ClientFault::Pause || rng.random();
+            let Some(client) = self.choose(prefers_holder, &mut rng) else { continue };
+            let from = recorder.now();
+            let (kind, verb, landed) = match fault {
+                ClientFault::Pause => {
+                    (FaultKind::Pause, "paused", client.pause(outlasting(self.ttl()), &heal).await)
+                }
+                ClientFault::Kill => (FaultKind::Kill, "killed", client.kill()),
+            };
+            let (what, to) = (format!("client {} {verb}", client.number), Some(recorder.now()));
+            recorder
+                .fault(fault.name(), Fault { kind, what, nodes: Vec::new(), from, to, landed, breaks: None });
+        }
+    }
+
+    fn choose(&self, prefers_holder: bool, rng: &mut SmallRng) -> Option<Arc<Control>> {
+        let mut clients: Vec<_> = self.running.lock().values().filter_map(Weak::upgrade).collect();
+        clients.retain(|client| client.process.is_alive());
+        let holders: Vec<_> =
+            clients.iter().filter(|client| prefers_holder && client.state.lock().holds_lock).collect();
+        holders.choose(rng).copied().or_else(|| clients.choose(rng)).cloned()
+    }
+}
+
+impl Control {
+    /// Returns whether the process was seen to be stopped.
+    async fn pause(&self, duration: Duration, heal: &CancellationToken) -> bool {
+        let until = Instant::now() + duration;
+        self.interrupt(Signal::STOP, Some(until));
+        heal.run_until_cancelled(sleep_until(until)).await;
+        let landed =
+            quorate_platform::Process::find(self.process.pid()).is_some_and(|found| found.is_stopped);
+        self.interrupt(Signal::CONT, None);
+        landed
+    }
+
+    fn interrupt(&self, signal: Signal, paused_until: Option<Instant>) {
+        let mut state = self.state.lock();
+        state.paused_until = paused_until;
+        state.interruptions += 1;
+        self.group.signal(signal);
+    }
+
+    /// Returns whether the process was alive. If it was not, it has crashed, and its driver reports that.
+    fn kill(&self) -> bool {
+        let was_alive = self.process.is_alive();
+        self.state.lock().is_killed |= was_alive;
+        self.group.signal(Signal::KILL);
+        was_alive
+    }
+}

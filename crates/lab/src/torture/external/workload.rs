@@ -1,0 +1,126 @@
+//! The operations that the user's clients get.
+//!
+//! A client works either on keys or on one lock. It has one request at a time, so a holder that waited for a write
+//! could not be asked about its lock just when it loses it.
+
+use std::time::Duration;
+
+use rand::{RngExt, seq::IndexedRandom};
+use tokio::time::Instant;
+
+use super::{driver::Driver, protocol::Request};
+use crate::torture::Part;
+
+/// The workloads that the protocol can express.
+pub const PARTS: [Part; 4] = [Part::Register, Part::Cas, Part::Set, Part::Lock];
+
+/// How often a holder is asked whether it still holds its lock.
+pub const POLLS_PER_SECOND: u64 = 20;
+const POLL_INTERVAL: Duration = Duration::from_millis(1000 / POLLS_PER_SECOND);
+
+/// The number of clients that work on keys.
+const KEY_CLIENTS: u32 = 4;
+/// The number of keys that `register` and `cas` each use at a time.
+const KEYS: u32 = 2;
+/// How often keys are rotated, in seconds.
+const KEY_PERIOD_S: u64 = 8;
+/// The longest hold, and the longest wait for a lock, as a multiple of its time to live.
+const HOLD_TTLS_MAX: u32 = 6;
+
+#[derive(Clone)]
+pub enum Role {
+    Keys(Vec<Part>),
+    /// Competes with one other client for the lock of this number.
+    Lock(u16),
+}
+
+impl Role {
+    /// Returns the role of each client.
+    pub fn all(parts: &[Part], holders: u16) -> Vec<Role> {
+        let (on_locks, on_keys): (Vec<Part>, Vec<Part>) = parts.iter().partition(|part| **part == Part::Lock);
+        let locks = (1..=holders).filter(|_| !on_locks.is_empty()).flat_map(|lock| [lock; 2].map(Role::Lock));
+        let keys = (0..KEY_CLIENTS).filter(|_| !on_keys.is_empty()).map(|_| Role::Keys(on_keys.clone()));
+        locks.chain(keys).collect()
+    }
+
+    pub async fn play(self, mut driver: Driver) {
+        match self {
+            Role::Keys(parts) => use_keys(&mut driver, &parts).await,
+            Role::Lock(number) => {
+                while driver.next_turn(Instant::now() + POLL_INTERVAL).await {
+                    use_lock(&mut driver, number).await;
+                }
+            }
+        }
+        driver.finish().await;
+    }
+}
+
+async fn use_keys(driver: &mut Driver, parts: &[Part]) {
+    // A turn has two operations.
+    let interval = Duration::from_secs(2) * KEY_CLIENTS / driver.fleet.workload.rate.max(1);
+    let mut turn = Instant::now();
+    while driver.next_turn(turn).await {
+        turn = Instant::now() + interval;
+        let Some(&part) = parts.choose(&mut driver.rng) else { return };
+        let value = &driver.unique_value();
+        let name =
+            if part == Part::Set { value.clone() } else { driver.rng.random_range(0..KEYS).to_string() };
+        let key = &driver.rotating_key(part, KEY_PERIOD_S, name);
+        let (read, write) = (Request::Read { key }, Request::Write { key, value });
+        if part == Part::Set {
+            driver.run(part, write).await;
+            driver.run(part, read).await;
+        } else {
+            let found = driver.run(part, read).await.and_then(|answer| answer.value?);
+            let old = found.as_deref().filter(|_| part == Part::Cas);
+            // No client writes "nothing", so that comparison must fail.
+            let old = old.map(|old| if driver.rng.random_ratio(1, 10) { "nothing" } else { old });
+            driver.run(part, old.map_or(write, |old| Request::Cas { key, old, new: value })).await;
+        }
+    }
+}
+
+/// Acquires a lock, holds it, writes with its guard, and releases it. A client that has lost the lock writes too.
+async fn use_lock(driver: &mut Driver, number: u16) {
+    let (lock, ttl) = (&driver.key(Part::Lock, number), driver.fleet.ttl().as_secs());
+    let interruptions = driver.control().state.lock().interruptions;
+    let acquire = Request::Acquire { lock, ttl, wait: ttl * u64::from(HOLD_TTLS_MAX) };
+    let Some(token) = driver.run(Part::Lock, acquire).await.and_then(|answer| answer.token) else { return };
+
+    driver.control().state.lock().holds_lock = true;
+    let is_lost = hold(driver, Request::Held { lock, token }).await;
+    driver.control().state.lock().holds_lock = false;
+
+    let (key, value) = (&driver.key(Part::Lock, format_args!("data/{number}")), &driver.unique_value());
+    let written = driver.run(Part::Lock, Request::Guarded { lock, token, key, value }).await;
+    let is_lost = is_lost || written.is_some_and(|answer| answer.done == Some(false));
+    let was_paused = driver.control().state.lock().interruptions != interruptions;
+    driver.run(Part::Lock, Request::Release { lock, token }).await;
+
+    let mut counts = driver.fleet.locks.lock();
+    counts.acquired += 1;
+    counts.lost_by_paused_holders += u64::from(is_lost && was_paused);
+    counts.lost_by_healthy_holders += u64::from(is_lost && !was_paused);
+}
+
+/// Keeps asking a holder about its lock. Returns whether it has lost the lock.
+async fn hold(driver: &mut Driver, held: Request<'_>) -> bool {
+    // Short holds test handovers, and long ones renewals.
+    let ttls = if driver.rng.random() { 0.2 } else { driver.rng.random_range(2.0..f64::from(HOLD_TTLS_MAX)) };
+    let end = Instant::now() + driver.fleet.ttl().mul_f64(ttls);
+    loop {
+        // A paused holder finds a new request when it wakes, as if it were about to use its lock.
+        let paused_until = driver.control().state.lock().paused_until;
+        if let Some(wakes) = paused_until {
+            driver.sleep_until(wakes - POLL_INTERVAL).await;
+        }
+        let asked = Instant::now();
+        if driver.run(Part::Lock, held).await.is_some_and(|answer| answer.held == Some(false)) {
+            return true;
+        }
+        if asked >= end || driver.is_killed() || !driver.sleep_until(asked + POLL_INTERVAL).await {
+            return false;
+        }
+    }
+}

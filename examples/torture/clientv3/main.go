@@ -1,0 +1,76 @@
+// A client for `quorate torture --client`, on etcd's Go client. It ends up with two holders of one lock:
+// a session keeps sending its renewals to a paused member, and notices up to a second late that it has expired.
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"log"
+	"os"
+	"strings"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.etcd.io/etcd/client/v3/concurrency"
+)
+
+type request struct {
+	ID, TTL, Wait                 int
+	F, Key, Value, Old, New, Lock string
+}
+
+var session *concurrency.Session
+var mutex *concurrency.Mutex
+
+func run(etcd *clientv3.Client, r request, answer map[string]any) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(1+r.Wait)*time.Second)
+	defer cancel()
+	putIf := func(compare clientv3.Cmp, value string) (bool, error) {
+		txn, err := etcd.Txn(ctx).If(compare).Then(clientv3.OpPut(r.Key, value)).Commit()
+		return err == nil && txn.Succeeded, err
+	}
+	switch r.F {
+	case "read":
+		found, err := etcd.Get(ctx, r.Key)
+		if answer["value"] = nil; err == nil && len(found.Kvs) > 0 {
+			answer["value"] = string(found.Kvs[0].Value)
+		}
+		return err
+	case "write":
+		_, err = etcd.Put(ctx, r.Key, r.Value)
+	case "cas":
+		answer["swapped"], err = putIf(clientv3.Compare(clientv3.Value(r.Key), "=", r.Old), r.New)
+	case "acquire":
+		if session, err = concurrency.NewSession(etcd, concurrency.WithTTL(r.TTL)); err != nil {
+			return err
+		}
+		mutex = concurrency.NewMutex(session, r.Lock)
+		if err = mutex.Lock(ctx); err != nil {
+			session.Orphan()
+			return err
+		}
+		answer["token"] = mutex.Header().Revision
+	case "held":
+		answer["held"] = session.Ctx().Err() == nil
+	case "guarded":
+		answer["done"], err = putIf(mutex.IsOwner(), r.Value)
+	case "release":
+		err = session.Close()
+	}
+	return err
+}
+
+func main() {
+	etcd, err := clientv3.NewFromURLs(strings.Split(os.Getenv("QUORATE_ENDPOINTS"), ","))
+	input, output := json.NewDecoder(os.Stdin), json.NewEncoder(os.Stdout)
+	for r := (request{}); err == nil && input.Decode(&r) == nil; r = (request{}) {
+		answer := map[string]any{"id": r.ID, "outcome": "ok"}
+		if err := run(etcd, r, answer); err != nil {
+			answer["outcome"], answer["error"] = "info", err.Error()
+		}
+		err = output.Encode(answer)
+	}
+	if err != nil {
+		log.Fatal(err)
+	}
+}

@@ -1,0 +1,79 @@
+//! Clients that crash, hang or print nonsense.
+
+use std::process::Stdio;
+
+use quorate_platform::Process;
+
+use super::{Run, command};
+use crate::support::{SOON, cli, eventually};
+
+/// Answers `start` as a program from Windows might, and reads the next request.
+const STARTS: &str = r#"read -r _; printf '\357\273\277{"id": "1", "outcome": "ok"}\r\n\r\n'; read -r _"#;
+
+const REFUSES_ALL: &str = r#"id=2
+    while echo "{\"id\":$id,\"outcome\":\"fail\",\"error\":\"no\"}" && read -r _; do id=$((id + 1)); done"#;
+
+fn run(then: &str, code: i32) -> Run {
+    let options = "--workload register --nemesis none --duration 5s --client-timeout 3s";
+    Run::new(&format!("{STARTS}; {then}"), options, code)
+}
+
+#[test]
+fn a_crash_names_the_request_and_the_last_words() {
+    let crashed = run("echo out of luck >&2; exit 7", 1);
+    crashed.says(&["exit status: 7", r#"line 2 of its input, {"id":2,"f":"read""#, "`out of luck`"]);
+    crashed.reports("broken-client");
+    Run::new("./missing", "--nemesis none", 1).says(&["exit status: 127", "line 1 of its input"]);
+}
+
+#[test]
+fn a_hang_names_the_request() {
+    run("sleep 100", 1).says(&["did not answer line 2 of its input", "within 3s"]);
+}
+
+#[test]
+fn nonsense_is_quoted_with_its_line() {
+    for (prints, why) in [
+        (r"printf '\033[1mhello\n'", r"`\u{1b}[1mhello`"),
+        (r#"echo '{"id":2,"outcome":"ok"}'"#, "it needs `value`"),
+        (r#"echo '{"id":2,"outcome":"ok","valeu":null}'"#, "unknown field `valeu`"),
+        (r#"echo '{"id":1,"outcome":"fail"}'"#, "its id must be 2"),
+        ("cat /dev/zero", "shorter than 64 KiB"),
+    ] {
+        run(prints, 1).says(&["in line 3 of its output", why]);
+    }
+}
+
+#[test]
+fn a_client_that_does_nothing_proves_nothing() {
+    run(REFUSES_ALL, 2).says(&["no `read` succeeded (the first error: no)"]);
+}
+
+#[test]
+fn options_that_do_not_fit_are_refused() {
+    for (options, why) in [
+        ("--client=true --workload=watch", "watch does not apply to --client"),
+        ("--client=true --lock-ttl=2500ms", "whole number of seconds"),
+        ("--nemesis=client-kill", "needs --client"),
+        ("--holders=3", "--client"),
+    ] {
+        let arguments: Vec<_> = ["torture", "--out", "x"].into_iter().chain(options.split(' ')).collect();
+        let refused = cli::run(&arguments).expect(2);
+        assert!(refused.stderr.contains(why), "{refused:?}");
+    }
+}
+
+#[tokio::test]
+async fn sigkill_leaves_neither_members_nor_paused_clients() {
+    let (dir, marker) = (tempfile::tempdir().unwrap(), format!("MARKER_{}", rand::random::<u64>()));
+    let mut torture = command(&format!("{STARTS}; sleep 100"), "--holders 1 --nemesis client-pause", &dir);
+    let mut torture = torture.env(&marker, "1").stderr(Stdio::null()).spawn().unwrap();
+    let processes = || Process::all().into_iter().filter(|process| process.has_variable(&marker));
+    let paused = async || processes().find(|process| process.is_stopped).ok_or("all are running".into());
+    eventually("a client is paused", SOON, paused).await;
+
+    torture.kill().unwrap();
+    torture.wait().unwrap();
+    let none = async || processes().next().map_or(Ok(()), |process| Err(format!("{process:?}")));
+    eventually("all processes end", SOON, none).await;
+}

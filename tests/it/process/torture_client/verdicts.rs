@@ -1,0 +1,62 @@
+//! A correct client passes, and each bug that is planted in it is found.
+
+use std::{env, fs};
+
+use super::{Run, is_installed};
+use crate::support::{cli, repository::root};
+
+const CORRECT: &str = "python3 http_client.py";
+
+/// Runs the correct client, with parts of its source replaced.
+fn run_with_bugs(bugs: &[(&str, &str)], options: &str) -> Run {
+    let mut source = fs::read_to_string(root().join("examples/torture/http_client.py")).unwrap();
+    for (right, wrong) in bugs {
+        assert!(source.contains(right), "the example lacks `{right}`");
+        source = source.replace(right, wrong);
+    }
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, source).unwrap();
+    Run::new(&format!("python3 '{}'", file.path().display()), options, 1)
+}
+
+#[test]
+fn a_correct_client_is_not_blamed_for_being_paused_or_killed() {
+    let options = "--holders 3 --nemesis pause,client-pause,client-kill --duration 17s";
+    let Run { summary, dir } = Run::new(CORRECT, options, 0);
+    for fault in ["pause", "client-pause", "client-kill"] {
+        assert!(summary["faults_by_kind"][fault][1].as_u64() > Some(0), "{summary:#}");
+    }
+    assert!(summary["locks"]["lost_by_paused_holders"].as_u64() > Some(0), "{summary:#}");
+    cli::run(&["check", dir.path().join("history.jsonl").to_str().unwrap()]).expect(0);
+}
+
+#[test]
+fn a_correct_client_passes_on_etcd() {
+    let etcd = env::var("ETCD_BIN").unwrap_or("etcd".to_owned());
+    if is_installed(&etcd, &["--version"]) {
+        Run::new(CORRECT, &format!("--store etcd --program {etcd} --holders 2 --duration 9s"), 0);
+    }
+}
+
+#[test]
+fn a_write_that_is_sent_again_is_found() {
+    let put = r#"call("kv/put", key=key, value=value)"#;
+    let repeated = format!(r#"{put}; request["id"] % 10 == 0 and {put}"#);
+    let run = run_with_bugs(&[(put, &repeated)], "--workload set --nemesis none --duration 5s");
+    run.says(&["once, but was applied 2 times"]);
+    run.reports("applied-twice");
+}
+
+#[test]
+fn a_holder_that_ignores_its_clock_and_its_guard_is_found() {
+    let bugs = [
+        ("0.95 * self.ttl", "10 * self.ttl"),
+        ("put_if(guard, key=key, value=value) > 0", r#"bool(call("kv/put", key=key, value=value))"#),
+    ];
+    let run = run_with_bugs(
+        &bugs,
+        "--workload lock --holders 3 --lock-ttl 2s --nemesis client-pause --duration 13s",
+    );
+    run.says(&["both held"]);
+    run.says(&["wrote with token"]);
+}
