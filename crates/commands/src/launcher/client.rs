@@ -1,6 +1,6 @@
 //! The variables through which a program learns how to reach a cluster.
 
-use std::process::Command;
+use std::{path, process::Command};
 
 use quorate_client::TlsFiles;
 
@@ -11,8 +11,9 @@ pub const TLS_VARIABLES: [&str; 3] =
 /// Returns the names and values of the variables that a client needs.
 pub fn client_variables(endpoints: &[String], tls: Option<TlsFiles>) -> Vec<(&'static str, String)> {
     let files = tls.into_iter().flat_map(|TlsFiles { ca, cert, key }| [ca, cert, key]);
-    let tls = TLS_VARIABLES.into_iter().zip(files.map(|file| file.display().to_string()));
-    let tls = tls.filter(|(_, file)| !file.is_empty());
+    // The client may change its directory. An empty path, which means no file, is left out.
+    let variable = |(name, file)| Some((name, path::absolute(file).ok()?.display().to_string()));
+    let tls = TLS_VARIABLES.into_iter().zip(files).filter_map(variable);
     [("QUORATE_ENDPOINTS", endpoints.join(","))].into_iter().chain(tls).collect()
 }
 

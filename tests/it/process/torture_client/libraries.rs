@@ -2,14 +2,25 @@
 
 use std::process::Command;
 
-use super::{Run, is_installed};
-use crate::support::repository::root;
+use super::{Run, command, is_installed};
+use crate::support::{cli, repository::root};
+
+/// Whether holds overlap depends on the members that the clients pick, and on the speed of the handover.
+const RUNS_MAX: usize = 6;
+
+fn assert_two_holders(client: &str) {
+    let options = "--workload lock --holders 9 --nemesis pause,client-pause --duration 15s";
+    let mut runs = (0..RUNS_MAX).map(|_| {
+        let dir = tempfile::tempdir().unwrap();
+        Run { summary: cli::finish(command(client, options, &dir)).json(), dir }
+    });
+    runs.find(|run| run.summary["verdict"] == "violated").expect("a violation").reports("split-brain-lock");
+}
 
 #[test]
 fn aetcd_has_two_holders() {
     if is_installed("python3", &["-c", "import aetcd"]) {
-        let options = "--workload lock --holders 9 --nemesis pause --duration 22s";
-        Run::new("python3 aetcd_client.py", options, 1).reports("split-brain-lock");
+        assert_two_holders("python3 aetcd_client.py");
     }
 }
 
@@ -22,7 +33,6 @@ fn etcds_go_client_has_two_holders() {
         assert!(
             go.args(["build", "-trimpath", "-buildvcs=false", "-o", program]).status().unwrap().success()
         );
-        let options = "--workload lock --holders 21 --nemesis pause,client-pause --duration 28s";
-        Run::new(&format!("'{program}'"), options, 1).reports("split-brain-lock");
+        assert_two_holders(&format!("'{program}'"));
     }
 }

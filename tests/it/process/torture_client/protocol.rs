@@ -50,6 +50,12 @@ fn a_client_that_does_nothing_proves_nothing() {
 }
 
 #[test]
+fn the_variables_let_a_client_connect_and_log_in() {
+    let client = format!("'{}' put register/a 1 --timeout 15s >&2", cli::binary().display());
+    Run::new(&client, "--tls --auth --nemesis none", 1).says(&["Its log ends with `ok, revision"]);
+}
+
+#[test]
 fn options_that_do_not_fit_are_refused() {
     for (options, why) in [
         ("--client=true --workload=watch", "watch does not apply to --client"),

@@ -63,7 +63,7 @@ pub struct TortureArgs {
     #[arg(long)]
     auth: bool,
     #[command(flatten)]
-    client: ClientArgs,
+    client: Box<ClientArgs>,
     /// Output directory for history, logs and report. Must be empty or not exist.
     #[arg(long, value_name = "DIR")]
     pub out: PathBuf,
