@@ -9,6 +9,8 @@ NODES=3
 BASE_PORT=7400
 LOG_STORE=wal
 TLS=false
+# The benchmarks start their clusters with this script, and must not measure the relay.
+export QUORATE_CLUSTER_DIRECT=${QUORATE_CLUSTER_DIRECT:-true}
 
 usage() {
     cat <<'USAGE'

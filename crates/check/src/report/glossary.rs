@@ -101,7 +101,7 @@ pub fn anomaly(name: &str) -> &'static str {
     ANOMALIES.iter().find(|(known, _)| *known == name).map_or("", |(_, meaning)| meaning)
 }
 
-const ANOMALIES: [(&str, &str); 61] = [
+const ANOMALIES: [(&str, &str); 62] = [
     // Reads and writes.
     ("malformed", "The history contradicts itself, so it was recorded incorrectly."),
     ("phantom-read", "A read returned a value that was never written."),
@@ -115,6 +115,7 @@ const ANOMALIES: [(&str, &str); 61] = [
     ("counter-out-of-bounds", "A counter was lower or higher than its additions allow."),
     ("causal-reverse", "A read saw a later write but missed an earlier one."),
     ("write-order", "A write began after another was acknowledged, yet took effect first."),
+    ("broken-client", "The client under test crashed, hung, or printed something other than an answer."),
     ("applied-twice", "A write took effect twice."),
     ("duplicate-revision", "Two changes have the same revision."),
     ("unexplained-revision", "The store reached a revision that no request accounts for."),
@@ -176,6 +177,7 @@ const ANOMALIES: [(&str, &str); 61] = [
 /// Returns the question that a tier answers.
 pub fn tier(name: &str) -> &'static str {
     match name {
+        "client" => "Did the client under test answer, write at most once, and guard its writes?",
         "t0" => "Is the history well-formed, and was every value read also written?",
         "t1" => "Does revision order explain every answer and respect real time?",
         "t2" => {

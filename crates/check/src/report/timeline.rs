@@ -318,6 +318,8 @@ fn holds(operations: &[Operation]) -> Vec<Hold> {
             _ => {}
         }
     }
+    // The page puts a hold in a second lane if it begins before the previous one ends.
+    holds.sort_by_key(|hold| hold.from);
     holds
 }
 
