@@ -11,11 +11,13 @@ OLD     := $(CURDIR)/target/upgrade/$(FROM)
 QUORATE_OLD_BIN ?= $(OLD)/target/debug/quorate
 # `make deps` installs tools here.
 export PATH := $(CURDIR)/target/tools/bin:$(PATH)
+# As in the build of a wheel, so that `make check` and `make test` do not make each other compile PyO3 again.
+export PYO3_NO_PYTHON := 1
 
 .DEFAULT_GOAL := help
 .PHONY: help backup-s3 deps compiler build check proto fix test test-all model sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
 	million large bench bench-etcd bench-check failover growth soak patroni import-etcd etcd-failover upgrade-test record-release \
-	playground playground-picture optimized package install-test check-macos haproxy prometheus
+	playground playground-picture optimized package install-test check-macos haproxy prometheus wheel test-python bench-python
 
 help: ## Show the tasks
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -39,6 +41,7 @@ check: deps ## Check without changing anything: format, clippy, documentation, s
 	if command -v ruff >/dev/null; then ruff check --no-cache scripts/failover; fi
 	if command -v mypy >/dev/null; then mypy --strict --cache-dir target/mypy scripts/failover; fi
 	@scripts/check-examples.sh
+	@scripts/python.sh check
 	@scripts/browser.sh check
 	@scripts/check-deploy.sh
 	@scripts/check-macos.sh
@@ -62,6 +65,11 @@ optimized: compiler ## Build target/optimized/quorate, the program of the packag
 package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
 	@QUORATE_BIN=$(or $(QUORATE_BIN),target/optimized/quorate) scripts/package.sh
 
+WHEEL := CARGO="$(CARGO)" python3 crates/python/backend/quorate_build.py target/dist $(PROFILE)
+
+wheel: compiler ## Build the Python package, with the program, in target/dist: make wheel [PROFILE=optimized]
+	@$(WHEEL)
+
 install-test: compiler ## Install and embed the last commit as a user would; needs root: make install-test [PROFILE=quick]
 	@scripts/install-test.sh $(or $(PROFILE),release)
 
@@ -78,13 +86,16 @@ LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) 
 HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
 NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
-test: deps ## Run the quick tests and those in the browser, with the small model and a few runs of the simulator
+test: deps ## Run the quick tests, those in the browser and those in Python, with the small model and a few runs of the simulator
 	$(CARGO) test --locked -p quorate-model
 	@if $(HAS_NEXTEST); then \
 		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/browser.sh test && \
-		$(NEXTEST) -E 'not ($(LONG))'; \
+		scripts/python.sh test && $(NEXTEST) -E 'not ($(LONG))'; \
 	else echo "note: cargo-nextest is not installed: all tests run, which takes longer"; \
-		$(CARGO) test --locked --no-run && scripts/browser.sh test && $(CARGO) test --locked; fi
+		$(CARGO) test --locked --no-run && scripts/browser.sh test && scripts/python.sh test && $(CARGO) test --locked; fi
+
+test-python: deps ## Run only the tests of the Python package: make test-python [ARGS='-k fork']
+	@scripts/python.sh test $(ARGS)
 
 test-all: test ## Run `make test`, and then the rest of the tests
 	@if $(HAS_NEXTEST); then $(NEXTEST) -E '$(LONG)'; fi
@@ -201,6 +212,9 @@ growth: build ## Measure how the cost grows with data and clients, during concur
 
 soak: build ## Run at full load with periodic compaction: make soak MINUTES=30
 	scripts/measure.py soak --minutes $(or $(MINUTES),30)
+
+bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
+	@wheel=$$($(WHEEL)) && scripts/python.sh bench "$$wheel" $(ARGS)
 
 bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
 	@scripts/bench-etcd.sh $(ARGS)

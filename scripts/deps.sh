@@ -69,6 +69,12 @@ if [ -x "$tools/bin/pip" ] && ! "$tools/bin/python3" -c 'import aetcd' 2>/dev/nu
         echo "note: aetcd could not be installed: its example is not tested"
 fi
 
+# The tests need a pip with the option --python.
+if [ -x "$tools/bin/pip" ] && ! [ -x "$tools/bin/pytest" ]; then
+    "$tools/bin/pip" install --quiet --disable-pip-version-check 'pytest>=9' 'pip>=22.3' ||
+        echo "note: pytest could not be installed: the Python package is not tested"
+fi
+
 command -v shellcheck >/dev/null 2>&1 || debian shellcheck ||
     echo "note: shellcheck could not be installed: shell scripts are not checked"
 

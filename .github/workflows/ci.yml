@@ -16,8 +16,9 @@ concurrency:
 env:
   # Each job builds once, so the compiler's cache for later builds would only cost time.
   CARGO_INCREMENTAL: "0"
-  # Browser tests that are skipped here would run nowhere.
+  # Tests that are skipped here would run nowhere.
   REQUIRE_BROWSER: "1"
+  REQUIRE_PYTHON: "1"
   # `make deps` installs Chromium only as root on Debian. The runner has this browser.
   CHROMIUM: google-chrome
 
@@ -53,6 +54,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
       - run: make package
+      - run: make wheel
       - uses: actions/upload-artifact@v4
         with:
           name: packages-${{ github.ref_name }}

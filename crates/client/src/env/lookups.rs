@@ -8,6 +8,7 @@ use std::{
     collections::BTreeMap,
     io,
     net::{SocketAddr, ToSocketAddrs},
+    process,
     sync::{Arc, LazyLock},
     thread,
     time::{Duration, Instant},
@@ -46,6 +47,8 @@ pub(super) struct Lookups {
 #[derive(Clone)]
 struct Lookup {
     began: Instant,
+    /// The process that has the lookup's thread. A forked child must not wait for it.
+    pid: u32,
     /// `None` while the lookup runs.
     answer: watch::Receiver<Option<Result<Vec<String>, Arc<io::Error>>>>,
     /// The addresses from the last lookup before this one that succeeded.
@@ -93,7 +96,7 @@ impl Lookups {
             let texts = |found: Vec<_>| found.iter().take(ADDRESSES_MAX).map(SocketAddr::to_string).collect();
             sender.send_replace(Some(resolver(&name).map(texts).map_err(Arc::new)));
         })?;
-        Ok(Lookup { began: Instant::now(), answer, earlier })
+        Ok(Lookup { began: Instant::now(), pid: process::id(), answer, earlier })
     }
 }
 
@@ -109,7 +112,7 @@ fn make_room(names: &mut BTreeMap<String, Lookup>) -> io::Result<()> {
 
 impl Lookup {
     fn is_running(&self) -> bool {
-        let has_thread = self.answer.has_changed().is_ok();
+        let has_thread = self.pid == process::id() && self.answer.has_changed().is_ok();
         has_thread && self.answer.borrow().is_none()
     }
 

@@ -1,0 +1,101 @@
+"""Quorate: a replicated key-value store with locks and elections.
+
+    store = quorate.connect("db1:7401,db2:7401,db3:7401")
+    with store.lock("ledger") as lock:
+        lock.put("balance", "150")
+
+`Node` is a member inside this process, `quorate.aio` is for asyncio, and `quorate.testing` starts clusters for tests.
+"""
+
+from . import _native, aio
+from ._answers import (
+    DeleteAnswer,
+    DeleteResult,
+    Event,
+    Evidence,
+    GetAnswer,
+    Header,
+    KeyValue,
+    LeaderAnswer,
+    LeaseInfo,
+    PutAnswer,
+    PutResult,
+    RangeAnswer,
+    RangeResult,
+    Status,
+    TxnAnswer,
+)
+from ._blocking import Client, Leadership, Lease, Lock, Node, Store, connect
+from ._client import Tls
+from ._errors import (
+    Closed,
+    Compacted,
+    Error,
+    Forked,
+    Invalid,
+    LeaseNotFound,
+    LockLost,
+    NotAcquired,
+    PermissionDenied,
+    Unauthenticated,
+    Unavailable,
+    UnknownOutcome,
+)
+from ._process import log_to_stderr
+from ._requests import Compare, Data, Delete, Get, Guard, Interval, Keys, Level, Op, Prefix, Put, Route
+from ._stream import Stream
+
+__version__ = _native.VERSION
+
+__all__ = [
+    "Client",
+    "Closed",
+    "Compacted",
+    "Compare",
+    "Data",
+    "Delete",
+    "DeleteAnswer",
+    "DeleteResult",
+    "Error",
+    "Event",
+    "Evidence",
+    "Forked",
+    "Get",
+    "GetAnswer",
+    "Guard",
+    "Header",
+    "Interval",
+    "Invalid",
+    "KeyValue",
+    "Keys",
+    "LeaderAnswer",
+    "Leadership",
+    "Lease",
+    "LeaseInfo",
+    "LeaseNotFound",
+    "Level",
+    "Lock",
+    "LockLost",
+    "Node",
+    "NotAcquired",
+    "Op",
+    "PermissionDenied",
+    "Prefix",
+    "Put",
+    "PutAnswer",
+    "PutResult",
+    "RangeAnswer",
+    "RangeResult",
+    "Route",
+    "Status",
+    "Store",
+    "Stream",
+    "Tls",
+    "TxnAnswer",
+    "Unauthenticated",
+    "Unavailable",
+    "UnknownOutcome",
+    "aio",
+    "connect",
+    "log_to_stderr",
+]

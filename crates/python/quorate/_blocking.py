@@ -1,0 +1,114 @@
+"""The blocking classes. `aio` has their counterparts."""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from ._calls import Blocking, block
+from ._client import BaseClient
+from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
+from ._node import BaseNode
+from ._requests import Data
+from ._store import BaseStore
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+T = TypeVar("T")
+
+
+class _Hold(Hold, Blocking):
+    def acquire(self) -> Self:
+        """Waits for the grant, or raises. `with` calls this."""
+        with self._acquiring() as granted:
+            self._lease, self._guard = block(granted)
+        return self
+
+    def release(self) -> None:
+        """Gives the grant up. Raises like `check` if it was lost. A second call does nothing."""
+        if releasing := self._begin_release():
+            block(releasing)
+
+    def sleep(self, seconds: float | None = None) -> None:
+        """Sleeps, by default forever. Raises like `check` as soon as the grant ends."""
+        self._acquired().ended().wait(seconds)
+        self.check()
+
+    def __enter__(self) -> Self:
+        return self.acquire()
+
+    def __exit__(self, _kind: object, raised: BaseException | None, _traceback: object) -> None:
+        with self._leaving(raised):
+            self.release()
+
+
+class Lease(_Hold, BaseLease):
+    """A lease that is renewed in the background."""
+
+
+class Lock(_Hold, BaseLock):
+    """A lock. Its writes are guarded. They raise `LockLost` after a loss, and so does the end of its block."""
+
+
+class Leadership(Lock, BaseLeadership):
+    """One term as the leader of an election."""
+
+
+class Store(BaseStore[Lease, Lock, Leadership], Blocking):
+    """A `Client` or a `Node`. Threads can share it. All times are in seconds."""
+
+    _lease_class = Lease
+    _lock_class = Lock
+    _leadership_class = Leadership
+
+    def lead(
+        self,
+        name: Data,
+        work: Callable[[Leadership], T],
+        *,
+        ttl: float = 10,
+        value: Data = "",
+        progress_timeout: float | None = None,
+    ) -> T:
+        """Calls `work` each time that this process is elected, until it returns while still the leader.
+
+        After a loss, the leadership's writes, `check` and `sleep` raise `LockLost`, which ends `work`.
+        """
+        terms = self._terms(name, value, ttl, progress_timeout)
+        while True:
+            term, surviving = next(terms)
+            with surviving, term:
+                return work(term)
+            time.sleep(CAMPAIGN_PAUSE)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+
+class Client(BaseClient, Store):
+    """Talks to a cluster over the network. It finds the leader, retries, and fails over."""
+
+
+class Node(BaseNode, Store):
+    """A member of a cluster, inside this process. `Node.start` creates one."""
+
+    @classmethod
+    def start(cls, data_dir: str | os.PathLike[str], **settings: Any) -> Self:
+        """Starts a member. `settings` are the keys of the configuration file; without any, it runs alone."""
+        node = cls.__new__(cls)
+        starting = node._start(data_dir, settings)
+        try:
+            node.id, node.client_address = block(starting)
+        except BaseException:
+            node.close()
+            raise
+        return node
+
+
+connect = Client

@@ -1,0 +1,81 @@
+"""The exceptions. The class says what a caller can do, and `reason` names the exact cause."""
+
+
+class Error(Exception):
+    """A request has failed. Unless this is an `UnknownOutcome`, the request had no effect."""
+
+    reason: str = ""
+    """A stable name for the cause, such as `no_leader`."""
+    retryable: bool = False
+    """Whether it is safe to send the same request again, and that might succeed."""
+
+
+class UnknownOutcome(Error):
+    """The write may have been applied, or may still be. Read the data before you repeat it."""
+
+
+class Unavailable(Error):
+    """The cluster could not serve the request in time, or not at its consistency level."""
+
+
+class Invalid(Error, ValueError):
+    """An argument or a setting is wrong, or exceeds a limit."""
+
+
+class LockLost(Error):
+    """The lock or the leadership has ended. Stop the work that it protects."""
+
+
+class NotAcquired(Error):
+    """The lock was not granted within the time that `wait` allows."""
+
+
+class LeaseNotFound(Error):
+    """The lease has expired or was revoked."""
+
+
+class Compacted(Error):
+    """The history at this revision has been discarded."""
+
+
+class Unauthenticated(Error):
+    """The password or the token is missing or wrong."""
+
+
+class PermissionDenied(Error):
+    """The user may not do this."""
+
+
+class Closed(Error):
+    """The store has been closed."""
+
+
+class Forked(Error):
+    """The handle was inherited through a fork. Connect again in the child."""
+
+
+_CLASSES: dict[str, type[Error]] = {
+    "closed": Closed,
+    "compacted": Compacted,
+    "deadline": Unavailable,
+    "forked": Forked,
+    "invalid": Invalid,
+    "invalid_token": Unauthenticated,
+    "lease_not_found": LeaseNotFound,
+    "lock_lost": LockLost,
+    "login_failed": Unauthenticated,
+    "no_credentials": Unauthenticated,
+    "no_space": Unavailable,
+    "not_acquired": NotAcquired,
+    "permission_denied": PermissionDenied,
+    "too_large": Invalid,
+    "wait_timeout": Unavailable,
+}
+
+
+def create(reason: str, message: str, retryable: bool = False, maybe_committed: bool = False) -> Error:
+    """Creates the exception for a reason. The extension calls this too."""
+    kind = UnknownOutcome if maybe_committed else _CLASSES.get(reason, Unavailable if retryable else Error)
+    error = kind(message)
+    error.reason, error.retryable = reason, retryable
+    return error

@@ -1,0 +1,46 @@
+"""What only an embedded member has."""
+
+import json
+import os
+from typing import Any
+
+from ._answers import Status
+from ._calls import request
+from ._native import Call
+from ._process import in_use, new_store
+
+
+class BaseNode:
+    id: int
+    """The member's id."""
+    client_address: str | None
+    """The address on which the member serves clients, if it does."""
+
+    def __init__(self, *_: object, **__: object) -> None:
+        raise TypeError("use Node.start(data_dir) to start a member")
+
+    def _start(self, data_dir: str | os.PathLike[str], settings: dict[str, Any]) -> Call[tuple[int, str | None]]:
+        if not settings.keys() & {"members", "join"}:
+            settings = _standalone(settings.get("id", 1), settings.get("advertise_peer")) | settings
+        text = json.dumps({"data_dir": data_dir, **settings}, default=os.fspath)
+        self._store = new_store()
+        starting = self._store.start_member(text)
+        in_use.add(self._store)
+        return starting
+
+    @request
+    def status(self) -> Call[Status]:
+        """Returns this member's own view, even without a quorum."""
+        return self._store.status()
+
+    @request
+    def failed(self) -> Call[str]:
+        """Waits until the member stops by itself, as after a disk error, and returns the reason."""
+        return self._store.failed()
+
+
+def _standalone(member: int, peer: str | None) -> dict[str, Any]:
+    """Describes a cluster of one. Without an address for peers, none will call, so any free port will do."""
+    if peer:
+        return {"id": member, "members": {member: {"peer": peer}}}
+    return _standalone(member, "127.0.0.1:7501") | {"listen_peer": "127.0.0.1:0"}

@@ -1,0 +1,40 @@
+"""What the stores of a process share: the log, and the clean-up at exit."""
+
+import atexit
+import logging
+from weakref import WeakSet
+
+from . import _native
+from ._calls import block
+from ._errors import Error
+
+log = logging.getLogger("quorate")
+
+in_use: set[object] = set()
+"""Running members and acquired locks. The garbage collector must not end them."""
+
+_stores: WeakSet[_native.Store] = WeakSet()
+
+
+def log_to_stderr(level: str = "info") -> None:
+    """Writes the log of this process's clients and members to standard error. Call it at most once."""
+    _native.log_to_stderr(level)
+
+
+def new_store() -> _native.Store:
+    """Creates a store that is closed when the interpreter exits, which releases its locks."""
+    store = _native.Store()
+    _stores.add(store)
+    return store
+
+
+@atexit.register
+def _close_stores() -> None:
+    # Members come last, because a client may need them to release its locks.
+    stores = set(_stores)
+    for group in (stores - in_use, stores & in_use):
+        for closing in [store.close() for store in group]:
+            try:
+                block(closing)
+            except Error as error:
+                log.warning("a member did not shut down cleanly: %s", error)

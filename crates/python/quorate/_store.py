@@ -1,0 +1,175 @@
+"""The methods of clients and members, for both blocking and asyncio programs."""
+
+from collections.abc import Iterator
+from contextlib import AbstractContextManager
+from functools import partial
+from itertools import chain, repeat
+from typing import Generic, TypeVar
+
+from ._answers import Event, GetAnswer, LeaderAnswer, LeaseInfo, RangeAnswer
+from ._calls import request
+from ._holds import BaseLeadership, BaseLease, BaseLock
+from ._native import Call
+from ._process import in_use
+from ._requests import Data, Get, Keys, Level, Route
+from ._stream import Stream
+from ._writes import Writes
+
+LeaseT = TypeVar("LeaseT", bound=BaseLease)
+LockT = TypeVar("LockT", bound=BaseLock)
+LeadershipT = TypeVar("LeadershipT", bound=BaseLeadership)
+
+
+class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
+    _lease_class: type[LeaseT]
+    _lock_class: type[LockT]
+    _leadership_class: type[LeadershipT]
+
+    @request
+    def get(
+        self,
+        key: Data,
+        *,
+        consistency: Level = "linearizable",
+        max_age: float | None = None,
+        min_revision: int | None = None,
+        route: Route = "any",
+        revision: int = 0,
+        timeout: float | None = None,
+    ) -> Call[GetAnswer]:
+        """Reads a key, now or at an earlier `revision`. Raises `Unavailable` rather than weaken the level.
+
+        The level "bounded" needs `max_age`, and "session" needs `min_revision`.
+        """
+        return self._store.get(key, revision, (consistency, max_age, min_revision, str(route)), (timeout, ()))
+
+    @request
+    def range(
+        self,
+        keys: Keys,
+        *,
+        limit: int = 0,
+        descending: bool = False,
+        keys_only: bool = False,
+        consistency: Level = "linearizable",
+        max_age: float | None = None,
+        min_revision: int | None = None,
+        route: Route = "any",
+        revision: int = 0,
+        timeout: float | None = None,
+    ) -> Call[RangeAnswer]:
+        """Reads a `Prefix` or an `Interval`, like `get`. Members limit the size of the answer, so check `more`."""
+        at = (consistency, max_age, min_revision, str(route))
+        return self._store.range(Get(keys, limit, descending, keys_only), revision, at, (timeout, ()))
+
+    @request
+    def watch(self, keys: Keys, *, from_revision: int = 0, prev_kv: bool = False) -> Call[Stream[Event]]:
+        """Streams every change after this call returns, or from an earlier revision, across failovers."""
+        return self._store.watch(keys, from_revision, prev_kv)
+
+    @request
+    def compact(self, revision: int, *, timeout: float | None = None) -> Call[None]:
+        """Discards the history before a revision."""
+        return self._store.compact(revision, (timeout, ()))
+
+    @request
+    def grant(self, ttl: float, *, timeout: float | None = None) -> Call[int]:
+        """Grants a lease that only `keep_alive` renews, and returns its id."""
+        return self._store.grant(ttl, (timeout, ()))
+
+    @request
+    def keep_alive(self, lease: int, *, timeout: float | None = None) -> Call[float]:
+        """Renews a lease once. Returns its time to live, which counts from before this call."""
+        return self._store.keep_alive(lease, (timeout, ()))
+
+    @request
+    def time_to_live(self, lease: int, *, timeout: float | None = None) -> Call[LeaseInfo]:
+        """Reads the state of a lease."""
+        return self._store.time_to_live(lease, (timeout, ()))
+
+    @request
+    def revoke(self, lease: int, *, timeout: float | None = None) -> Call[int]:
+        """Ends a lease, and returns the number of keys that were deleted with it."""
+        return self._store.revoke(lease, (timeout, ()))
+
+    def lease(self, ttl: float = 10, *, progress_timeout: float | None = None) -> LeaseT:
+        """Returns a lease for a `with` block, which grants, renews and revokes it."""
+        return self._lease_class(self._store, "the lease", partial(self._store.lease, ttl, progress_timeout))
+
+    def lock(
+        self,
+        name: Data,
+        *,
+        ttl: float = 10,
+        wait: float | None = None,
+        value: Data = "",
+        shared: bool = False,
+        permits: int | None = None,
+        progress_timeout: float | None = None,
+    ) -> LockT:
+        """Returns a lock for a `with` block, which acquires, renews and releases it.
+
+        Args:
+            ttl: How long the lock outlives a holder that has died.
+            wait: How long to wait in the queue before `NotAcquired`. 0 tries once, and None waits forever.
+            value: Describes the holder, for `quorate lock inspect`.
+            shared: Admits other shared holders.
+            permits: Admits this many holders, as a semaphore does.
+            progress_timeout: Gives up the lock if the program does not call `progress` for this long.
+        """
+        start = partial(self._store.lock, (name, value, ttl, wait, shared, permits), progress_timeout, False)
+        return self._lock_class(self._store, f"the lock {name!r}", start)
+
+    def elect(
+        self,
+        name: Data,
+        *,
+        ttl: float = 10,
+        wait: float | None = None,
+        value: Data = "",
+        progress_timeout: float | None = None,
+    ) -> LeadershipT:
+        """Returns one term of leadership for a `with` block, like `lock`. Observers see `value`."""
+        return self._campaign(name, value, ttl, wait, progress_timeout, through_outages=False)
+
+    @request
+    def leader(self, name: Data, *, timeout: float | None = None) -> Call[LeaderAnswer]:
+        """Reads the leader of an election."""
+        return self._store.leader(name, (timeout, ()))
+
+    @request
+    def observe(self, name: Data) -> Call[Stream[LeaderAnswer]]:
+        """Streams the leader of an election, and then every change of the leader or its value."""
+        return self._store.observe(name)
+
+    @request
+    def ready(self, *, timeout: float | None = None) -> Call[None]:
+        """Waits until the cluster serves linearizable reads. Without a timeout, it waits forever."""
+        return self._store.ready(timeout)
+
+    @request
+    def close(self) -> Call[None]:
+        """Releases the store's locks and leases, and ends its streams. A member then shuts down."""
+        in_use.discard(self._store)
+        return self._store.close()
+
+    def _campaign(
+        self,
+        name: Data,
+        value: Data,
+        ttl: float,
+        wait: float | None,
+        progress_timeout: float | None,
+        through_outages: bool,
+    ) -> LeadershipT:
+        start = partial(self._store.lock, (name, value, ttl, wait, False, None), progress_timeout, through_outages)
+        return self._leadership_class(self._store, f"the leadership of {name!r}", start)
+
+    def _terms(
+        self, name: Data, value: Data, ttl: float, progress_timeout: float | None
+    ) -> Iterator[tuple[LeadershipT, AbstractContextManager[None]]]:
+        """Yields the terms of `lead`, each with the handler for its errors."""
+        # The first campaign fails in an outage, so that a wrong address shows in the log.
+        for through_outages in chain([False], repeat(True)):
+            term = self._campaign(name, value, ttl, None, progress_timeout, through_outages)
+            yield term, term._surviving(through_outages)

@@ -1,0 +1,154 @@
+"""Quorate for asyncio. The methods are those of the blocking classes, as coroutines.
+
+    async with quorate.aio.connect("db1:7401,db2:7401,db3:7401") as store:
+        async with store.lock("ledger") as lock:
+            await lock.put("balance", "150")
+
+A write that is cancelled may still be applied.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import sys
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from ._calls import Async, wait
+from ._client import BaseClient
+from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
+from ._node import BaseNode
+from ._process import in_use
+from ._requests import Data
+from ._store import BaseStore
+
+if TYPE_CHECKING:
+    from typing_extensions import Self
+
+__all__ = ["Client", "Leadership", "Lease", "Lock", "Node", "Store", "connect"]
+
+T = TypeVar("T")
+
+
+class _CancelOnLoss:
+    """Cancels the current task when a grant is lost, as `asyncio.timeout` does when its time is up."""
+
+    def __init__(self, hold: _Hold) -> None:
+        task = asyncio.current_task()
+        assert task
+        self._task, self._has_cancelled = task, False
+        if sys.version_info >= (3, 11):
+            self._earlier_requests = task.cancelling()
+        self._watcher = asyncio.create_task(self._watch(hold))
+
+    async def _watch(self, hold: _Hold) -> None:
+        await hold.ended()
+        if hold in in_use:
+            self._has_cancelled = self._task.cancel()
+
+    def stop(self) -> bool:
+        """Stops watching. Returns whether the loss, and nothing else, has cancelled the task."""
+        self._watcher.cancel()
+        if sys.version_info >= (3, 11):
+            return self._has_cancelled and self._task.uncancel() <= self._earlier_requests
+        return self._has_cancelled
+
+
+class _Hold(Hold, Async):
+    async def acquire(self) -> Self:
+        """Waits for the grant, or raises. Unlike `async with`, this lets no later loss cancel the task."""
+        with self._acquiring() as granted:
+            self._lease, self._guard = await wait(granted)
+        return self
+
+    async def release(self) -> None:
+        """Gives the grant up. Raises like `check` if it was lost. A second call does nothing."""
+        if releasing := self._begin_release():
+            await wait(releasing)
+
+    async def ended(self) -> None:
+        """Waits until the grant is lost or released."""
+        await wait(self._acquired().ended())
+
+    async def __aenter__(self) -> Self:
+        await self.acquire()
+        self._on_loss = _CancelOnLoss(self)
+        return self
+
+    async def __aexit__(self, _kind: object, raised: BaseException | None, _traceback: object) -> None:
+        cancelled_by_loss = self._on_loss.stop() and isinstance(raised, asyncio.CancelledError)
+        with self._leaving(raised):
+            await self.release()
+        if cancelled_by_loss:
+            raise self._lost() from raised
+
+
+class Lease(_Hold, BaseLease):
+    """A lease that is renewed in the background. A loss cancels its block, which raises `LeaseNotFound`."""
+
+
+class Lock(_Hold, BaseLock):
+    """A lock. Its writes are guarded. A loss cancels its block, which raises `LockLost`."""
+
+
+class Leadership(Lock, BaseLeadership):
+    """One term as the leader of an election."""
+
+
+class Store(BaseStore[Lease, Lock, Leadership], Async):
+    """A `Client` or a `Node`. Tasks and event loops can share it. All times are in seconds."""
+
+    _lease_class = Lease
+    _lock_class = Lock
+    _leadership_class = Leadership
+
+    async def lead(
+        self,
+        name: Data,
+        work: Callable[[Leadership], Awaitable[T]],
+        *,
+        ttl: float = 10,
+        value: Data = "",
+        progress_timeout: float | None = None,
+    ) -> T:
+        """Runs `work` each time that this process is elected, until it returns while still the leader.
+
+        A loss cancels `work`. The next campaign begins only after `work` has ended.
+        """
+        terms = self._terms(name, value, ttl, progress_timeout)
+        while True:
+            term, surviving = next(terms)
+            with surviving:
+                async with term:
+                    return await work(term)
+            await asyncio.sleep(CAMPAIGN_PAUSE)
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+class Client(BaseClient, Store):
+    """Talks to a cluster over the network. It finds the leader, retries, and fails over."""
+
+
+class Node(BaseNode, Store):
+    """A member of a cluster, inside this process. `Node.start` creates one."""
+
+    @classmethod
+    async def start(cls, data_dir: str | os.PathLike[str], **settings: Any) -> Self:
+        """Starts a member. `settings` are the keys of the configuration file; without any, it runs alone."""
+        node = cls.__new__(cls)
+        starting = node._start(data_dir, settings)
+        try:
+            node.id, node.client_address = await wait(starting)
+        except BaseException:
+            await node.close()
+            raise
+        return node
+
+
+connect = Client

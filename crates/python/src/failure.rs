@@ -1,0 +1,45 @@
+//! Errors on their way to Python. `quorate/_errors.py` chooses their classes.
+
+use pyo3::prelude::*;
+use quorate::{Error, recipes::lock::THE_LOCK};
+
+/// Why a call has failed. Only Python's threads may turn it into a `PyErr`, because that takes the GIL.
+#[derive(Clone)]
+pub enum Failure {
+    Request(Error),
+    Closed,
+    Forked,
+}
+
+pub fn invalid(why: impl ToString) -> Failure {
+    Error::Invalid(why.to_string()).into()
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Failure {
+        Failure::Request(error)
+    }
+}
+
+impl From<Failure> for PyErr {
+    fn from(failure: Failure) -> PyErr {
+        let certain = |reason, message: &str| (reason, message.to_owned(), false, false);
+        let details = match failure {
+            Failure::Closed => certain("closed", "the store is closed"),
+            Failure::Forked => {
+                certain("forked", "this handle belongs to the parent process: connect again after a fork")
+            }
+            Failure::Request(Error::Deadline { waiting_for, .. }) if waiting_for == THE_LOCK => {
+                certain("not_acquired", "the lock was not acquired within the time that `wait` allows")
+            }
+            Failure::Request(error) => {
+                (error.reason(), error.to_string(), error.retryable(), error.maybe_committed())
+            }
+        };
+        Python::attach(|py| {
+            let error =
+                py.import("quorate._errors").and_then(|errors| errors.call_method1("create", details));
+            error.map_or_else(|failed| failed, PyErr::from_value)
+        })
+    }
+}

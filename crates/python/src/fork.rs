@@ -1,0 +1,32 @@
+//! Values that only the process that created them may use.
+
+use std::{mem, process};
+
+use crate::failure::Failure;
+
+/// A value that a forked child neither uses nor drops.
+///
+/// The child has none of its parent's threads, so a mutex in the value may stay locked forever. It does share
+/// the parent's sockets, so a destructor could act in the parent's name.
+pub struct ProcessLocal<T> {
+    pid: u32,
+    value: Option<T>,
+}
+
+impl<T> ProcessLocal<T> {
+    pub fn new(value: T) -> Self {
+        ProcessLocal { pid: process::id(), value: Some(value) }
+    }
+
+    pub fn get(&self) -> Result<&T, Failure> {
+        self.value.as_ref().filter(|_| self.pid == process::id()).ok_or(Failure::Forked)
+    }
+}
+
+impl<T> Drop for ProcessLocal<T> {
+    fn drop(&mut self) {
+        if self.get().is_err() {
+            mem::forget(self.value.take());
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! `quorate._native`, the extension under the Python package. `quorate/_native.pyi` declares its types.
+//!
+//! Each `store` runs a client or a member on a thread of its own, the `worker`. That thread never takes the GIL
+//! and holds no Python object. It therefore renews locks while the interpreter is busy, and cannot disturb an
+//! interpreter that is exiting. Python's threads fetch the results by polling a `call`.
+//!
+//! - `hold`: locks and leases that are renewed. `feed`: streams. `open`: the settings of clients and members.
+//! - `arguments`, `answers` and `failure` convert from and to Python.
+//! - `fork` keeps a forked child away from its parent's handles.
+
+mod answers;
+mod arguments;
+mod call;
+mod failure;
+mod feed;
+mod fork;
+mod hold;
+mod open;
+mod store;
+mod worker;
+
+use pyo3::prelude::*;
+use quorate::telemetry::{self, LogFormat};
+
+#[pyfunction]
+fn log_to_stderr(filter: &str) -> PyResult<()> {
+    Ok(telemetry::init(LogFormat::Human, Some(filter)).map_err(failure::invalid)?)
+}
+
+#[pymodule]
+fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add("VERSION", env!("CARGO_PKG_VERSION"))?;
+    module.add_function(wrap_pyfunction!(log_to_stderr, module)?)?;
+    module.add_class::<call::Call>()?;
+    module.add_class::<call::Wakeups>()?;
+    module.add_class::<feed::Feed>()?;
+    module.add_class::<hold::Hold>()?;
+    module.add_class::<open::SecretRequest>()?;
+    module.add_class::<store::Store>()
+}

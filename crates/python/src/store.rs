@@ -1,0 +1,275 @@
+//! The requests, each written once for a client and a member.
+
+use std::{mem, path::PathBuf, sync::Arc, time::Duration};
+
+use futures::{FutureExt, StreamExt, TryStreamExt, stream};
+use parking_lot::Mutex;
+use pyo3::prelude::*;
+use quorate::{
+    Bytes, CallOptions, Client, ClientBuilder, Compare, Consistency, Credentials, Delete, Error, GetAnswer,
+    Grant, Guard, KeyRange, KvApi, LeaseApi, LeaseId, Node, Op, Put, Range, Revision, Server, TlsFiles, Txn,
+    Watch, WatchApi, WatchStream, WatchUpdate,
+    recipes::{LockOptions, Recipes, election},
+    requests::PutRequest,
+};
+use tokio::time::timeout;
+
+use crate::{
+    arguments::{Arg, Seconds},
+    call::Call,
+    failure::{Failure, invalid},
+    feed::Feed,
+    fork::ProcessLocal,
+    hold::Hold,
+    open,
+    worker::{GRACE, Worker},
+};
+
+#[derive(Clone)]
+enum Backend {
+    Client(Client),
+    Member(Node),
+}
+
+/// Boxes a future that works with either backend.
+macro_rules! either {
+    ($backend:expr, |$api:ident| $future:expr) => {
+        match $backend {
+            Backend::Client($api) => $future.boxed(),
+            Backend::Member($api) => $future.boxed(),
+        }
+    };
+}
+
+/// Starts a request with [`Worker::read`] or [`Worker::write`].
+macro_rules! request {
+    ($store:ident, $kind:ident, |$api:ident| $answer:expr) => {{
+        let (worker, backend) = $store.backend()?;
+        Ok(worker.$kind(either!(backend, |$api| async move { $answer })))
+    }};
+}
+
+/// What a store has opened. Closing empties it, because a `Node` keeps its data directory locked.
+#[derive(Default)]
+struct Opened {
+    backend: Option<Backend>,
+    server: Option<Server>,
+}
+
+async fn close(opened: Arc<Mutex<Opened>>) -> Result<(), Error> {
+    let Opened { backend, server } = mem::take(&mut *opened.lock());
+    match (backend, server) {
+        (_, Some(server)) => server.shutdown().await.map_err(|error| Error::Stopped(error.to_string())),
+        (Some(Backend::Member(node)), None) => node.shutdown().await,
+        (Some(Backend::Client(client)), None) => {
+            // A session that stays open expires by itself.
+            let _ = timeout(GRACE, client.close_session()).await;
+            Ok(())
+        }
+        (None, None) => Ok(()),
+    }
+}
+
+/// A client after `connect`, or a member after `start_member`.
+#[pyclass(frozen, weakref)]
+pub struct Store(ProcessLocal<(Arc<Worker>, Arc<Mutex<Opened>>)>);
+
+impl Store {
+    fn backend(&self) -> Result<(&Arc<Worker>, Backend), Failure> {
+        let (worker, opened) = self.0.get()?;
+        let backend = opened.lock().backend.clone().filter(|_| !worker.closing().is_cancelled());
+        Ok((worker, backend.ok_or(Failure::Closed)?))
+    }
+
+    fn member(&self) -> Result<(&Arc<Worker>, Node), Failure> {
+        match self.backend()? {
+            (worker, Backend::Member(node)) => Ok((worker, node)),
+            _ => Err(invalid("a client is not a member")),
+        }
+    }
+}
+
+#[pymethods]
+impl Store {
+    #[new]
+    fn new() -> PyResult<Store> {
+        let opened = Arc::<Mutex<Opened>>::default();
+        let worker = Worker::start(close(opened.clone()).boxed())?;
+        Ok(Store(ProcessLocal::new((Arc::new(worker), opened))))
+    }
+
+    /// `secret` is the password of `user`, or else a token. If it `reloads`, the returned feed asks for new ones.
+    fn connect(
+        &self,
+        endpoints: Vec<String>,
+        timeout: Seconds,
+        tls: Option<(PathBuf, PathBuf, PathBuf)>,
+        user: Option<String>,
+        secret: Option<String>,
+        reloads: bool,
+    ) -> PyResult<Option<Feed>> {
+        let (worker, opened) = self.0.get()?;
+        let credentials = secret.map(|secret| match user {
+            Some(user) => Credentials::password(user, secret),
+            None => Credentials::token(secret),
+        });
+        let (credentials, requests) = match reloads {
+            true => credentials.map(|credentials| open::reloading(credentials, worker)).unzip(),
+            false => (credentials, None),
+        };
+        let tls = tls.map(|(ca, cert, key)| TlsFiles { ca, cert, key });
+        let _runtime = worker.enter();
+        let builder = ClientBuilder::new(endpoints).timeout(timeout.0).tls(tls).credentials(credentials);
+        let client = builder.build().map_err(Failure::from)?;
+        opened.lock().backend = Some(Backend::Client(client));
+        Ok(requests)
+    }
+
+    /// Answers with the member's id, and the address on which it serves clients.
+    fn start_member(&self, settings: &str) -> PyResult<Call> {
+        let ((worker, opened), config) = (self.0.get()?.clone(), open::config(settings)?);
+        let start = async move {
+            let node = Node::start(config).await?;
+            opened.lock().backend = Some(Backend::Member(node.clone()));
+            if !open::serves(node.config()) {
+                return Ok((node.id(), None));
+            }
+            let server = node.serve().await.map_err(|error| Error::Invalid(error.to_string()))?;
+            let address = opened.lock().server.insert(server).local_addr();
+            Ok((node.id(), Some(address.to_string())))
+        };
+        Ok(worker.read(start.boxed()))
+    }
+
+    /// In a forked child, this does nothing.
+    fn close(&self) -> Call {
+        self.0.get().map_or_else(|_| Call::new(async { Ok(()) }), |(worker, _)| worker.close())
+    }
+
+    fn status(&self) -> PyResult<Call> {
+        let (worker, node) = self.member()?;
+        Ok(worker.read(async move { Ok(node.status().await) }.boxed()))
+    }
+
+    fn failed(&self) -> PyResult<Call> {
+        let (worker, node) = self.member()?;
+        Ok(worker.read(node.failed().map(Ok).boxed()))
+    }
+
+    fn ready(&self, timeout: Arg<Option<Duration>>) -> PyResult<Call> {
+        request!(self, read, |api| api.ready().timeout(timeout.0.unwrap_or(Duration::MAX)).await)
+    }
+
+    fn get(
+        &self,
+        key: Arg<Bytes>,
+        revision: Revision,
+        at: Arg<Consistency>,
+        options: Arg<CallOptions>,
+    ) -> PyResult<Call> {
+        let range = Range { revision, ..Range::new(KeyRange::key(key.0)) };
+        request!(self, read, |api| api.range_with(range, at.0, options.0).await.map(GetAnswer::from))
+    }
+
+    fn range(
+        &self,
+        range: Arg<Range>,
+        revision: Revision,
+        at: Arg<Consistency>,
+        options: Arg<CallOptions>,
+    ) -> PyResult<Call> {
+        request!(self, read, |api| api.range_with(Range { revision, ..range.0 }, at.0, options.0).await)
+    }
+
+    fn put(&self, put: Arg<Put>, ttl: Option<Seconds>, options: Arg<CallOptions>) -> PyResult<Call> {
+        let Some(Arg(ttl)) = ttl else {
+            return request!(self, write, |api| api.put_with(put.0, options.0).await);
+        };
+        let CallOptions { guards, timeout, .. } = options.0;
+        request!(self, write, |api| {
+            let put = guards.into_iter().fold(PutRequest::new(&api, put.0), PutRequest::guarded);
+            timeout.into_iter().fold(put, PutRequest::timeout).ttl(ttl).await
+        })
+    }
+
+    fn delete(&self, delete: Arg<Delete>, options: Arg<CallOptions>) -> PyResult<Call> {
+        request!(self, write, |api| api.delete_with(delete.0, options.0).await)
+    }
+
+    fn txn(
+        &self,
+        when: Arg<Vec<Compare>>,
+        then: Arg<Vec<Op>>,
+        or_else: Arg<Vec<Op>>,
+        options: Arg<CallOptions>,
+    ) -> PyResult<Call> {
+        let txn = Txn { compares: when.0, then_ops: then.0, else_ops: or_else.0 };
+        request!(self, write, |api| api.txn_with(txn, options.0).await)
+    }
+
+    fn compact(&self, revision: Revision, options: Arg<CallOptions>) -> PyResult<Call> {
+        request!(self, write, |api| api.compact(revision, options.0).await.map(drop))
+    }
+
+    fn watch(&self, keys: Arg<KeyRange>, from_revision: Revision, prev_kv: bool) -> PyResult<Call> {
+        let watch = Watch { start_revision: from_revision, prev_kv, ..Watch::new(keys.0) };
+        let worker = self.0.get()?.0.clone();
+        request!(self, read, |api| Ok(events(worker, api.watch_with(watch).await?)))
+    }
+
+    fn grant(&self, ttl: Seconds, options: Arg<CallOptions>) -> PyResult<Call> {
+        let grant = Grant { id: 0, ttl: ttl.0, session: false };
+        request!(self, write, |api| Ok(api.grant(grant, options.0).await?.result.id))
+    }
+
+    fn keep_alive(&self, lease: LeaseId, options: Arg<CallOptions>) -> PyResult<Call> {
+        request!(self, read, |api| Ok(api.keep_alive(lease, options.0).await?.ttl))
+    }
+
+    fn time_to_live(&self, lease: LeaseId, options: Arg<CallOptions>) -> PyResult<Call> {
+        request!(self, read, |api| api.time_to_live(lease, None, options.0).await)
+    }
+
+    fn revoke(&self, lease: LeaseId, options: Arg<CallOptions>) -> PyResult<Call> {
+        request!(self, write, |api| Ok(api.revoke(lease, options.0).await?.result.deleted))
+    }
+
+    fn lease(&self, ttl: Seconds, progress_timeout: Arg<Option<Duration>>) -> PyResult<Hold> {
+        let (worker, backend) = self.backend()?;
+        Ok(Hold::start(worker, progress_timeout.0, |keeper| either!(backend, |api| keeper.lease(api, ttl.0))))
+    }
+
+    fn lock(
+        &self,
+        options: Arg<LockOptions>,
+        progress_timeout: Arg<Option<Duration>>,
+        through_outages: bool,
+    ) -> PyResult<Hold> {
+        let (worker, backend) = self.backend()?;
+        Ok(Hold::start(worker, progress_timeout.0, |keeper| {
+            either!(backend, |api| keeper.lock(api, options.0, through_outages))
+        }))
+    }
+
+    fn proclaim(&self, guard: Arg<Guard>, value: Arg<Bytes>, options: Arg<CallOptions>) -> PyResult<Call> {
+        request!(self, write, |api| election::proclaim(&api, guard.0, value.0, options.0).await.map(drop))
+    }
+
+    fn leader(&self, name: Arg<Bytes>, options: Arg<CallOptions>) -> PyResult<Call> {
+        request!(self, read, |api| election::leader(&api, &name.0, options.0).await)
+    }
+
+    fn observe(&self, name: Arg<Bytes>) -> PyResult<Call> {
+        let worker = self.0.get()?.0.clone();
+        request!(self, read, |api| Ok(Feed::of_stream(worker, api.observe(name.0, 0).await?)))
+    }
+}
+
+/// Feeds the events of a watch to Python one by one.
+fn events(worker: Arc<Worker>, updates: WatchStream) -> Feed {
+    let batches = updates.map_ok(|update| match update {
+        WatchUpdate::Events { events, .. } => events,
+        WatchUpdate::Created(_) | WatchUpdate::Progress(_) => Vec::new(),
+    });
+    Feed::of_stream(worker, batches.map_ok(|events| stream::iter(events).map(Ok)).try_flatten().boxed())
+}

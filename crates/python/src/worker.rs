@@ -1,0 +1,95 @@
+//! The thread and the runtime of one store. No runtime is global, so a forked child can open stores of its own.
+
+use std::{io, thread, time::Duration};
+
+use futures::{
+    FutureExt,
+    future::{BoxFuture, Shared},
+};
+use quorate::Error;
+use tokio::{
+    runtime::{Builder, EnterGuard, Handle},
+    sync::oneshot,
+    task::JoinHandle,
+    time::timeout,
+};
+use tokio_util::{
+    sync::{CancellationToken, DropGuard},
+    task::{AbortOnDropHandle, TaskTracker},
+};
+
+use crate::{answers::Answer, call::Call, failure::Failure};
+
+/// How long each step of closing may take, so that an unreachable cluster cannot keep a program from exiting.
+pub const GRACE: Duration = Duration::from_secs(2);
+
+/// The stack of a main thread, on which `quorate serve` runs its member.
+const STACK_BYTES: usize = 8 << 20;
+
+/// Runs tasks until it is closed or dropped.
+pub struct Worker {
+    runtime: Handle,
+    tasks: TaskTracker,
+    closing: DropGuard,
+    closed: Shared<oneshot::Receiver<Result<(), Error>>>,
+}
+
+impl Worker {
+    /// Starts the thread. When the worker is closed, it waits for its tasks, and then runs `clean_up`.
+    pub fn start(clean_up: BoxFuture<'static, Result<(), Error>>) -> io::Result<Worker> {
+        let runtime = Builder::new_current_thread().enable_all().build()?;
+        let (tasks, closing) = (TaskTracker::new(), CancellationToken::new());
+        let (report, closed) = oneshot::channel();
+        let worker = Worker {
+            runtime: runtime.handle().clone(),
+            tasks: tasks.clone(),
+            closing: closing.clone().drop_guard(),
+            closed: closed.shared(),
+        };
+        thread::Builder::new().name("quorate".into()).stack_size(STACK_BYTES).spawn(move || {
+            let outcome = runtime.block_on(async {
+                closing.cancelled().await;
+                tasks.close();
+                let _ = timeout(GRACE, tasks.wait()).await;
+                clean_up.await
+            });
+            runtime.shutdown_timeout(GRACE);
+            let _ = report.send(outcome);
+        })?;
+        Ok(worker)
+    }
+
+    pub fn enter(&self) -> EnterGuard<'_> {
+        self.runtime.enter()
+    }
+
+    /// The token that is cancelled when the worker begins to close.
+    pub fn closing(&self) -> &CancellationToken {
+        self.closing.token()
+    }
+
+    pub fn spawn<T: Send + 'static>(&self, task: BoxFuture<'static, T>) -> JoinHandle<T> {
+        self.tasks.spawn_on(task, &self.runtime)
+    }
+
+    /// Runs a request that changes no data. Closing the worker ends it at once.
+    pub fn read(&self, request: BoxFuture<'static, Result<impl Answer, Error>>) -> Call {
+        let request = self.closing().clone().run_until_cancelled_owned(request);
+        let task = AbortOnDropHandle::new(self.spawn(request.boxed()));
+        Call::new(async { Ok(task.await.ok().flatten().ok_or(Failure::Closed)??) })
+    }
+
+    /// Runs a write. Closing the worker gives it [`GRACE`] to finish.
+    pub fn write(&self, request: BoxFuture<'static, Result<impl Answer, Error>>) -> Call {
+        let task = AbortOnDropHandle::new(self.spawn(request));
+        let unknown = |_| Error::UnknownOutcome("the store was closed before the answer arrived".into());
+        Call::new(async move { Ok(task.await.map_err(unknown)??) })
+    }
+
+    /// Begins to close. Cancelling the returned call does not stop that.
+    pub fn close(&self) -> Call {
+        self.closing().cancel();
+        let closed = self.closed.clone();
+        Call::new(async { Ok(closed.await.map_err(|_| Error::Stopped("its thread has panicked".into()))??) })
+    }
+}

@@ -1,0 +1,52 @@
+import subprocess
+import sys
+from textwrap import dedent
+
+import pytest
+
+import quorate
+from quorate.testing import Cluster
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    """A cluster for the tests that inject no faults."""
+    with Cluster() as cluster:
+        yield cluster
+
+
+@pytest.fixture
+def client(cluster):
+    with cluster.connect(timeout=30) as client:
+        client.delete(quorate.Prefix(""))
+        yield client
+
+
+@pytest.fixture
+def node(tmp_path):
+    with quorate.Node.start(tmp_path, default_timeout="30s") as node:
+        yield node
+
+
+@pytest.fixture(params=["client", "node"])
+def store(request):
+    return request.getfixturevalue(request.param)
+
+
+@pytest.fixture
+def python():
+    """Starts Python programs, and kills those that outlive the test."""
+    started = []
+
+    def start(source, env, interpreter=sys.executable, **options):
+        pipes = dict.fromkeys(["stdin", "stdout", "stderr"], subprocess.PIPE)
+        # A shell starts its background jobs with SIGINT ignored.
+        source = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)\n" + dedent(source)
+        command = [interpreter, "-u", "-Wignore::DeprecationWarning", "-c", source]
+        started.append(subprocess.Popen(command, env=env, text=True, **pipes, **options))
+        return started[-1]
+
+    yield start
+    for process in started:
+        with process:
+            process.kill()

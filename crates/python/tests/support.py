@@ -1,0 +1,18 @@
+import time
+from pathlib import Path
+
+from quorate import Prefix
+
+ROOT = Path(__file__).parents[3]
+
+
+def until(condition):
+    deadline = time.monotonic() + 60
+    while not condition():
+        assert time.monotonic() < deadline, "the condition never held"
+        time.sleep(0.02)
+
+
+def queued(store, lock):
+    """Counts the holders and waiters of a lock."""
+    return store.range(Prefix(f"{lock}/")).count

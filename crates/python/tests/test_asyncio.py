@@ -1,0 +1,92 @@
+import asyncio
+from functools import wraps
+
+import pytest
+from support import queued, until
+
+import quorate
+
+
+def in_loop(test):
+    return wraps(test)(lambda **fixtures: asyncio.run(test(**fixtures)))
+
+
+@pytest.fixture
+def store(cluster, client):
+    return cluster.connect_async(timeout=30)
+
+
+@in_loop
+async def test_each_task_gets_its_own_answer(store, tmp_path):
+    keys = [str(number) for number in range(100)]
+    async with await quorate.aio.Node.start(tmp_path) as node:
+        for each in (store, node):
+            await asyncio.gather(*(each.put(key, key) for key in keys))
+            assert [answer.text for answer in await asyncio.gather(*map(each.get, keys))] == keys
+
+
+def test_a_store_outlives_its_event_loop(store):
+    asyncio.run(store.put("key", "value"))
+    assert asyncio.run(store.get("key")).text == "value"
+
+
+@in_loop
+async def test_a_cancelled_wait_loses_no_event(store, client):
+    events = await store.watch("key")
+    for value in (b"1", b"2", b"3"):
+        waiting = asyncio.ensure_future(anext(events))
+        await asyncio.sleep(0.01)
+        client.put("key", value)  # The event arrives while the loop is blocked.
+        waiting.cancel()
+        assert (await anext(events)).kv.value == value
+    async with events:
+        await store.put("key", "unread")
+    assert [event async for event in events] == []
+
+
+@in_loop
+async def test_cancellation_at_any_moment_leaves_the_queue_empty(store, client):
+    async def take_turns():
+        while True:
+            async with store.lock("ledger", ttl=600):
+                pass
+
+    for milliseconds in range(0, 60, 3):
+        tasks = asyncio.gather(take_turns(), take_turns(), return_exceptions=True)
+        await asyncio.sleep(milliseconds / 1000)
+        tasks.cancel()
+        with pytest.raises(asyncio.CancelledError):
+            await tasks
+    until(lambda: queued(client, "ledger") == 0)
+
+
+@in_loop
+async def test_a_loss_cancels_the_block_but_not_the_rest_of_the_task(store, client):
+    with pytest.raises(quorate.LockLost, match="outer"):
+        async with store.lock("outer") as outer, store.lock("inner"):
+            client.revoke(outer.lease)
+            await asyncio.Event().wait()
+    assert not await store.leader("inner")
+
+
+@in_loop
+async def test_an_early_release_cancels_nothing(store):
+    async with store.lock("ledger") as lock:
+        await lock.release()
+        assert not await store.leader("ledger")
+
+
+@in_loop
+async def test_an_election_cancels_its_work_and_campaigns_again(store, client):
+    cancelled = []
+
+    async def work(leadership):
+        if cancelled:
+            return leadership.token
+        try:
+            client.revoke(leadership.lease)
+            await asyncio.Event().wait()
+        finally:
+            cancelled.append(leadership.token)
+
+    assert await store.lead("scheduler", work) > cancelled[0]

@@ -1,0 +1,97 @@
+import ctypes
+import gc
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from support import queued, until
+
+import quorate
+
+
+def test_threads_take_turns(store):
+    def increment(_):
+        with store.lock("counting") as lock:
+            lock.put("counter", str(int(store.get("counter").value or 0) + 1))
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(increment, range(12)))
+    assert store.get("counter").text == "12"
+
+
+@pytest.mark.parametrize("wait", [0, 0.2])
+def test_a_block_never_runs_without_its_lock(store, wait):
+    store.lock("ledger").acquire()
+    gc.collect()
+    with pytest.raises(quorate.NotAcquired), store.lock("ledger", wait=wait):
+        pytest.fail("the block ran")
+    assert queued(store, "ledger") == 1
+
+
+@pytest.mark.parametrize(("mode", "rival"), [({"shared": True}, {}), ({"permits": 2}, {"permits": 2})])
+def test_a_lock_can_have_several_holders(client, mode, rival):
+    with client.lock("pool", **mode), client.lock("pool", **mode), pytest.raises(quorate.NotAcquired):
+        client.lock("pool", wait=0, **rival).acquire()
+
+
+def test_a_lost_lock_writes_nothing_and_fails_its_block(store):
+    with pytest.raises(quorate.LockLost), store.lock("ledger") as lock:
+        store.delete(lock.guard.owner_key)
+        for late in (
+            lambda: lock.put("balance", "0"),
+            lambda: lock.txn(then=[quorate.Put("balance", "0")]),
+            lambda: store.put("balance", "0", ttl=60, guards=[lock.guard]),
+            lock.sleep,
+        ):
+            with pytest.raises(quorate.LockLost):
+                late()
+    assert not lock.held and not store.get("balance")
+
+
+def test_a_loss_hides_no_other_exception(client):
+    with pytest.raises(KeyError), client.lock("ledger") as lock:
+        client.revoke(lock.lease)
+        raise KeyError
+
+
+def test_a_hung_interpreter_keeps_a_lock_unless_it_has_promised_progress(client):
+    with client.lock("kept", ttl=4) as kept:
+        limited = client.lock("limited", ttl=600, progress_timeout=1).acquire()
+        ctypes.PyDLL(None).sleep(5)  # This holds the GIL.
+        assert kept.held and not limited.held
+    until(lambda: queued(client, "limited") == 0)
+
+
+def test_progress_keeps_a_lock(client):
+    with client.lock("ledger", progress_timeout=2) as lock:
+        for _ in range(25):
+            lock.sleep(0.1)
+            lock.progress()
+        assert lock.held
+
+
+def test_a_leader_campaigns_again_after_a_loss(store):
+    tokens = []
+
+    def work(leadership):
+        tokens.append(leadership.token)
+        if len(tokens) == 1:
+            store.revoke(leadership.lease)
+            leadership.sleep()
+        leadership.proclaim("ready")
+        return store.leader("scheduler").text
+
+    leaders = store.observe("scheduler")
+    assert store.lead("scheduler", work, value="starting") == "ready"
+    assert tokens[0] < tokens[1]
+    assert [next(leaders).text for _ in range(6)] == [None, "starting", None, "starting", "ready", None]
+
+
+def test_closing_releases_locks_and_ends_campaigns(cluster, client):
+    other = cluster.connect()
+    lock = other.lock("scheduler", ttl=600).acquire()
+    with ThreadPoolExecutor() as pool:
+        campaign = pool.submit(other.lead, "scheduler", quorate.Leadership.sleep, ttl=600)
+        until(lambda: queued(client, "scheduler") == 2)
+        other.close()
+    assert isinstance(campaign.exception(), quorate.Closed)
+    assert not lock.held and queued(client, "scheduler") == 0

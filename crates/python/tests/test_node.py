@@ -1,0 +1,58 @@
+import asyncio
+import socket
+from contextlib import ExitStack
+
+import pytest
+
+import quorate
+
+
+@pytest.fixture
+def members():
+    with ExitStack() as stack:
+
+        def free():
+            return "{}:{}".format(*stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname())
+
+        return {member: {"peer": free(), "client": free()} for member in (1, 2, 3)}
+
+
+def test_closing_frees_the_directory_whatever_handles_remain(node, tmp_path):
+    lock, events = node.lock("ledger").acquire(), node.watch("other")
+    lock.put("key", "value")
+    with pytest.raises(quorate.Invalid, match=tmp_path.name):
+        quorate.Node.start(tmp_path)
+    node.close()
+    with quorate.Node.start(tmp_path) as again:
+        again.ready()
+        assert (again.get("key").text, again.status().keys, again.client_address) == ("value", 1, None)
+    assert not lock.held and list(events) == []
+
+
+def test_three_members_replicate_and_serve_clients(tmp_path, members):
+    async def main():
+        starts = (quorate.aio.Node.start(tmp_path / str(id), id=id, members=members) for id in members)
+        first, second, third = await asyncio.gather(*starts)
+        async with second, third, quorate.aio.connect(third.client_address, timeout=30) as client:
+            async with first:
+                await first.ready()
+                await first.put("key", "value")
+            await second.ready()
+            assert (await second.get("key")).text == (await client.get("key")).text == "value"
+
+    asyncio.run(main())
+
+
+def test_a_cancelled_start_frees_the_port_and_the_directory(tmp_path, members):
+    with ExitStack() as stack:
+        for silent in (2, 3):
+            stack.enter_context(socket.create_server(("127.0.0.1", int(members[silent]["peer"].split(":")[1]))))
+        for _ in range(2):
+            with pytest.raises(asyncio.TimeoutError):
+                asyncio.run(asyncio.wait_for(quorate.aio.Node.start(tmp_path, id=1, members=members), 0.5))
+
+
+@pytest.mark.parametrize("setting", ["hartbeat", "heartbeat", "members"])
+def test_a_wrong_setting_is_named(tmp_path, setting):
+    with pytest.raises(quorate.Invalid, match=f"setting {setting}"):
+        quorate.Node.start(tmp_path, **{setting: 1})

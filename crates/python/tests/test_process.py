@@ -1,0 +1,107 @@
+"""Forks, signals and exits, each in an interpreter of its own."""
+
+import os
+import re
+import signal
+import subprocess
+import sys
+import venv
+
+import pytest
+from support import ROOT, queued, until
+
+import quorate
+
+
+def test_a_forked_child_leaves_its_parents_handles_alone(python, cluster, client, tmp_path):
+    source = """
+        import asyncio, os, sys, quorate
+        store, node = quorate.connect(), quorate.Node.start("data")
+        events = store.watch("key")
+        with store, node, store.lock("ledger") as lock:
+            if os.fork() == 0:
+                assert not lock.held
+                for inherited in (store.ready, node.ready, events.next, lambda: lock.put("key", "")):
+                    try:
+                        inherited()
+                    except quorate.Forked:
+                        print("refused")
+                asyncio.run(quorate.aio.connect().put("key", "child", guards=[lock.guard]))
+                sys.exit()
+            assert os.wait()[1] == 0
+            lock.put("key", "parent")
+            node.put("key", "parent")
+            print(next(events).kv.value, next(events).kv.value)
+    """
+    assert python(source, cluster.env, cwd=tmp_path).communicate() == ("refused\n" * 4 + "b'child' b'parent'\n", "")
+
+
+@pytest.mark.parametrize("wait", ["quorate.connect().{}", "asyncio.run(quorate.aio.connect().{})"])
+def test_ctrl_c_leaves_the_queue(python, cluster, client, wait):
+    with client.lock("ledger"):
+        waiter = python("import asyncio, quorate\n" + wait.format("lock('ledger', ttl=600).acquire()"), cluster.env)
+        until(lambda: queued(client, "ledger") == 2)
+        waiter.send_signal(signal.SIGINT)
+        assert waiter.communicate()[1].endswith("KeyboardInterrupt\n")
+        assert queued(client, "ledger") == 1
+
+
+def test_an_exit_releases_locks_and_is_silent(python, cluster, client, tmp_path):
+    source = """
+        import threading, quorate
+        quorate.connect().lock("ledger", ttl=600).acquire()
+        for store in quorate.connect(), quorate.Node.start("data"):
+            threading.Thread(target=list, args=[store.watch("key")], daemon=True).start()
+    """
+    program = python(source, cluster.env, cwd=tmp_path)
+    assert (program.communicate(), program.returncode, queued(client, "ledger")) == (("", ""), 0, 0)
+
+
+def test_the_first_example_of_the_manual_runs(python, cluster, client):
+    example = re.search(r"```python\n(.*?)```", (ROOT / "docs/python.md").read_text("utf-8"), re.DOTALL)[1]
+    output, errors = python(example, cluster.env).communicate()
+    assert (output, errors, client.get("balance").text) == ("b'100' lease\n", "", "150")
+
+
+FORK_ON_SIGNAL = """
+import os, sys
+def fork(*_):
+    if os.fork() == 0:
+        sys.exit()
+    print("the child exited with", os.wait()[1], file=sys.stderr)
+signal.signal(signal.SIGUSR1, fork)
+"""
+
+
+def test_after_one_install_an_election_survives_a_killed_leader_a_fork_and_ctrl_c(python, tmp_path):
+    venv.create(tmp_path / "venv", symlinks=True)
+    fresh = tmp_path / "venv/bin/python"
+    (fresh.parent / "sh").symlink_to("/bin/sh")
+    env = {"PATH": str(fresh.parent)}
+    install = ["install", "--no-index", os.environ["QUORATE_TEST_WHEEL"]]
+    subprocess.run([sys.executable, "-m", "pip", "--python", fresh, *install], env=env, check=True)
+    source = """
+        from quorate.testing import Cluster
+        cluster = Cluster()
+        print(cluster.env["QUORATE_ENDPOINTS"], cluster.env["QUORATE_CLUSTER_DIR"])
+        input()
+    """
+    env["QUORATE_ENDPOINTS"], env["QUORATE_CLUSTER_DIR"] = python(source, env, fresh).stdout.readline().split()
+    election = FORK_ON_SIGNAL + (ROOT / "examples/election.py").read_text()
+
+    with quorate.connect(env["QUORATE_ENDPOINTS"]) as store:
+        first = python(election, env, fresh, cwd=tmp_path)
+        token = int(first.stdout.readline().split()[-1])
+        second = python(election, env, fresh, cwd=tmp_path)
+        until(lambda: queued(store, "scheduler") == 2)
+
+        subprocess.run(["quorate", "cluster", "kill", "leader"], env=env, check=True)
+        first.send_signal(signal.SIGUSR1)
+        assert first.stderr.readline() == "the child exited with 0\n"
+        assert int(next(store.watch("heartbeat")).kv.value) == first.pid
+        assert store.leader("scheduler").kv.create_revision == token
+
+        first.send_signal(signal.SIGINT)
+        assert first.wait() == -signal.SIGINT
+        assert int(store.leader("scheduler").value) == second.pid
+        assert int(second.stdout.readline().split()[-1]) > token

@@ -1,0 +1,21 @@
+"""mypy checks that each method has the right type in both styles. It reports an `ignore` that hides no error."""
+
+from typing_extensions import assert_type
+
+import quorate
+
+
+def blocking(store: quorate.Node) -> None:
+    assert_type(store.get("key").value, bytes | None)
+    assert_type(next(store.watch("key")), quorate.Event)
+    assert_type(store.lead("name", lambda leadership: leadership.token), int)
+    with store.lock("name") as lock:
+        assert_type(lock.put("key", b"value"), quorate.PutAnswer)
+    store.get("key", consistency="strong")  # type: ignore[arg-type]
+
+
+async def awaiting(store: quorate.aio.Client) -> None:
+    assert_type(await store.get("key"), quorate.GetAnswer)
+    async with store.elect("name") as leadership:
+        assert_type(leadership, quorate.aio.Leadership)
+        leadership.put("key", "value")  # type: ignore[unused-coroutine]
