@@ -1,19 +1,11 @@
 //! JSON objects for locks and elections.
 
-use quorate_types::{ElectionLeader, LeaseId, LockEntry, LockMode};
+use quorate_types::ElectionLeader;
+pub use quorate_types::json::objects::{HeldObject, LockEntryObject};
 use serde::{Serialize, Serializer, ser::SerializeStruct};
 
-use super::{BytesField, PairObject};
+use super::PairObject;
 use crate::lock::last_run::LastRunObject;
-
-/// The result of `lock` and `elect` without a command.
-#[derive(Serialize)]
-pub struct HeldObject {
-    #[serde(flatten)]
-    pub owner_key: BytesField,
-    pub fencing_token: u64,
-    pub lease: LeaseId,
-}
 
 /// The result of `lock inspect`.
 pub struct LockQueueObject {
@@ -34,33 +26,6 @@ impl Serialize for LockQueueObject {
             object.serialize_field("last_run", run)?;
         }
         object.end()
-    }
-}
-
-/// A holder or waiter: an element of the `entries` list in `lock inspect`, in queue order.
-#[derive(Serialize)]
-pub struct LockEntryObject {
-    holds: bool,
-    mode: &'static str,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    permits: Option<u32>,
-    #[serde(flatten)]
-    held: HeldObject,
-    #[serde(flatten)]
-    value: BytesField,
-}
-
-impl From<LockEntry> for LockEntryObject {
-    fn from(entry: LockEntry) -> LockEntryObject {
-        let LockEntry { kv, mode, holds } = entry;
-        let (mode, permits) = match mode {
-            LockMode::Exclusive => ("exclusive", None),
-            LockMode::Shared => ("shared", None),
-            LockMode::Permits(permits) => ("permits", Some(permits)),
-        };
-        let owner_key = BytesField("owner_key", kv.key);
-        let held = HeldObject { owner_key, fencing_token: kv.create_revision, lease: kv.lease };
-        LockEntryObject { holds, mode, permits, held, value: BytesField("value", kv.value) }
     }
 }
 

@@ -3,6 +3,9 @@
 //! jq, JavaScript and many others read numbers as doubles, which are exact only up to 2^53. Larger
 //! integers are therefore written as strings of digits, and accepted in that form.
 
+#[doc(hidden)]
+pub mod objects;
+
 use std::{fmt, io};
 
 use serde::{Deserialize, Deserializer, Serialize, de};
