@@ -1,6 +1,6 @@
 #!/bin/sh
 # Checks and tests the page of the console and the playground. `make deps` installs what this needs.
-#   scripts/browser.sh check          checks the JavaScript with tsc and eslint
+#   scripts/browser.sh check          checks all JavaScript, also in examples/, with tsc and eslint
 #   scripts/browser.sh test [ARGS…]   runs tests/browser in Chromium; ARGS go to `playwright test`
 # Variables:
 #   QUORATE_BIN      the program to test [default: the one that the Rust tests have built]
@@ -25,7 +25,7 @@ case "${1:-}" in
     check)
         [ -x $tools/tsc ] || skip "Node with the packages of tests/browser is missing" "JavaScript is not checked"
         $tools/tsc --project tests/browser
-        $tools/eslint --max-warnings 0 --config tests/browser/eslint.config.js crates/console/src tests/browser
+        $tools/eslint --max-warnings 0 --config tests/browser/eslint.config.js crates/console/src examples/node tests/browser
         ;;
     test)
         shift

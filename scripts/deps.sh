@@ -78,6 +78,11 @@ fi
 command -v shellcheck >/dev/null 2>&1 || debian shellcheck ||
     echo "note: shellcheck could not be installed: shell scripts are not checked"
 
+for tool in curl jq; do
+    command -v $tool >/dev/null 2>&1 || debian $tool ||
+        echo "note: $tool could not be installed: the tests of the HTTP API need it"
+done
+
 command -v "${CHROMIUM:-chromium}" >/dev/null 2>&1 || debian --no-install-recommends chromium ||
     echo "note: Chromium could not be installed: the browser tests are skipped"
 

@@ -17,6 +17,7 @@ mod native;
 mod probes;
 mod refusal;
 pub mod request;
+mod rest;
 mod services;
 mod small;
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Serves a connection whose client speaks HTTP/1.1: a probe, Prometheus, or a client of the JSON gateway.
+//! Serves a connection whose client speaks HTTP/1.1: a probe, Prometheus, or a client of a JSON API.
 
 use std::{
     convert::Infallible,

@@ -23,4 +23,5 @@ export default [
     // Playwright reads a fixture's dependencies from its first parameter, which must be a pattern even if empty.
     rules: { "no-empty-pattern": "off" },
   },
+  { files: ["examples/node/**"], languageOptions: { globals: globals.node } },
 ];

@@ -1,5 +1,6 @@
 //! Operator pages, served over HTTP/1.1 and HTTP/2: `/livez`, `/readyz` and `/metrics`, plus
-//! `/health` and `/version` for etcd tooling. Requests to `/v3/…` go to the JSON gateway.
+//! `/health` and `/version` for etcd tooling. Requests to `/v3/…` go to etcd's JSON gateway, and those to
+//! `/v1/…` to the HTTP API.
 
 use std::{
     convert::Infallible,
@@ -21,15 +22,18 @@ use super::{
     metrics::{self, ClientPort},
 };
 use crate::{
-    api::etcd::{Etcd, gateway},
+    api::{
+        etcd::{Etcd, gateway},
+        rest,
+    },
     node::Node,
     transport::CallMemory,
 };
 
 /// The pages, for the answer to a request for another.
-const PAGES: &str = "/livez, /readyz, /metrics, /health or /version";
+const PAGES: &str = "/livez, /readyz, /metrics, /health, /version or /v1/openapi.yaml";
 
-/// Serves the pages, and forwards API calls, which always use POST, to the gRPC services.
+/// Serves the pages, and forwards gRPC calls, which always use POST, to the gRPC services.
 #[derive(Clone)]
 pub struct Pages<S> {
     pub grpc: S,
@@ -40,7 +44,7 @@ pub struct Pages<S> {
 
 impl<S> Service<Request<Body>> for Pages<S>
 where
-    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + 'static,
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible> + Clone + Send + Sync + 'static,
     S::Future: Send,
 {
     type Response = Response<Body>;
@@ -52,6 +56,10 @@ where
     }
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
+        if request.uri().path().starts_with(rest::PREFIX) {
+            let grpc = rest::Grpc::new(self.grpc.clone());
+            return Either::Right(rest::answer(grpc, self.node.clone(), request).map(Ok).boxed());
+        }
         let is_page = matches!(*request.method(), Method::HEAD | Method::OPTIONS);
         if !is_page && gateway::is_route(request.uri().path()) {
             return Either::Right(gateway::answer(self.grpc.clone(), request).map(Ok).boxed());

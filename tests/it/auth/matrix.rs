@@ -1,5 +1,5 @@
-//! Every RPC and every route of the gateway, called without an identity, with a forged one, with the wrong one, and
-//! with the right one. An RPC that has no row fails the test.
+//! Every RPC and every HTTP route, called without an identity, with a forged one, with the wrong one, and
+//! with the right one. An RPC or a route that has no row fails the test.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,10 @@ use super::{
     fixture::{Fixture, key, password_of},
     wire::{Answer, Caller, SERVICES, Verdict, method},
 };
-use crate::support::repository::report;
+use crate::{
+    api::rest::{Curl, openapi},
+    support::repository::report,
+};
 
 /// Who may make the request of a row. Root always may.
 #[derive(Clone, Copy, PartialEq)]
@@ -178,6 +181,26 @@ fn etcd_rows(Held { leader, .. }: &Held, member: &Value) -> Vec<Row> {
     ]
 }
 
+/// The rows of the HTTP API, which are named by method and path. Ann takes the locks that they need.
+fn http_rows(ann: &Curl) -> Vec<Row> {
+    let held = ann.send("POST /v1/locks/ann/held", json!({ "ttl_ms": 600_000 })).ok();
+    ann.send("POST /v1/locks/ann/id", json!({ "ttl_ms": 600_000, "id": "0123456789abcdef" })).ok();
+    vec![
+        ("PUT /v1/kv/ann/a", Ann, json!({ "value": "1" })),
+        ("GET /v1/kv/ann/a", Ann, Value::Null),
+        ("DELETE /v1/kv/ann/a", Ann, Value::Null),
+        ("POST /v1/locks/ann/free", Ann, json!({ "ttl_ms": 600_000 })),
+        ("POST /v1/locks/ann/id", Ann, json!({ "id": "0123456789abcdef" })),
+        ("DELETE /v1/locks/ann/id?id=0123456789abcdef", Ann, Value::Null),
+        ("GET /v1/locks/ann/held", Ann, Value::Null),
+        ("GET /v1/elections/ann/held", Ann, Value::Null),
+        ("POST /v1/renew", Ann, json!({ "grant": held["grant"] })),
+        ("POST /v1/release", Ann, json!({ "grant": held["grant"] })),
+        ("POST /v1/login", Anyone, json!({ "user": "ann", "password": password_of("ann") })),
+        ("GET /v1/openapi.yaml", Anyone, Value::Null),
+    ]
+}
+
 /// Runs rows, and collects what differs from them.
 struct Matrix {
     fixture: Fixture,
@@ -210,7 +233,7 @@ impl Matrix {
         };
         let before = self.state().await;
         for (caller, expected) in &callers[..refused] {
-            self.expect(name, route, send(caller, name, route, request).await, *expected);
+            self.expect(name, route, self.send(caller, name, route, request).await, *expected);
         }
         if self.state().await != before {
             self.findings.push(format!("{name}: a refused call has changed something"));
@@ -226,8 +249,23 @@ impl Matrix {
             Root => &self.fixture.root,
         };
         let expected = if IMPOSSIBLE.contains(name) { Verdict::Failed } else { Verdict::Served };
-        let answer = send(caller, name, route, request).await;
+        let answer = self.send(caller, name, route, request).await;
         self.expect(name, route, answer, expected);
+    }
+
+    async fn send(&self, caller: &Caller, name: &str, route: Option<&str>, request: &Value) -> Answer {
+        match route {
+            Some(path) => caller.post(path, name, request.clone()).await,
+            None if name.contains(" /v1/") => Answer(self.curl(caller).send(name, request.clone()).json),
+            None => caller.call(name, request.clone()).await,
+        }
+    }
+
+    fn curl(&self, caller: &Caller) -> Curl {
+        caller
+            .token
+            .iter()
+            .fold(Curl::to(&self.fixture.cluster.endpoints()[0]), |curl, token| curl.with_token(token))
     }
 
     fn expect(&mut self, name: &str, route: Option<&str>, answer: Answer, expected: Verdict) {
@@ -245,14 +283,7 @@ impl Matrix {
     }
 }
 
-async fn send(caller: &Caller, name: &str, route: Option<&str>, request: &Value) -> Answer {
-    match route {
-        Some(path) => caller.post(path, name, request.clone()).await,
-        None => caller.call(name, request.clone()).await,
-    }
-}
-
-async fn run_over_grpc(mut matrix: Matrix, rows: &[Row]) {
+async fn run(mut matrix: Matrix, rows: &[Row]) {
     for row in rows {
         matrix.refuse(row, None).await;
         matrix.serve(row, None).await;
@@ -276,13 +307,13 @@ fn every_rpc_has_a_row() {
 #[tokio::test(flavor = "multi_thread")]
 async fn each_native_rpc_serves_only_those_who_may_call_it() {
     let (matrix, rows, _) = Matrix::start().await;
-    run_over_grpc(matrix, &rows).await;
+    run(matrix, &rows).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_rpc_of_etcd_serves_only_those_who_may_call_it() {
     let (matrix, _, rows) = Matrix::start().await;
-    run_over_grpc(matrix, &rows).await;
+    run(matrix, &rows).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -300,4 +331,17 @@ async fn each_route_of_the_gateway_serves_only_those_who_may_call_it() {
         }
     }
     report(matrix.findings);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_route_of_the_http_api_serves_only_those_who_may_call_it() {
+    let (matrix, ..) = Matrix::start().await;
+    let rows = http_rows(&matrix.curl(&matrix.fixture.ann));
+    for (route, operation) in openapi::operations() {
+        assert!(
+            rows.iter().any(|row| openapi::operation_of(row.0) == Some(operation)),
+            "add a row for {route}"
+        );
+    }
+    run(matrix, &rows).await;
 }

@@ -3,7 +3,7 @@
 mod audit;
 mod certificates;
 mod etcd_service;
-mod fixture;
+pub mod fixture;
 mod holes;
 mod logins;
 mod matrix;

@@ -1,0 +1,47 @@
+//! The commands in `docs/http.md`, and the examples in Go and Node.
+
+use std::{fs, process::Command};
+
+use super::member;
+use crate::support::{cli, repository::root};
+
+fn run(script: &str, endpoints: &str) {
+    let mut shell = Command::new("sh");
+    shell.args(["-ec", script]).env("QUORATE_ENDPOINTS", endpoints).env("no_proxy", "*").current_dir(root());
+    // Not `cli::finish`, whose time limit is too short for Go's first build.
+    let output = shell.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn three_curl_commands_lock_write_and_release() {
+    let (_cluster, curl) = member().await;
+    let page = fs::read_to_string(root().join("docs/http.md")).unwrap();
+    let script = page.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
+    assert_eq!(script.lines().count(), 3);
+    run(&script.replace("localhost:7401", &curl.address), "");
+    assert_eq!(curl.call("GET /v1/kv/balance").ok()["kvs"][0]["value"], "150");
+    curl.call("POST /v1/locks/ledger").ok();
+}
+
+/// Runs a worker whose first endpoint accepts connections and never answers, like a paused member.
+async fn worker_fails_over(tool: &str, arguments: &str) {
+    if cli::isolated(Command::new(tool)).arg("-h").output().is_err() {
+        return eprintln!("skipped: {tool} is not installed");
+    }
+    let (_cluster, curl) = member().await;
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    run(&format!("{tool} {arguments}"), &format!("{},{}", silent.local_addr().unwrap(), curl.address));
+    assert_eq!(curl.call("GET /v1/kv/report/page").ok()["kvs"][0]["value"], "3");
+    curl.call("POST /v1/locks/jobs/report").ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_go_worker_fails_over() {
+    worker_fails_over("go", "run -C examples/go -trimpath ./worker").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_node_worker_fails_over() {
+    worker_fails_over("node", "examples/node/worker.mjs").await;
+}

@@ -1,0 +1,149 @@
+//! Locks and elections.
+
+use std::{
+    process::Stdio,
+    thread,
+    time::{Duration, Instant},
+};
+
+use serde_json::{Value, json};
+
+use super::{Curl, member};
+use crate::support::{
+    SOON, cli,
+    cluster::{Cluster, Spec},
+    eventually,
+};
+
+const ACQUIRE: &str = "POST /v1/locks/jobs/a";
+const LONG_MS: u64 = 600_000;
+
+fn hold(curl: &Curl) -> Value {
+    curl.send(ACQUIRE, json!({ "ttl_ms": LONG_MS, "value": "first" })).ok()
+}
+
+fn grant(held: &Value) -> Value {
+    json!({ "grant": held["grant"] })
+}
+
+fn with_id(digit: &str) -> Value {
+    json!({ "ttl_ms": LONG_MS, "id": digit.repeat(16) })
+}
+
+async fn queue_has(curl: &Curl, name: &str, entries: usize) {
+    eventually("the length of the queue", SOON, async || {
+        let queue = curl.call(&format!("GET /v1/locks/{name}")).ok();
+        (queue["entries"].as_array().unwrap().len() == entries).then_some(()).ok_or(queue.to_string())
+    })
+    .await;
+}
+
+#[track_caller]
+fn assert_lost(curl: &Curl, held: &Value) {
+    curl.send("POST /v1/renew", grant(held)).fails(409, "lock_lost");
+    curl.send("PUT /v1/kv/a", json!({ "value": "late", "guard": held["grant"] })).fails(409, "lock_lost");
+    curl.call(&format!("DELETE /v1/kv/a?guard={}", held["grant"].as_str().unwrap())).fails(409, "lock_lost");
+    curl.send("POST /v1/release", grant(held)).fails(409, "lock_lost");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_holder_leads_the_election_and_excludes_other_kinds_of_client() {
+    let (cluster, curl) = member().await;
+    let command =
+        || cli::run(&["lock", "jobs/a", "--endpoints", &curl.address, "--wait", "0s", "--", "echo", "ran"]);
+    let held = hold(&curl);
+    assert_eq!(curl.send("POST /v1/renew", grant(&held)).ok()["valid_ms"], LONG_MS * 95 / 100);
+    assert_eq!(curl.call("GET /v1/elections/jobs/a").ok()["leader"]["value"], "first");
+    assert_eq!(command().stdout, "");
+    curl.send("POST /v1/release", grant(&held)).ok();
+    assert_eq!(curl.call("GET /v1/elections/jobs/a").ok()["leader"], Value::Null);
+    assert_eq!(command().stdout, "ran\n");
+
+    let _lock = cluster.node(1).lock("jobs/a").await.unwrap();
+    curl.call(ACQUIRE).fails(423, "lock_busy");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn shared_locks_and_semaphores_have_several_holders() {
+    let (_cluster, curl) = member().await;
+    let shared = |shared| curl.send(ACQUIRE, json!({ "ttl_ms": LONG_MS, "shared": shared })).status;
+    assert_eq!([true, true, false].map(shared), [200, 200, 423]);
+    let permit =
+        |permits| curl.send("POST /v1/locks/b", json!({ "ttl_ms": LONG_MS, "permits": permits })).status;
+    assert_eq!([2, 2, 2].map(permit), [200, 200, 423]);
+    queue_has(&curl, "b", 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lock_that_has_expired_or_was_deleted_or_released_is_lost() {
+    let (_cluster, curl) = member().await;
+    let expired = curl.send(ACQUIRE, json!({ "ttl_ms": 2000 })).ok();
+    queue_has(&curl, "jobs/a", 0).await;
+    assert_lost(&curl, &expired);
+
+    let deleted = hold(&curl);
+    curl.call(&format!("DELETE /v1/kv/{}", deleted["owner_key"].as_str().unwrap())).ok();
+    assert_lost(&curl, &deleted);
+
+    let released = curl.send(ACQUIRE, with_id("1")).ok();
+    curl.send("POST /v1/release", grant(&released)).ok();
+    let on_same_lease = curl.send(ACQUIRE, with_id("1")).ok();
+    assert_lost(&curl, &released);
+    curl.send("POST /v1/renew", grant(&on_same_lease)).ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wait_can_outlast_the_time_to_live() {
+    let (_cluster, curl) = member().await;
+    let (held, sent, waiter) = (hold(&curl), Instant::now(), curl.clone());
+    let waiting =
+        thread::spawn(move || waiter.send(ACQUIRE, json!({ "ttl_ms": 3000, "wait_ms": u64::MAX })).ok());
+    queue_has(&curl, "jobs/a", 2).await;
+    curl.send(ACQUIRE, json!({ "wait_ms": 4000 })).fails(423, "lock_busy");
+    curl.send("POST /v1/release", grant(&held)).ok();
+
+    let valid = Duration::from_millis(waiting.join().unwrap()["valid_ms"].as_u64().unwrap());
+    assert!(valid > Duration::from_secs(6), "{valid:?} counts from the request");
+    queue_has(&curl, "jobs/a", 0).await;
+    assert!(sent.elapsed() > valid, "the lock has ended within {valid:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_waiter_that_hangs_up_leaves_the_queue() {
+    let (_cluster, curl) = member().await;
+    hold(&curl);
+    for version in ["--http1.1", "--http2-prior-knowledge"] {
+        let body = json!({ "ttl_ms": LONG_MS, "wait_ms": LONG_MS }).to_string();
+        let mut waiter =
+            curl.with(&[version, "-d", &body]).command(ACQUIRE).stdout(Stdio::null()).spawn().unwrap();
+        queue_has(&curl, "jobs/a", 2).await;
+        waiter.kill().unwrap();
+        waiter.wait().unwrap();
+        queue_has(&curl, "jobs/a", 1).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_id_finds_its_place_and_its_grant_on_another_member() {
+    let cluster = Cluster::start(Spec::stable_leader()).await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    let [healthy, paused] = [leader, follower].map(|id| Curl::to(cluster.client_addr(id)));
+    let held = hold(&healthy);
+    paused.send(ACQUIRE, with_id("1")).fails(423, "lock_busy");
+    healthy.send(ACQUIRE, with_id("2")).fails(423, "lock_busy");
+    cluster.pause(follower);
+    healthy.send(ACQUIRE, with_id("1")).fails(423, "lock_busy");
+    healthy.send("POST /v1/release", grant(&held)).ok();
+
+    healthy.send(ACQUIRE, with_id("2")).fails(423, "lock_busy");
+    let next = healthy.send(ACQUIRE, with_id("1")).ok();
+    cluster.resume(follower);
+    cluster.wait_ready(follower).await;
+    assert_eq!(paused.send(ACQUIRE, with_id("1")).ok()["grant"], next["grant"]);
+
+    for was_queued in [true, false] {
+        assert_eq!(healthy.call("DELETE /v1/locks/jobs/a?id=2222222222222222").ok()["withdrawn"], was_queued);
+    }
+    queue_has(&healthy, "jobs/a", 1).await;
+}
