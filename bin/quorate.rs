@@ -3,7 +3,7 @@
 use std::{io::Write, process::ExitCode, time::Duration};
 
 use mimalloc::MiMalloc;
-use quorate::{cli, telemetry};
+use quorate::{cli, telemetry::logs};
 
 /// With mimalloc, a put takes a fifth less CPU time than with glibc's allocator, which is slow when
 /// one thread frees memory that another has allocated.
@@ -33,6 +33,6 @@ fn main() -> ExitCode {
     };
     let code = runtime.block_on(cli::run(cli));
     runtime.shutdown_timeout(LINGER);
-    telemetry::flush();
+    logs::flush();
     code
 }

@@ -16,7 +16,7 @@ use quorate_store::log;
 use quorate_types::{Error, Limits, NodeId, input::Address};
 use serde::{Deserialize, Serialize};
 
-use crate::{backup::Location, trace};
+use crate::{backup::Location, telemetry::trace};
 
 /// The addresses of a member.
 ///

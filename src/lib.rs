@@ -67,13 +67,8 @@ pub mod raft;
 #[doc(hidden)]
 pub mod server;
 #[doc(hidden)]
-pub mod stages;
-#[cfg(feature = "cli")]
-#[doc(hidden)]
 pub mod telemetry;
 pub mod testing;
-#[doc(hidden)]
-pub mod trace;
 #[doc(hidden)]
 pub mod transport;
 #[doc(hidden)]

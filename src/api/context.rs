@@ -27,7 +27,7 @@ use crate::{
     audit::AuditedCall,
     config::Config,
     node::{Origin, TokenInUse, login::Source},
-    trace,
+    telemetry::trace,
     transport::CallMemory,
 };
 

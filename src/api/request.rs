@@ -30,7 +30,7 @@ use crate::{
     audit::{AuditedCall, Event, Line},
     config::Config,
     node::Node,
-    trace::{self, Tracer},
+    telemetry::trace::{self, Tracer},
     transport::{self, CallMemory},
 };
 

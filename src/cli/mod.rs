@@ -51,7 +51,7 @@ use self::{
     args::{BackupCommand, Command},
     mistakes::variables::Variables,
 };
-use crate::{discovery::discover, telemetry};
+use crate::{discovery::discover, telemetry::logs};
 
 /// Upper bound on a member's default number of threads. More would not help, because Raft runs in a
 /// single task.
@@ -173,7 +173,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         #[cfg(feature = "lab")]
         Command::Lab(command) => {
             if let Some(filter) = command.log_filter() {
-                telemetry::init(telemetry::LogFormat::Human, Some(filter)).map_err(Failure::usage)?;
+                logs::init(logs::LogFormat::Human, Some(filter)).map_err(Failure::usage)?;
             }
             command.run(&global, out).await
         }
@@ -196,6 +196,6 @@ fn fail(failure: Failure, form: OutputForm, out: &mut dyn Write) -> ExitCode {
         let _ = output::json(out, &FailureObject { error });
     }
     let _ = out.flush();
-    telemetry::print_error(&format!("quorate: {}", message.replace('\n', " ")));
+    logs::print_error(&format!("quorate: {}", message.replace('\n', " ")));
     ExitCode::from(code)
 }

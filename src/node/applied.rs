@@ -13,7 +13,7 @@ use tokio::{
 use super::{Inner, admission::Origin, call::Call, leases::deadlines::Deadlines};
 use crate::{
     raft::state_machine::CommitSink,
-    stages::{Stage, Stages},
+    telemetry::stages::{Stage, Stages},
     watch::Hub,
 };
 

@@ -1,14 +1,6 @@
 //! What a member measures about itself for its metrics, besides its [status](super::status).
 
-use std::{
-    convert::Infallible,
-    mem::discriminant,
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
-};
+use std::{convert::Infallible, mem::discriminant, sync::Arc, time::Duration};
 
 use futures::future::join_all;
 use quorate_types::{Error, Evidence, Level, NodeId};
@@ -17,60 +9,13 @@ use tokio::time::{Instant, sleep, timeout};
 use super::{Inner, Node, QueueLoad, call::Call};
 use crate::{
     raft::{read_lease::ReadLeases, traffic::PeerTraffic},
-    stages::Histogram,
-    trace::Tracer,
+    telemetry::{measures::Measures, trace::Tracer},
     transport::Connections,
     watch::WATCHES_BYTES_MAX,
 };
 
 /// How often the round trip to each voter is measured. It is also the timeout of a measurement.
 const ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(5);
-
-/// Counts and times since the member started.
-#[derive(Debug, Default)]
-pub struct Measures {
-    /// The duration of answered reads, in the order of [`Level::ALL`].
-    pub reads: [Histogram; Level::ALL.len()],
-    /// The duration of each write and sync of the log, without the wait for earlier ones.
-    pub log_writes: Arc<Histogram>,
-    /// The duration of each flush of the state.
-    pub state_flushes: Histogram,
-    /// How often this member has learned of a leader.
-    pub leader_changes: AtomicU64,
-    /// The admitted writes that the cluster did not commit in time, as far as this member knows.
-    pub proposals_failed: AtomicU64,
-}
-
-/// A write whose outcome is awaited. If the caller gives up first, it counts as failed, as it does in etcd.
-pub(super) struct PendingProposal<'a> {
-    measures: &'a Measures,
-    has_failed: bool,
-}
-
-impl Measures {
-    pub(super) fn begin_proposal(&self) -> PendingProposal<'_> {
-        PendingProposal { measures: self, has_failed: true }
-    }
-}
-
-impl PendingProposal<'_> {
-    /// Takes the outcome. A refusal because of the write's content or of a limit is not a failure.
-    pub fn end<T>(mut self, outcome: &Result<T, Error>) {
-        use Error::{Deadline, NoLeader, NoQuorum, NotLeader, UnknownOutcome};
-        self.has_failed = matches!(
-            outcome,
-            Err(NoLeader | NotLeader { .. } | NoQuorum | Deadline { .. } | UnknownOutcome(_))
-        );
-    }
-}
-
-impl Drop for PendingProposal<'_> {
-    fn drop(&mut self) {
-        if self.has_failed {
-            self.measures.proposals_failed.fetch_add(1, Relaxed);
-        }
-    }
-}
 
 impl Node {
     pub(crate) fn measures(&self) -> &Measures {

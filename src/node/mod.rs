@@ -86,7 +86,6 @@ use self::{
     lifecycle::Lifecycle,
     lock_calls::LockCalls,
     login::Logins,
-    measures::Measures,
     read::index::ReadIndex,
 };
 pub use crate::raft::format::LOG_FORMAT;
@@ -104,8 +103,7 @@ use crate::{
         state_machine::Applier,
         types::Raft,
     },
-    stages::Stages,
-    trace::Tracer,
+    telemetry::{measures::Measures, stages::Stages, trace::Tracer},
     transport::{Acceptor, Connections},
     watch::Hub,
 };

@@ -48,7 +48,7 @@ use super::{
     lock_calls::{self, LockCalls},
     login::Logins,
     maintenance::{auto_compaction, disk::reclaim::Defragmenter},
-    measures::{Measures, measure_round_trips},
+    measures::measure_round_trips,
     members,
     peers::NodeHandler,
     read::{
@@ -79,8 +79,11 @@ use crate::{
         tls,
         types::{Peer, Raft, StoredMembership},
     },
-    stages::Stages,
-    trace::{self, Source, Tracer},
+    telemetry::{
+        measures::Measures,
+        stages::Stages,
+        trace::{self, Source, Tracer},
+    },
     transport::{Acceptor, Connections},
     watch::Hub,
 };

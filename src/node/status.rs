@@ -23,7 +23,7 @@ use crate::{
         health::Sickness,
         types::{Joined, Peer, TypeConfig},
     },
-    stages::Stages,
+    telemetry::stages::Stages,
     transport::Acceptor,
 };
 

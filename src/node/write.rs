@@ -26,8 +26,10 @@ use crate::{
         types::{Peer, Proposal, Responder, Response, Retained, TypeConfig},
         wire::ProposeRequest,
     },
-    stages::Stage,
-    trace::{self, Kind},
+    telemetry::{
+        stages::Stage,
+        trace::{self, Kind},
+    },
 };
 
 /// The tombstones of a delete need no free space up to this size, so that a full disk can be cleaned up. They

@@ -17,7 +17,7 @@ use super::{
     codec::{caller_from_pb, caller_to_pb},
     wire,
 };
-use crate::trace::{self, TRACEPARENT, TraceContext};
+use crate::telemetry::trace::{self, TRACEPARENT, TraceContext};
 
 const CLUSTER: &str = "quorate-cluster-id";
 const FROM: &str = "quorate-from";

@@ -1,7 +1,7 @@
 //! The spans of a traced write on each member that stores and applies its entry.
 
 use super::types::{Entry, EntryPayload};
-use crate::trace::{Span, Tracer};
+use crate::telemetry::trace::{Span, Tracer};
 
 /// Begins a span for a step that `entry` goes through, if its write is traced.
 pub fn entry_span(tracer: &Tracer, name: &'static str, entry: &Entry) -> Option<Span> {

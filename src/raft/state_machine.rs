@@ -44,7 +44,7 @@ use super::{
     spans::entry_span,
     types::{Entry, EntryPayload, RaftLogId, Response, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
-use crate::trace::Tracer;
+use crate::telemetry::trace::Tracer;
 
 /// Maximum number of entries in a chunk. Readers and writers wait for the whole chunk.
 const CHUNK_ENTRIES_MAX: usize = 512;

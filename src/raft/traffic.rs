@@ -21,7 +21,7 @@ use tonic::{
 use tower::Service;
 
 use super::members::{MemberStatus, Members};
-use crate::stages::Histogram;
+use crate::telemetry::stages::Histogram;
 
 /// The maximum number of ids that callers can add. The traffic of further ones is not counted.
 const CALLERS_MAX: usize = 256;

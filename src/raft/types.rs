@@ -19,7 +19,7 @@ use super::{
     runtime::Runtime,
     space::InFlight,
 };
-use crate::trace::TraceContext;
+use crate::telemetry::trace::TraceContext;
 
 /// The type parameters of openraft.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

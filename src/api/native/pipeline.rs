@@ -36,7 +36,7 @@ use crate::{
         context::{RpcContext, stream_from_task},
         refusal,
     },
-    trace,
+    telemetry::trace,
 };
 
 /// The maximum number of calls per stream that are in flight or have unsent answers. At this limit

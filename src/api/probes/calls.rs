@@ -21,7 +21,7 @@ use prost_reflect::prost_types::{FileDescriptorSet, MethodDescriptorProto};
 use tokio::time::Instant;
 use tonic::{Code, Status, body::Body};
 
-use crate::{
+use crate::telemetry::{
     stages::Histogram,
     trace::{self, Kind, Span, TRACEPARENT, TraceContext, Tracer},
 };

@@ -23,7 +23,7 @@ use self::{args::ServeArgs, watchdog::Watchdog};
 use crate::{
     config::{Config, is_wrong_data_dir, is_wrong_setting},
     server::{self, ServerError},
-    telemetry,
+    telemetry::logs,
 };
 
 /// The first endpoint that clients try without `--endpoints`.
@@ -44,8 +44,8 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
         return Ok(ExitCode::SUCCESS);
     }
     signals::survive_file_size_limit()?;
-    telemetry::init(args.log_format, Some(&args.log_level)).map_err(Failure::usage)?;
-    telemetry::log_panics();
+    logs::init(args.log_format, Some(&args.log_level)).map_err(Failure::usage)?;
+    logs::log_panics();
     doubts.iter().for_each(|doubt| tracing::warn!("{doubt}"));
     let config = config.admit().map_err(Failure::usage)?;
     if let Some(file) = std::env::var_os(env::DISK_VARIABLE) {

@@ -13,7 +13,7 @@ use tokio::{runtime::Builder, sync::oneshot, time::sleep};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tracing::{error, info, warn};
 
-use crate::telemetry;
+use crate::telemetry::logs;
 
 /// The time allowed for a failed member to close its connections and its log.
 const FAILED_TIME_MAX: Duration = Duration::from_secs(5);
@@ -64,7 +64,7 @@ impl Watchdog {
         let runtime = Builder::new_current_thread().enable_all().build()?;
         thread::Builder::new().name("watchdog".into()).spawn(move || {
             let code = runtime.block_on(watched.run());
-            telemetry::flush();
+            logs::flush();
             // `exit` runs the exit handlers of libraries, and waits forever if the main thread hangs in one
             // of them. Fall back to SIGKILL in that case.
             let killer = thread::Builder::new().name("killer".into()).spawn(|| {

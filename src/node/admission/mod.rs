@@ -43,7 +43,7 @@ use self::{
 use super::call::Call;
 use crate::{
     raft::types::Retained,
-    stages::{Buckets, Histogram},
+    telemetry::stages::{Buckets, Histogram},
 };
 
 /// Maximum number of large reads (ranges, pages of scans, hashes) that run at once.

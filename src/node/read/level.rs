@@ -12,7 +12,7 @@ use crate::{
         Inner,
         call::{Call, check_consistency},
     },
-    stages::Stage,
+    telemetry::stages::Stage,
 };
 
 impl Inner {

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     raft::wire::{self as pb, entry::Payload},
-    trace::TraceContext,
+    telemetry::trace::TraceContext,
 };
 
 impl From<&Entry> for pb::Entry {

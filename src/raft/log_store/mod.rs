@@ -40,7 +40,7 @@ use super::{
     spans::entry_span,
     types::{Entry, EntryPayload, RaftLogId, TypeConfig, Vote},
 };
-use crate::{
+use crate::telemetry::{
     stages::{Histogram, Stage, Stages},
     trace::Tracer,
 };

@@ -47,7 +47,7 @@ use super::{
     wire::{self as pb, peer_server},
 };
 use crate::{
-    trace,
+    telemetry::trace,
     transport::{self, Acceptor, Connections, Limits, Settings},
 };
 

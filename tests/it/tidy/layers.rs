@@ -3,17 +3,15 @@
 /// Each module, lowest layer first, and the modules that it may use.
 const ALLOWED: &[(&str, &[&str])] = &[
     ("backup", &[]),
-    ("trace", &[]),
-    ("config", &["backup", "trace"]),
+    ("telemetry", &[]),
+    ("config", &["backup", "telemetry"]),
     ("audit", &["config"]),
     ("discovery", &[]),
-    ("telemetry", &[]),
-    ("stages", &[]),
     ("watch", &[]),
     ("transport", &[]),
-    ("raft", &["transport", "config", "stages", "trace"]),
-    ("node", &["audit", "raft", "watch", "transport", "backup", "config", "discovery", "stages", "trace"]),
-    ("api", &["audit", "node", "watch", "transport", "config", "stages", "trace"]),
+    ("raft", &["transport", "config", "telemetry"]),
+    ("node", &["audit", "raft", "watch", "transport", "backup", "config", "discovery", "telemetry"]),
+    ("api", &["audit", "node", "watch", "transport", "config", "telemetry"]),
     ("server", &["api", "node", "transport", "config", "telemetry"]),
     ("testing", &["server", "node", "config"]),
     ("cli", &["testing", "server", "node", "backup", "config", "discovery", "telemetry"]),
@@ -91,8 +89,7 @@ fn a_forbidden_use_is_found_however_it_is_written() {
         check("src/raft/peer_clients.rs", plain),
         ["src/raft/peer_clients.rs: `raft` may not use `node`"]
     );
-    let group =
-        "use crate::{\n    config::{Config, MemberAddr},\n    api::kv,\n};\nuse crate::stages::Stage;";
+    let group = "use crate::{\n    config::{Config, MemberAddr},\n    api::kv,\n};\nuse crate::telemetry::stages::Stage;";
     assert_eq!(
         check("src/raft/peer_clients.rs", group),
         ["src/raft/peer_clients.rs: `raft` may not use `api`"]

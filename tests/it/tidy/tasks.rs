@@ -22,7 +22,7 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("src/server/handle.rs", "the server waits for the listener"),
     ("src/server/mod.rs", "the task only logs"),
     ("src/server/probes.rs", "the probes fail, and the process is restarted"),
-    ("src/telemetry/lossy.rs", "the thread calls nothing that panics"),
+    ("src/telemetry/logs/lossy.rs", "the thread calls nothing that panics"),
     ("src/testing/background.rs", "the caller waits for the task or the thread"),
     ("src/transport/connection.rs", "the client sees the end of the call"),
     ("src/transport/mod.rs", "the client sees the end of the connection"),

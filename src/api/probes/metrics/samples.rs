@@ -9,7 +9,7 @@ use prometheus_client::{
     registry::Unit,
 };
 
-use crate::stages::Buckets;
+use crate::telemetry::stages::Buckets;
 
 /// The names and values of the labels of one series.
 pub type Labels = Vec<(&'static str, String)>;

@@ -21,7 +21,7 @@ use serde::{
 
 use crate::{
     config::{Config, MemberAddr},
-    telemetry::{self, LogFormat},
+    telemetry::logs::{self, LogFormat},
 };
 
 /// Data directory if `--id` and `--member` are not given.
@@ -39,7 +39,7 @@ pub struct ServeArgs {
     #[arg(hide_possible_values = true)]
     pub log_format: LogFormat,
     /// Log level (off, error, warn, info, debug or trace), or filters such as quorate=debug,info.
-    #[arg(long, env = telemetry::FILTER_VARIABLE, default_value = "info", value_name = "LEVEL")]
+    #[arg(long, env = logs::FILTER_VARIABLE, default_value = "info", value_name = "LEVEL")]
     pub log_level: String,
     /// Threads that serve clients and peers and run Raft; disk writes have their own threads. A
     /// single thread has the lowest cost per call; more threads give higher throughput [default:
