@@ -45,7 +45,7 @@ mod write;
 
 use std::{
     future::Future,
-    sync::{Arc, Weak, atomic::AtomicU64},
+    sync::{Arc, Weak},
     time::Duration,
 };
 
@@ -57,7 +57,7 @@ use quorate_store::state::{Caller, ReadError, StateReader, View};
 use quorate_types::{
     CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, WriteAnswer,
 };
-use tokio::sync::{Mutex as AsyncMutex, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tracing::error;
 
@@ -77,7 +77,6 @@ pub use self::watches::{RevisionLimit, WatchOutputs};
 use self::{
     admission::Admission,
     applied::ApplyProgress,
-    auth::Tokens,
     backup::Backups,
     call::Call,
     data_dir::{bootstrap::Bootstrap, identity::DataDir},
@@ -145,20 +144,15 @@ struct Inner {
     peer_tls: Option<Arc<Acceptor>>,
     peer_connections: Arc<Connections>,
     members: Arc<Members>,
-    /// Held while a membership change is in progress.
-    changing: AsyncMutex<()>,
     state: StateReader,
     applied: ApplyProgress,
     read_index: ReadIndex,
     read_leases: Arc<ReadLeases>,
     admission: Admission,
-    tokens: Tokens,
     logins: Logins,
     audit_log: Option<Arc<AuditLog>>,
     /// Client lease deadlines, tracked while this member is the leader.
     deadlines: Arc<Deadlines>,
-    /// The proposals that a renewal must wait for.
-    unapplied: leases::unapplied::Unapplied,
     lock_calls: LockCalls,
     watches: Hub,
     backups: Backups,
@@ -174,9 +168,6 @@ struct Inner {
     stages: Arc<Stages>,
     measures: Measures,
     tracer: Tracer,
-    /// The highest commit index that this member has seen. It keeps the reported index from going backwards,
-    /// since a new leader may start with a lower one.
-    committed: AtomicU64,
 }
 
 /// A handle that does not keep a stopped member's files open.

@@ -6,10 +6,7 @@ use std::{
     io,
     net::IpAddr,
     os::unix::fs::FileTypeExt,
-    sync::{
-        Arc, OnceLock,
-        atomic::{AtomicU64, Ordering},
-    },
+    sync::{Arc, OnceLock, atomic::Ordering},
     time::Duration,
 };
 
@@ -20,17 +17,14 @@ use openraft::{
 };
 use quorate_client::env::{Env, blocking, is_simulated};
 use quorate_types::{ClusterId, Error, LogId, NodeId, mutant::Mutant};
-use tokio::{
-    sync::{Mutex as AsyncMutex, Notify},
-    time::sleep,
-};
+use tokio::{sync::Notify, time::sleep};
 use tracing::{info, warn};
 
 use super::{
     Inner, Node,
     admission::Admission,
     applied::{ApplyProgress, Publisher},
-    auth::{self, Tokens},
+    auth::{self},
     backup::Backups,
     data_dir::{
         bootstrap::Bootstrap,
@@ -276,10 +270,8 @@ impl Starting {
             defragmenter,
             health,
             vitals,
-            unapplied: Default::default(),
             admission: Admission::new(&self.config.limits),
             deadlines,
-            tokens: Tokens::default(),
             logins: Logins::default(),
             lock_calls: LockCalls::default(),
             watches,
@@ -288,7 +280,6 @@ impl Starting {
             stages,
             measures,
             tracer,
-            committed: AtomicU64::new(0),
             applied: ApplyProgress { progress, recovered_to, is_new },
             read_index: ReadIndex { by_quorum, by_lease, lease, staleness: StalenessBounds::default() },
             read_leases,
@@ -309,7 +300,6 @@ impl Starting {
             peer_tls: self.peer_tls,
             peer_connections: self.peer_connections,
             members,
-            changing: AsyncMutex::default(),
         });
         let failed = Arc::downgrade(&inner);
         inner.lifecycle.on_failure(move |reason| {

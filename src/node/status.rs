@@ -144,7 +144,11 @@ impl Node {
             header: node.header(String::new(), &view),
             role: node.role(),
             leader_id: node.leader_id(),
-            commit_index: node.committed.fetch_max(committed, Ordering::Relaxed).max(committed),
+            commit_index: node
+                .measures
+                .highest_commit_index
+                .fetch_max(committed, Ordering::Relaxed)
+                .max(committed),
             first_log_index: first,
             last_log_index: metrics.last_log_index.unwrap_or(0),
             snapshot_index: metrics.snapshot.map_or(0, |at| at.index()),

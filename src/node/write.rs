@@ -210,7 +210,7 @@ impl Inner {
         let began = Instant::now();
         let span = self.tracer.child("propose");
         let proposal = proposal.traced(span.context());
-        if let Some(tracked) = self.unapplied.track(&proposal.command().op) {
+        if let Some(tracked) = self.deadlines.unapplied.track(&proposal.command().op) {
             held = Some(Arc::new((tracked, held)));
         }
         let (responder, result) = Responder::new(held, space);

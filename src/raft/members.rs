@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use parking_lot::RwLock;
 use quorate_store::state::{self, Operation, Rules};
 use quorate_types::{Error, NodeId};
+use tokio::sync::{Mutex as AsyncMutex, MutexGuard};
 
 use super::{
     codec::{CodecError, decode_membership},
@@ -18,7 +19,10 @@ use super::{
 
 /// The members and their addresses. The state machine updates them.
 #[derive(Debug, Default)]
-pub struct Members(RwLock<Known>);
+pub struct Members {
+    known: RwLock<Known>,
+    changing: AsyncMutex<()>,
+}
 
 #[derive(Debug, Default)]
 struct Known {
@@ -52,28 +56,33 @@ pub enum MemberStatus {
 }
 
 impl Members {
+    /// Returns a guard to hold during a membership change, or `None` if another change is in progress.
+    pub fn begin_change(&self) -> Option<MutexGuard<'_, ()>> {
+        self.changing.try_lock().ok()
+    }
+
     /// Records the membership of an entry. Returns the highest id that was ever assigned.
     pub fn update(&self, membership: &Membership) -> NodeId {
-        self.0.write().update(membership, 0)
+        self.known.write().update(membership, 0)
     }
 
     /// Replaces the members with those in a stored state, such as a snapshot.
     pub fn replace(&self, stored: Option<state::Membership>) -> Result<(), CodecError> {
         let Some((_, encoded)) = stored else { return Ok(()) };
         let (membership, highest_id) = decode_membership(encoded)?;
-        self.0.write().update(&membership, highest_id);
+        self.known.write().update(&membership, highest_id);
         Ok(())
     }
 
     /// Uses the address that a member has announced, until the next membership is applied. Otherwise the
     /// leader might not reach enough members to commit the address change.
     pub fn use_announced(&self, id: NodeId, peer_addr: String) {
-        self.0.write().announced.insert(id, peer_addr);
+        self.known.write().announced.insert(id, peer_addr);
     }
 
     /// Returns the peer address of a member.
     pub fn peer_addr(&self, id: NodeId) -> Option<String> {
-        let known = self.0.read();
+        let known = self.known.read();
         known.announced.get(&id).or_else(|| Some(&known.peers.get(&id)?.peer_addr)).cloned()
     }
 
@@ -83,7 +92,7 @@ impl Members {
         if needed == 1 {
             return Ok(());
         }
-        let known = self.0.read();
+        let known = self.known.read();
         match known.peers.iter().find(|(_, peer)| peer.format < needed) {
             None => Ok(()),
             Some((id, _)) => Err(Error::ChangeRefused(format!(
@@ -95,7 +104,7 @@ impl Members {
 
     /// Returns the newest log format that all members are known to support.
     pub fn log_format(&self) -> u32 {
-        format::of_cluster(self.0.read().peers.values())
+        format::of_cluster(self.known.read().peers.values())
     }
 
     /// Returns the rules by which the next entry is applied, or `None` if this version does not know them.
@@ -105,17 +114,17 @@ impl Members {
 
     /// Returns the highest id that the cluster has ever assigned.
     pub fn highest_id(&self) -> NodeId {
-        self.0.read().highest_id
+        self.known.read().highest_id
     }
 
     /// Returns the ids of the current members.
     pub fn ids(&self) -> Vec<NodeId> {
-        self.0.read().peers.keys().copied().collect()
+        self.known.read().peers.keys().copied().collect()
     }
 
     /// Returns whether an id belongs to a current member, a removed member, or neither.
     pub fn status(&self, id: NodeId) -> MemberStatus {
-        let known = self.0.read();
+        let known = self.known.read();
         match known.peers.contains_key(&id) {
             true => MemberStatus::Member,
             false if id > known.highest_id => MemberStatus::Unknown,

@@ -22,6 +22,8 @@ pub struct Measures {
     pub leader_changes: AtomicU64,
     /// The admitted writes that the cluster did not commit in time, as far as this member knows.
     pub proposals_failed: AtomicU64,
+    /// Keeps the reported commit index from going backwards, since a new leader may start with a lower one.
+    pub highest_commit_index: AtomicU64,
 }
 
 /// A write whose outcome is awaited. If the caller gives up first, it counts as failed, as it does in etcd.

@@ -261,7 +261,7 @@ impl Inner {
             self.state.check(&call.caller, Need::RenewLease(lease))?;
             self.deadlines.renew(lease, confirmed.term, now)
         };
-        let must_wait = self.unapplied.affects(lease) || Mutant::RenewalAwaitsApply.is_on();
+        let must_wait = self.deadlines.unapplied.affects(lease) || Mutant::RenewalAwaitsApply.is_on();
         // Even a renewal that must wait extends the deadline first, so that the wait cannot end the lease.
         let mut renewed = renew();
         if must_wait || renewed.is_err() {

@@ -36,7 +36,10 @@ use self::{
     attempts::{Account, Attempt, Attempts},
     password::{PASSWORD_BYTES_MAX, check_password},
 };
-use super::admission::{QueueLoad, Queued, Turns};
+use super::{
+    admission::{QueueLoad, Queued, Turns},
+    auth::Tokens,
+};
 
 /// The maximum number of hashes that run at once. A member gives them at most a quarter of its processors, but at
 /// least one.
@@ -70,6 +73,8 @@ impl Queued for Lane {
 
 /// The logins on one member.
 pub struct Logins {
+    /// The tokens from logins on any member that clients have presented here.
+    pub(super) tokens: Tokens,
     /// The key of the digests. It is random and never stored, so the time that a lookup takes reveals nothing.
     key: hmac::Key,
     recent: Mutex<Recent>,
@@ -100,6 +105,7 @@ impl Default for Logins {
     fn default() -> Logins {
         let processors = available_parallelism().map_or(1, usize::from);
         Logins {
+            tokens: Tokens::default(),
             key: hmac::Key::new(hmac::HMAC_SHA256, &rand::random::<Digest>()),
             recent: Mutex::default(),
             turns: Turns::new((processors / 4).clamp(1, HASHES_MAX)),

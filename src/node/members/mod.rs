@@ -115,7 +115,7 @@ impl Inner {
     ) -> Result<ChangedMembers, Error> {
         self.check_is_leader()?;
         self.require_root(call).await?;
-        let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
+        let _changing = self.members.begin_change().ok_or_else(in_progress)?;
         let plan = self.current(|current| current.plan(change))?;
         if let MemberChange::Lead(to) = change {
             return self.hand_over_to(*to, call).await;
@@ -175,7 +175,7 @@ impl Inner {
             Leader::Unknown => return redirect(String::new()),
         }
         let member = NewMember { peer_addr, client_addr, is_replica, replaces };
-        let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
+        let _changing = self.members.begin_change().ok_or_else(in_progress)?;
         let plan = self.current(|current| match member_id {
             0 => current.join(&member, key, format),
             id => current.announce(id, [&member.peer_addr, &member.client_addr]),

@@ -61,7 +61,7 @@ impl Inner {
         let stored = self.applied_membership()?;
         let (membership, call) = (stored.membership(), self.begin_internal(STEP_TIMEOUT));
         if membership.get_joint_config().len() > 1 {
-            let _changing = self.changing.try_lock().map_err(|_| in_progress())?;
+            let _changing = self.members.begin_change().ok_or_else(in_progress)?;
             return self.execute_plan(completion(&stored), &call).await.map(drop);
         }
         // A member that is elected during its own demotion completes the demotion, and openraft lets it remain

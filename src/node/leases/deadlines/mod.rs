@@ -20,6 +20,7 @@ use quorate_types::{Error, LeaseId};
 use tokio::sync::Notify;
 
 use self::{clock::ServiceClock, progress::Progress};
+use super::unapplied::Unapplied;
 
 /// How much of the time since the last recorded reading of the lease clock a new leader counts. It covers an
 /// election. A longer outage is not counted, because no client could renew its lease during it.
@@ -30,6 +31,8 @@ const UNRECORDED_MAX: Duration = Duration::from_secs(1);
 #[derive(Default)]
 pub struct Deadlines {
     pub clock: ServiceClock,
+    /// The proposals that a renewal must wait for.
+    pub unapplied: Unapplied,
     table: Mutex<Option<Table>>,
     /// The changes that were committed while the table is being built. Locked before `table`.
     backlog: Mutex<Option<Vec<(LeaseChange, Moment)>>>,
