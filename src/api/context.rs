@@ -26,7 +26,7 @@ use super::{Messages, Reply, deadline};
 use crate::{
     audit::AuditedCall,
     config::Config,
-    node::{Origin, TokenInUse, login::Source},
+    node::{Origin, TokenInUse, login::LoginOrigin},
     telemetry::trace,
     transport::CallMemory,
 };
@@ -121,9 +121,9 @@ impl RpcContext {
     }
 
     /// Returns where the call comes from, for the limits on logins.
-    pub(super) fn source(&self) -> Source {
+    pub(super) fn source(&self) -> LoginOrigin {
         let connection = self.memory.connection();
-        Source { address: connection.address, connection: connection.id }
+        LoginOrigin { address: connection.address, connection: connection.id }
     }
 
     pub(super) fn audited(&self) -> Option<&Arc<AuditedCall>> {

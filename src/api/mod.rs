@@ -11,6 +11,7 @@ mod access;
 pub mod context;
 mod deadline;
 pub mod etcd;
+mod fast_path;
 mod large;
 mod metadata;
 mod native;
@@ -19,7 +20,6 @@ mod refusal;
 pub mod request;
 mod rest;
 mod services;
-mod small;
 #[cfg(test)]
 mod tests;
 
@@ -46,7 +46,7 @@ use quorate_types::Limits;
 use tonic::{Status, service::Routes};
 use tonic_reflection::server::Builder as Reflection;
 
-use self::{context::RpcContext, small::Shortcut};
+use self::{context::RpcContext, fast_path::FastPath};
 pub use self::{
     probes::{
         calls::Calls, health::Health, metrics::ClientPort, pages::Pages, port::ProbePages, registry::Metrics,
@@ -122,7 +122,7 @@ pub async fn services(node: &Node, port: ClientPort) -> (Pages<RequestService<Se
     let others = etcd.add_to(others);
     let kv = KvServer::new(handlers.clone()).max_decoding_message_size(message_bytes_max(node.limits()));
     let (kv, etcd_kv) =
-        (Shortcut::new(kv, handlers, bytes_max), Shortcut::new(etcd.kv(), etcd.clone(), bytes_max));
+        (FastPath::new(kv, handlers, bytes_max), FastPath::new(etcd.kv(), etcd.clone(), bytes_max));
     let others = add_reflection(others, bytes_max).prepare();
     let services = Services { kv, etcd: etcd.clone(), etcd_kv, others };
     let grpc = RequestService::new(node.config(), services).counting(port.calls.clone()).guarded_by(node);

@@ -15,7 +15,7 @@ use tower::Service;
 
 use super::{
     Handlers, etcd,
-    small::{Answering, Shortcut},
+    fast_path::{Answering, FastPath},
 };
 
 /// The path prefix of the native service for keys.
@@ -27,9 +27,9 @@ const KV_PATH: &str = "/quorate.v1.Kv/";
 /// futures and bodies would make a call about 5 % more expensive.
 #[derive(Clone)]
 pub struct Services {
-    pub(super) kv: Shortcut<KvServer<Handlers>, Handlers>,
+    pub(super) kv: FastPath<KvServer<Handlers>, Handlers>,
     pub(super) etcd: etcd::Etcd,
-    pub(super) etcd_kv: Shortcut<etcd::KvService, etcd::Etcd>,
+    pub(super) etcd_kv: FastPath<etcd::KvService, etcd::Etcd>,
     pub(super) others: Routes,
 }
 

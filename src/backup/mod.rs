@@ -1,7 +1,7 @@
 //! Reads and writes backup files.
 //!
 //! A [`Location`] is a local path (`local`) or the URL of an object store (`object`). `save` writes a backup
-//! to a [`Sink`], and a [`Source`] reads one. A file or an object appears under its name only once it is
+//! to a [`Sink`], and a [`BackupReader`] reads one. A file or an object appears under its name only once it is
 //! complete.
 
 mod error;
@@ -20,6 +20,6 @@ pub use self::{
     location::{Location, StorageError},
     save::save,
     sink::Sink,
-    source::Source,
+    source::BackupReader,
     unpack::unpack,
 };

@@ -19,7 +19,7 @@ const STANDARD_INPUT: &str = "-";
 /// name: a file stays readable, and an object that has changed gives an error.
 ///
 /// All methods block, so call them on a blocking thread ([`quorate_client::env::blocking`]).
-pub struct Source {
+pub struct BackupReader {
     kind: Kind,
     location: Location,
 }
@@ -30,8 +30,8 @@ enum Kind {
     Object(Download, PartReader),
 }
 
-impl Source {
-    pub fn open(location: &Location) -> Result<Source, StorageError> {
+impl BackupReader {
+    pub fn open(location: &Location) -> Result<BackupReader, StorageError> {
         let kind = match &location.place {
             Place::Local(_) if location.shown == STANDARD_INPUT => standard_input().map(Kind::File),
             Place::Local(path) => open_file(path).map(Kind::File),
@@ -39,11 +39,14 @@ impl Source {
                 .block_on(Download::of(object.clone()))
                 .map(|download| Kind::Object(download.clone(), reader(download))),
         };
-        Ok(Source { kind: kind.map_err(|why| location.error("read", why))?, location: location.clone() })
+        Ok(BackupReader {
+            kind: kind.map_err(|why| location.error("read", why))?,
+            location: location.clone(),
+        })
     }
 
-    /// Makes [`Source::rewind`] possible. A pipe is copied to a private file without a name.
-    pub fn rewindable(mut self) -> Result<Source, StorageError> {
+    /// Makes [`BackupReader::rewind`] possible. A pipe is copied to a private file without a name.
+    pub fn rewindable(mut self) -> Result<BackupReader, StorageError> {
         if let Kind::File(file) = &mut self.kind
             && !matches!(file.stream_position(), Ok(0))
         {
@@ -62,7 +65,7 @@ impl Source {
     }
 }
 
-impl Read for Source {
+impl Read for BackupReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         match &mut self.kind {
             Kind::File(file) => file.read(buffer),

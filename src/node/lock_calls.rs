@@ -157,18 +157,18 @@ impl Drop for RunningCall {
 
 /// Withdraws the claims that no call needs. Runs until the member stops.
 pub async fn withdraw_unneeded(node: Arc<Inner>) -> Infallible {
-    let (mut leading, mut searched) = ((None, Instant::now()), Instant::now());
+    let (mut led_term, mut led_since, mut searched) = (None, Instant::now(), Instant::now());
     loop {
         let _ = timeout(POLL_INTERVAL, node.lock_calls.has_failed.notified()).await;
         let term = node.leading_term();
-        if term != leading.0 {
-            leading = (term, Instant::now());
+        if term != led_term {
+            (led_term, led_since) = (term, Instant::now());
         }
         let mut failed = mem::take(&mut *node.lock_calls.failed.lock());
         // Searching the state takes longer, so a stream of failed calls does not trigger it each time.
         if searched.elapsed() >= POLL_INTERVAL {
             searched = Instant::now();
-            failed.extend(node.orphaned_calls(term.map(|_| leading.1.elapsed())));
+            failed.extend(node.orphaned_calls(term.map(|_| led_since.elapsed())));
         }
         for (index, calls) in failed.chunks(WITHDRAWALS_MAX).enumerate() {
             if let Err(error) = node.withdraw(calls.to_vec()).await {

@@ -76,7 +76,7 @@ use crate::{
     telemetry::{
         measures::Measures,
         stages::Stages,
-        trace::{self, Source, Tracer},
+        trace::{self, TracedMember, Tracer},
     },
     transport::{Acceptor, Connections},
     watch::Hub,
@@ -375,7 +375,7 @@ impl Starting {
             return Tracer::default();
         }
         let (tracer, ended) = Tracer::new(self.config.otlp_sample_rate);
-        let source = Source { cluster_id, member_id: self.config.id };
+        let source = TracedMember { cluster_id, member_id: self.config.id };
         match ended.export(&self.config.otlp_endpoint, source, self.lifecycle.stopping()) {
             Ok(exporting) => {
                 self.lifecycle.spawn_last("traces", exporting.map(|()| Some("it stopped".to_owned())));

@@ -12,7 +12,7 @@ use quorate_types::Error;
 
 use super::{
     failed,
-    network::{Cable, MemberNet},
+    network::{Link, MemberNet},
     port::Port,
 };
 use crate::{
@@ -22,21 +22,21 @@ use crate::{
 };
 
 /// What a member keeps across restarts.
-pub(super) struct Seat {
+pub(super) struct MemberSetup {
     /// Its `data_dir` holds one directory for each run of the member.
     config: Config,
     net: Arc<MemberNet>,
     client_port: Port,
-    pub cable: Arc<Cable>,
+    pub link: Arc<Link>,
 }
 
-impl Seat {
+impl MemberSetup {
     /// Reserves the ports of `size` members, and configures them to keep their data under `dir`.
     pub fn arrange(
         size: usize,
         dir: &Path,
         mut configure: impl FnMut(&mut Config),
-    ) -> Result<Vec<Seat>, Error> {
+    ) -> Result<Vec<MemberSetup>, Error> {
         let ports = (0..size).map(|_| Ok((Port::reserve()?, Port::reserve()?)));
         let ports: Vec<_> = ports.collect::<io::Result<_>>().map_err(failed("reserve a port"))?;
         let addrs = |(peer, client): &(Port, Port)| MemberAddr {
@@ -44,19 +44,19 @@ impl Seat {
             client: client.address.to_string(),
         };
         let members: BTreeMap<_, _> = (1..).zip(ports.iter().map(addrs)).collect();
-        let cables: BTreeMap<_, Arc<Cable>> =
+        let links: BTreeMap<_, Arc<Link>> =
             members.values().map(|addr| (addr.peer.clone(), Arc::default())).collect();
-        let seat = |(id, (peer_port, client_port)): (u64, (Port, Port))| {
+        let setup = |(id, (peer_port, client_port)): (u64, (Port, Port))| {
             let data_dir = dir.join(format!("member-{id}"));
             let given = Config { id, data_dir, members: members.clone(), ..Config::default() };
             let mut config = given.clone();
             configure(&mut config);
             check_placement(&given, &config)?;
-            let cable = cables[&members[&id].peer].clone();
-            let net = Arc::new(MemberNet { peer_port, own: cable.clone(), all: cables.clone() });
-            Ok(Seat { config, net, client_port, cable })
+            let link = links[&members[&id].peer].clone();
+            let net = Arc::new(MemberNet { peer_port, own: link.clone(), all: links.clone() });
+            Ok(MemberSetup { config, net, client_port, link })
         };
-        (1..).zip(ports).map(seat).collect()
+        (1..).zip(ports).map(setup).collect()
     }
 
     fn data_dir(&self, run: u32) -> PathBuf {
@@ -80,7 +80,7 @@ fn check_placement(given: &Config, changed: &Config) -> Result<(), Error> {
 
 /// One run of a member, from a start to the next one.
 pub(super) struct Member {
-    pub seat: Arc<Seat>,
+    pub setup: Arc<MemberSetup>,
     /// Counts the starts.
     run: u32,
     pub node: Node,
@@ -89,25 +89,25 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub async fn start(seat: Arc<Seat>, run: u32) -> Result<Member, Error> {
-        let config = Config { data_dir: seat.data_dir(run), ..seat.config.clone() };
-        let node = Node::start_on(Arc::new(Disks), Env::real().with_net(seat.net.clone()), config).await?;
-        let listener = seat.client_port.listen().map_err(failed("listen for clients"))?;
+    pub async fn start(setup: Arc<MemberSetup>, run: u32) -> Result<Member, Error> {
+        let config = Config { data_dir: setup.data_dir(run), ..setup.config.clone() };
+        let node = Node::start_on(Arc::new(Disks), Env::real().with_net(setup.net.clone()), config).await?;
+        let listener = setup.client_port.listen().map_err(failed("listen for clients"))?;
         let server = node.serve_on(listener).map_err(|error| Error::Invalid(error.to_string()))?;
-        Ok(Member { seat, run, node, server: Some(server) })
+        Ok(Member { setup, run, node, server: Some(server) })
     }
 
     /// Starts the next run of a stopped member. It runs on a copy of the data, because the test may have kept a
     /// handle to the stopped node, and every handle keeps the files locked.
     pub fn start_again(&self) -> impl Future<Output = Result<Member, Error>> + use<> {
-        let (seat, run) = (self.seat.clone(), self.run + 1);
-        let (from, to) = (seat.data_dir(self.run), seat.data_dir(run));
+        let (setup, run) = (self.setup.clone(), self.run + 1);
+        let (from, to) = (setup.data_dir(self.run), setup.data_dir(run));
         async move {
             let copied = blocking(move || copy_dir(&from, &to)).await.map_err(io::Error::other);
             copied.flatten().map_err(failed("copy a member's data"))?;
-            let member = Member::start(seat, run).await?;
+            let member = Member::start(setup, run).await?;
             // What is left is removed with the cluster.
-            let _ = fs::remove_dir_all(member.seat.data_dir(run - 1));
+            let _ = fs::remove_dir_all(member.setup.data_dir(run - 1));
             Ok(member)
         }
     }

@@ -27,7 +27,7 @@ use tokio::time::{sleep, timeout};
 
 use self::{
     background::Background,
-    member::{Member, Seat},
+    member::{Member, MemberSetup},
 };
 use crate::{config::Config, node::Node};
 
@@ -104,10 +104,10 @@ impl Cluster {
         let dir =
             tempfile::Builder::new().prefix("quorate-").tempdir().map_err(failed("create a directory"))?;
         let background = Background::start().map_err(failed("start a runtime"))?;
-        let seats = Seat::arrange(size, dir.path(), configure)?;
+        let setups = MemberSetup::arrange(size, dir.path(), configure)?;
         let mut cluster = Cluster { background, members: BTreeMap::new(), _dir: dir };
         // The members of a new cluster wait for each other, so they must start concurrently.
-        let starting = try_join_all(seats.into_iter().map(|seat| Member::start(Arc::new(seat), 1)));
+        let starting = try_join_all(setups.into_iter().map(|setup| Member::start(Arc::new(setup), 1)));
         for member in cluster.background.run(patiently("the members to start", starting)).await? {
             member.node.ready().timeout(PATIENCE).await?;
             cluster.members.insert(member.node.id(), member);
@@ -230,12 +230,12 @@ impl Cluster {
     /// Cuts a member off from the other members until [`heal`](Self::heal), even across a restart. Clients still
     /// reach it.
     pub fn isolate(&self, id: NodeId) {
-        self.member(id).seat.cable.unplug();
+        self.member(id).setup.link.disconnect();
     }
 
     /// Lets an isolated member reach the others again.
     pub fn heal(&self, id: NodeId) {
-        self.member(id).seat.cable.plug_in();
+        self.member(id).setup.link.reconnect();
     }
 
     fn member(&self, id: NodeId) -> &Member {

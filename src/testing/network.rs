@@ -1,4 +1,4 @@
-//! The network between the members of a test cluster: TCP, with a cable for each member that a test can unplug.
+//! The network between the members of a test cluster: TCP, with a link for each member that a test can disconnect.
 //!
 //! Every connection between members is opened by one of them, so it is enough to break connections on the side
 //! that dials.
@@ -25,20 +25,20 @@ use super::port::Port;
 
 /// Connects one member to the others.
 #[derive(Default)]
-pub(super) struct Cable {
-    /// Cancelled while the cable is unplugged. Connections keep the token that they began with.
-    unplugged: Mutex<CancellationToken>,
+pub(super) struct Link {
+    /// Cancelled while the link is disconnected. Connections keep the token that they began with.
+    disconnected: Mutex<CancellationToken>,
 }
 
-impl Cable {
-    pub fn unplug(&self) {
-        self.unplugged.lock().cancel();
+impl Link {
+    pub fn disconnect(&self) {
+        self.disconnected.lock().cancel();
     }
 
-    pub fn plug_in(&self) {
-        let mut unplugged = self.unplugged.lock();
-        if unplugged.is_cancelled() {
-            *unplugged = CancellationToken::new();
+    pub fn reconnect(&self) {
+        let mut disconnected = self.disconnected.lock();
+        if disconnected.is_cancelled() {
+            *disconnected = CancellationToken::new();
         }
     }
 }
@@ -46,20 +46,20 @@ impl Cable {
 /// The network as one member sees it.
 pub(super) struct MemberNet {
     pub peer_port: Port,
-    pub own: Arc<Cable>,
-    /// The cables of all members, by their peer addresses.
-    pub all: BTreeMap<String, Arc<Cable>>,
+    pub own: Arc<Link>,
+    /// The links of all members, by their peer addresses.
+    pub all: BTreeMap<String, Arc<Link>>,
 }
 
 impl Net for MemberNet {
     fn dial(&self, addr: String) -> BoxFuture<'static, io::Result<BoxIo>> {
-        let cables = [&self.own].into_iter().chain(self.all.get(&addr));
-        let unplugged: Vec<_> = cables.map(|cable| cable.unplugged.lock().clone()).collect();
+        let links = [&self.own].into_iter().chain(self.all.get(&addr));
+        let disconnected: Vec<_> = links.map(|link| link.disconnected.lock().clone()).collect();
         Box::pin(async move {
-            if unplugged.iter().any(CancellationToken::is_cancelled) {
+            if disconnected.iter().any(CancellationToken::is_cancelled) {
                 return Err(isolated());
             }
-            Ok(BoxIo::new(Connection::new(Tcp.dial(addr).await?, unplugged)))
+            Ok(BoxIo::new(Connection::new(Tcp.dial(addr).await?, disconnected)))
         })
     }
 
@@ -72,22 +72,22 @@ impl Net for MemberNet {
     }
 }
 
-/// A connection that breaks when one of its cables is unplugged.
+/// A connection that breaks when one of its links is disconnected.
 struct Connection {
     io: BoxIo,
-    unplugged: Vec<CancellationToken>,
+    disconnected: Vec<CancellationToken>,
     /// Wakes the reader when the connection breaks.
     broken: BoxFuture<'static, ()>,
 }
 
 impl Connection {
-    fn new(io: BoxIo, unplugged: Vec<CancellationToken>) -> Connection {
-        let each = unplugged.iter().map(|token| Box::pin(token.clone().cancelled_owned()));
-        Connection { io, broken: select_all(each).map(drop).boxed(), unplugged }
+    fn new(io: BoxIo, disconnected: Vec<CancellationToken>) -> Connection {
+        let each = disconnected.iter().map(|token| Box::pin(token.clone().cancelled_owned()));
+        Connection { io, broken: select_all(each).map(drop).boxed(), disconnected }
     }
 
     fn intact(&mut self) -> io::Result<Pin<&mut BoxIo>> {
-        match self.unplugged.iter().any(CancellationToken::is_cancelled) {
+        match self.disconnected.iter().any(CancellationToken::is_cancelled) {
             true => Err(isolated()),
             false => Ok(Pin::new(&mut self.io)),
         }

@@ -2,7 +2,6 @@
 //! are in that crate.
 #![allow(clippy::unwrap_used)]
 
-mod alike;
 mod api;
 mod auth;
 mod bad_input;
@@ -12,6 +11,7 @@ mod etcd;
 mod large;
 mod library;
 mod manual;
+mod node_and_client;
 mod process;
 mod raft;
 mod recipes;

@@ -14,7 +14,7 @@ pub type Position = (u64, u64);
 
 /// Where a lease comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Source {
+pub enum LeaseOrigin {
     /// A quorum has acknowledged this member as its leader.
     Quorum,
     /// The leader has granted the rest of its own lease.
@@ -66,22 +66,22 @@ impl Leases {
     }
 
     /// Begins to ask for a lease. Its duration counts from now.
-    pub fn ask(&mut self, source: Source) {
+    pub fn ask(&mut self, source: LeaseOrigin) {
         self.asked[source as usize] = Some(0);
     }
 
     /// The age of the open request to `source`.
-    pub fn asked(&self, source: Source) -> Option<u64> {
+    pub fn asked(&self, source: LeaseOrigin) -> Option<u64> {
         self.asked[source as usize]
     }
 
     /// Ignores the answer to the open request to `source`.
-    pub fn cancel(&mut self, source: Source) {
+    pub fn cancel(&mut self, source: LeaseOrigin) {
         self.asked[source as usize] = None;
     }
 
     /// Takes the answer to a request, unless the request was cancelled.
-    pub fn obtain(&mut self, source: Source, lease: Lease) {
+    pub fn obtain(&mut self, source: LeaseOrigin, lease: Lease) {
         if let Some(age) = self.asked[source as usize].take() {
             let duration = lease.duration.saturating_sub(age);
             self.held = (duration > 0).then_some(Lease { duration, ..lease });
@@ -97,8 +97,8 @@ impl Leases {
     /// membership, before it hands over leadership, and when its leader recalls the grant.
     pub fn void(&mut self) {
         self.release();
-        self.cancel(Source::Quorum);
-        self.cancel(Source::Leader);
+        self.cancel(LeaseOrigin::Quorum);
+        self.cancel(LeaseOrigin::Leader);
     }
 
     /// Notes that the member is about to announce a commit as the leader, or to acknowledge entries as a

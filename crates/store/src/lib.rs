@@ -10,9 +10,9 @@
 
 pub mod atomic_file;
 pub mod log;
-mod newer;
+mod newer_format;
 mod sled_lock;
 pub mod state;
 pub mod storage;
 
-pub use self::newer::NewerFormat;
+pub use self::newer_format::NewerFormat;

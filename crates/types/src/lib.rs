@@ -22,7 +22,7 @@ mod member;
 #[doc(hidden)]
 pub mod mutant;
 mod read;
-mod same;
+mod same_fields;
 mod watch;
 
 pub use self::alarm::Alarm;

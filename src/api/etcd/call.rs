@@ -36,7 +36,7 @@ pub const FENCING_TOKEN: &str = "quorate-fencing-token";
 
 /// A call from an etcd client.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub struct EtcdCall {
     pub context: RpcContext,
     consistency: Option<Consistency>,
     session: Option<SessionSeq>,
@@ -47,15 +47,15 @@ pub struct Call {
     guards: Vec<Guard>,
 }
 
-impl Call {
+impl EtcdCall {
     /// Splits a request into the call and its message. Fails if the metadata is invalid.
-    pub fn begin<T>(request: Request<T>) -> Result<(Call, T), Status> {
+    pub fn begin<T>(request: Request<T>) -> Result<(EtcdCall, T), Status> {
         let requested = CallMetadata::parse(request.metadata());
         let needs_leader = gate::needs_leader(request.metadata().as_ref());
         let (context, message) = RpcContext::split(request)?;
         match requested {
             Ok(CallMetadata { consistency, session, opens_session, guards }) => {
-                Ok((Call { context, consistency, session, opens_session, needs_leader, guards }, message))
+                Ok((EtcdCall { context, consistency, session, opens_session, needs_leader, guards }, message))
             }
             Err(why) => Err(status(&context, Error::Invalid(why).into())),
         }
@@ -80,8 +80,8 @@ impl Call {
 
     /// Returns a copy of this call without its session. A sequence number covers only one write, so a handler
     /// that writes twice uses the copy for its second write.
-    pub fn without_session(&self) -> Call {
-        Call { session: None, ..self.clone() }
+    pub fn without_session(&self) -> EtcdCall {
+        EtcdCall { session: None, ..self.clone() }
     }
 
     /// Awaits `work` that depends on other clients. Only the client's own deadline limits the wait.

@@ -10,13 +10,13 @@ use tonic::Request;
 use super::{
     super::Reply,
     Etcd,
-    call::Call,
+    call::EtcdCall,
     error::{EtcdError, LEARNER_NOT_READY, MEMBER_NOT_FOUND, URLS_INVALID, URLS_TAKEN},
     pb,
 };
 
 impl Etcd {
-    async fn members(&self, is_linearizable: bool, call: &Call) -> Result<Vec<pb::Member>, EtcdError> {
+    async fn members(&self, is_linearizable: bool, call: &EtcdCall) -> Result<Vec<pb::Member>, EtcdError> {
         if is_linearizable {
             self.catch_up(call, call.options()?).await?;
         }
@@ -44,7 +44,7 @@ impl Etcd {
     }
 
     /// Makes a membership change, and returns all members.
-    async fn change(&self, change: MemberChange, call: &Call) -> Result<Changed, EtcdError> {
+    async fn change(&self, change: MemberChange, call: &EtcdCall) -> Result<Changed, EtcdError> {
         let changed = self.node(call).change_members(change, false, call.options()?).await?;
         // The revision is 0, as in etcd: membership is not part of the key-value store.
         let header = Some(pb::ResponseHeader { revision: 0, ..self.header() });
@@ -69,14 +69,14 @@ impl Etcd {
     }
 
     /// Adds a member at its first URL.
-    async fn add(&self, request: pb::MemberAddRequest, call: &Call) -> Result<Changed, EtcdError> {
+    async fn add(&self, request: pb::MemberAddRequest, call: &EtcdCall) -> Result<Changed, EtcdError> {
         let peer_addr = self.addresses(0, &request.peer_ur_ls)?.swap_remove(0);
         let member = NewMember { peer_addr, is_replica: request.is_learner, ..NewMember::default() };
         self.change(MemberChange::Add(member), call).await
     }
 
     /// Moves a member to the first URL that the leader accepts, unless its present address is among them.
-    async fn update(&self, request: pb::MemberUpdateRequest, call: &Call) -> Result<Changed, EtcdError> {
+    async fn update(&self, request: pb::MemberUpdateRequest, call: &EtcdCall) -> Result<Changed, EtcdError> {
         let id = self.member_id(request.id);
         let known = self.node.members().into_iter().find(|member| member.id == id).ok_or(MEMBER_NOT_FOUND)?;
         let mut addresses = self.addresses(id, &request.peer_ur_ls)?;
@@ -94,7 +94,7 @@ impl Etcd {
         Err(refusal)
     }
 
-    async fn promote(&self, id: u64, call: &Call) -> Result<Changed, EtcdError> {
+    async fn promote(&self, id: u64, call: &EtcdCall) -> Result<Changed, EtcdError> {
         let promoted = self.change(MemberChange::Promote(self.member_id(id)), call).await;
         promoted.map_err(|error| match error.cause.as_deref() {
             Some(Error::ChangeRefused(_)) => LEARNER_NOT_READY,
@@ -114,14 +114,14 @@ struct Changed {
 #[tonic::async_trait]
 impl pb::cluster_server::Cluster for Etcd {
     async fn member_list(&self, request: Request<pb::MemberListRequest>) -> Reply<pb::MemberListResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         let members = self.members(request.linearizable, &call).await;
         let header = Some(pb::ResponseHeader { revision: 0, ..self.header() });
         call.reply(members.map(|members| pb::MemberListResponse { header, members }))
     }
 
     async fn member_add(&self, request: Request<pb::MemberAddRequest>) -> Reply<pb::MemberAddResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         let added = self.add(request, &call).await;
         call.reply(added.map(|Changed { header, id, members }| {
             let member = members.iter().find(|member| member.id == id).cloned();
@@ -133,7 +133,7 @@ impl pb::cluster_server::Cluster for Etcd {
         &self,
         request: Request<pb::MemberRemoveRequest>,
     ) -> Reply<pb::MemberRemoveResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         let removed = self.change(MemberChange::Remove(self.member_id(request.id)), &call).await;
         call.reply(
             removed.map(|Changed { header, members, .. }| pb::MemberRemoveResponse { header, members }),
@@ -144,7 +144,7 @@ impl pb::cluster_server::Cluster for Etcd {
         &self,
         request: Request<pb::MemberUpdateRequest>,
     ) -> Reply<pb::MemberUpdateResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         let updated = self.update(request, &call).await;
         call.reply(
             updated.map(|Changed { header, members, .. }| pb::MemberUpdateResponse { header, members }),
@@ -155,7 +155,7 @@ impl pb::cluster_server::Cluster for Etcd {
         &self,
         request: Request<pb::MemberPromoteRequest>,
     ) -> Reply<pb::MemberPromoteResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         let promoted = self.promote(request.id, &call).await;
         call.reply(
             promoted.map(|Changed { header, members, .. }| pb::MemberPromoteResponse { header, members }),

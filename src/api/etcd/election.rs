@@ -14,7 +14,7 @@ use tonic::{Request, Response};
 use super::{
     super::{Messages, Reply},
     Etcd,
-    call::{Call, FENCING_TOKEN},
+    call::{EtcdCall, FENCING_TOKEN},
     error::{ELECTION_LOST, ELECTION_WITHOUT_LEADER, EtcdError, LEADER_MISSING},
     header,
     queue::{self, Entry},
@@ -31,7 +31,7 @@ impl Etcd {
     async fn run_campaign(
         &self,
         request: CampaignRequest,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<Response<CampaignResponse>, EtcdError> {
         let CampaignRequest { name, lease, value } = request;
         let (node, options) = (self.node(call), call.write_options()?);
@@ -49,7 +49,12 @@ impl Etcd {
         Ok(response)
     }
 
-    async fn set_value(&self, leader: &LeaderKey, value: Bytes, call: &Call) -> Result<Header, EtcdError> {
+    async fn set_value(
+        &self,
+        leader: &LeaderKey,
+        value: Bytes,
+        call: &EtcdCall,
+    ) -> Result<Header, EtcdError> {
         let put = Put { key: leader.key.clone(), value, lease: lease_of(leader), prev_kv: false };
         let answer = self.if_leader(leader, Op::Put(put), call).await?;
         if answer.result.succeeded { Ok(answer.header) } else { Err(ELECTION_LOST) }
@@ -60,20 +65,20 @@ impl Etcd {
         &self,
         leader: &LeaderKey,
         op: Op,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<WriteAnswer<TxnResult>, Error> {
         let compares = vec![queue::is_entry(leader.key.clone(), leader.rev as u64)];
         let txn = Txn { compares, then_ops: vec![op], else_ops: Vec::new() };
         self.node(call).txn_with(txn, call.write_options()?).await
     }
 
-    async fn resign(&self, request: ResignRequest, call: &Call) -> Result<ResignResponse, EtcdError> {
+    async fn resign(&self, request: ResignRequest, call: &EtcdCall) -> Result<ResignResponse, EtcdError> {
         let leader = request.leader.ok_or(LEADER_MISSING)?;
         let answer = self.if_leader(&leader, Op::delete(leader.key.clone()), call).await?;
         Ok(ResignResponse { header: Some(header(&answer.header)) })
     }
 
-    async fn leader(&self, name: &[u8], call: &Call) -> Result<LeaderResponse, EtcdError> {
+    async fn leader(&self, name: &[u8], call: &EtcdCall) -> Result<LeaderResponse, EtcdError> {
         let found = queue::first(&self.node(call), &queue::keys(name), call.options()?).await?;
         let (at, leader) = (found.0, found.1.ok_or(ELECTION_WITHOUT_LEADER)?);
         Ok(leader_response(at, leader))
@@ -151,24 +156,24 @@ impl v3electionpb::election_server::Election for Etcd {
     type ObserveStream = Messages<LeaderResponse>;
 
     async fn campaign(&self, request: Request<CampaignRequest>) -> Reply<CampaignResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.respond(self.run_campaign(request, &call).await.map_err(EtcdError::unknown))
     }
 
     async fn proclaim(&self, request: Request<ProclaimRequest>) -> Reply<ProclaimResponse> {
-        let (call, ProclaimRequest { leader, value }) = Call::begin(request)?;
+        let (call, ProclaimRequest { leader, value }) = EtcdCall::begin(request)?;
         let Some(leader) = leader else { return Err(call.status(LEADER_MISSING)) };
         let proclaimed = self.set_value(&leader, value, &call).await.map_err(EtcdError::unknown);
         call.reply(proclaimed.map(|at| ProclaimResponse { header: Some(header(&at)) }))
     }
 
     async fn leader(&self, request: Request<LeaderRequest>) -> Reply<LeaderResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.leader(&request.name, &call).await.map_err(EtcdError::unknown))
     }
 
     async fn observe(&self, request: Request<LeaderRequest>) -> Reply<Self::ObserveStream> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         let (node, keys) = (self.node(&call), queue::keys(&request.name));
         let observer = Observer { node, keys, changes: None, has_leader: false, values: VecDeque::new() };
         let leaders = stream::try_unfold(observer, |mut observer| async {
@@ -180,7 +185,7 @@ impl v3electionpb::election_server::Election for Etcd {
     }
 
     async fn resign(&self, request: Request<ResignRequest>) -> Reply<ResignResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.resign(request, &call).await.map_err(EtcdError::unknown))
     }
 }

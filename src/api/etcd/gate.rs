@@ -16,7 +16,7 @@ use tonic::Status;
 use super::{
     super::Messages,
     Etcd,
-    call::Call,
+    call::EtcdCall,
     error::{API_VERSION_INVALID, EtcdError},
 };
 
@@ -64,7 +64,7 @@ impl Etcd {
     }
 
     /// Completes when the stream of `call` must end for lack of a leader.
-    pub(super) fn leader_lost(&self, call: &Call) -> impl Future<Output = ()> + use<> {
+    pub(super) fn leader_lost(&self, call: &EtcdCall) -> impl Future<Output = ()> + use<> {
         let (node, needs_leader) = (self.node.clone(), call.needs_leader);
         async move {
             if !needs_leader {
@@ -79,7 +79,7 @@ impl Etcd {
     }
 
     /// Passes `messages` on until they end, or until the [leader is lost](Etcd::leader_lost).
-    pub(super) fn while_led<T: Send + 'static>(&self, call: Call, messages: Messages<T>) -> Messages<T> {
+    pub(super) fn while_led<T: Send + 'static>(&self, call: EtcdCall, messages: Messages<T>) -> Messages<T> {
         let lost = Box::pin(self.leader_lost(&call));
         let led = stream::try_unfold((messages, lost, call), async |(mut messages, mut lost, call)| {
             let message = tokio::select! {

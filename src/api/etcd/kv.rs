@@ -13,7 +13,7 @@ use tonic::{Request, Response};
 use super::{
     super::{Messages, Reply},
     Etcd,
-    call::{Call, with_deduplication, with_evidence},
+    call::{EtcdCall, with_deduplication, with_evidence},
     convert,
     error::{COMPACTED, EtcdError, STREAM_FILTERS, STREAM_ORDER, TOO_LARGE},
     header, mvccpb,
@@ -23,7 +23,7 @@ use super::{
 use crate::{
     api::large::{
         self,
-        memory::{Need, admit_written, bytes, check_written, read_in_turn},
+        memory::{MemoryNeed, admit_written, bytes, check_written, read_in_turn},
     },
     node::{Fetched, only_delete, only_put, only_range},
 };
@@ -35,7 +35,7 @@ impl Etcd {
     async fn read(
         &self,
         request: pb::RangeRequest,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<Response<pb::RangeResponse>, EtcdError> {
         let consistency = call.consistency(request.serializable);
         let query = convert::range(request)?;
@@ -53,11 +53,11 @@ impl Etcd {
         &self,
         range: Range,
         consistency: Consistency,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<Response<pb::RangeResponse>, Error> {
         let node = self.node(call);
         let read = || async { node.range_with(range.clone(), consistency, call.options()?).await };
-        let need = |answer: &RangeAnswer| Need::of_pairs(&answer.result.kvs);
+        let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
         let answer = read_in_turn(&call.context, call.context.deadline(), read, need).await?;
         Ok(with_evidence(range_response(&answer.header, answer.result), &answer.evidence))
     }
@@ -67,12 +67,12 @@ impl Etcd {
         &self,
         op: Operation,
         consistency: Consistency,
-        call: &Call,
+        call: &EtcdCall,
         build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
     ) -> Result<Response<M>, Error> {
         let node = self.node(call);
         let read = || async { node.transact(op.clone(), consistency, call.context.patient_options()?).await };
-        let need = |(answer, _): &(WriteAnswer<Fetched>, _)| Need::of(&answer.result);
+        let need = |(answer, _): &(WriteAnswer<Fetched>, _)| MemoryNeed::of(&answer.result);
         let (answer, evidence) =
             read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
         let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
@@ -87,11 +87,11 @@ impl Etcd {
         &self,
         op: Operation,
         options: CallOptions,
-        call: &Call,
+        call: &EtcdCall,
         build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
     ) -> Result<Response<M>, Error> {
         let (answer, _) = self.node(call).transact(op, Consistency::default(), options).await?;
-        admit_written(&call.context, call.context.patient_deadline(), Need::of(&answer.result)).await?;
+        admit_written(&call.context, call.context.patient_deadline(), MemoryNeed::of(&answer.result)).await?;
         let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
         *response.metadata_mut() = with_deduplication((), &answer.write).into_parts().0;
         Ok(response)
@@ -101,7 +101,7 @@ impl Etcd {
     async fn stream(
         &self,
         request: pb::RangeRequest,
-        call: Call,
+        call: EtcdCall,
     ) -> Result<Messages<pb::RangeStreamResponse>, EtcdError> {
         let consistency = call.consistency(request.serializable);
         let is_ordered = request.sort_order() != SortOrder::None;
@@ -149,7 +149,7 @@ impl Etcd {
         &self,
         range: &Range,
         consistency: Consistency,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<(pb::RangeResponse, u64), EtcdError> {
         let is_empty = range.keys.is_empty();
         let keys = if is_empty { KeyRange::key("\0") } else { range.keys.clone() };
@@ -162,7 +162,11 @@ impl Etcd {
         Ok((pb::RangeResponse { header, more, count: count as i64, kvs: Vec::new() }, revision))
     }
 
-    async fn write(&self, put: pb::PutRequest, call: &Call) -> Result<Response<pb::PutResponse>, EtcdError> {
+    async fn write(
+        &self,
+        put: pb::PutRequest,
+        call: &EtcdCall,
+    ) -> Result<Response<pb::PutResponse>, EtcdError> {
         convert::check_put(&put)?;
         check_size(&put)?;
         let WriteAnswer { header: at, result: prev_kv, write } = if put.ignore_value || put.ignore_lease {
@@ -177,7 +181,11 @@ impl Etcd {
 
     /// Puts a key, but keeps its value or its lease. If neither the key nor the new lease exists, the missing
     /// lease is reported, as in etcd.
-    async fn amend(&self, put: pb::PutRequest, call: &Call) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
+    async fn amend(
+        &self,
+        put: pb::PutRequest,
+        call: &EtcdCall,
+    ) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
         let lease = put.lease as u64;
         let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Put(txn::etcd_put(put))));
         let answer = self.node(call).transact_whole(op, call.write_options()?, only_put).await;
@@ -190,7 +198,7 @@ impl Etcd {
     async fn delete(
         &self,
         request: pb::DeleteRangeRequest,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<Response<pb::DeleteRangeResponse>, EtcdError> {
         let delete = convert::delete(request)?;
         // Only a transaction accepts an empty range.
@@ -209,7 +217,7 @@ impl Etcd {
     async fn transact(
         &self,
         request: pb::TxnRequest,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<Response<pb::TxnResponse>, EtcdError> {
         let (size, consistency) = (check_size(&request), call.consistency(txn::is_serializable(&request)));
         let op = txn::txn(request, self.node.limits().txn_ops_max).map(Operation::EtcdTxn);
@@ -225,7 +233,7 @@ impl Etcd {
 
     /// Compacts the history. As in etcd, compacting the same revision twice is an error. To detect that, this
     /// member first catches up with all acknowledged compactions.
-    async fn compact_to(&self, revision: i64, call: &Call) -> Result<pb::CompactionResponse, EtcdError> {
+    async fn compact_to(&self, revision: i64, call: &EtcdCall) -> Result<pb::CompactionResponse, EtcdError> {
         self.catch_up(call, call.options()?).await?;
         let revision = u64::try_from(revision).map_err(|_| COMPACTED)?;
         if revision <= self.node.compact_revision() {
@@ -238,7 +246,7 @@ impl Etcd {
 
 fn respond<M: Message + Default>(
     fetched: Fetched,
-    call: &Call,
+    call: &EtcdCall,
     build: impl FnOnce(TxnResult) -> Result<M, Error>,
 ) -> Result<Response<M>, Error> {
     large::respond::<mvccpb::KeyValue, _, _>(fetched, build, || {
@@ -260,32 +268,32 @@ impl pb::kv_server::Kv for Etcd {
     type RangeStreamStream = Messages<pb::RangeStreamResponse>;
 
     async fn range(&self, request: Request<pb::RangeRequest>) -> Reply<pb::RangeResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.respond(self.read(request, &call).await)
     }
 
     async fn range_stream(&self, request: Request<pb::RangeRequest>) -> Reply<Self::RangeStreamStream> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.stream(request, call.clone()).await)
     }
 
     async fn put(&self, request: Request<pb::PutRequest>) -> Reply<pb::PutResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.respond(self.write(request, &call).await)
     }
 
     async fn delete_range(&self, request: Request<pb::DeleteRangeRequest>) -> Reply<pb::DeleteRangeResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.respond(self.delete(request, &call).await)
     }
 
     async fn txn(&self, request: Request<pb::TxnRequest>) -> Reply<pb::TxnResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.respond(self.transact(request, &call).await)
     }
 
     async fn compact(&self, request: Request<pb::CompactionRequest>) -> Reply<pb::CompactionResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.compact_to(request.revision, &call).await)
     }
 }

@@ -11,7 +11,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::{
     super::{Messages, Reply},
     Etcd,
-    call::Call,
+    call::EtcdCall,
     error::{EtcdError, LEASE_NOT_FOUND, TTL_TOO_LARGE},
     header, pb,
 };
@@ -26,7 +26,7 @@ impl Etcd {
     async fn grant(
         &self,
         request: pb::LeaseGrantRequest,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<pb::LeaseGrantResponse, EtcdError> {
         if request.ttl > TTL_MAX_S {
             return Err(TTL_TOO_LARGE);
@@ -43,7 +43,7 @@ impl Etcd {
         })
     }
 
-    async fn revoke(&self, id: i64, call: &Call) -> Result<pb::LeaseRevokeResponse, EtcdError> {
+    async fn revoke(&self, id: i64, call: &EtcdCall) -> Result<pb::LeaseRevokeResponse, EtcdError> {
         if id == 0 {
             return Err(LEASE_NOT_FOUND);
         }
@@ -52,7 +52,7 @@ impl Etcd {
     }
 
     /// Renews a lease. If it does not exist, the answer has a time to live of 0.
-    async fn keep_alive(&self, id: i64, call: &Call) -> Result<pb::LeaseKeepAliveResponse, Status> {
+    async fn keep_alive(&self, id: i64, call: &EtcdCall) -> Result<pb::LeaseKeepAliveResponse, Status> {
         match self.node(call).keep_alive(id as u64, call.context.part_options()).await {
             Ok(kept) => Ok(pb::LeaseKeepAliveResponse {
                 header: Some(header(&kept.header)),
@@ -69,7 +69,7 @@ impl Etcd {
     async fn time_to_live(
         &self,
         request: pb::LeaseTimeToLiveRequest,
-        call: &Call,
+        call: &EtcdCall,
     ) -> Result<pb::LeaseTimeToLiveResponse, EtcdError> {
         let pb::LeaseTimeToLiveRequest { id, keys } = request;
         let after = keys.then(Bytes::new);
@@ -91,7 +91,7 @@ impl Etcd {
 
     /// Reads the keys that did not fit into the first page. Every page counts against the memory budget until
     /// the call ends.
-    async fn with_all_keys(&self, mut info: LeaseInfo, call: &Call) -> Result<LeaseInfo, Error> {
+    async fn with_all_keys(&self, mut info: LeaseInfo, call: &EtcdCall) -> Result<LeaseInfo, Error> {
         call.context.memory().try_hold(keys_bytes(&info.keys))?;
         while info.more {
             let after = info.keys.last().cloned();
@@ -105,7 +105,7 @@ impl Etcd {
 
     /// Lists all leases except those that are being revoked. Every page counts against the memory budget
     /// until the call ends.
-    async fn list(&self, call: &Call) -> Result<pb::LeaseLeasesResponse, EtcdError> {
+    async fn list(&self, call: &EtcdCall) -> Result<pb::LeaseLeasesResponse, EtcdError> {
         let mut page = self.node(call).leases(0, 0, call.options()?).await?;
         let mut leases = Vec::new();
         loop {
@@ -136,12 +136,12 @@ impl pb::lease_server::Lease for Etcd {
     type LeaseKeepAliveStream = Messages<pb::LeaseKeepAliveResponse>;
 
     async fn lease_grant(&self, request: Request<pb::LeaseGrantRequest>) -> Reply<pb::LeaseGrantResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.grant(request, &call).await)
     }
 
     async fn lease_revoke(&self, request: Request<pb::LeaseRevokeRequest>) -> Reply<pb::LeaseRevokeResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.revoke(request.id, &call).await)
     }
 
@@ -149,7 +149,7 @@ impl pb::lease_server::Lease for Etcd {
         &self,
         request: Request<Streaming<pb::LeaseKeepAliveRequest>>,
     ) -> Reply<Self::LeaseKeepAliveStream> {
-        let (call, requests) = Call::begin(request)?;
+        let (call, requests) = EtcdCall::begin(request)?;
         let (etcd, context, renewing) = (self.clone(), call.context.clone(), call.clone());
         let responses = respond_concurrently(context, requests, move |request: pb::LeaseKeepAliveRequest| {
             let (etcd, call) = (etcd.clone(), renewing.clone());
@@ -162,12 +162,12 @@ impl pb::lease_server::Lease for Etcd {
         &self,
         request: Request<pb::LeaseTimeToLiveRequest>,
     ) -> Reply<pb::LeaseTimeToLiveResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.time_to_live(request, &call).await)
     }
 
     async fn lease_leases(&self, request: Request<pb::LeaseLeasesRequest>) -> Reply<pb::LeaseLeasesResponse> {
-        let (call, _) = Call::begin(request)?;
+        let (call, _) = EtcdCall::begin(request)?;
         call.reply(self.list(&call).await)
     }
 }

@@ -7,7 +7,7 @@ use tonic::{Request, Response};
 use super::{
     super::Reply,
     Etcd,
-    call::{Call, FENCING_TOKEN},
+    call::{EtcdCall, FENCING_TOKEN},
     convert,
     error::EtcdError,
     header,
@@ -17,7 +17,11 @@ use super::{
 
 impl Etcd {
     /// Waits until the lock is acquired, the client's deadline passes, or the client cancels the call.
-    async fn acquire(&self, request: LockRequest, call: &Call) -> Result<Response<LockResponse>, EtcdError> {
+    async fn acquire(
+        &self,
+        request: LockRequest,
+        call: &EtcdCall,
+    ) -> Result<Response<LockResponse>, EtcdError> {
         let LockRequest { name, lease } = request;
         let (node, options) = (self.node(call), call.write_options()?);
         let mut entry = Entry::enter(node, &name, lease as u64, "".into(), options).await?;
@@ -28,7 +32,7 @@ impl Etcd {
         Ok(response)
     }
 
-    async fn release(&self, request: UnlockRequest, call: &Call) -> Result<UnlockResponse, EtcdError> {
+    async fn release(&self, request: UnlockRequest, call: &EtcdCall) -> Result<UnlockResponse, EtcdError> {
         convert::check_key(&request.key)?;
         let delete = Delete { keys: KeyRange::key(request.key), prev_kv: false };
         let answer = self.node(call).delete_with(delete, call.write_options()?).await?;
@@ -39,12 +43,12 @@ impl Etcd {
 #[tonic::async_trait]
 impl v3lockpb::lock_server::Lock for Etcd {
     async fn lock(&self, request: Request<LockRequest>) -> Reply<LockResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.respond(self.acquire(request, &call).await.map_err(EtcdError::unknown))
     }
 
     async fn unlock(&self, request: Request<UnlockRequest>) -> Reply<UnlockResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.release(request, &call).await.map_err(EtcdError::unknown))
     }
 }

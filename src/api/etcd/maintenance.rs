@@ -7,7 +7,7 @@ use tonic::{Request, Response};
 use super::{
     super::{Messages, Reply},
     Etcd, VERSION,
-    call::Call,
+    call::EtcdCall,
     error::{
         ALARM_OPTION, DOWNGRADE_FORMAT, DOWNGRADE_TARGET, EtcdError, NO_DOWNGRADE, NOT_LEADER, TRANSFEREE,
     },
@@ -52,7 +52,11 @@ impl Etcd {
         pb::AlarmMember { member_id: self.member_id(member), alarm: alarm.into() }
     }
 
-    async fn alarm(&self, request: pb::AlarmRequest, call: &Call) -> Result<pb::AlarmResponse, EtcdError> {
+    async fn alarm(
+        &self,
+        request: pb::AlarmRequest,
+        call: &EtcdCall,
+    ) -> Result<pb::AlarmResponse, EtcdError> {
         let action = AlarmAction::try_from(request.action).map_err(|_| ALARM_OPTION)?;
         let alarm = match AlarmType::try_from(request.alarm).map_err(|_| ALARM_OPTION)? {
             AlarmType::None => None,
@@ -80,7 +84,7 @@ impl Etcd {
     }
 
     /// Makes another voter the leader. Only the leader accepts this, as in etcd.
-    async fn move_leader(&self, target: u64, call: &Call) -> Result<pb::MoveLeaderResponse, EtcdError> {
+    async fn move_leader(&self, target: u64, call: &EtcdCall) -> Result<pb::MoveLeaderResponse, EtcdError> {
         let (target, members) = (self.member_id(target), self.node.members());
         if !members.iter().any(|member| member.is_leader && member.id == self.node.id()) {
             return Err(NOT_LEADER);
@@ -93,7 +97,7 @@ impl Etcd {
     }
 
     /// Returns the hash of all pairs at a revision. 0 selects the newest revision.
-    async fn hash_at(&self, revision: i64, call: &Call) -> Result<pb::HashKvResponse, EtcdError> {
+    async fn hash_at(&self, revision: i64, call: &EtcdCall) -> Result<pb::HashKvResponse, EtcdError> {
         let node = self.node(call);
         let hashing = node.state_hash(revision.max(0) as u64);
         let hashed = call.context.within("the state hash", hashing).await.flatten()?;
@@ -126,12 +130,12 @@ impl pb::maintenance_server::Maintenance for Etcd {
     type SnapshotStream = Messages<pb::SnapshotResponse>;
 
     async fn alarm(&self, request: Request<pb::AlarmRequest>) -> Reply<pb::AlarmResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.alarm(request, &call).await)
     }
 
     async fn status(&self, request: Request<pb::StatusRequest>) -> Reply<pb::StatusResponse> {
-        Call::begin(request)?;
+        EtcdCall::begin(request)?;
         let mut response = Response::new(self.status().await);
         let version = env!("CARGO_PKG_VERSION").parse().expect("a version is ASCII");
         response.metadata_mut().insert("quorate-version", version);
@@ -139,34 +143,34 @@ impl pb::maintenance_server::Maintenance for Etcd {
     }
 
     async fn defragment(&self, request: Request<pb::DefragmentRequest>) -> Reply<pb::DefragmentResponse> {
-        let (call, _) = Call::begin(request)?;
+        let (call, _) = EtcdCall::begin(request)?;
         let done = async { self.node(&call).defragment(call.options()?).await };
         call.reply(done.await.map(|()| pb::DefragmentResponse::default()).map_err(Into::into))
     }
 
     async fn hash(&self, request: Request<pb::HashRequest>) -> Reply<pb::HashResponse> {
-        let (call, _) = Call::begin(request)?;
+        let (call, _) = EtcdCall::begin(request)?;
         let hashed = self.hash_at(0, &call).await;
         call.reply(hashed.map(|pb::HashKvResponse { header, hash, .. }| pb::HashResponse { header, hash }))
     }
 
     async fn hash_kv(&self, request: Request<pb::HashKvRequest>) -> Reply<pb::HashKvResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.hash_at(request.revision, &call).await)
     }
 
     async fn snapshot(&self, request: Request<pb::SnapshotRequest>) -> Reply<Self::SnapshotStream> {
-        let (call, _) = Call::begin(request)?;
+        let (call, _) = EtcdCall::begin(request)?;
         call.reply(self.snapshot(call.clone()).await)
     }
 
     async fn move_leader(&self, request: Request<pb::MoveLeaderRequest>) -> Reply<pb::MoveLeaderResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(self.move_leader(request.target_id, &call).await)
     }
 
     async fn downgrade(&self, request: Request<pb::DowngradeRequest>) -> Reply<pb::DowngradeResponse> {
-        let (call, request) = Call::begin(request)?;
+        let (call, request) = EtcdCall::begin(request)?;
         call.reply(Err(downgrade(&request)))
     }
 }

@@ -29,7 +29,7 @@ use quorate_types::{CallOptions, Error, Header, NodeId};
 use tonic::service::Routes;
 
 use self::{
-    call::Call,
+    call::EtcdCall,
     pb::{
         auth_server::AuthServer, cluster_server::ClusterServer, kv_server, kv_server::KvServer,
         lease_server::LeaseServer, maintenance_server::MaintenanceServer, watch_server::WatchServer,
@@ -110,8 +110,8 @@ impl Etcd {
     }
 
     /// Returns a node handle that acts on behalf of the client that sent `call`.
-    fn node(&self, call: &Call) -> Node {
-        let Call { context, .. } = call;
+    fn node(&self, call: &EtcdCall) -> Node {
+        let EtcdCall { context, .. } = call;
         let origin = Origin::EtcdClient(context.origin().client());
         self.node.on_behalf_of(origin, context.caller().clone()).audited_as(context.audited())
     }
@@ -128,7 +128,7 @@ impl Etcd {
     }
 
     /// Waits until this member has applied everything that was committed when the call arrived.
-    async fn catch_up(&self, call: &Call, options: CallOptions) -> Result<(), Error> {
+    async fn catch_up(&self, call: &EtcdCall, options: CallOptions) -> Result<(), Error> {
         let node = self.node(call);
         node.read_auth(options).await?;
         node.check(Need::Identity)

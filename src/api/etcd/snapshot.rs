@@ -10,7 +10,7 @@ use quorate_types::Error;
 use ring::digest::{Context, SHA256};
 use tonic::Status;
 
-use super::{super::Messages, Etcd, VERSION, call::Call, error::EtcdError, pb};
+use super::{super::Messages, Etcd, VERSION, call::EtcdCall, error::EtcdError, pb};
 
 /// The approximate size of a part.
 const PART_BYTES: usize = 1 << 20;
@@ -21,7 +21,7 @@ const BLOCK_BYTES: u64 = 512;
 /// A snapshot that is being sent.
 struct Snapshot {
     parts: BackupStream,
-    call: Call,
+    call: EtcdCall,
     sha256: Context,
     sent_bytes: u64,
     /// The estimated size. The actual size is not known until the stream ends.
@@ -39,7 +39,7 @@ enum State {
 
 impl Etcd {
     /// Streams a snapshot until it is complete or the deadline passes.
-    pub(super) async fn snapshot(&self, call: Call) -> Result<Messages<pb::SnapshotResponse>, EtcdError> {
+    pub(super) async fn snapshot(&self, call: EtcdCall) -> Result<Messages<pb::SnapshotResponse>, EtcdError> {
         let consistency = call.consistency(false);
         let parts = self.node(&call).backup(consistency, call.options()?).await?.parts;
         let total_bytes = self.node.status().await.state_bytes;

@@ -21,29 +21,29 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// The memory that an answer needs.
 #[derive(Clone, Copy, Debug)]
-pub enum Need {
+pub enum MemoryNeed {
     /// The transport charges this much once the answer is encoded.
     Whole(usize),
     /// The answer is sent page by page, and holds this much until its call ends.
     Paged(usize),
 }
 
-impl Need {
-    pub fn of_pairs(pairs: &[KeyValue]) -> Need {
-        Need::Whole(bytes(pairs))
+impl MemoryNeed {
+    pub fn of_pairs(pairs: &[KeyValue]) -> MemoryNeed {
+        MemoryNeed::Whole(bytes(pairs))
     }
 
-    pub fn of(fetched: &Fetched) -> Need {
+    pub fn of(fetched: &Fetched) -> MemoryNeed {
         match fetched {
-            Fetched::Whole(result) => Need::Whole(txn_bytes(result)),
+            Fetched::Whole(result) => MemoryNeed::Whole(txn_bytes(result)),
             Fetched::Unread(results, _) => {
-                Need::Paged(PAGED_BYTES + results.listings().map(Listing::bytes).sum::<usize>())
+                MemoryNeed::Paged(PAGED_BYTES + results.listings().map(Listing::bytes).sum::<usize>())
             }
         }
     }
 
     fn bytes(self) -> usize {
-        let (Need::Whole(bytes) | Need::Paged(bytes)) = self;
+        let (MemoryNeed::Whole(bytes) | MemoryNeed::Paged(bytes)) = self;
         bytes
     }
 
@@ -52,8 +52,8 @@ impl Need {
     fn check(self, memory: &CallMemory) -> Result<(), Error> {
         let quarter = memory.answer_bytes_max();
         match self {
-            Need::Whole(..=SMALL_ANSWER_BYTES_MAX) => Ok(()),
-            Need::Whole(bytes @ ..PAGE_BYTES) => memory.check(bytes),
+            MemoryNeed::Whole(..=SMALL_ANSWER_BYTES_MAX) => Ok(()),
+            MemoryNeed::Whole(bytes @ ..PAGE_BYTES) => memory.check(bytes),
             large => memory.check(large.bytes().min(quarter) + quarter / 2),
         }
     }
@@ -68,7 +68,7 @@ impl Need {
     }
 
     fn take(self, memory: &CallMemory) {
-        if let Need::Paged(bytes) = self {
+        if let MemoryNeed::Paged(bytes) = self {
             memory.hold_for_pages(bytes);
         }
     }
@@ -82,7 +82,7 @@ pub async fn read_in_turn<T, F: Future<Output = Result<T, Error>>>(
     call: &RpcContext,
     until: Instant,
     read: impl Fn() -> F,
-    need: impl Fn(&T) -> Need,
+    need: impl Fn(&T) -> MemoryNeed,
 ) -> Result<T, Error> {
     let (memory, mut reserved) = (call.memory(), None::<Reserved>);
     loop {
@@ -103,11 +103,11 @@ pub async fn read_in_turn<T, F: Future<Output = Result<T, Error>>>(
 ///
 /// # Errors
 /// `UnknownOutcome` if there is none.
-pub async fn admit_written(call: &RpcContext, until: Instant, need: Need) -> Result<(), Error> {
+pub async fn admit_written(call: &RpcContext, until: Instant, need: MemoryNeed) -> Result<(), Error> {
     match need {
         // These pairs are in memory, so waiting would only hide them from the budget.
-        Need::Whole(bytes) => return check_written(call, bytes),
-        Need::Paged(bytes) => {
+        MemoryNeed::Whole(bytes) => return check_written(call, bytes),
+        MemoryNeed::Paged(bytes) => {
             need.wait(call.memory(), until).await.map_err(|error| dropped(bytes, &error))?
         }
     }
@@ -180,8 +180,9 @@ mod tests {
     async fn a_read_waits_for_memory_until_its_deadline() {
         let (call, reads) = (limited_call(16 << 20), Cell::new(0));
         let read = || async { Ok(reads.replace(reads.get() + 1)) };
-        let in_turn =
-            || read_in_turn(&call, Instant::now() + Duration::from_secs(9), read, |_| Need::Whole(3 << 20));
+        let in_turn = || {
+            read_in_turn(&call, Instant::now() + Duration::from_secs(9), read, |_| MemoryNeed::Whole(3 << 20))
+        };
         call.memory().hold(7 << 20);
         assert!(matches!(in_turn().await, Err(Error::Overloaded { .. })));
         let free = async {

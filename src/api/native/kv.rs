@@ -20,7 +20,7 @@ use crate::{
         context::RpcContext,
         large::{
             self,
-            memory::{Need, admit_written, bytes, check_written, read_in_turn, txn_bytes},
+            memory::{MemoryNeed, admit_written, bytes, check_written, read_in_turn, txn_bytes},
         },
     },
     node::only_delete,
@@ -36,7 +36,7 @@ impl Handlers {
         let range = Range::try_from(convert::required("query", request.query)?)?;
         let consistency = convert::consistency(request.consistency)?;
         let read = || async { self.node(call).range_with(range.clone(), consistency, call.options()?).await };
-        let need = |answer: &RangeAnswer| Need::of_pairs(&answer.result.kvs);
+        let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
         Ok(read_in_turn(call, call.deadline(), read, need).await?.into())
     }
 
@@ -115,12 +115,12 @@ impl Handlers {
             let options = CallOptions { guards: options.guards.clone(), ..call.options()? };
             self.node(call).txn_with(txn.clone(), options).await
         };
-        let need = |answer: &WriteAnswer<TxnResult>| Need::Whole(txn_bytes(&answer.result));
+        let need = |answer: &WriteAnswer<TxnResult>| MemoryNeed::Whole(txn_bytes(&answer.result));
         Ok(read_in_turn(call, call.deadline(), read, need).await?.into())
     }
 
     /// Runs a write outside of a pipeline, where its answer can have any size.
-    async fn write_alone<T, M: Message + Default + From<WriteAnswer<T>>>(
+    async fn write_streamed<T, M: Message + Default + From<WriteAnswer<T>>>(
         &self,
         op: Operation,
         options: CallOptions,
@@ -129,7 +129,7 @@ impl Handlers {
     ) -> Result<Response<M>, Error> {
         let (WriteAnswer { header, result, write }, _) =
             self.node(call).transact(op, Consistency::default(), options).await?;
-        admit_written(call, call.deadline(), Need::of(&result)).await?;
+        admit_written(call, call.deadline(), MemoryNeed::of(&result)).await?;
         let build = |result| Ok(WriteAnswer { header, result: extract(result)?, write }.into());
         large::respond::<v1::KeyValue, _, _>(result, build, || {
             let call = call.clone();
@@ -137,16 +137,16 @@ impl Handlers {
         })
     }
 
-    async fn delete_alone(
+    async fn delete_streamed(
         &self,
         request: v1::DeleteRequest,
         call: &RpcContext,
     ) -> Result<Response<v1::DeleteResponse>, Error> {
         let options = call.write_options(request.write_options.clone())?;
-        self.write_alone(Operation::Delete(request.try_into()?), options, call, only_delete).await
+        self.write_streamed(Operation::Delete(request.try_into()?), options, call, only_delete).await
     }
 
-    async fn txn_alone(
+    async fn txn_streamed(
         &self,
         request: v1::TxnRequest,
         call: &RpcContext,
@@ -155,7 +155,7 @@ impl Handlers {
         if txn.is_read_only() && options.session.is_none() {
             return self.read_only_txn(txn, options, call).await.map(Response::new);
         }
-        self.write_alone(Operation::Txn(txn), options, call, Ok).await
+        self.write_streamed(Operation::Txn(txn), options, call, Ok).await
     }
 
     /// Streams the pairs at one revision until the end of the range or the deadline.
@@ -222,12 +222,12 @@ impl v1::kv_server::Kv for Handlers {
 
     async fn delete(&self, request: Request<v1::DeleteRequest>) -> Reply<v1::DeleteResponse> {
         let (call, request) = RpcContext::split(request)?;
-        self.delete_alone(request, &call).await.map_err(|error| call.status(&error))
+        self.delete_streamed(request, &call).await.map_err(|error| call.status(&error))
     }
 
     async fn txn(&self, request: Request<v1::TxnRequest>) -> Reply<v1::TxnResponse> {
         let (call, request) = RpcContext::split(request)?;
-        self.txn_alone(request, &call).await.map_err(|error| call.status(&error))
+        self.txn_streamed(request, &call).await.map_err(|error| call.status(&error))
     }
 
     async fn pipeline(

@@ -20,7 +20,7 @@ use quorate_client::env::blocking;
 use tonic::async_trait;
 
 use super::{download::RANGE_BYTES, *};
-use crate::backup::{Location, SaveError, Sink, Source, location::Place, save};
+use crate::backup::{BackupReader, Location, SaveError, Sink, location::Place, save};
 
 /// A store with the limits of a real one.
 #[derive(Debug)]
@@ -147,13 +147,13 @@ async fn upload(file: &Location, content: Bytes) {
     save(stream::iter([Ok(content)]).boxed(), sink, verify, pending()).await.expect("a backup");
 }
 
-async fn open(file: &Location) -> Source {
+async fn open(file: &Location) -> BackupReader {
     let file = file.clone();
-    blocking(move || Source::open(&file)).await.expect("no panic").expect("an object")
+    blocking(move || BackupReader::open(&file)).await.expect("no panic").expect("an object")
 }
 
 /// Reads up to `bytes_max` bytes.
-async fn read(mut source: Source, bytes_max: u64) -> io::Result<(Source, Vec<u8>)> {
+async fn read(mut source: BackupReader, bytes_max: u64) -> io::Result<(BackupReader, Vec<u8>)> {
     let reading = blocking(move || {
         let mut read = Vec::new();
         source.by_ref().take(bytes_max).read_to_end(&mut read).map(|_| (source, read))

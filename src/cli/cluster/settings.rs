@@ -99,8 +99,11 @@ fn value<'a>(file: &'a str, name: &str) -> Option<&'a str> {
 }
 
 fn parse_yes_or_no(text: &str) -> Result<bool, String> {
-    let is_meant = |answer: &bool| yes_or_no(*answer).eq_ignore_ascii_case(text);
-    [true, false].into_iter().find(is_meant).ok_or_else(|| "it must be yes or no".into())
+    match text.to_ascii_lowercase().as_str() {
+        "yes" => Ok(true),
+        "no" => Ok(false),
+        _ => Err("it must be yes or no".into()),
+    }
 }
 
 fn yes_or_no(answer: bool) -> &'static str {

@@ -8,7 +8,7 @@
 //!
 //! A request holds its permit until its work is done, even if the client has stopped waiting.
 
-mod grants;
+mod lease_shares;
 mod limit;
 mod shares;
 mod turns;
@@ -35,7 +35,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub use self::turns::{Queued, Turns};
 use self::{
-    grants::Grants,
+    lease_shares::LeaseShares,
     limit::AdaptiveLimit,
     shares::{Sender, Shares},
     turns::Turn,
@@ -106,7 +106,7 @@ pub struct Admission {
     /// One permit for each of `kept_pages_bytes_max` bytes.
     kept_pages: Arc<Semaphore>,
     kept_pages_bytes_max: usize,
-    pub grants: Grants,
+    pub lease_shares: LeaseShares,
 }
 
 /// The queue in which a slow read waits for a blocking thread.
@@ -209,7 +209,7 @@ impl Admission {
             compactions: Turns::new(1),
             kept_pages: Arc::new(Semaphore::new(kept_pages_bytes_max)),
             kept_pages_bytes_max,
-            grants: Grants::default(),
+            lease_shares: LeaseShares::default(),
         }
     }
 

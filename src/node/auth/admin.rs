@@ -8,11 +8,11 @@ use quorate_types::{
 };
 
 use super::passwords::Passwords;
-use crate::node::{Node, login::Source};
+use crate::node::{Node, login::LoginOrigin};
 
 impl AuthApi for Node {
     async fn change_auth(&self, change: AuthChange, options: CallOptions) -> Result<(), Error> {
-        self.change_auth_from(change, None, Source::default(), options).await.map(drop)
+        self.change_auth_from(change, None, LoginOrigin::default(), options).await.map(drop)
     }
 
     async fn auth_status(&self, options: CallOptions) -> Result<AuthStatus, Error> {
@@ -59,7 +59,7 @@ impl Node {
         &self,
         change: AuthChange,
         present_password: Option<Secret>,
-        source: Source,
+        source: LoginOrigin,
         options: CallOptions,
     ) -> Result<Header, Error> {
         let call = self.enter(options.clone()).await?;

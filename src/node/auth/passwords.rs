@@ -6,14 +6,14 @@ use quorate_types::{Error, ROOT, Refusal, Secret};
 use crate::node::{
     Node,
     call::Call,
-    login::{Lane, Login, Source},
+    login::{Lane, Login, LoginOrigin},
 };
 
 /// The work on passwords that one call needs.
 pub(super) struct Passwords<'a> {
     pub node: &'a Node,
     pub call: &'a Call,
-    pub source: Source,
+    pub source: LoginOrigin,
 }
 
 impl Passwords<'_> {

@@ -33,7 +33,7 @@ use super::{
     stores::{Disks, Stores},
 };
 use crate::{
-    backup::{Location, Source, unpack},
+    backup::{BackupReader, Location, unpack},
     config::Config,
     raft::{
         codec::encode_membership,
@@ -147,13 +147,13 @@ pub fn inspect_backup(source: &Location) -> Result<VerifiedBackup, Error> {
     inspect(&mut open(source)?, source)
 }
 
-fn inspect(file: &mut Source, source: &Location) -> Result<VerifiedBackup, Error> {
+fn inspect(file: &mut BackupReader, source: &Location) -> Result<VerifiedBackup, Error> {
     let content = unpack(file).map_err(|error| Error::Invalid(format!("{source}: {error}")))?;
     backup::inspect(content).map_err(|error| Error::Invalid(format!("{source}: {error}")))
 }
 
-fn open(source: &Location) -> Result<Source, Error> {
-    Source::open(source).map_err(|error| Error::Invalid(error.to_string()))
+fn open(source: &Location) -> Result<BackupReader, Error> {
+    BackupReader::open(source).map_err(|error| Error::Invalid(error.to_string()))
 }
 
 /// Returns the revision to restore, and its recorded time if it was selected by time.
@@ -195,7 +195,7 @@ struct Written {
 /// member does not start without an identity, so it cannot use an incomplete directory.
 fn write(
     config: &Config,
-    file: Source,
+    file: BackupReader,
     revision: Revision,
     dir: &DataDir,
 ) -> Result<Written, Box<dyn StdError>> {

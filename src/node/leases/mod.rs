@@ -133,7 +133,8 @@ impl Node {
         let auth = self.auth();
         let user = self.caller.name().and_then(|name| auth.user(name));
         let others = user.map(|user| self.inner.state.held_by_others(user.id)).unwrap_or_default();
-        let share = self.inner.admission.grants.count(self.origin, auth.check_root(&self.caller).is_err());
+        let share =
+            self.inner.admission.lease_shares.count(self.origin, auth.check_root(&self.caller).is_err());
         let grant = GrantLease {
             lease: grant.id,
             ttl_ms: u64::try_from(grant.ttl.as_millis()).unwrap_or(u64::MAX),

@@ -28,14 +28,14 @@ const ENTRIES_MAX: usize = 16 << 10;
 
 /// Where a login comes from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
-pub struct Source {
+pub struct LoginOrigin {
     /// `None` for the embedding program, and if the transport does not know the address.
     pub address: Option<IpAddr>,
     /// The number of the connection.
     pub connection: u64,
 }
 
-impl Source {
+impl LoginOrigin {
     /// Returns the address, or for IPv6 its /64 network, all of which one machine may own.
     pub(super) fn network(self) -> Option<IpAddr> {
         self.address.map(|address| match address.to_canonical() {
@@ -49,7 +49,7 @@ impl Source {
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Attempt {
     pub user: Digest,
-    pub source: Source,
+    pub source: LoginOrigin,
 }
 
 /// What failures count against.

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_store::state::Auth;
 use quorate_types::{CallOptions, Error, Header, Refusal, Secret};
 
-use super::{Login, Logins, Source};
+use super::{Login, LoginOrigin, Logins};
 use crate::{
     audit::Event,
     node::{Expiry, Node},
@@ -21,7 +21,7 @@ impl Node {
         user: &str,
         password: Secret,
         expiry: Expiry,
-        source: Source,
+        source: LoginOrigin,
         options: CallOptions,
     ) -> Result<(Header, String), Error> {
         let call = self.enter(options).await?;

@@ -31,7 +31,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-pub use self::{attempts::Source, password::hash_password};
+pub use self::{attempts::LoginOrigin, password::hash_password};
 use self::{
     attempts::{Account, Attempt, Attempts},
     password::{PASSWORD_BYTES_MAX, check_password},
@@ -96,7 +96,7 @@ pub struct Login<'a> {
     pub password: &'a Secret,
     /// `None` if the user does not exist, or has no password.
     pub stored_hash: Option<&'a str>,
-    pub source: Source,
+    pub source: LoginOrigin,
     /// Whether the call has a valid token or certificate of the same user.
     pub is_identified: bool,
 }
@@ -123,12 +123,12 @@ impl Logins {
     /// [`Refusal::LoginFailed`], `Overloaded` after too many failures, or `Deadline`.
     pub async fn verify(&self, login: Login<'_>, deadline: Instant) -> Result<(), Error> {
         let is_right = self.judge(&login, deadline).await;
-        match is_right {
+        let counter = match is_right {
             Ok(true) => &self.accepted,
             Ok(false) => &self.failed,
             Err(_) => &self.limited,
-        }
-        .fetch_add(1, Relaxed);
+        };
+        counter.fetch_add(1, Relaxed);
         if is_right? { Ok(()) } else { Err(Refusal::LoginFailed.into()) }
     }
 
@@ -156,7 +156,7 @@ impl Logins {
         self.in_turn(lane, deadline, move || password::verify(password.expose(), Some(&hash))).await
     }
 
-    pub fn lane(&self, user: &str, source: Source) -> Lane {
+    pub fn lane(&self, user: &str, source: LoginOrigin) -> Lane {
         Lane { network: source.network(), user: self.digest(&[user]) }
     }
 
@@ -222,7 +222,7 @@ impl Logins {
     fn digest(&self, parts: &[&str]) -> Digest {
         let mut context = hmac::Context::with_key(&self.key);
         for part in parts {
-            // Stored names and hashes are shorter, so cutting a part joins only logins that fail.
+            // A longer part is truncated. No user has such a name, so two logins that collide would both fail.
             context.update(&part.len().to_le_bytes());
             context.update(&part.as_bytes()[..part.len().min(PASSWORD_BYTES_MAX)]);
         }

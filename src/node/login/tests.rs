@@ -20,13 +20,13 @@ impl Member {
         Member { logins: Logins::default(), hash: hash_password("secret").expect("a hash") }
     }
 
-    async fn login(&self, user: &str, password: &str, source: Source) -> &'static str {
+    async fn login(&self, user: &str, password: &str, source: LoginOrigin) -> &'static str {
         self.login_as(false, user, password, source).await
     }
 
     /// Takes all turns, so that no hash starts.
     async fn hold_turns(&self) -> impl Sized {
-        let lane = self.logins.lane("", Source::default());
+        let lane = self.logins.lane("", LoginOrigin::default());
         join_all((0..self.logins.queue().max).map(|_| self.logins.turns.next(lane))).await
     }
 
@@ -35,7 +35,7 @@ impl Member {
         is_identified: bool,
         user: &str,
         password: &str,
-        source: Source,
+        source: LoginOrigin,
     ) -> &'static str {
         let stored_hash = (user == "ann").then_some(&*self.hash);
         let login = Login { user, password: &password.into(), stored_hash, source, is_identified };
@@ -44,7 +44,7 @@ impl Member {
     }
 
     /// Tries different passwords until the limit, and returns how many were examined.
-    async fn guess(&self, user: &str, source: Source) -> usize {
+    async fn guess(&self, user: &str, source: LoginOrigin) -> usize {
         let mut count = 0;
         while self.login(user, &format!("guess {}", rand::random::<u64>()), source).await == WRONG {
             count += 1;
@@ -53,8 +53,8 @@ impl Member {
     }
 }
 
-fn from(address: &str, connection: u64) -> Source {
-    Source { address: Some(address.parse().expect("an address")), connection }
+fn from(address: &str, connection: u64) -> LoginOrigin {
+    LoginOrigin { address: Some(address.parse().expect("an address")), connection }
 }
 
 #[test]

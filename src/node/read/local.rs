@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use crate::{
     node::{Inner, Node, leader::Leader},
     raft::{
-        read_lease::{Lease, Observer, Position, Source},
+        read_lease::{Lease, LeaseOrigin, Observer, Position},
         types::{Peer, Vote},
         wire::BorrowRequest,
     },
@@ -39,7 +39,7 @@ impl Inner {
 
     /// Has a quorum confirm the leader. That renews the staleness bound, and on the leader the lease.
     pub async fn renew_by_quorum(&self) {
-        let request = self.read_leases.ask(Source::Quorum);
+        let request = self.read_leases.ask(LeaseOrigin::Quorum);
         if let Ok(confirmed) = self.read_index.by_quorum.join("").await
             && self.leads()
             && let Some(lease) = self.lease_after(confirmed).await
@@ -70,7 +70,7 @@ impl Inner {
     /// Asks the leader for a grant. If there is none, for example because the leader runs a release without local
     /// reads, this member's reads ask the leader.
     async fn borrow_from(&self, leader: NodeId, peer: &Peer) -> Option<()> {
-        let request = self.read_leases.ask(Source::Leader);
+        let request = self.read_leases.ask(LeaseOrigin::Leader);
         let term = self.log.term_of_vote_for(leader)?;
         let mut client = self.peer_clients.to(leader, &peer.peer_addr).ok()?;
         let asked = async { Ok(client.borrow_lease(BorrowRequest { term }).await) };

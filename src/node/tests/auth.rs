@@ -172,7 +172,7 @@ async fn the_data_directory_lets_an_administrator_reset_the_password_of_root() {
         user: ROOT,
         password: &password,
         stored_hash,
-        source: login::Source::default(),
+        source: login::LoginOrigin::default(),
         is_identified: false,
     };
     assert_eq!(node.inner.logins.verify(login, tokio::time::Instant::now() + SOON).await, Ok(()));

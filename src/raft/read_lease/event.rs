@@ -2,7 +2,7 @@
 
 use quorate_types::NodeId;
 
-use super::{Lease, Position, ReadLeases, Source};
+use super::{Lease, LeaseOrigin, Position, ReadLeases};
 
 /// Receives the events of one member. It runs under the locks of the leases, and must not call the member.
 pub type Observer = Box<dyn Fn(Event) + Send + Sync>;
@@ -23,15 +23,15 @@ pub enum Cause {
 /// Something that a member has learned or done.
 #[derive(Clone, Copy, Debug)]
 pub enum Event {
-    Asked(Source),
-    Answered(Source, Lease),
+    Asked(LeaseOrigin),
+    Answered(LeaseOrigin, Lease),
     Voided(Cause),
     /// The leader announces a commit.
     Disclosed(Position),
     /// A follower acknowledges entries.
     Acknowledged(Position),
     /// A read is served from the lease, once this index is applied.
-    Read(Source, u64),
+    Read(LeaseOrigin, u64),
     /// The leader has received a member's acknowledgement.
     Received(NodeId, Position),
     /// The gate has let an acknowledgement through to Raft.

@@ -18,7 +18,7 @@ use crate::raft::peer_clients::PeerClients;
 /// What this member knows about the others. It outlives the term: a leader that is elected again is still bound
 /// by its earlier grants.
 #[derive(Default)]
-pub(super) struct Grants {
+pub(super) struct ReadGrants {
     /// Bounded by the members to which this one has sent entries.
     followers: BTreeMap<NodeId, Follower>,
     /// The highest position that the gate has let through. Nothing beyond it is committed.
@@ -42,7 +42,7 @@ struct Grant {
     renewals: u64,
 }
 
-impl Grants {
+impl ReadGrants {
     /// When the last of the grants of these followers ends. `None` if all have ended by `now`.
     fn last_end(&self, now: Moment, counts: impl Fn(&Follower) -> bool) -> Option<Moment> {
         let grants = self.followers.values().filter(|follower| counts(follower)).filter_map(|f| f.grant);
@@ -54,7 +54,8 @@ impl Grants {
         self.followers.values().map(|follower| follower.received).max().unwrap_or_default()
     }
 
-    /// Counts and logs the grants that have held up `position` since `began`, and have ended without its receipt.
+    /// Counts and logs each follower that has delayed a commit: it never acknowledged `position`, so the leader had to
+    /// wait from `began` until its read lease expired.
     fn record_stalls(&mut self, position: Position, began: Moment) {
         for (member, follower) in self.followers.iter_mut().filter(|(_, f)| f.received < position) {
             if follower.grant.is_some_and(|grant| began < grant.ends) && follower.outwaited != follower.grant
@@ -117,8 +118,8 @@ impl ReadLeases {
         if !Mutant::LaggardRenewed.is_on() {
             timeout(self.lag_max, self.caught_up(member)).await.ok()?;
         }
-        // Under this lock, nothing passes the gate between the choice of the floor and the record of the grant,
-        // and a recall that follows the voiding of the lease finds the grant.
+        // The lock keeps entries from being committed between choosing the floor and recording the grant. It also
+        // ensures that if the leader gives up its own lease now, the recall sees this grant.
         let mut grants = self.grants.lock();
         let now = self.env.now();
         let own = self.held.read().valid_at(now)?;
@@ -194,7 +195,7 @@ impl ReadLeases {
     }
 
     /// Calls `blocked_until` until it returns `None`: after each change, and at the moment that it has returned.
-    async fn wait(&self, mut blocked_until: impl FnMut(&mut Grants, Moment) -> Option<Moment>) {
+    async fn wait(&self, mut blocked_until: impl FnMut(&mut ReadGrants, Moment) -> Option<Moment>) {
         loop {
             let (changed, now) = (self.grants_changed.notified(), self.env.now());
             let Some(until) = blocked_until(&mut self.grants.lock(), now) else { return };

@@ -12,7 +12,7 @@ const RENEWALS: u32 = 3;
 
 /// Where a lease comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Source {
+pub enum LeaseOrigin {
     /// A quorum has acknowledged this member as its leader.
     Quorum,
     /// The leader has granted the rest of its own lease.
@@ -32,7 +32,7 @@ pub struct Lease {
 
 /// A request for a lease. Create it before anything is sent.
 pub struct Request {
-    source: Source,
+    source: LeaseOrigin,
     began: Moment,
     voidings: u64,
 }
@@ -49,7 +49,7 @@ pub(super) struct Held {
 #[derive(Clone, Copy)]
 pub(super) struct Running {
     pub terms: Lease,
-    source: Source,
+    source: LeaseOrigin,
     began: Moment,
 }
 
@@ -80,7 +80,7 @@ impl ReadLeases {
     }
 
     /// Begins a request for a lease.
-    pub fn ask(&self, source: Source) -> Request {
+    pub fn ask(&self, source: LeaseOrigin) -> Request {
         self.report(Event::Asked(source));
         Request { source, began: self.env.now(), voidings: self.held.read().voidings }
     }
@@ -144,7 +144,7 @@ impl ReadLeases {
     pub fn borrowed_for(&self) -> Option<Duration> {
         let now = self.env.now();
         let lease = self.held.read().valid_at(now)?;
-        (lease.source == Source::Leader).then(|| lease.ends().since(now))
+        (lease.source == LeaseOrigin::Leader).then(|| lease.ends().since(now))
     }
 
     /// Asks for a renewal of the leader's lease, unless it is recent.

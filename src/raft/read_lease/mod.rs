@@ -20,9 +20,9 @@ use tokio::sync::Notify;
 
 pub use self::{
     event::{Cause, Event, Observer},
-    held::{Lease, Source},
+    held::{Lease, LeaseOrigin},
 };
-use self::{grants::Grants, held::Held};
+use self::{grants::ReadGrants, held::Held};
 use crate::config::Config;
 
 /// An index in the log of the leader of a term. The term is not that of the entry, which may be older.
@@ -41,7 +41,7 @@ pub struct ReadLeases {
     lag_max: Duration,
     held: RwLock<Held>,
     /// Locked before `held`, if both are needed.
-    grants: Mutex<Grants>,
+    grants: Mutex<ReadGrants>,
     /// Notified when a member acknowledges entries or gives up its grant.
     grants_changed: Notify,
     /// Notified when the leader's lease should be renewed ahead of its schedule.

@@ -20,7 +20,7 @@ use quorate_types::input::Address;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Attribute, EndedSpans, Kind, Record, Source};
+use super::{Attribute, EndedSpans, Kind, Record, TracedMember};
 
 /// The name of the service and of the instrumentation.
 const NAME: &str = "quorate";
@@ -47,7 +47,7 @@ pub struct Exporter {
 
 impl Exporter {
     /// Creates an exporter. It connects when it has something to send.
-    pub fn new(ended: EndedSpans, address: &Address, source: Source) -> Result<Exporter, String> {
+    pub fn new(ended: EndedSpans, address: &Address, source: TracedMember) -> Result<Exporter, String> {
         let builder = SpanExporter::builder().with_tonic().with_endpoint(format!("http://{address}"));
         let collector = builder.with_timeout(EXPORT_TIME_MAX).build();
         let mut collector =
@@ -102,7 +102,7 @@ impl Exporter {
 }
 
 /// Describes the member. `OTEL_RESOURCE_ATTRIBUTES` overrides the defaults, and `OTEL_SERVICE_NAME` overrides both.
-fn resource(Source { cluster_id, member_id }: Source) -> Resource {
+fn resource(TracedMember { cluster_id, member_id }: TracedMember) -> Resource {
     let name = env::var("OTEL_SERVICE_NAME").ok().filter(|name| !name.is_empty());
     let defaults = [
         KeyValue::new("service.name", NAME),

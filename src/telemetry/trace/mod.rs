@@ -60,7 +60,7 @@ pub struct EndedSpans {
 
 /// The member that spans come from.
 #[derive(Clone, Copy, Debug)]
-pub struct Source {
+pub struct TracedMember {
     pub cluster_id: ClusterId,
     pub member_id: NodeId,
 }
@@ -130,7 +130,7 @@ impl EndedSpans {
     pub fn export(
         self,
         endpoint: &str,
-        source: Source,
+        source: TracedMember,
         stop: CancellationToken,
     ) -> Result<BoxFuture<'static, ()>, String> {
         Ok(Box::pin(export::Exporter::new(self, &collector(endpoint)?, source)?.run(stop)))
@@ -138,7 +138,12 @@ impl EndedSpans {
 
     /// Fails, because this build has no exporter.
     #[cfg(not(feature = "otlp"))]
-    pub fn export(self, _: &str, _: Source, _: CancellationToken) -> Result<BoxFuture<'static, ()>, String> {
+    pub fn export(
+        self,
+        _: &str,
+        _: TracedMember,
+        _: CancellationToken,
+    ) -> Result<BoxFuture<'static, ()>, String> {
         Err(NO_EXPORTER.to_owned())
     }
 }

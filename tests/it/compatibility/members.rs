@@ -5,34 +5,37 @@
 
 use std::{
     collections::BTreeMap,
-    fs::{self, File},
+    fs,
     path::{Path, PathBuf},
-    process::{Child, Command},
+    process::Command,
     thread,
 };
 
 use quorate::{Client, ClientBuilder, NodeId};
+use quorate_commands::launcher::Process;
 use rustix::process::Signal;
 use tempfile::TempDir;
 
 use super::release::{DataSet, Release, files};
-use crate::support::{SOON, cli, cluster::signal, eventually, ports};
+use crate::support::{SOON, cli, eventually, ports};
 
 /// The members of a [`DataSet`]. Dropping this kills them.
 pub struct Members {
     program: PathBuf,
     set: DataSet,
     dir: TempDir,
+    /// Apart from `dir`, so that no recorded release contains a log.
+    logs: TempDir,
     /// The peer and the client address of each member.
     addrs: BTreeMap<NodeId, [String; 2]>,
-    running: BTreeMap<NodeId, Child>,
+    running: BTreeMap<NodeId, Process>,
 }
 
 impl Members {
     /// Prepares to run `program` on the data directories in `dir`.
     pub fn new(program: PathBuf, set: DataSet, dir: TempDir) -> Members {
         let addrs = (1..=set.members).map(|id| (id, [ports::free_addr(), ports::free_addr()])).collect();
-        Members { program, set, dir, addrs, running: BTreeMap::new() }
+        Members { program, set, dir, logs: tempfile::tempdir().unwrap(), addrs, running: BTreeMap::new() }
     }
 
     /// Prepares to run this build on a copy of what a release has stored.
@@ -95,8 +98,10 @@ impl Members {
     }
 
     pub fn launch(&mut self, id: NodeId, flags: &[&str]) {
-        let log = File::options().create(true).append(true).open(self.log_file(id)).unwrap();
-        let child = self.command("serve", id).args(flags).stderr(log).spawn().unwrap();
+        let mut command = self.command("serve", id);
+        command.args(flags);
+        fs::create_dir_all(self.log_dir(id)).unwrap();
+        let child = Process::start(command, &self.log_dir(id)).unwrap();
         assert!(self.running.insert(id, child).is_none(), "member {id} was running");
     }
 
@@ -106,7 +111,7 @@ impl Members {
         for id in self.ids() {
             let node = crate::support::node::NodeClient::new(self.client_addr(id));
             eventually(&format!("member {id} is ready"), SOON, async || {
-                let exit = self.running.get_mut(&id).unwrap().try_wait().unwrap();
+                let exit = self.running[&id].ended();
                 assert_eq!(exit, None, "member {id} has exited");
                 node.get("ready-probe", Default::default()).await.map_err(|error| error.to_string())
             })
@@ -116,24 +121,22 @@ impl Members {
 
     /// Sends a signal to a member, and waits until it has exited.
     pub fn end(&mut self, id: NodeId, with: Signal) {
-        let mut child = self.running.remove(&id).expect("a running member");
-        signal(child.id(), with);
-        child.wait().unwrap();
+        let child = self.running.remove(&id).expect("a running member");
+        child.signal(with);
+        child.wait(SOON).expect("the member exits");
     }
 
     pub fn kill_all(&mut self) {
-        while let Some(id) = self.running.keys().next().copied() {
-            self.end(id, Signal::KILL);
-        }
+        self.running.clear();
     }
 
     /// What a member has logged in all of its runs.
     pub fn log(&self, id: NodeId) -> String {
-        fs::read_to_string(self.log_file(id)).unwrap_or_default()
+        fs::read_to_string(self.log_dir(id).join("log")).unwrap_or_default()
     }
 
-    fn log_file(&self, id: NodeId) -> PathBuf {
-        self.root().join(format!("{id}.log"))
+    fn log_dir(&self, id: NodeId) -> PathBuf {
+        self.logs.path().join(id.to_string())
     }
 }
 

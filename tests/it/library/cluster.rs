@@ -10,7 +10,7 @@ use quorate::{ClientBuilder, Error, Level, testing::Cluster};
 
 use super::start;
 use crate::{
-    alike::member::{assert_refused, error, pairs, soon},
+    node_and_client::member::{assert_refused, error, pairs, soon},
     support::SOON,
 };
 

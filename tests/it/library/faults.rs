@@ -9,7 +9,7 @@ use quorate::{
 
 use super::start;
 use crate::{
-    alike::member::{LONG, assert_refused, error, options, pairs},
+    node_and_client::member::{LONG, assert_refused, error, options, pairs},
     recipes::faulty::Faulty,
     support::{SOON, eventually},
 };

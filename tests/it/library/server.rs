@@ -9,7 +9,7 @@ use quorate::{
 use tokio::net::TcpListener;
 
 use crate::{
-    alike::member::{pairs, soon},
+    node_and_client::member::{pairs, soon},
     support::{SOON, eventually, http, ports},
 };
 

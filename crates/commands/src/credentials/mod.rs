@@ -12,17 +12,18 @@ const LINE_BYTES_MAX: usize = 4096;
 
 /// The ways to give one secret: a file, named by an option, or a variable.
 #[derive(Clone, Copy)]
-pub(crate) struct Source {
+pub(crate) struct SecretSource {
     option: &'static str,
     variable: &'static str,
 }
 
-pub(crate) const PASSWORD: Source = Source { option: "--password-file", variable: "QUORATE_PASSWORD" };
-pub(crate) const TOKEN: Source = Source { option: "--token-file", variable: "QUORATE_TOKEN" };
-pub(crate) const NEW_PASSWORD: Source =
-    Source { option: "--new-password-file", variable: "QUORATE_NEW_PASSWORD" };
-pub(crate) const ETCD_PASSWORD: Source =
-    Source { option: "--etcd-password-file", variable: "QUORATE_ETCD_PASSWORD" };
+pub(crate) const PASSWORD: SecretSource =
+    SecretSource { option: "--password-file", variable: "QUORATE_PASSWORD" };
+pub(crate) const TOKEN: SecretSource = SecretSource { option: "--token-file", variable: "QUORATE_TOKEN" };
+pub(crate) const NEW_PASSWORD: SecretSource =
+    SecretSource { option: "--new-password-file", variable: "QUORATE_NEW_PASSWORD" };
+pub(crate) const ETCD_PASSWORD: SecretSource =
+    SecretSource { option: "--etcd-password-file", variable: "QUORATE_ETCD_PASSWORD" };
 
 /// The variables that hold secrets.
 pub const SECRET_VARIABLES: [&str; 4] =
@@ -31,7 +32,7 @@ pub const SECRET_VARIABLES: [&str; 4] =
 /// The variable for `--user`.
 pub(crate) const USER_VARIABLE: &str = "QUORATE_USER";
 
-impl Source {
+impl SecretSource {
     /// Reads the secret from `file`, or else from the variable. The file `-` is a line of standard input.
     pub fn read(&self, file: Option<&Path>) -> Result<Option<Secret>, Error> {
         let (origin, text) = match (file, env::var_os(self.variable)) {
@@ -87,7 +88,7 @@ impl Source {
     }
 
     fn ask(&self, question: &str) -> Result<Secret, Error> {
-        let Source { option, variable } = self;
+        let SecretSource { option, variable } = self;
         let typed = prompt::ask(question).map_err(|_| {
             Error::Invalid(format!(
                 "a password is needed, and there is no terminal to ask on: use {option} FILE, {option} - for \

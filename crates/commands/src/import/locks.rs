@@ -9,17 +9,17 @@ use bytes::Bytes;
 use quorate_client::{Client, recipes::election};
 use quorate_types::{CallOptions, Error, KeyValue, LockKey, error::printable};
 
-use super::{Stop, source::Source};
+use super::{Stop, source::SourceCluster};
 
 /// The entries of locks and elections that this run has imported.
 pub struct Locks<'a> {
-    source: &'a Source,
+    source: &'a SourceCluster,
     target: &'a Client,
     imported: HashSet<Bytes>,
 }
 
 impl<'a> Locks<'a> {
-    pub fn new(source: &'a Source, target: &'a Client) -> Self {
+    pub fn new(source: &'a SourceCluster, target: &'a Client) -> Self {
         Locks { source, target, imported: HashSet::new() }
     }
 

@@ -40,7 +40,7 @@ use tokio::time::{sleep, timeout};
 
 use self::{
     leases::Leases, locks::Locks, origin::Origin, pages::Pages, position::Position, report::Report,
-    source::Source, start::Start, users::Users,
+    source::SourceCluster, start::Start, users::Users,
 };
 use super::{
     Context, Failure,
@@ -85,7 +85,7 @@ impl From<Stop> for Failure {
 }
 
 pub(super) async fn run(context: &mut Context<'_>, args: ImportArgs) -> Result<ExitCode, Failure> {
-    let (source, target) = (Source::connect(&args)?, &context.client);
+    let (source, target) = (SourceCluster::connect(&args)?, &context.client);
     let mut signals = Signals::new()?;
     let (position, start) = tokio::select! {
         found = start::find(&source, target, args.extra_keys) => found?,
@@ -139,7 +139,7 @@ async fn finish(users: &mut Users<'_>, signals: &mut Signals) -> Result<ExitCode
 }
 
 struct Import<'a> {
-    source: &'a Source,
+    source: &'a SourceCluster,
     target: &'a Client,
     /// The position that Quorate has stored.
     position: Position,

@@ -47,7 +47,7 @@ pub struct Changes {
     pub by_key: BTreeMap<Bytes, Change>,
 }
 
-pub struct Source {
+pub struct SourceCluster {
     connection: Connection,
     endpoints: String,
     has_tls: bool,
@@ -55,10 +55,10 @@ pub struct Source {
     latest_revision: Cell<Revision>,
 }
 
-impl Source {
+impl SourceCluster {
     /// # Errors
     /// `Invalid` if an endpoint is malformed, or a TLS file or the password cannot be used.
-    pub fn connect(args: &ImportArgs) -> Result<Source, Error> {
+    pub fn connect(args: &ImportArgs) -> Result<SourceCluster, Error> {
         let invalid = |why| Error::Invalid(format!("--from-etcd: {why}"));
         let (addresses, tls) =
             (Address::parse_list(&args.from_etcd.join(",")).map_err(invalid)?, args.etcd_tls());
@@ -70,7 +70,7 @@ impl Source {
         let connection = Connection::new(&addresses, tls).map_err(|why| invalid(with_own_options(&why)))?;
         let connection = connection.with_credentials(args.etcd_credentials()?);
         let endpoints = addresses.iter().map(Address::to_string).collect::<Vec<_>>().join(",");
-        Ok(Source { connection, endpoints, has_tls, latest_revision: Cell::new(0) })
+        Ok(SourceCluster { connection, endpoints, has_tls, latest_revision: Cell::new(0) })
     }
 
     /// Returns the revision that etcd had about a second ago.

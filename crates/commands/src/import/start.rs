@@ -9,7 +9,7 @@ use super::{
     Import, Stop,
     pages::Pages,
     position::{self, Position},
-    source::{Change, Source},
+    source::{Change, SourceCluster},
 };
 use crate::{Failure, args::ExtraKeys};
 
@@ -29,7 +29,7 @@ pub enum Start {
 
 /// Returns the stored position, and how to go on from it.
 pub async fn find(
-    source: &Source,
+    source: &SourceCluster,
     target: &Client,
     extra_keys: Option<ExtraKeys>,
 ) -> Result<(Position, Start), Failure> {

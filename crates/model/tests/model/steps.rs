@@ -6,7 +6,7 @@
 //!
 //! The model allows more than openraft does. There is no pre-vote, and a leader votes whenever it is asked.
 
-use quorate_model::{Lease, Leases, Source};
+use quorate_model::{Lease, LeaseOrigin, Leases};
 
 use crate::{
     design::{Design, Protection::*},
@@ -53,7 +53,7 @@ pub enum Step {
         to: usize,
     },
     /// The answer with a lease arrives.
-    Obtain(usize, Source),
+    Obtain(usize, LeaseOrigin),
     /// A follower asks for a read index.
     Ask {
         follower: usize,
@@ -70,7 +70,7 @@ impl Design {
         Set::each().for_each(|still| add(left.drifts > 0 && still != Set::ALL, Step::Tick(still)));
         for (id, member) in cluster.members.iter().enumerate() {
             add(left.restarts > 0, Step::Restart(id));
-            for source in [Source::Quorum, Source::Leader] {
+            for source in [LeaseOrigin::Quorum, LeaseOrigin::Leader] {
                 add(member.answers[source as usize].is_some(), Step::Obtain(id, source));
             }
             if member.leads() {
@@ -367,8 +367,8 @@ impl Design {
         let is_alone = voters.have_quorum_in(Set::of(&[id]));
         let is_refused =
             is_alone && self.has(NoGrantAlone) || voters.is_joint() && self.has(NoGrantWhileJoint);
-        leader.leases.ask(Source::Quorum);
-        leader.answers[Source::Quorum as usize] = Some(Lease {
+        leader.leases.ask(LeaseOrigin::Quorum);
+        leader.answers[LeaseOrigin::Quorum as usize] = Some(Lease {
             floor: leader.at(self.read_index(leader)),
             duration: u64::from(promise) - self.margin(LeaseMargin),
             is_lendable: !is_refused,
@@ -381,8 +381,8 @@ impl Design {
         require(leader.leads())?;
         let due = if self.has(NoGrantToLaggard) { leader.highest_received() } else { 0 };
         let borrower = &mut cluster.members[id];
-        borrower.leases.ask(Source::Leader);
-        (borrower.due, borrower.answers[Source::Leader as usize]) = (Some(due), None);
+        borrower.leases.ask(LeaseOrigin::Leader);
+        (borrower.due, borrower.answers[LeaseOrigin::Leader as usize]) = (Some(due), None);
         Some(())
     }
 
@@ -392,13 +392,13 @@ impl Design {
         require(due == 0 || leader.leases.received(to) >= leader.at(due))?;
         let lease = leader.leases.grant(to, borrower.term.into())?;
         let duration = lease.duration - self.margin(GrantMargin);
-        borrower.answers[Source::Leader as usize] = Some(Lease { duration, ..lease });
+        borrower.answers[LeaseOrigin::Leader as usize] = Some(Lease { duration, ..lease });
         Some(())
     }
 
-    fn obtain(&self, member: &mut Member, source: Source) -> Option<()> {
+    fn obtain(&self, member: &mut Member, source: LeaseOrigin) -> Option<()> {
         let mut lease = member.answers[source as usize].take()?;
-        if source == Source::Leader && self.has(ReceiptsBeforeRestart) {
+        if source == LeaseOrigin::Leader && self.has(ReceiptsBeforeRestart) {
             lease.floor.1 = lease.floor.1.max(member.last_index().into());
         }
         if !self.has(CountFromRequest) {
@@ -440,14 +440,14 @@ fn is_stalled(cluster: &Cluster) -> bool {
 
 /// Forgets requests and answers that can no longer lead to a lease, which keeps the number of states finite.
 fn drop_useless_answers(member: &mut Member) {
-    for source in [Source::Quorum, Source::Leader] {
-        let is_awaited = source == Source::Leader && member.due.is_some();
+    for source in [LeaseOrigin::Quorum, LeaseOrigin::Leader] {
+        let is_awaited = source == LeaseOrigin::Leader && member.due.is_some();
         let answer = &mut member.answers[source as usize];
         let is_useful = |age| answer.map_or(is_awaited, |lease| age < lease.duration);
         if !member.leases.asked(source).is_some_and(is_useful) {
             *answer = None;
             member.leases.cancel(source);
-            member.due = member.due.filter(|_| source != Source::Leader);
+            member.due = member.due.filter(|_| source != LeaseOrigin::Leader);
         }
     }
 }

@@ -248,7 +248,7 @@ pub enum Outcome {
         deleted: u64,
     },
     /// The command was refused and changed nothing.
-    Refused(Refusal),
+    Refused(Rejection),
 }
 
 impl Outcome {
@@ -267,7 +267,7 @@ impl Outcome {
 
 /// Why a command was refused. Deterministic: all members refuse the same commands.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     Compacted {
         requested: Revision,
         compacted: Revision,
@@ -324,30 +324,32 @@ pub enum Refusal {
 /// expires or is revoked.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
-impl From<Denial> for Refusal {
-    fn from(denial: Denial) -> Refusal {
-        Refusal::Denied(denial)
+impl From<Denial> for Rejection {
+    fn from(denial: Denial) -> Rejection {
+        Rejection::Denied(denial)
     }
 }
 
-impl From<Refusal> for Error {
-    fn from(refusal: Refusal) -> Error {
+impl From<Rejection> for Error {
+    fn from(refusal: Rejection) -> Error {
         match refusal {
-            Refusal::Compacted { requested, compacted } => Error::Compacted { requested, compacted },
-            Refusal::FutureRevision { requested, current } => Error::FutureRevision { requested, current },
-            Refusal::LeaseNotFound(lease) => Error::LeaseNotFound(lease),
-            Refusal::LeaseExists(lease) => Error::LeaseExists(lease),
-            Refusal::KeyNotFound(key) => Error::KeyNotFound(key),
-            Refusal::Alarm(alarm) => Error::Alarm(alarm),
-            Refusal::Denied(denial) => denial.into(),
-            Refusal::TooMany { what, limit } => Error::Overloaded { what, limit, retry_after: RETRY_AFTER },
-            Refusal::TooMuchWork { what, limit, actual } => Error::TooLarge { what, limit, actual },
-            Refusal::SessionExpired(session) => Error::SessionExpired(session),
-            Refusal::SessionSeq { seq, acknowledged_below } => Error::SessionSeq { seq, acknowledged_below },
-            Refusal::LockLost { owner_key, token, current_token } => {
+            Rejection::Compacted { requested, compacted } => Error::Compacted { requested, compacted },
+            Rejection::FutureRevision { requested, current } => Error::FutureRevision { requested, current },
+            Rejection::LeaseNotFound(lease) => Error::LeaseNotFound(lease),
+            Rejection::LeaseExists(lease) => Error::LeaseExists(lease),
+            Rejection::KeyNotFound(key) => Error::KeyNotFound(key),
+            Rejection::Alarm(alarm) => Error::Alarm(alarm),
+            Rejection::Denied(denial) => denial.into(),
+            Rejection::TooMany { what, limit } => Error::Overloaded { what, limit, retry_after: RETRY_AFTER },
+            Rejection::TooMuchWork { what, limit, actual } => Error::TooLarge { what, limit, actual },
+            Rejection::SessionExpired(session) => Error::SessionExpired(session),
+            Rejection::SessionSeq { seq, acknowledged_below } => {
+                Error::SessionSeq { seq, acknowledged_below }
+            }
+            Rejection::LockLost { owner_key, token, current_token } => {
                 Error::LockLost { owner_key, token, current_token }
             }
-            Refusal::AnswerTooLarge { limit, actual } => {
+            Rejection::AnswerTooLarge { limit, actual } => {
                 Error::TooLarge { what: Limit::PrevKvAnswerBytes.into(), limit, actual }
             }
         }

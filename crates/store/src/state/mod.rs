@@ -36,7 +36,7 @@
 //!
 //! # Refusals and corruption
 //!
-//! A [`Refusal`] is a normal answer: it is deterministic, and nothing was changed. A [`Corruption`] means
+//! A [`Rejection`] is a normal answer: it is deterministic, and nothing was changed. A [`Corruption`] means
 //! that this member's state is unusable: the engine failed, data is damaged, or the log has a gap.
 //!
 //! # Permissions
@@ -98,7 +98,7 @@ pub use self::{
     auth::{Auth, AuthUpdate, Caller, Denial, Identity, Need, SigningKey, UserRecord},
     command::{
         Applied, Command, Expire, ExpiredLease, GrantLease, IdleLease, LeaseProgress, Operation, Outcome,
-        Refusal, SetAlarm,
+        Rejection, SetAlarm,
     },
     compaction::{Compactor, Step},
     error::{Corruption, ReadError},

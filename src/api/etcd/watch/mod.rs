@@ -30,7 +30,7 @@ use self::{
 use super::{
     super::{Messages, Reply},
     Etcd,
-    call::Call,
+    call::EtcdCall,
     convert::key_range,
     error::{COMPACTED, EtcdError, WATCH_ID_TAKEN, WATCH_RANGE_EMPTY},
     pb::{self, WatchCreateRequest, watch_create_request::FilterType, watch_request::RequestUnion},
@@ -56,7 +56,7 @@ impl pb::watch_server::Watch for Etcd {
     type WatchStream = Messages<pb::WatchResponse>;
 
     async fn watch(&self, request: Request<Streaming<pb::WatchRequest>>) -> Reply<Self::WatchStream> {
-        let (call, requests) = Call::begin(request)?;
+        let (call, requests) = EtcdCall::begin(request)?;
         let watches = Multiplexer::new(self.clone(), call, requests.boxed());
         let responses = stream::try_unfold(watches, |mut watches| async {
             Ok(watches.next().await?.map(|response| (response, watches)))
@@ -71,7 +71,7 @@ type Outputs = BoxStream<'static, (i64, Result<Item, Error>)>;
 /// Serves all watches of one gRPC stream.
 struct Multiplexer {
     etcd: Etcd,
-    call: Call,
+    call: EtcdCall,
     requests: stream::Fuse<Messages<pb::WatchRequest>>,
     outputs: FuturesUnordered<StreamFuture<Outputs>>,
     /// The watch that has kept its turn and must send the next item. Meanwhile it is not in `outputs`.
@@ -102,7 +102,7 @@ enum Next {
 }
 
 impl Multiplexer {
-    fn new(etcd: Etcd, call: Call, requests: Messages<pb::WatchRequest>) -> Multiplexer {
+    fn new(etcd: Etcd, call: EtcdCall, requests: Messages<pb::WatchRequest>) -> Multiplexer {
         let (leader_lost, closed) = (etcd.leader_lost(&call), etcd.node.watches_closed());
         let node = etcd.node.clone();
         let ended = async move {

@@ -145,7 +145,7 @@ async fn foreign_files_are_neither_an_obstacle_nor_deleted() {
 }
 
 #[tokio::test]
-async fn a_reservation_that_cannot_be_made_does_not_prevent_the_backup() {
+async fn a_reservation_that_cannot_be_written_counts_as_made() {
     let dir = tempfile::tempdir().unwrap();
     fs::write(dir.path().join("file"), "").unwrap();
     let files = Files::new(member_of(1, &dir).directory.file("file"), 1);

@@ -9,7 +9,7 @@ use std::{
 
 use quorate::{
     Node,
-    raft::read_lease::{Event, Lease, Position, Source},
+    raft::read_lease::{Event, Lease, LeaseOrigin, Position},
 };
 use quorate_client::env::{Clock, Moment};
 use quorate_model as model;
@@ -54,8 +54,8 @@ pub fn follow(member: &Arc<Member>, node: &Node) {
 
 fn coverage(event: Event) -> Option<&'static str> {
     match event {
-        Event::Read(Source::Quorum, _) => Some("read from the leader's lease"),
-        Event::Read(Source::Leader, _) => Some("read from a grant"),
+        Event::Read(LeaseOrigin::Quorum, _) => Some("read from the leader's lease"),
+        Event::Read(LeaseOrigin::Leader, _) => Some("read from a grant"),
         Event::Recalled(_) => Some("grant recalled"),
         _ => None,
     }
@@ -69,7 +69,7 @@ impl Replay {
             Event::Asked(from) => leases.ask(source(from)),
             Event::Answered(from, terms) => {
                 leases.obtain(source(from), lease(terms));
-                return from == Source::Quorum
+                return from == LeaseOrigin::Quorum
                     || member.last_index().is_none_or(|last| last <= terms.floor.index);
             }
             Event::Voided(_) => leases.void(),
@@ -99,10 +99,10 @@ fn position(Position { term, index }: Position) -> model::Position {
     (term, index)
 }
 
-fn source(source: Source) -> model::Source {
+fn source(source: LeaseOrigin) -> model::LeaseOrigin {
     match source {
-        Source::Quorum => model::Source::Quorum,
-        Source::Leader => model::Source::Leader,
+        LeaseOrigin::Quorum => model::LeaseOrigin::Quorum,
+        LeaseOrigin::Leader => model::LeaseOrigin::Leader,
     }
 }
 

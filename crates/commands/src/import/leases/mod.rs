@@ -15,7 +15,7 @@ use quorate_types::{CallOptions, ClusterId, Error, LeaseId, Revision};
 use tokio::time::{Instant, sleep};
 
 use self::grants::Grants;
-use super::{Stop, source::Source};
+use super::{Stop, source::SourceCluster};
 use crate::{Failure, GlobalArgs, note};
 
 /// The number of renewals per time to live.
@@ -33,7 +33,7 @@ const ENDED_TTL: Duration = Duration::from_secs(60);
 
 /// The leases that this run has copied.
 pub struct Leases<'a> {
-    source: &'a Source,
+    source: &'a SourceCluster,
     grants: Grants,
     renewals: RefCell<HashMap<LeaseId, Renewal>>,
     /// The leases that have ended in etcd, each with a revision at which its keys were gone.
@@ -50,7 +50,7 @@ struct Renewal {
 impl<'a> Leases<'a> {
     /// With `adopts`, a lease that exists in both stores counts as imported even without a record.
     pub async fn load(
-        source: &'a Source,
+        source: &'a SourceCluster,
         global: &GlobalArgs,
         cluster: ClusterId,
         adopts: bool,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_etcd_proto::{authpb, etcdserverpb as pb};
 use quorate_types::{Access, KeyRange, Permission, ROOT};
 
-use crate::import::{Stop, source::Source};
+use crate::import::{Stop, source::SourceCluster};
 
 /// The maximum number of attempts to read a directory that etcd refuses to show.
 const ATTEMPTS: usize = 5;
@@ -20,7 +20,7 @@ pub struct Directory {
 impl Directory {
     /// Reads all users and roles. etcd also refuses to show one that was deleted after it was listed, so a refused
     /// read is repeated.
-    pub async fn read(source: &Source) -> Result<Directory, Stop> {
+    pub async fn read(source: &SourceCluster) -> Result<Directory, Stop> {
         for _ in 1..ATTEMPTS {
             match Directory::read_once(source).await {
                 Err(Stop::Failed(_)) => {}
@@ -30,7 +30,7 @@ impl Directory {
         Directory::read_once(source).await
     }
 
-    async fn read_once(source: &Source) -> Result<Directory, Stop> {
+    async fn read_once(source: &SourceCluster) -> Result<Directory, Stop> {
         let mut directory = Directory::default();
         // Users come first, so that every role that they have is in the list of roles, or has been deleted.
         let list: pb::AuthUserListResponse =

@@ -14,7 +14,7 @@ use quorate_types::{AuthChange, CallOptions, ClusterId, Error, Permission, ROOT,
 use tokio::time::sleep;
 
 use self::{directory::Directory, records::Records};
-use super::{Stop, source::Source};
+use super::{Stop, source::SourceCluster};
 use crate::{Failure, GlobalArgs, note, output};
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -23,7 +23,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 const NAMES_MAX: usize = 10;
 
 pub struct Users<'a> {
-    source: &'a Source,
+    source: &'a SourceCluster,
     /// A client without a session, which could take the id of one of etcd's leases.
     target: Client,
     cluster: ClusterId,
@@ -34,7 +34,7 @@ pub struct Users<'a> {
 impl<'a> Users<'a> {
     /// Copies the users and roles. Returns `None`, after a note, if etcd does not list them.
     pub async fn start(
-        source: &'a Source,
+        source: &'a SourceCluster,
         global: &GlobalArgs,
         cluster: ClusterId,
     ) -> Result<Option<Users<'a>>, Failure> {

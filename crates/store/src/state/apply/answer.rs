@@ -16,7 +16,7 @@ use super::{
     budget::{Allowance, Budget, may_be_large},
 };
 use crate::state::{
-    Operation, Outcome, Refusal, Rules,
+    Operation, Outcome, Rejection, Rules,
     core::FoundKey,
     read::{
         plan::drop_pairs,
@@ -80,7 +80,7 @@ impl Execution<'_> {
         let Some(work) = &self.answer.work else { return read(&self.budget) };
         if !self.answer.is_deferred.get() {
             match read(work) {
-                Err(Abort::Refused(Refusal::TooMuchWork { .. } | Refusal::AnswerTooLarge { .. })) => {
+                Err(Abort::Refused(Rejection::TooMuchWork { .. } | Rejection::AnswerTooLarge { .. })) => {
                     self.answer.defer();
                 }
                 part => return part,
@@ -114,7 +114,7 @@ impl Execution<'_> {
                 return Ok(pair);
             }
             let actual = ANSWER_BYTES_MAX - self.answer.bytes_left.get() + answer_bytes(&pair);
-            Err(Refusal::AnswerTooLarge { limit: ANSWER_BYTES_MAX as u64, actual: actual as u64 }.into())
+            Err(Rejection::AnswerTooLarge { limit: ANSWER_BYTES_MAX as u64, actual: actual as u64 }.into())
         };
         self.answer_part(|budget| keys.iter().map(|found| previous(budget, found)).collect())
     }

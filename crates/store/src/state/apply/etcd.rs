@@ -15,7 +15,7 @@ use quorate_types::{
 };
 
 use super::{ANSWER_BYTES_MAX, Abort, Execution, budget::Budget, validate};
-use crate::state::{Operation, Refusal};
+use crate::state::{Operation, Rejection};
 
 /// A transaction with etcd's semantics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -245,7 +245,7 @@ impl Execution<'_> {
         if !keep_value && !keep_lease {
             return self.put(put);
         }
-        let found = self.batch.find(&put.key).ok_or_else(|| Refusal::KeyNotFound(put.key.clone()))?;
+        let found = self.batch.find(&put.key).ok_or_else(|| Rejection::KeyNotFound(put.key.clone()))?;
         let mut put = put.clone();
         if *keep_value {
             put.value = self.read(&self.budget, &mut self.batch.record_reader(), &found)?.value;
@@ -261,7 +261,7 @@ impl Execution<'_> {
         let mut result = self.range(budget, range)?;
         if result.more && (range.limit == 0 || (result.kvs.len() as u64) < range.limit) {
             let limit = ANSWER_BYTES_MAX as u64;
-            return Err(Abort::Refused(Refusal::AnswerTooLarge { limit, actual: limit + 1 }));
+            return Err(Abort::Refused(Rejection::AnswerTooLarge { limit, actual: limit + 1 }));
         }
         if range.has_revision_bounds() {
             result.count = 0;
@@ -274,13 +274,13 @@ impl Execution<'_> {
     }
 
     /// Checks that a revision can be read. A command cannot request the revision that it is creating.
-    fn check_revision(&self, requested: Revision) -> Result<(), Refusal> {
+    fn check_revision(&self, requested: Revision) -> Result<(), Rejection> {
         let (current, compacted) = (self.batch.head.revision, self.batch.head.compact_revision);
         if requested > current {
-            return Err(Refusal::FutureRevision { requested, current });
+            return Err(Rejection::FutureRevision { requested, current });
         }
         if requested != 0 && requested < compacted {
-            return Err(Refusal::Compacted { requested, compacted });
+            return Err(Rejection::Compacted { requested, compacted });
         }
         Ok(())
     }

@@ -4,14 +4,14 @@ use bytes::Bytes;
 use quorate_types::{Guard, LockKey, Revision, mutant::Mutant};
 
 use super::batch::ApplyBatch;
-use crate::state::{Caller, Need, Refusal, Rules, auth::rules, format::block::RecordMeta};
+use crate::state::{Caller, Need, Rejection, Rules, auth::rules, format::block::RecordMeta};
 
 /// The maximum number of keys scanned to find the current holder of a lost lock. The scan takes about 100 µs.
 /// The limit affects the answer, so it must be the same on all members.
 const QUEUE_KEYS_MAX: usize = 1024;
 
 /// A guard holds if its key exists, its create revision equals the fencing token, and its lease is live.
-pub(crate) fn check(batch: &ApplyBatch, guards: &[Guard], caller: &Caller) -> Result<(), Refusal> {
+pub(crate) fn check(batch: &ApplyBatch, guards: &[Guard], caller: &Caller) -> Result<(), Rejection> {
     for Guard { owner_key, fencing_token } in guards.iter().filter(|_| !Mutant::GuardIgnored.is_on()) {
         let found = batch.find(owner_key).filter(|found| is_live(batch, &found.meta));
         let create = found.map(|found| found.meta.create);
@@ -21,7 +21,7 @@ pub(crate) fn check(batch: &ApplyBatch, guards: &[Guard], caller: &Caller) -> Re
                 .or(create)
                 .unwrap_or(0);
             let owner_key = owner_key.clone();
-            return Err(Refusal::LockLost { owner_key, token: *fencing_token, current_token });
+            return Err(Rejection::LockLost { owner_key, token: *fencing_token, current_token });
         }
     }
     Ok(())

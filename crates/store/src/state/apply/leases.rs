@@ -6,7 +6,7 @@ use quorate_types::{Granted, LeaseId, LogId, Revoked, mutant::Mutant};
 
 use super::{Abort, Execution};
 use crate::state::{
-    Caller, Outcome, Refusal, Rules,
+    Caller, Outcome, Rejection, Rules,
     command::{Expire, ExpiredLease, GrantLease, IdleLease, LeaseProgress},
     leases::{LeaseRecord, op::LeaseOp},
 };
@@ -33,7 +33,7 @@ impl Execution<'_> {
     }
 
     pub(crate) fn revoke(&mut self, lease: LeaseId) -> Result<Outcome, Abort> {
-        let record = self.batch.leases.get(lease).ok_or(Refusal::LeaseNotFound(lease))?;
+        let record = self.batch.leases.get(lease).ok_or(Rejection::LeaseNotFound(lease))?;
         let mut deleted = self.end_lease(record);
         if self.batch.rules >= Rules::V3 && self.batch.leases.record(lease).is_some() {
             // The revocation is answered after its last step.

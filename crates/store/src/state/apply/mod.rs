@@ -22,7 +22,7 @@ use quorate_types::{Alarm, KeyRange, KeyValue, LeaseId, LogId, Put, Revision, Se
 pub(crate) use self::answer::{ANSWER_BYTES_MAX, PAIR_OVERHEAD_BYTES};
 use self::{answer::AnswerBudget, batch::ApplyBatch, budget::Budget};
 use super::{
-    Applied, Command, Corruption, Need, Outcome, Refusal, Rules,
+    Applied, Command, Corruption, Need, Outcome, Rejection, Rules,
     auth::rules,
     command::{Operation, SetAlarm, is_range},
     core::FoundKey,
@@ -37,7 +37,7 @@ use super::{
 /// The reason a command's execution was aborted.
 pub(crate) enum Abort {
     /// The command is refused. Its changes are rolled back.
-    Refused(Refusal),
+    Refused(Rejection),
     /// The state is corrupt.
     Broken(Corruption),
 }
@@ -48,8 +48,8 @@ impl From<Corruption> for Abort {
     }
 }
 
-impl From<Refusal> for Abort {
-    fn from(refusal: Refusal) -> Abort {
+impl From<Rejection> for Abort {
+    fn from(refusal: Rejection) -> Abort {
         Abort::Refused(refusal)
     }
 }
@@ -106,7 +106,7 @@ fn apply_and_store(
     }
     let savepoint = batch.savepoint();
     let answer = apply_new(batch, at, command)?;
-    if matches!(answer.outcome, Outcome::Refused(Refusal::TooMany { .. })) {
+    if matches!(answer.outcome, Outcome::Refused(Rejection::TooMany { .. })) {
         return Ok(answer);
     }
     let response = answer.encode();
@@ -146,7 +146,7 @@ pub(crate) struct Execution<'a> {
 impl Execution<'_> {
     /// Executes the command, and advances the store's revision if any key has changed.
     fn command(&mut self, at: LogId, command: &Command) -> Result<Outcome, Abort> {
-        rules::check(self.batch, &command.caller, Need::Run(command)).map_err(Refusal::from)?;
+        rules::check(self.batch, &command.caller, Need::Run(command)).map_err(Rejection::from)?;
         guards::check(self.batch, &command.guards, &command.caller)?;
         self.check_alarms(&command.op)?;
         let outcome = self.operation(at, command)?;
@@ -177,9 +177,9 @@ impl Execution<'_> {
 
     /// Refuses operations that a raised alarm blocks. Markers, recorded times, the countdown and expiry of
     /// leases, and changes to alarms and users are always allowed: clearing an alarm may need a login.
-    fn check_alarms(&self, op: &Operation) -> Result<(), Refusal> {
+    fn check_alarms(&self, op: &Operation) -> Result<(), Rejection> {
         let refuse = |alarm, forbidden: bool| match forbidden && self.batch.leases.is_raised(alarm) {
-            true => Err(Refusal::Alarm(alarm)),
+            true => Err(Rejection::Alarm(alarm)),
             false => Ok(()),
         };
         let is_exempt = matches!(
@@ -220,11 +220,11 @@ impl Execution<'_> {
     }
 
     /// Checks that a key can be attached to `lease`. 0 means no lease.
-    pub(crate) fn check_lease(&self, lease: LeaseId) -> Result<(), Refusal> {
+    pub(crate) fn check_lease(&self, lease: LeaseId) -> Result<(), Rejection> {
         if lease == 0 || self.batch.leases.is_live(lease) {
             Ok(())
         } else {
-            Err(Refusal::LeaseNotFound(lease))
+            Err(Rejection::LeaseNotFound(lease))
         }
     }
 
@@ -249,7 +249,7 @@ impl Execution<'_> {
         budget: &'a Budget,
         keys: &'a KeyRange,
         revision: Revision,
-    ) -> Result<impl Iterator<Item = Result<FoundKey, Abort>> + 'a, Refusal> {
+    ) -> Result<impl Iterator<Item = Result<FoundKey, Abort>> + 'a, Rejection> {
         let revision = if revision == 0 { Revision::MAX } else { revision };
         let prepaid = revision < self.batch.head.revision && is_range(keys);
         if prepaid {
@@ -267,7 +267,7 @@ impl Execution<'_> {
 
     /// Charges for the keys in a range that this command has deleted. They stay in the index until the batch
     /// is committed, so every later range has to skip them.
-    fn charge_just_deleted(&self, budget: &Budget, keys: &KeyRange) -> Result<(), Refusal> {
+    fn charge_just_deleted(&self, budget: &Budget, keys: &KeyRange) -> Result<(), Rejection> {
         if self.changes == 0 || !is_range(keys) {
             return Ok(());
         }
@@ -292,10 +292,10 @@ impl Execution<'_> {
         let head = &mut self.batch.head;
         let (current, compacted) = (head.revision, head.compact_revision);
         if requested > current {
-            return Err(Abort::Refused(Refusal::FutureRevision { requested, current }));
+            return Err(Abort::Refused(Rejection::FutureRevision { requested, current }));
         }
         if requested < compacted {
-            return Err(Abort::Refused(Refusal::Compacted { requested, compacted }));
+            return Err(Abort::Refused(Rejection::Compacted { requested, compacted }));
         }
         head.compact_revision = requested;
         Ok(Outcome::Compact)

@@ -16,7 +16,7 @@ use bytes::Bytes;
 use quorate_types::{Compare, Delete, Error, KeyRange, LeaseId, Op, Put, ROOT, Txn};
 
 use super::{Auth, AuthUpdate, Caller, Denial, UserRecord};
-use crate::state::{Command, EtcdOp, EtcdTxn, Operation, Plan, Refusal, leases::Leases};
+use crate::state::{Command, EtcdOp, EtcdTxn, Operation, Plan, Rejection, leases::Leases};
 
 /// Keys are never empty.
 pub(super) const LOWEST_KEY: &[u8] = b"\0";
@@ -65,13 +65,13 @@ pub(crate) fn check(facts: &impl Facts, caller: &Caller, need: Need) -> Result<(
 }
 
 /// Checks that `caller` may get the responses that a session stores, and add to them.
-pub(crate) fn check_session(leases: &Leases, caller: &Caller, session: LeaseId) -> Result<(), Refusal> {
+pub(crate) fn check_session(leases: &Leases, caller: &Caller, session: LeaseId) -> Result<(), Rejection> {
     let Some(user) = leases.auth.identify(caller)? else { return Ok(()) };
     match leases.owner(session) {
         Some(owner) if owner == user.id => Ok(()),
         Some(_) => Err(Denial::Lease(session).into()),
         // Anyone may have used a session from before authentication was enabled. Its client opens a new one.
-        None => Err(Refusal::SessionExpired(session)),
+        None => Err(Rejection::SessionExpired(session)),
     }
 }
 

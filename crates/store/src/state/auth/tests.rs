@@ -5,13 +5,13 @@ use std::{io::Read, sync::Arc};
 use proptest::prelude::*;
 use quorate_types::{
     Access, Compare, Delete, Guard, KeyRange, LeaseId, LeaseOwner, LockKey, LockMode, LogId, Op, Put, ROOT,
-    Refusal as Why, SessionSeq, Txn,
+    Refusal, SessionSeq, Txn,
 };
 
 use super::*;
 use crate::{
     state::{
-        Command, GrantLease, Operation, Outcome, Refusal, Rules, StateMachine,
+        Command, GrantLease, Operation, Outcome, Rejection, Rules, StateMachine,
         leases::journal::Journal,
         snapshot::backup,
         testing::{get, run, run_by, through_snapshot},
@@ -75,7 +75,7 @@ fn grant(lease: LeaseId, session: bool) -> Operation {
 
 fn denial(outcome: Outcome) -> Option<Denial> {
     match outcome {
-        Outcome::Refused(Refusal::Denied(denial)) => Some(denial),
+        Outcome::Refused(Rejection::Denied(denial)) => Some(denial),
         Outcome::Refused(other) => panic!("refused for another reason: {other:?}"),
         _ => None,
     }
@@ -258,7 +258,7 @@ fn a_session_from_before_authentication_is_expired_for_users() {
     update(&mut machine, AuthUpdate::Enable);
     let command =
         Command { session: Some(SessionSeq { id: 7, seq: 1, ack_below: 0 }), ..by("ann", put("a", 0)) };
-    assert_eq!(run(&mut machine, command), Outcome::Refused(Refusal::SessionExpired(7)));
+    assert_eq!(run(&mut machine, command), Outcome::Refused(Rejection::SessionExpired(7)));
 }
 
 #[test]
@@ -271,7 +271,7 @@ fn a_failed_guard_names_the_holder_only_to_those_who_may_read_the_queue() {
         let guards = vec![Guard { owner_key: entry(2), fencing_token: 9 }];
         let outcome = run(&mut machine, Command { guards, ..by(user, Operation::Marker) });
         assert!(
-            matches!(outcome, Outcome::Refused(Refusal::LockLost { current_token, .. }) if current_token == expected)
+            matches!(outcome, Outcome::Refused(Rejection::LockLost { current_token, .. }) if current_token == expected)
         );
     }
 }
@@ -282,10 +282,10 @@ fn root_cannot_be_removed_while_it_is_needed() {
     let revoke = AuthUpdate::RevokeRole { user: ROOT.into(), role: ROOT.into() };
     let delete = AuthUpdate::DeleteUser { user: ROOT.into() };
     for removal in [revoke.clone(), delete.clone(), AuthUpdate::DeleteRole { role: ROOT.into() }] {
-        assert_eq!(denial(update(&mut machine, removal)), Some(Denial::Update(Why::RootRequired)));
+        assert_eq!(denial(update(&mut machine, removal)), Some(Denial::Update(Refusal::RootRequired)));
     }
     update(&mut machine, AuthUpdate::Disable);
-    for (removal, why) in [(revoke, Why::RootRoleMissing), (delete, Why::RootUserMissing)] {
+    for (removal, why) in [(revoke, Refusal::RootRoleMissing), (delete, Refusal::RootUserMissing)] {
         assert_eq!(update(&mut machine, removal), Outcome::Marker);
         assert_eq!(denial(update(&mut machine, AuthUpdate::Enable)), Some(Denial::Update(why)));
     }

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use quorate_types::{Error, KeyRange, Limits, Permission, ROOT, Refusal as Why};
+use quorate_types::{Error, KeyRange, Limits, Permission, ROOT, Refusal};
 
 use super::{Auth, Denial, SigningKey, UserRecord, op::AuthOp, rules::LOWEST_KEY};
-use crate::state::{Refusal, Rules, apply::validate};
+use crate::state::{Rejection, Rules, apply::validate};
 
 /// The maximum size of the name of a user or a role.
 const NAME_BYTES_MAX: usize = 256;
@@ -73,11 +73,11 @@ impl AuthUpdate {
     /// Makes the checks that do not depend on the state.
     pub(crate) fn validate(&self, limits: &Limits) -> Result<(), Error> {
         match self {
-            AuthUpdate::AddUser { user, .. } => validate_name(user, Why::EmptyUserName),
-            AuthUpdate::AddRole { role } => validate_name(role, Why::EmptyRoleName),
+            AuthUpdate::AddUser { user, .. } => validate_name(user, Refusal::EmptyUserName),
+            AuthUpdate::AddRole { role } => validate_name(role, Refusal::EmptyRoleName),
             AuthUpdate::GrantPermission { permission: Permission { keys, .. }, .. } => {
                 if keys.is_empty() || keys.end.as_deref() == Some(LOWEST_KEY) {
-                    return Err(Why::EmptyPermission.because("its end must be above its start"));
+                    return Err(Refusal::EmptyPermission.because("its end must be above its start"));
                 }
                 validate::key_sizes(keys, limits)
             }
@@ -86,7 +86,7 @@ impl AuthUpdate {
     }
 }
 
-fn validate_name(name: &str, if_empty: Why) -> Result<(), Error> {
+fn validate_name(name: &str, if_empty: Refusal) -> Result<(), Error> {
     match name.len() {
         0 => Err(if_empty.into()),
         1..=NAME_BYTES_MAX => Ok(()),
@@ -98,11 +98,11 @@ fn validate_name(name: &str, if_empty: Why) -> Result<(), Error> {
 
 impl Auth {
     /// Returns the operations that carry out an update.
-    pub(crate) fn effects(&self, update: &AuthUpdate, rules: Rules) -> Result<Vec<AuthOp>, Refusal> {
+    pub(crate) fn effects(&self, update: &AuthUpdate, rules: Rules) -> Result<Vec<AuthOp>, Rejection> {
         let mut ops = match update {
             AuthUpdate::Enable => self.enable()?,
             AuthUpdate::RotateSigningKey(key) => {
-                refuse_if(!self.is_enabled, Why::AuthDisabled)?;
+                refuse_if(!self.is_enabled, Refusal::AuthDisabled)?;
                 self.void_tokens(Some(*key))
             }
             AuthUpdate::Disable if self.is_enabled && rules >= Rules::V4 => self.void_tokens(None),
@@ -130,9 +130,9 @@ impl Auth {
         Ok(ops)
     }
 
-    fn enable(&self) -> Result<Vec<AuthOp>, Refusal> {
-        let root = self.user(ROOT).ok_or(refused(Why::RootUserMissing))?;
-        refuse_if(!root.roles.contains(ROOT), Why::RootRoleMissing)?;
+    fn enable(&self) -> Result<Vec<AuthOp>, Rejection> {
+        let root = self.user(ROOT).ok_or(refused(Refusal::RootUserMissing))?;
+        refuse_if(!root.roles.contains(ROOT), Refusal::RootRoleMissing)?;
         Ok(Vec::new())
     }
 
@@ -145,56 +145,56 @@ impl Auth {
         users.chain([AuthOp::SigningKey(new_key)]).collect()
     }
 
-    fn add_user(&self, name: &str, password_hash: Option<String>) -> Result<AuthOp, Refusal> {
-        refuse_if(self.user(name).is_some(), Why::UserExists)?;
+    fn add_user(&self, name: &str, password_hash: Option<String>) -> Result<AuthOp, Rejection> {
+        refuse_if(self.user(name).is_some(), Refusal::UserExists)?;
         within("users", USERS_MAX, self.users.size() + 1)?;
         let id = self.revision() + 1;
         let user = UserRecord { id, password_hash, password_version: id, roles: BTreeSet::new() };
         Ok(AuthOp::User(name.to_owned(), Some(user)))
     }
 
-    fn delete_user(&self, name: &str) -> Result<AuthOp, Refusal> {
-        refuse_if(self.is_enabled && name == ROOT, Why::RootRequired)?;
+    fn delete_user(&self, name: &str) -> Result<AuthOp, Rejection> {
+        refuse_if(self.is_enabled && name == ROOT, Refusal::RootRequired)?;
         self.existing_user(name)?;
         Ok(AuthOp::User(name.to_owned(), None))
     }
 
-    fn set_password(&self, name: &str, password_hash: Option<String>) -> Result<AuthOp, Refusal> {
+    fn set_password(&self, name: &str, password_hash: Option<String>) -> Result<AuthOp, Rejection> {
         let user =
             UserRecord { password_hash, password_version: self.revision() + 1, ..self.existing_user(name)? };
         Ok(AuthOp::User(name.to_owned(), Some(user)))
     }
 
-    fn grant_role(&self, name: &str, role: &str) -> Result<AuthOp, Refusal> {
+    fn grant_role(&self, name: &str, role: &str) -> Result<AuthOp, Rejection> {
         let mut user = self.existing_user(name)?;
-        refuse_if(role != ROOT && self.role(role).is_none(), Why::RoleNotFound)?;
+        refuse_if(role != ROOT && self.role(role).is_none(), Refusal::RoleNotFound)?;
         user.roles.insert(role.to_owned());
         within("roles of a user", USER_ROLES_MAX, user.roles.len())?;
         Ok(AuthOp::User(name.to_owned(), Some(user)))
     }
 
-    fn revoke_role(&self, name: &str, role: &str) -> Result<AuthOp, Refusal> {
-        refuse_if(self.is_enabled && name == ROOT && role == ROOT, Why::RootRequired)?;
+    fn revoke_role(&self, name: &str, role: &str) -> Result<AuthOp, Rejection> {
+        refuse_if(self.is_enabled && name == ROOT && role == ROOT, Refusal::RootRequired)?;
         let mut user = self.existing_user(name)?;
-        refuse_if(!user.roles.remove(role), Why::RoleNotGranted)?;
+        refuse_if(!user.roles.remove(role), Refusal::RoleNotGranted)?;
         Ok(AuthOp::User(name.to_owned(), Some(user)))
     }
 
-    fn add_role(&self, name: &str) -> Result<AuthOp, Refusal> {
-        refuse_if(self.role(name).is_some(), Why::RoleExists)?;
+    fn add_role(&self, name: &str) -> Result<AuthOp, Rejection> {
+        refuse_if(self.role(name).is_some(), Refusal::RoleExists)?;
         within("roles", ROLES_MAX, self.roles.size() + 1)?;
         Ok(AuthOp::Role(name.to_owned(), Some(Vec::new())))
     }
 
-    fn delete_role(&self, role: &str) -> Result<Vec<AuthOp>, Refusal> {
-        refuse_if(self.is_enabled && role == ROOT, Why::RootRequired)?;
+    fn delete_role(&self, role: &str) -> Result<Vec<AuthOp>, Rejection> {
+        refuse_if(self.is_enabled && role == ROOT, Refusal::RootRequired)?;
         self.existing_role(role)?;
         let holders = self.users.iter().filter(|(_, user)| user.roles.contains(role));
         let revocations = holders.map(|(name, _)| self.revoke_role(name, role));
         revocations.chain([Ok(AuthOp::Role(role.to_owned(), None))]).collect()
     }
 
-    fn grant_permission(&self, role: &str, granted: &Permission, rules: Rules) -> Result<AuthOp, Refusal> {
+    fn grant_permission(&self, role: &str, granted: &Permission, rules: Rules) -> Result<AuthOp, Rejection> {
         let mut permissions = self.existing_role(role)?;
         let is_same = if rules >= Rules::V4 { is_same_range } else { KeyRange::eq };
         permissions.retain(|other| !is_same(&other.keys, &granted.keys));
@@ -207,20 +207,20 @@ impl Auth {
         Ok(AuthOp::Role(role.to_owned(), Some(permissions)))
     }
 
-    fn revoke_permission(&self, role: &str, keys: &KeyRange) -> Result<AuthOp, Refusal> {
+    fn revoke_permission(&self, role: &str, keys: &KeyRange) -> Result<AuthOp, Rejection> {
         let mut permissions = self.existing_role(role)?;
         let count = permissions.len();
         permissions.retain(|other| !is_same_range(&other.keys, keys));
-        refuse_if(permissions.len() == count, Why::PermissionNotGranted)?;
+        refuse_if(permissions.len() == count, Refusal::PermissionNotGranted)?;
         Ok(AuthOp::Role(role.to_owned(), Some(permissions)))
     }
 
-    fn existing_user(&self, name: &str) -> Result<UserRecord, Refusal> {
-        self.user(name).cloned().ok_or(refused(Why::UserNotFound))
+    fn existing_user(&self, name: &str) -> Result<UserRecord, Rejection> {
+        self.user(name).cloned().ok_or(refused(Refusal::UserNotFound))
     }
 
-    fn existing_role(&self, name: &str) -> Result<Vec<Permission>, Refusal> {
-        self.role(name).map(<[_]>::to_vec).ok_or(refused(Why::RoleNotFound))
+    fn existing_role(&self, name: &str) -> Result<Vec<Permission>, Rejection> {
+        self.role(name).map(<[_]>::to_vec).ok_or(refused(Refusal::RoleNotFound))
     }
 }
 
@@ -229,17 +229,17 @@ fn is_same_range(one: &KeyRange, other: &KeyRange) -> bool {
     Ord::max(&*one.start, LOWEST_KEY) == Ord::max(&*other.start, LOWEST_KEY) && one.end == other.end
 }
 
-fn refused(why: Why) -> Refusal {
+fn refused(why: Refusal) -> Rejection {
     Denial::Update(why).into()
 }
 
-fn refuse_if(condition: bool, why: Why) -> Result<(), Refusal> {
+fn refuse_if(condition: bool, why: Refusal) -> Result<(), Rejection> {
     if condition { Err(refused(why)) } else { Ok(()) }
 }
 
-fn within(what: &str, limit: usize, actual: usize) -> Result<(), Refusal> {
+fn within(what: &str, limit: usize, actual: usize) -> Result<(), Rejection> {
     if actual <= limit {
         return Ok(());
     }
-    Err(Refusal::TooMuchWork { what: what.to_owned(), limit: limit as u64, actual: actual as u64 })
+    Err(Rejection::TooMuchWork { what: what.to_owned(), limit: limit as u64, actual: actual as u64 })
 }

@@ -23,7 +23,7 @@ use rpds::RedBlackTreeMapSync;
 
 use self::{op::LeaseOp, owners::Holdings};
 use super::{
-    Applied, Auth, Corruption, Refusal,
+    Applied, Auth, Corruption, Rejection,
     apply::{Abort, claims::Claims},
     command::{GrantLease, SetAlarm},
 };
@@ -160,7 +160,7 @@ struct Session {
 
 impl Session {
     /// Checks that the session can store another response.
-    fn check_capacity(&self) -> Result<(), Refusal> {
+    fn check_capacity(&self) -> Result<(), Rejection> {
         let responses = self.responses.size() as u64;
         check_below("unacknowledged responses of a session", SESSION_RESPONSES_MAX as u64, responses)?;
         check_below("bytes of unacknowledged responses of a session", SESSION_BYTES_MAX, self.bytes)
@@ -178,9 +178,9 @@ impl Session {
     }
 }
 
-/// Returns [`Refusal::TooMany`] if `actual` has reached `limit`.
-fn check_below(what: &str, limit: u64, actual: u64) -> Result<(), Refusal> {
-    if actual < limit { Ok(()) } else { Err(Refusal::TooMany { what: what.to_owned(), limit }) }
+/// Returns [`Rejection::TooMany`] if `actual` has reached `limit`.
+fn check_below(what: &str, limit: u64, actual: u64) -> Result<(), Rejection> {
+    if actual < limit { Ok(()) } else { Err(Rejection::TooMany { what: what.to_owned(), limit }) }
 }
 
 /// Returns the memory that a response takes, in bytes.
@@ -263,15 +263,15 @@ impl Leases {
     }
 
     /// Checks that raising another alarm would not exceed the limit.
-    pub fn check_alarm(&self, set: &SetAlarm) -> Result<(), Refusal> {
+    pub fn check_alarm(&self, set: &SetAlarm) -> Result<(), Rejection> {
         let alarms = if set.raised { self.alarms.size() as u64 } else { 0 };
         check_below("raised alarms", ALARMS_MAX, alarms)
     }
 
     /// Checks that a lease can be granted.
-    pub fn check_grant(&self, grant: &GrantLease) -> Result<(), Refusal> {
+    pub fn check_grant(&self, grant: &GrantLease) -> Result<(), Rejection> {
         if self.by_id.contains_key(&grant.lease) {
-            return Err(Refusal::LeaseExists(grant.lease));
+            return Err(Rejection::LeaseExists(grant.lease));
         }
         check_below("limits.leases_max", grant.leases_max, self.by_id.size() as u64)?;
         let sessions = if grant.session { self.sessions } else { 0 };
@@ -283,11 +283,11 @@ impl Leases {
     pub fn look_up(&self, request: &SessionSeq) -> Result<Option<Applied>, Abort> {
         let SessionSeq { id, seq, ack_below } = *request;
         let Some(session) = self.session(id) else {
-            return Err(Abort::Refused(Refusal::SessionExpired(id)));
+            return Err(Abort::Refused(Rejection::SessionExpired(id)));
         };
         let acknowledged_below = session.acknowledged_below;
         if seq < acknowledged_below {
-            return Err(Abort::Refused(Refusal::SessionSeq { seq, acknowledged_below }));
+            return Err(Abort::Refused(Rejection::SessionSeq { seq, acknowledged_below }));
         }
         if let Some(response) = session.responses.get(&seq) {
             let stored = Applied::decode(response).map_err(|why| Corruption::damaged("stored response", why));
@@ -302,7 +302,7 @@ impl Leases {
 
     /// Checks the memory that all sessions share before a request is applied, as [`Rules::V1`](super::Rules::V1)
     /// does.
-    pub fn check_request_v1(&self, request: &SessionSeq) -> Result<(), Refusal> {
+    pub fn check_request_v1(&self, request: &SessionSeq) -> Result<(), Rejection> {
         let Some(session) = self.session(request.id) else { return Ok(()) };
         let mut acknowledged = session.clone();
         acknowledged.acknowledge(request.ack_below);
@@ -318,7 +318,7 @@ impl Leases {
     /// A small response to a session's oldest unacknowledged request always fits, so every session can make
     /// progress. This exception covers at most one response per session, because the next request becomes the
     /// oldest only after the client has acknowledged that response.
-    pub fn check_response(&self, request: &SessionSeq, response: &Bytes) -> Result<(), Refusal> {
+    pub fn check_response(&self, request: &SessionSeq, response: &Bytes) -> Result<(), Rejection> {
         let cost = response_cost(response);
         let is_small = cost <= SMALL_RESPONSE_BYTES_MAX;
         let limit = if is_small { ALL_SESSIONS_BYTES_MAX } else { LARGE_RESPONSES_BYTES_MAX };

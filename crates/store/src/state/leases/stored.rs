@@ -11,7 +11,7 @@ use bytes::Bytes;
 use quorate_types::{Alarm, DeleteResult, Granted, KeyValue, OpResult, RangeResult, Revoked, TxnResult};
 
 use crate::state::{
-    Applied, Denial, Outcome, Refusal,
+    Applied, Denial, Outcome, Rejection,
     format::codec::{Input, Malformed, put_bytes, put_varint},
 };
 
@@ -87,33 +87,33 @@ fn put_outcome(out: &mut Vec<u8>, outcome: &Outcome) {
     }
 }
 
-fn put_refusal(out: &mut Vec<u8>, refusal: &Refusal) {
+fn put_refusal(out: &mut Vec<u8>, refusal: &Rejection) {
     match refusal {
-        Refusal::Compacted { requested, compacted } => put_kind(out, 1, &[*requested, *compacted]),
-        Refusal::FutureRevision { requested, current } => put_kind(out, 2, &[*requested, *current]),
-        Refusal::LeaseNotFound(lease) => put_kind(out, 3, &[*lease]),
-        Refusal::AnswerTooLarge { limit, actual } => put_kind(out, 4, &[*limit, *actual]),
-        Refusal::LeaseExists(lease) => put_kind(out, 5, &[*lease]),
-        Refusal::TooMany { what, limit } => {
+        Rejection::Compacted { requested, compacted } => put_kind(out, 1, &[*requested, *compacted]),
+        Rejection::FutureRevision { requested, current } => put_kind(out, 2, &[*requested, *current]),
+        Rejection::LeaseNotFound(lease) => put_kind(out, 3, &[*lease]),
+        Rejection::AnswerTooLarge { limit, actual } => put_kind(out, 4, &[*limit, *actual]),
+        Rejection::LeaseExists(lease) => put_kind(out, 5, &[*lease]),
+        Rejection::TooMany { what, limit } => {
             put_kind(out, 6, &[*limit]);
             put_bytes(out, what.as_bytes());
         }
-        Refusal::LockLost { owner_key, token, current_token } => {
+        Rejection::LockLost { owner_key, token, current_token } => {
             put_kind(out, 7, &[*token, *current_token]);
             put_bytes(out, owner_key);
         }
-        Refusal::SessionExpired(session) => put_kind(out, 8, &[*session]),
-        Refusal::SessionSeq { seq, acknowledged_below } => put_kind(out, 9, &[*seq, *acknowledged_below]),
-        Refusal::KeyNotFound(key) => {
+        Rejection::SessionExpired(session) => put_kind(out, 8, &[*session]),
+        Rejection::SessionSeq { seq, acknowledged_below } => put_kind(out, 9, &[*seq, *acknowledged_below]),
+        Rejection::KeyNotFound(key) => {
             put_kind(out, 11, &[]);
             put_bytes(out, key);
         }
-        Refusal::Alarm(alarm) => put_kind(out, 12, &[alarm.number().into()]),
-        Refusal::Denied(denial) => {
+        Rejection::Alarm(alarm) => put_kind(out, 12, &[alarm.number().into()]),
+        Rejection::Denied(denial) => {
             put_kind(out, 13, &[]);
             denial.encode(out);
         }
-        Refusal::TooMuchWork { what, limit, actual } => {
+        Rejection::TooMuchWork { what, limit, actual } => {
             put_kind(out, 10, &[*limit, *actual]);
             put_bytes(out, what.as_bytes());
         }
@@ -180,32 +180,32 @@ impl Input<'_> {
         })
     }
 
-    fn refusal(&mut self) -> Result<Refusal, Malformed> {
+    fn refusal(&mut self) -> Result<Rejection, Malformed> {
         Ok(match self.u8()? {
-            1 => Refusal::Compacted { requested: self.varint()?, compacted: self.varint()? },
-            2 => Refusal::FutureRevision { requested: self.varint()?, current: self.varint()? },
-            3 => Refusal::LeaseNotFound(self.varint()?),
-            4 => Refusal::AnswerTooLarge { limit: self.varint()?, actual: self.varint()? },
-            5 => Refusal::LeaseExists(self.varint()?),
+            1 => Rejection::Compacted { requested: self.varint()?, compacted: self.varint()? },
+            2 => Rejection::FutureRevision { requested: self.varint()?, current: self.varint()? },
+            3 => Rejection::LeaseNotFound(self.varint()?),
+            4 => Rejection::AnswerTooLarge { limit: self.varint()?, actual: self.varint()? },
+            5 => Rejection::LeaseExists(self.varint()?),
             6 => {
                 let limit = self.varint()?;
                 let what = String::from_utf8_lossy(&self.bytes()?).into_owned();
-                Refusal::TooMany { what, limit }
+                Rejection::TooMany { what, limit }
             }
             7 => {
                 let (token, current_token) = (self.varint()?, self.varint()?);
-                Refusal::LockLost { owner_key: self.bytes()?, token, current_token }
+                Rejection::LockLost { owner_key: self.bytes()?, token, current_token }
             }
-            8 => Refusal::SessionExpired(self.varint()?),
-            9 => Refusal::SessionSeq { seq: self.varint()?, acknowledged_below: self.varint()? },
+            8 => Rejection::SessionExpired(self.varint()?),
+            9 => Rejection::SessionSeq { seq: self.varint()?, acknowledged_below: self.varint()? },
             10 => {
                 let (limit, actual) = (self.varint()?, self.varint()?);
                 let what = String::from_utf8_lossy(&self.bytes()?).into_owned();
-                Refusal::TooMuchWork { what, limit, actual }
+                Rejection::TooMuchWork { what, limit, actual }
             }
-            11 => Refusal::KeyNotFound(self.bytes()?),
-            12 => Refusal::Alarm(Alarm::from_number(self.varint()?).ok_or(UNKNOWN)?),
-            13 => Refusal::Denied(Denial::decode(self)?),
+            11 => Rejection::KeyNotFound(self.bytes()?),
+            12 => Rejection::Alarm(Alarm::from_number(self.varint()?).ok_or(UNKNOWN)?),
+            13 => Rejection::Denied(Denial::decode(self)?),
             _ => return Err(UNKNOWN),
         })
     }
@@ -291,20 +291,20 @@ mod tests {
             .prop_map(|(succeeded, results)| TxnResult { succeeded, results })
     }
 
-    fn refusal() -> impl Strategy<Value = Refusal> {
+    fn refusal() -> impl Strategy<Value = Rejection> {
         (0..12, any::<u64>(), any::<u64>(), "[a-z]{0,8}").prop_map(|(kind, a, b, text)| match kind {
-            0 => Refusal::Compacted { requested: a, compacted: b },
-            1 => Refusal::FutureRevision { requested: a, current: b },
-            2 => Refusal::LeaseNotFound(a),
-            3 => Refusal::AnswerTooLarge { limit: a, actual: b },
-            4 => Refusal::LeaseExists(a),
-            5 => Refusal::TooMany { what: text, limit: a },
-            6 => Refusal::SessionExpired(a),
-            7 => Refusal::SessionSeq { seq: a, acknowledged_below: b },
-            8 => Refusal::TooMuchWork { what: text, limit: a, actual: b },
-            9 => Refusal::KeyNotFound(text.into()),
-            10 => Refusal::Alarm(Alarm::Corrupt),
-            _ => Refusal::LockLost { owner_key: text.into(), token: a, current_token: b },
+            0 => Rejection::Compacted { requested: a, compacted: b },
+            1 => Rejection::FutureRevision { requested: a, current: b },
+            2 => Rejection::LeaseNotFound(a),
+            3 => Rejection::AnswerTooLarge { limit: a, actual: b },
+            4 => Rejection::LeaseExists(a),
+            5 => Rejection::TooMany { what: text, limit: a },
+            6 => Rejection::SessionExpired(a),
+            7 => Rejection::SessionSeq { seq: a, acknowledged_below: b },
+            8 => Rejection::TooMuchWork { what: text, limit: a, actual: b },
+            9 => Rejection::KeyNotFound(text.into()),
+            10 => Rejection::Alarm(Alarm::Corrupt),
+            _ => Rejection::LockLost { owner_key: text.into(), token: a, current_token: b },
         })
     }
 

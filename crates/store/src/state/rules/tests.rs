@@ -4,7 +4,7 @@ use quorate_types::{Delete, Guard, KeyRange, Put, Revoked};
 
 use super::Rules;
 use crate::state::{
-    Command, IdleLease, LeaseProgress, Operation, Outcome, Refusal, StateMachine,
+    Command, IdleLease, LeaseProgress, Operation, Outcome, Rejection, StateMachine,
     testing::{grant, run, run_by, through_snapshot, with_lease},
 };
 
@@ -52,7 +52,7 @@ fn the_holder_that_a_failed_guard_reports() {
         run(&mut machine, Operation::Put(Put { key: "lock/7".into(), lease: 7, ..Put::default() }));
         let outcome = run_by(rules, &mut machine, guarded("lock/0000000000000001x", 1));
         assert!(
-            matches!(outcome, Outcome::Refused(Refusal::LockLost { current_token, .. }) if current_token == holder),
+            matches!(outcome, Outcome::Refused(Rejection::LockLost { current_token, .. }) if current_token == holder),
             "{rules:?}: {outcome:?}"
         );
     }

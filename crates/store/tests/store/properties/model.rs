@@ -4,7 +4,7 @@
 use std::{cmp::Ordering, collections::BTreeMap};
 
 use proptest::prelude::*;
-use quorate_store::state::{Operation, Outcome, Refusal};
+use quorate_store::state::{Operation, Outcome, Rejection};
 use quorate_types::{
     Compare, CompareTarget, Delete, DeleteResult, KeyRange, KeyValue, Op, OpResult, Operator, Put, Range,
     RangeResult, Revision, SortBy, Txn, TxnResult,
@@ -53,10 +53,10 @@ impl Model {
     fn compact(&mut self, requested: Revision) -> Outcome {
         let (current, compacted) = (self.revision(), self.compact_revision);
         if requested > current {
-            return Outcome::Refused(Refusal::FutureRevision { requested, current });
+            return Outcome::Refused(Rejection::FutureRevision { requested, current });
         }
         if requested < compacted {
-            return Outcome::Refused(Refusal::Compacted { requested, compacted });
+            return Outcome::Refused(Rejection::Compacted { requested, compacted });
         }
         self.compact_revision = requested;
         Outcome::Compact

@@ -13,7 +13,7 @@ use quorate_types::{
 
 use crate::{
     state::{
-        Applied, Command, Expire, ExpiredLease, GrantLease, Operation, Outcome, Refusal, SetAlarm,
+        Applied, Command, Expire, ExpiredLease, GrantLease, Operation, Outcome, Rejection, SetAlarm,
         StateMachine, Step,
     },
     storage::MemoryEngine,
@@ -106,7 +106,7 @@ fn refused_with_token(store: &mut Store) -> Option<Revision> {
     let applied = batch.apply(at, &command).expect("applied");
     store.machine.commit(batch).expect("committed");
     match applied.outcome {
-        Outcome::Refused(Refusal::LockLost { current_token, .. }) => Some(current_token),
+        Outcome::Refused(Rejection::LockLost { current_token, .. }) => Some(current_token),
         _ => None,
     }
 }

@@ -4,7 +4,7 @@ use quorate_types::{Delete, KeyRange};
 
 use super::{Budget, may_be_large};
 use crate::state::{
-    EtcdOp, EtcdTxn, Operation, Refusal, Rules,
+    EtcdOp, EtcdTxn, Operation, Rejection, Rules,
     core::{Core, Walk},
 };
 
@@ -16,7 +16,7 @@ const TOMBSTONE_BYTES: usize = 8;
 pub struct Forecast {
     /// Set if the command is certain to be refused. Work that depends on a compare, a value, or an earlier
     /// delete in the same command is checked only during apply.
-    pub refusal: Option<Refusal>,
+    pub refusal: Option<Rejection>,
     /// The size of the tombstones that the command's first delete may write.
     pub tombstone_bytes: usize,
 }
@@ -42,7 +42,7 @@ struct Survey<'a> {
 
 impl Survey<'_> {
     /// Charges operations that are certain to run, up to the first delete.
-    fn check(&mut self, ops: &[EtcdOp]) -> Result<(), Refusal> {
+    fn check(&mut self, ops: &[EtcdOp]) -> Result<(), Rejection> {
         for op in ops {
             match op {
                 EtcdOp::Put(_) => {}
@@ -72,7 +72,7 @@ impl Survey<'_> {
         }
     }
 
-    fn delete(&mut self, delete: &Delete) -> Result<(), Refusal> {
+    fn delete(&mut self, delete: &Delete) -> Result<(), Rejection> {
         let mut bytes = 0;
         let charged = self.visit(&delete.keys, |key| {
             bytes += TOMBSTONE_BYTES + key.len();
@@ -87,8 +87,8 @@ impl Survey<'_> {
     fn visit(
         &self,
         keys: &KeyRange,
-        mut count: impl FnMut(&[u8]) -> Result<(), Refusal>,
-    ) -> Result<(), Refusal> {
+        mut count: impl FnMut(&[u8]) -> Result<(), Rejection>,
+    ) -> Result<(), Rejection> {
         let revision = self.core.published.read().head.revision;
         let mut found = Walk::new(self.core, keys, revision, None).map_while(Result::ok);
         found.try_for_each(|found| count(&found.key))

@@ -11,7 +11,7 @@ use std::cell::Cell;
 use bytes::Bytes;
 use quorate_types::Limit;
 
-use crate::state::{Operation, Refusal, Rules, format::block::Record};
+use crate::state::{Operation, Rejection, Rules, format::block::Record};
 
 /// The maximum number of keys that the compares of one write can visit.
 pub const KEYS_VISITED_MAX: u64 = 4_000_000;
@@ -99,12 +99,12 @@ impl Budget {
     }
 
     /// Counts visited keys.
-    pub fn visit(&self, keys: usize) -> Result<(), Refusal> {
+    pub fn visit(&self, keys: usize) -> Result<(), Rejection> {
         self.spend(&self.visited, keys as u64, Limit::KeysVisited, self.allowance.visited)
     }
 
     /// Counts a key that the command deletes.
-    pub fn delete(&self, key: &[u8]) -> Result<(), Refusal> {
+    pub fn delete(&self, key: &[u8]) -> Result<(), Rejection> {
         self.spend(&self.deleted, self.allowance.delete_cost(key), Limit::KeysDeleted, self.allowance.deleted)
     }
 
@@ -119,24 +119,24 @@ impl Budget {
     }
 
     /// Counts a record that was read.
-    pub fn read(&self, record: &Record) -> Result<(), Refusal> {
+    pub fn read(&self, record: &Record) -> Result<(), Rejection> {
         let Allowance { read, record_bytes_min, .. } = self.allowance;
         let bytes = (record.key.len() + record.value.len()) as u64;
         self.spend(&self.read, bytes.max(record_bytes_min), Limit::BytesRead, read)
     }
 
     /// Counts a value that was read, and is written again.
-    pub fn copy(&self, value: &[u8]) -> Result<(), Refusal> {
+    pub fn copy(&self, value: &[u8]) -> Result<(), Rejection> {
         self.spend(&self.copied, value.len() as u64, Limit::BytesCopied, BYTES_COPIED_MAX)
     }
 
-    fn spend(&self, spent: &Cell<u64>, amount: u64, what: Limit, limit: u64) -> Result<(), Refusal> {
+    fn spend(&self, spent: &Cell<u64>, amount: u64, what: Limit, limit: u64) -> Result<(), Rejection> {
         let actual = spent.get() + amount;
         spent.set(actual);
         if actual <= limit || self.is_unlimited {
             return Ok(());
         }
-        Err(Refusal::TooMuchWork { what: what.into(), limit, actual })
+        Err(Rejection::TooMuchWork { what: what.into(), limit, actual })
     }
 }
 

@@ -11,7 +11,7 @@ use super::{Allowance, BYTES_COPIED_MAX, Budget};
 use crate::{
     state::{
         Command, EtcdOp, EtcdPut, EtcdRange, EtcdTxn, Expire, ExpiredLease, GrantLease, Operation, Outcome,
-        Refusal, Rules, StateMachine, testing,
+        Rejection, Rules, StateMachine, testing,
     },
     storage::MemoryEngine,
 };
@@ -56,7 +56,7 @@ impl Store {
     /// Applies an operation. If it exceeds a work limit, checks that nothing changed and returns that limit.
     fn refused(&mut self, op: Operation) -> Option<u64> {
         let before = self.machine.reader().view().revision;
-        let Outcome::Refused(Refusal::TooMuchWork { limit, actual, .. }) = self.apply([op]) else {
+        let Outcome::Refused(Rejection::TooMuchWork { limit, actual, .. }) = self.apply([op]) else {
             return None;
         };
         assert!(actual > limit);
@@ -64,7 +64,7 @@ impl Store {
         Some(limit)
     }
 
-    fn check_work(&self, op: &Operation) -> Result<(), Refusal> {
+    fn check_work(&self, op: &Operation) -> Result<(), Rejection> {
         self.machine.reader().forecast(self.rules, op).refusal.map_or(Ok(()), Err)
     }
 
@@ -152,7 +152,7 @@ fn the_newest_rules_serve_what_older_ones_refuse() {
 fn a_write_can_delete_a_million_keys_of_512_bytes() {
     let (budget, key) = (Budget::new(Allowance::LONG), [0; 512]);
     assert!((0..1_000_000).all(|_| budget.delete(&key).is_ok()));
-    assert!(matches!(budget.delete(&key), Err(Refusal::TooMuchWork { limit: 4_000_000, .. })));
+    assert!(matches!(budget.delete(&key), Err(Rejection::TooMuchWork { limit: 4_000_000, .. })));
 }
 
 #[test]
@@ -177,7 +177,7 @@ fn a_large_delete_is_refused_before_it_enters_the_log() {
     let mut store = Store::with_keys(KEYS_DELETED_MAX + 1, 0);
     let all = delete(KeyRange::prefix("k/"));
     let checked = store.check_work(&all);
-    assert!(matches!(checked, Err(Refusal::TooMuchWork { limit: KEYS_DELETED_MAX, .. })), "{checked:?}");
+    assert!(matches!(checked, Err(Rejection::TooMuchWork { limit: KEYS_DELETED_MAX, .. })), "{checked:?}");
     assert_eq!(store.refused(all.clone()), Some(KEYS_DELETED_MAX));
     store.apply([delete(KeyRange::key(key(0)))]);
     assert_eq!(store.check_work(&all), Ok(()));
@@ -201,9 +201,9 @@ fn a_large_lease_is_revoked_in_steps() {
     );
     store.machine = StateMachine::open(store.machine.engine()).expect("the state reopens");
     for use_of_lease in [put(0, 7), Operation::Revoke(7)] {
-        assert_eq!(store.apply([use_of_lease]), Outcome::Refused(Refusal::LeaseNotFound(7)));
+        assert_eq!(store.apply([use_of_lease]), Outcome::Refused(Rejection::LeaseNotFound(7)));
     }
-    assert_eq!(store.apply([grant(7)]), Outcome::Refused(Refusal::LeaseExists(7)));
+    assert_eq!(store.apply([grant(7)]), Outcome::Refused(Rejection::LeaseExists(7)));
     assert_eq!(store.machine.reader().lease(7), None);
     assert_eq!(store.keys(), KEYS_DELETED_MAX + 1);
     assert_eq!(store.apply([expire(), expire()]), Outcome::Expire { leases: 1, deleted: 1 });
@@ -218,7 +218,7 @@ fn a_range_at_an_old_revision_is_charged_for_newer_and_deleted_keys() {
     assert_eq!(store.refused(etcd_counts(2, 101)), Some(KEYS_VISITED_MAX));
     // The delete is revision 1002.
     let batched = store.apply([delete(KeyRange::prefix("k/")), put(0, 0), put(0, 0), etcd_counts(1003, 101)]);
-    assert!(matches!(batched, Outcome::Refused(Refusal::TooMuchWork { .. })), "{batched:?}");
+    assert!(matches!(batched, Outcome::Refused(Rejection::TooMuchWork { .. })), "{batched:?}");
     assert_eq!(store.apply([etcd_counts(1003, 101)]), batched);
     assert_eq!(store.refused(etcd_counts(1004, 101)), None, "the newest revision skips deleted keys");
     let compacted = store.apply([Operation::Compact(1003), etcd_counts(1003, 101)]);
@@ -283,7 +283,7 @@ fn a_write_whose_response_cannot_be_stored_is_rolled_back_and_can_be_retried() {
     store.apply([Operation::Put(large)]);
     store.apply((1..=24).map(|lease| Operation::Grant(GrantLease { lease, ..open })));
     let before = store.machine.reader().view().revision;
-    assert!(matches!(store.apply((1..=24).map(request)), Outcome::Refused(Refusal::TooMany { .. })));
+    assert!(matches!(store.apply((1..=24).map(request)), Outcome::Refused(Rejection::TooMany { .. })));
     assert_eq!(store.machine.reader().view().revision, before + 23);
     store.apply([Operation::Revoke(1)]);
     assert!(matches!(store.apply([request(24), request(24)]), Outcome::Txn(_)));

@@ -16,7 +16,7 @@ use rpds::RedBlackTreeMapSync;
 
 use super::{Abort, Execution};
 use crate::state::{
-    Outcome, Refusal,
+    Outcome, Rejection,
     format::codec::{Input, Malformed, put_varint},
     leases::op::LeaseOp,
 };
@@ -113,7 +113,7 @@ impl Execution<'_> {
             claimants.clear();
         } else if claimants.len() >= CLAIMS_MAX {
             let what = "calls that wait for one lock with one lease".to_owned();
-            return Err(Refusal::TooMany { what, limit: CLAIMS_MAX as u64 }.into());
+            return Err(Rejection::TooMany { what, limit: CLAIMS_MAX as u64 }.into());
         } else if !claimants.iter().any(|other| other.is_same_call(&own)) {
             claimants.push(own);
         }

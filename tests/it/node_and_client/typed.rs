@@ -7,7 +7,7 @@ use quorate::{Error, KeyRange, Level};
 use serde::{Deserialize, Serialize};
 
 use super::start;
-use crate::alike::member::{LONG, assert_refused, next, pairs, soon};
+use crate::node_and_client::member::{LONG, assert_refused, next, pairs, soon};
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 struct Seat {

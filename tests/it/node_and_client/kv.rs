@@ -6,7 +6,7 @@ use quorate::{
 };
 
 use super::start;
-use crate::alike::member::{LONG, assert_refused, error, options, pairs};
+use crate::node_and_client::member::{LONG, assert_refused, error, options, pairs};
 
 #[tokio::test]
 async fn a_write_is_read_at_every_level() -> Result<(), Error> {

@@ -3,7 +3,7 @@
 use quorate::Error;
 
 use super::start;
-use crate::alike::member::{assert_refused, soon};
+use crate::node_and_client::member::{assert_refused, soon};
 
 #[tokio::test]
 async fn ready_returns_while_the_member_runs_and_fails_once_it_has_stopped() -> Result<(), Error> {

@@ -29,21 +29,21 @@ pub type Answering = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
 /// A generated server, with a shortcut to its handlers.
 #[derive(Clone)]
-pub struct Shortcut<S, H> {
+pub struct FastPath<S, H> {
     pub server: S,
     handlers: H,
     /// Messages must be smaller than this: small enough for the limit of the server, and to skip the codec's checks.
     bytes_below: usize,
 }
 
-impl<S, H> Shortcut<S, H>
+impl<S, H> FastPath<S, H>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible, Future = Answering>,
     S: Clone + Send + 'static,
     H: Clone + Send + Sync + 'static,
 {
     pub fn new(server: S, handlers: H, bytes_max: usize) -> Self {
-        Shortcut { server, handlers, bytes_below: bytes_max.min(CHECKED_BYTES_MIN) }
+        FastPath { server, handlers, bytes_below: bytes_max.min(CHECKED_BYTES_MIN) }
     }
 
     /// Answers a request for the method that `handle` implements.
@@ -156,7 +156,7 @@ mod tests {
             frames.iter().map(|data| Ok::<_, Status>(Frame::data(Bytes::from(data.to_vec())))).collect();
         let mut request = Request::new(Body::new(StreamBody::new(stream::iter(frames))));
         request.headers_mut().extend(encoding.map(|name| (ENCODING, name.parse().expect("ASCII"))));
-        let Ok(response) = Shortcut::new(echo, (), 16)
+        let Ok(response) = FastPath::new(echo, (), 16)
             .call(request, |(), text: tonic::Request<String>| {
                 async move { Ok(text.get_ref().repeat(2).into()) }.boxed()
             })

@@ -5,7 +5,7 @@ use quorate::{Bytes, Consistency, Error, KeyRange, KvApi, Scan};
 use quorate_store::state::snapshot::backup;
 
 use super::start;
-use crate::alike::member::{assert_refused, error, options, pairs};
+use crate::node_and_client::member::{assert_refused, error, options, pairs};
 
 #[tokio::test]
 async fn a_scan_reads_the_state_of_the_time_of_its_call() -> Result<(), Error> {

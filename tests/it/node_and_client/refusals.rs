@@ -7,7 +7,7 @@ use quorate::{
 };
 
 use super::start;
-use crate::alike::member::{LONG, assert_refused, options};
+use crate::node_and_client::member::{LONG, assert_refused, options};
 
 #[tokio::test]
 async fn every_call_checks_its_options() -> Result<(), Error> {

@@ -18,9 +18,9 @@ const CLIENTS_MAX: usize = 16 << 10;
 
 /// The number of leases and sessions that each client has asked for.
 #[derive(Default)]
-pub struct Grants(Mutex<HashMap<u64, usize>>);
+pub struct LeaseShares(Mutex<HashMap<u64, usize>>);
 
-impl Grants {
+impl LeaseShares {
     /// Counts a request, and returns the share that it may use. `is_restricted` is true for a user without the role
     /// `root`.
     pub fn count(&self, origin: Origin, is_restricted: bool) -> Share {

@@ -6,7 +6,7 @@ use futures::{StreamExt, TryStreamExt};
 use quorate::{Error, KeyRange, KvApi, Op, Watch, WatchApi, WatchStream, WatchUpdate};
 
 use super::start;
-use crate::alike::member::{WATCHES_MAX, assert_refused, error, next, options, pairs, soon};
+use crate::node_and_client::member::{WATCHES_MAX, assert_refused, error, next, options, pairs, soon};
 
 /// Describes the next update: `created`, `progress`, or events such as `put a=2 (a=1), delete b= ()`.
 async fn told(updates: &mut WatchStream) -> String {

@@ -7,7 +7,7 @@ use quorate::{Bytes, Error, Guard};
 use tokio::{runtime::Handle, task::block_in_place};
 
 use super::start;
-use crate::alike::member::{LONG, assert_refused, pairs};
+use crate::node_and_client::member::{LONG, assert_refused, pairs};
 
 fn append(old: Option<Bytes>) -> Vec<u8> {
     [&old.unwrap_or_default()[..], b"+"].concat()

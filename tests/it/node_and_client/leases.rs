@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate::{Error, Grant, LeaseApi};
 
 use super::start;
-use crate::alike::member::{LONG, assert_refused, error, grant, options};
+use crate::node_and_client::member::{LONG, assert_refused, error, grant, options};
 
 #[tokio::test]
 async fn a_lease_is_renewed_listed_and_revoked_with_its_keys() -> Result<(), Error> {

@@ -4,7 +4,7 @@ use quorate::{Error, MemberChange, NewMember};
 
 use super::start;
 use crate::{
-    alike::member::{assert_refused, error, options},
+    node_and_client::member::{assert_refused, error, options},
     support::ports,
 };
 

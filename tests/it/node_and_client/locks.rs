@@ -9,7 +9,7 @@ use quorate::{
 
 use super::start;
 use crate::{
-    alike::member::{WATCHES_MAX, assert_refused, error, next, options, soon},
+    node_and_client::member::{WATCHES_MAX, assert_refused, error, next, options, soon},
     support::{SOON, eventually},
 };
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use quorate::{Error, Guard, LeaseApi, LeaseId, Node, WatchUpdate};
 
 use super::start;
-use crate::alike::member::{LONG, assert_refused, grant, next, options, pairs};
+use crate::node_and_client::member::{LONG, assert_refused, grant, next, options, pairs};
 
 /// The leases that are not sessions.
 async fn leases(node: &Node) -> Result<Vec<LeaseId>, Error> {
