@@ -64,10 +64,10 @@ pub enum Command {
     /// Save the state of a cluster to a file, or inspect such a file.
     #[command(subcommand, after_help = help::BACKUP)]
     Backup(BackupCommand),
-    /// Create a new cluster from a backup: prepare the data directory of its first member.
+    /// Create a new cluster from a backup. Prepares the data directory of its first member.
     #[command(after_help = help::RESTORE, mut_args(hide_while_offline))]
     Restore(Box<RestoreArgs>),
-    /// Create a new cluster from the data of one surviving member, after permanently losing a majority.
+    /// Create a new cluster from the data of one surviving member. Use it after permanently losing a majority.
     #[command(after_help = help::RECOVER)]
     Recover {
         /// Data directory of the surviving member, which must not be running.

@@ -8,7 +8,7 @@ use std::ffi::OsString;
 
 use clap::{Arg, Command, CommandFactory, FromArgMatches, error::ErrorKind, parser::ValueSource};
 
-use super::Cli;
+use super::{Cli, help::layout};
 
 /// Returns true if a command accepts a client option, given by its clap id.
 fn accepts(command: &str, option: &str) -> bool {
@@ -41,7 +41,7 @@ fn options(command: &Command) -> Vec<Arg> {
 
 /// Returns the clap definition, hiding from each command the options that it rejects.
 pub(super) fn definition() -> Command {
-    let command = Cli::command();
+    let command = layout::grouped(Cli::command());
     let options = options(&command);
     command.mut_subcommands(|sub| {
         let rejected = options.iter().filter(|arg| !accepts(sub.get_name(), arg.get_id().as_str()));
@@ -57,7 +57,12 @@ pub(super) fn definition() -> Command {
 /// Returns clap's error. clap also reports `--help` and `--version` as errors.
 pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, clap::Error> {
     let mut command = definition();
-    let mut matches = command.try_get_matches_from_mut(args)?;
+    let args = Vec::from_iter(args);
+    let mut matches = command.try_get_matches_from_mut(&args).map_err(|error| {
+        let is_short_help = error.kind() == ErrorKind::DisplayHelp && args.iter().any(|arg| arg == "-h");
+        let short_help = || layout::shortened(definition()).try_get_matches_from(&args).err();
+        is_short_help.then(short_help).flatten().unwrap_or(error)
+    })?;
     let mut endpoints = None;
     if let Some((name, sub)) = matches.subcommand() {
         let given = |id: &str| sub.value_source(id) == Some(ValueSource::CommandLine);

@@ -67,3 +67,14 @@ fn help_lists_client_options_last_with_one_line_each() {
         "one line each: {client}"
     );
 }
+
+#[test]
+fn every_command_is_in_a_group_and_has_a_short_help() {
+    let overview = help_of("");
+    for name in definition().get_subcommands().filter(|command| !command.is_hide_set()).map(Command::get_name)
+    {
+        assert!(overview.contains(&format!("\n  {name} ")), "add {name} to a group in help/layout.rs");
+        let short = parse_line(&format!("quorate {name} -h")).expect_err("the help").to_string();
+        assert!(short.contains("Use --help") && !short.contains("--request-id"), "{short}");
+    }
+}

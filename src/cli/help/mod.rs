@@ -1,5 +1,7 @@
 //! Notes and examples shown below each command's options. docs/cli.md shows the commands' output.
 
+pub(super) mod layout;
+
 pub(super) const ABOUT: &str =
     "A replicated key-value store: each read chooses its consistency, each answer shows its evidence";
 

@@ -1,0 +1,85 @@
+//! Groups the list of commands, and shortens the help for `-h`.
+
+use clap::{Arg, Command};
+
+/// The groups of commands. A build may lack some of the commands.
+const GROUPS: [(&str, &[&str]); 8] = [
+    ("Start", &["cluster", "playground", "serve"]),
+    ("Read and write", &["get", "put", "del", "txn", "scan", "watch", "lease"]),
+    ("Locks and elections", &["lock", "elect", "observe"]),
+    ("Operate", &["status", "console", "member", "members", "transfer-leader", "compact", "hash", "upgrade"]),
+    ("Back up and migrate", &["backup", "restore", "recover", "import"]),
+    ("Secure", &["user", "role", "auth", "cert", "reset-root"]),
+    ("Test", &["check", "torture", "bench"]),
+    ("Shell", &["completion", "manual"]),
+];
+
+/// The options under a heading that `-h` shows. It also shows all options that have no heading.
+const COMMON_OPTIONS: [&str; 9] = [
+    "endpoints",
+    "consistency",
+    "output",
+    "id",
+    "data-dir",
+    "member",
+    "join",
+    "advertise-peer",
+    "advertise-client",
+];
+
+const EXAMPLES_SHOWN: usize = 3;
+
+/// Lists the commands of `program` in groups, with a line for each.
+pub fn grouped(program: Command) -> Command {
+    let (heading, literal) = (*program.get_styles().get_header(), *program.get_styles().get_literal());
+    // Scripts read the names up to the first empty line, so only the indentation sets the groups apart.
+    let mut list = format!("{heading}Commands:{heading:#}\n");
+    for (title, names) in GROUPS {
+        list += &format!(" {heading}{title}:{heading:#}\n");
+        for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
+            let about = first_sentence(command.get_about());
+            list += &format!("  {literal}{:<17}{literal:#}{about}\n", command.get_name());
+        }
+    }
+    let options = format!("{heading}Options:{heading:#}\n{{options}}");
+    program
+        .help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{list}\n{options}{{after-help}}"))
+}
+
+/// Reduces the help of `program` to one line for each group, and that of each command to its common options.
+pub fn shortened(program: Command) -> Command {
+    let line = |(title, names): (&str, &[&str])| {
+        let present: Vec<_> =
+            names.iter().copied().filter(|name| program.find_subcommand(name).is_some()).collect();
+        format!("\n  {title:<21}{}", present.join(", "))
+    };
+    let list = GROUPS.map(line).concat();
+    shorten(program)
+        .help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\nCommands:{list}{{after-help}}"))
+}
+
+fn shorten(command: Command) -> Command {
+    let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+    let footer = format!("{}Use --help for all options, with details.", first_examples(&notes));
+    command.after_help(footer).mut_args(shorten_option).mut_subcommands(shorten)
+}
+
+fn shorten_option(option: Arg) -> Arg {
+    let is_common = option.get_help_heading().is_none()
+        || option.get_long().is_none_or(|name| COMMON_OPTIONS.contains(&name));
+    let (is_hidden, help) = (option.is_hide_set() || !is_common, first_sentence(option.get_help()));
+    option.hide(is_hidden).hide_env(true).help(help)
+}
+
+/// Returns the first examples in a command's notes, with their heading.
+fn first_examples(notes: &str) -> String {
+    let Some((_, examples)) = notes.split_once("Examples:\n") else { return String::new() };
+    let is_whole = |line: &&str| !line.ends_with('\\') && !line.contains("<<") && !line.is_empty();
+    let lines: Vec<_> = examples.lines().take_while(is_whole).take(EXAMPLES_SHOWN).collect();
+    if lines.is_empty() { String::new() } else { format!("Examples:\n{}\n\n", lines.join("\n")) }
+}
+
+fn first_sentence(text: Option<impl ToString>) -> String {
+    let text = text.map(|text| text.to_string()).unwrap_or_default();
+    text.split(". ").next().unwrap_or_default().to_owned()
+}
