@@ -3,7 +3,7 @@
 use std::{convert::Infallible, mem::discriminant, sync::Arc, time::Duration};
 
 use futures::future::join_all;
-use quorate_types::{Error, Evidence, Level, NodeId};
+use quorate_types::{Evidence, Level, NodeId};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::{Inner, Node, QueueLoad, call::Call};

@@ -1,5 +1,7 @@
 //! Tests of full disks, using clusters with simulated free space.
 
+use std::sync::atomic::AtomicU64;
+
 use futures::FutureExt;
 use openraft::async_runtime::WatchReceiver;
 use quorate_client::api::LeaseApi;

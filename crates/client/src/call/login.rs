@@ -96,6 +96,9 @@ pub(crate) struct Account {
     pending: Option<Login>,
     /// The last login's refusal, if it was refused.
     refused: Option<Error>,
+    /// The endpoint that refused the last token. The next login starts there, because that member is up to date. A member
+    /// that is cut off or removed may sign every token with a key that the others have replaced.
+    refused_by: Option<String>,
     /// Until then, `refused` stands for the result of a login.
     paused_until: Option<Instant>,
 }
@@ -130,8 +133,15 @@ impl Tokens {
             }
             None => Some(Current { token: Token::new(0, &credentials.secret)?, life: None }),
         };
-        let account =
-            Account { credentials, current, logins: 0, pending: None, refused: None, paused_until: None };
+        let account = Account {
+            credentials,
+            current,
+            logins: 0,
+            pending: None,
+            refused: None,
+            refused_by: None,
+            paused_until: None,
+        };
         Ok(Tokens::Renewed(Box::new(Mutex::new(account))))
     }
 
@@ -140,13 +150,15 @@ impl Tokens {
         matches!(self, Tokens::Renewed(_)) && error.refusal().is_some_and(Refusal::needs_login)
     }
 
-    /// Forgets `token` if `error` says that it is no good, unless it has been replaced already. Returns
-    /// whether a new attempt may succeed.
-    pub fn discard_after(&self, error: &Error, token: Option<&Token>) -> bool {
+    /// Forgets `token` if `error` from `endpoint` says that it is no good, unless it has been replaced already.
+    /// Returns whether a new attempt may succeed.
+    pub fn discard_after(&self, error: &Error, endpoint: &str, token: Option<&Token>) -> bool {
         let (Tokens::Renewed(account), Some(token)) = (self, token) else { return false };
         let can_overcome = self.can_overcome(error);
         if can_overcome {
-            account.lock().current.take_if(|current| current.token.generation == token.generation);
+            let mut account = account.lock();
+            account.refused_by = Some(endpoint.to_owned());
+            account.current.take_if(|current| current.token.generation == token.generation);
         }
         can_overcome
     }
@@ -290,12 +302,13 @@ impl Client {
             return Ok(Some((token, None)));
         };
         let last = account.lock().current.as_ref().map(|current| current.token.clone());
-        let refusal = match self.request_token(user, &credentials.secret, last).await {
+        let first = account.lock().refused_by.take();
+        let refusal = match self.request_token(user, &credentials.secret, last, first.clone()).await {
             Err(error) if error.refusal() == Some(Refusal::LoginFailed) => error,
             issued => return issued,
         };
         let password = reload().await.ok_or(refusal)?;
-        let issued = self.request_token(user, &password, None).await?;
+        let issued = self.request_token(user, &password, None, first).await?;
         account.lock().credentials.secret = password;
         Ok(issued)
     }
@@ -307,11 +320,12 @@ impl Client {
         user: &str,
         password: &Secret,
         last: Option<Token>,
+        first_endpoint: Option<String>,
     ) -> Result<Issued, Error> {
         let request = v1::LoginRequest { user: user.into(), password: password.expose().into() };
         let sent = Instant::now();
         let options = CallOptions { timeout: Some(self.login_time()), ..CallOptions::default() };
-        let plan = self.plan(Kind::Read, Route::Any, options)?.for_login();
+        let plan = self.plan(Kind::Read, Route::Any, options)?.for_login(first_endpoint);
         let send = |to: Transport, mut request| {
             attach(last.as_ref(), &mut request);
             async move { services::auth(to.channel).login(request).await }

@@ -47,6 +47,8 @@ pub(super) struct Plan {
     is_urgent: bool,
     /// Whether the call is a login, which needs no token and must not wait for a call that does.
     is_login: bool,
+    /// The endpoint of the first attempt, if the route must not choose it.
+    first_endpoint: Option<String>,
     request_id: AsciiMetadataValue,
 }
 
@@ -84,7 +86,15 @@ impl Client {
         let request_id = options.request_id.unwrap_or_else(|| self.inner.settings.env.request_id());
         let deadline = Instant::now() + timeout.min(retry::TIMEOUT_MAX);
         let request_id = parse_request_id(&request_id)?;
-        Ok(Plan { kind, route, deadline, is_urgent: false, is_login: false, request_id })
+        Ok(Plan {
+            kind,
+            route,
+            deadline,
+            is_urgent: false,
+            is_login: false,
+            first_endpoint: None,
+            request_id,
+        })
     }
 
     /// Retries a call until it is answered. For each attempt, `message` builds the message and `send` sends
@@ -119,7 +129,7 @@ impl Client {
                 Err(failure) => failure,
             };
             // The attempt had no effect, and says nothing about the member or about earlier attempts.
-            if self.inner.tokens.discard_after(failure.error(), token.as_ref())
+            if self.inner.tokens.discard_after(failure.error(), &endpoint, token.as_ref())
                 && attempts.refused_tokens < LOGINS_MAX
             {
                 attempts.refused_tokens += 1;
@@ -148,7 +158,7 @@ impl Client {
     {
         let token = self.token_if_available(Instant::now() + plan.remaining() / 2).await?;
         match self.attempt(plan, endpoint, plan.remaining(), token.as_ref(), message.clone(), send).await {
-            Err(failure) if self.inner.tokens.discard_after(failure.error(), token.as_ref()) => {}
+            Err(failure) if self.inner.tokens.discard_after(failure.error(), endpoint, token.as_ref()) => {}
             answer => return Ok(answer?),
         }
         let token = self.token_by(plan.deadline).await?;
@@ -216,7 +226,8 @@ impl Client {
     fn next_endpoint(&self, plan: &Plan, attempts: &mut Attempts) -> Result<String, Error> {
         let now = Instant::now();
         let mut view = self.view();
-        let found = view.pick(plan.route, &attempts.tried, now).or_else(|| {
+        let first = plan.first_endpoint.clone().filter(|_| attempts.failure.is_none());
+        let found = first.or_else(|| view.pick(plan.route, &attempts.tried, now)).or_else(|| {
             attempts.tried.clear();
             view.pick(plan.route, &attempts.tried, now)
         });
@@ -298,8 +309,8 @@ impl Plan {
     }
 
     /// Marks a login. It is urgent, because keep-alives wait for it.
-    fn for_login(self) -> Plan {
-        Plan { is_login: true, ..self.urgent() }
+    fn for_login(self, first_endpoint: Option<String>) -> Plan {
+        Plan { is_login: true, first_endpoint, ..self.urgent() }
     }
 
     /// The time until the deadline.

@@ -89,7 +89,7 @@ impl Client {
         let opened = self.open_watch_stream(&endpoint, token.clone()).await;
         if let Err(error) = &opened {
             // This failure is not cached, because the next attempt has a new token.
-            if self.inner.tokens.discard_after(error, token.as_ref()) {
+            if self.inner.tokens.discard_after(error, &endpoint, token.as_ref()) {
                 return opened;
             }
             self.view().learn_error(&endpoint, error, Instant::now());
@@ -255,7 +255,7 @@ impl MemberStream {
 
     /// Closes the stream for all its watches, and notes what `error` says about its member or its token.
     fn abandon(&self, client: &Client, error: &Error) {
-        client.inner.tokens.discard_after(error, self.token.as_ref());
+        client.inner.tokens.discard_after(error, &self.endpoint, self.token.as_ref());
         client.view().learn_error(&self.endpoint, error, Instant::now());
         let mailboxes = {
             let mut watches = self.watches.lock();
