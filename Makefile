@@ -15,23 +15,84 @@ export PATH := $(CURDIR)/target/tools/bin:$(PATH)
 export PYO3_NO_PYTHON := 1
 
 .DEFAULT_GOAL := help
-.PHONY: help backup-s3 deps compiler build check proto fix test test-all model sim sweep mutants chaos torture contrast demo examples cluster clean-cluster powercut \
-	million large bench bench-etcd bench-check failover growth soak patroni import-etcd etcd-failover upgrade-test record-release \
-	playground playground-picture optimized package install-test check-macos haproxy prometheus wheel test-python bench-python
+.PHONY: help
 
-help: ## Show the tasks
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+help:
+	@awk -F ':.*## ' '/^##@ / { printf "%s%s:\n", groups++ ? "\n" : "", substr($$0, 5) } \
+		/^[a-z0-9-]+:.*## / { sub(/: make [^ ]+ /, "\n                       ", $$2); printf "  %-18s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-deps: ## Install the tools for building and checking
-	@scripts/deps.sh
+##@ Try Quorate
+.PHONY: demo playground cluster clean-cluster contrast examples
 
-compiler:
-	@scripts/deps.sh --build
+demo: compiler ## Start three members, read at every consistency level, and kill the leader
+	@scripts/demo.sh
+
+QUICK_BIN := $(or $(CARGO_TARGET_DIR),target)/quick/quorate
+
+playground: compiler ## Break a real cluster in a browser, and watch each consistency level: make playground [NODES=5]
+	$(CARGO) build --locked --profile quick --bin quorate
+	@$(QUICK_BIN) playground --nodes $(NODES) $(ARGS)
+
+cluster: build ## Start a local cluster: make cluster NODES=3 DIR=.cluster
+	@scripts/cluster.sh start --nodes $(NODES) --dir $(DIR)
+
+clean-cluster: ## Stop the local cluster and delete its data
+	@scripts/cluster.sh stop --dir $(DIR)
+	@scripts/cluster.sh clean --dir $(DIR)
+
+contrast: build ## Compare the consistency levels while the leader is isolated, paused and killed, in an HTML report
+	rm -rf target/contrast
+	target/release/quorate torture --script contrast --workload register --duration 60s --seed 1 --out target/contrast
+	@echo "open target/contrast/report.html"
+
+examples: compiler ## Run the examples of locks and elections
+	$(CARGO) run --release --locked --example paused_holder
+	$(CARGO) run --release --locked --example cron
+	$(CARGO) run --release --locked --example leader
+
+##@ Build
+.PHONY: build optimized package wheel
 
 build: compiler ## Build target/release/quorate: make build [FEATURES=cloud,otlp]
 	$(CARGO) build --release --locked --bin quorate $(if $(FEATURES),--features $(FEATURES))
 
-check: deps ## Check without changing anything: format, clippy, documentation, scripts, Python, Go, JavaScript, dependencies, deploy/, macOS
+# Those who install a package cannot add a feature, and traces cost nothing until they are turned on.
+optimized package: FEATURES ?= otlp
+optimized: compiler ## Build target/optimized/quorate, the binary of the packages: make optimized [FEATURES=cloud,otlp]
+	$(CARGO) build --profile optimized --locked --bin quorate --features "$(FEATURES)"
+
+package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
+	@QUORATE_BIN=$(or $(QUORATE_BIN),target/optimized/quorate) scripts/package.sh
+
+WHEEL := CARGO="$(CARGO)" python3 crates/python/backend/quorate_build.py target/dist $(PROFILE)
+
+wheel: compiler ## Build the Python package, with the binary, in target/dist: make wheel [PROFILE=optimized]
+	@$(WHEEL)
+
+##@ Develop
+.PHONY: test test-all test-python check check-macos fix proto deps compiler
+
+# The tests that `make test` leaves to `make test-all`: most of the simulator, and processes under long load.
+LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) \
+	+ (binary(it) & test(/^(raft::openraft_suite|process::(bench|chaos|leases|locks::(counter|ends|once)|overload|recency|runbook|slow_links|snapshot|torture|torture_client::(libraries|verdicts)|watch))::/))
+HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
+NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
+
+test: deps ## Run the quick tests: Rust, Python, the browser and a few simulations
+	$(CARGO) test --locked -p quorate-model
+	@if $(HAS_NEXTEST); then \
+		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/browser.sh test && \
+		scripts/python.sh test && $(NEXTEST) -E 'not ($(LONG))'; \
+	else echo "note: cargo-nextest is not installed: all tests run, which takes longer"; \
+		$(CARGO) test --locked --no-run && scripts/browser.sh test && scripts/python.sh test && $(CARGO) test --locked; fi
+
+test-all: test ## Run `make test`, and then the rest of the tests
+	@if $(HAS_NEXTEST); then $(NEXTEST) -E '$(LONG)'; fi
+
+test-python: deps ## Run only the tests of the Python package: make test-python [ARGS='-k fork']
+	@scripts/python.sh test $(ARGS)
+
+check: deps ## Run all format checks, linters and type checkers
 	$(CARGO) fmt --all -- --check
 	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
 	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
@@ -54,54 +115,24 @@ check: deps ## Check without changing anything: format, clippy, documentation, s
 		$(CARGO) deny --locked check bans licenses sources; \
 	fi
 
-check-macos: compiler ## Type-check the library and the program for macOS
+check-macos: compiler ## Type-check the library and the binary for macOS
 	@scripts/check-macos.sh
-
-# Those who install a package cannot add a feature, and traces cost nothing until they are turned on.
-optimized package: FEATURES ?= otlp
-optimized: compiler ## Build target/optimized/quorate, the program of the packages: make optimized [FEATURES=cloud,otlp]
-	$(CARGO) build --profile optimized --locked --bin quorate --features "$(FEATURES)"
-
-package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
-	@QUORATE_BIN=$(or $(QUORATE_BIN),target/optimized/quorate) scripts/package.sh
-
-WHEEL := CARGO="$(CARGO)" python3 crates/python/backend/quorate_build.py target/dist $(PROFILE)
-
-wheel: compiler ## Build the Python package, with the program, in target/dist: make wheel [PROFILE=optimized]
-	@$(WHEEL)
-
-install-test: compiler ## Install and embed the last commit as a user would; needs root: make install-test [PROFILE=quick]
-	@scripts/install-test.sh $(or $(PROFILE),release)
-
-proto: ## Generate the Rust code of the protobuf files
-	$(CARGO) run --locked --profile quick -p quorate-codegen
 
 fix: ## Format the code, and apply the fixes that clippy suggests
 	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
 
-# The tests that `make test` leaves to `make test-all`: most of the simulator, and processes under long load.
-LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) \
-	+ (binary(it) & test(/^(raft::openraft_suite|process::(bench|chaos|leases|locks::(counter|ends|once)|overload|recency|runbook|slow_links|snapshot|torture|torture_client::(libraries|verdicts)|watch))::/))
-HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
-NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
+proto: ## Generate the Rust code of the protobuf files
+	$(CARGO) run --locked --profile quick -p quorate-codegen
 
-test: deps ## Run the quick tests, those in the browser and those in Python, with the small model and a few runs of the simulator
-	$(CARGO) test --locked -p quorate-model
-	@if $(HAS_NEXTEST); then \
-		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/browser.sh test && \
-		scripts/python.sh test && $(NEXTEST) -E 'not ($(LONG))'; \
-	else echo "note: cargo-nextest is not installed: all tests run, which takes longer"; \
-		$(CARGO) test --locked --no-run && scripts/browser.sh test && scripts/python.sh test && $(CARGO) test --locked; fi
+deps: ## Install the tools for building and checking
+	@scripts/deps.sh
 
-test-python: deps ## Run only the tests of the Python package: make test-python [ARGS='-k fork']
-	@scripts/python.sh test $(ARGS)
+compiler:
+	@scripts/deps.sh --build
 
-test-all: test ## Run `make test`, and then the rest of the tests
-	@if $(HAS_NEXTEST); then $(NEXTEST) -E '$(LONG)'; fi
-
-model: compiler ## Search the model of leases and local reads for a stale read, within its large bounds
-	$(CARGO) test --locked -p quorate-model -- --include-ignored --nocapture --test-threads=1
+##@ Test under faults
+.PHONY: sim sweep mutants model torture chaos powercut
 
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
 	@scripts/sim.sh run --seed $(or $(SEED),1) $(if $(filter file,$(origin NODES)),,--nodes $(NODES)) $(if $(TRACE),--trace) $(ARGS)
@@ -109,63 +140,36 @@ sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRAC
 sweep: compiler ## Simulate many seeds: make sweep SEEDS=10000 [FIRST=1] [PROFILE=sweep]
 	@scripts/sim.sh sweep --seeds $(or $(SEEDS),200) --first $(or $(FIRST),1) $(if $(ARGS),-- $(ARGS))
 
-mutants: compiler ## Check that the simulator catches each known bug: docs/mutants.md
+mutants: compiler ## Check that the simulator catches each planted bug: docs/mutants.md
 	@scripts/sim.sh mutants $(ARGS)
+
+model: compiler ## Search the model of leases and local reads for a stale read, within its large bounds
+	$(CARGO) test --locked -p quorate-model -- --include-ignored --nocapture --test-threads=1
+
+torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]
+	target/release/quorate torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \
+		--out $(or $(OUT),target/torture/$(shell date +%Y%m%d-%H%M%S)) $(ARGS)
 
 chaos: compiler ## Kill members under load, in a release build: make chaos ROUNDS=200
 	$(CARGO) build --release --locked --bin quorate
 	QUORATE_TEST_BIN=$(CURDIR)/target/release/quorate QUORATE_CHAOS_ROUNDS=$(or $(ROUNDS),200) \
 		$(CARGO) test --locked --test it -- --nocapture --test-threads=1 process::chaos
 
-$(OLD)/Cargo.toml:
-	mkdir -p $(OLD)
-	git archive --output $(OLD).tar $(FROM) && tar -xf $(OLD).tar -C $(OLD) && rm $(OLD).tar
+powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
+	$(CARGO) build --release --locked --example load
+	@scripts/powercut.sh --rounds $(or $(ROUNDS),20)
 
-$(OLD)/target/debug/quorate: | $(OLD)/Cargo.toml compiler
-	cd $(OLD) && $(CARGO) build --locked --bin quorate --target-dir target
-
-upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade a cluster under load from the last release, and roll it back: make upgrade-test [FROM=COMMIT]
-	QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) $(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
-
-record-release: compiler $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT
-	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE=$(OLD) QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) \
-		$(CARGO) test --locked --test it -- --ignored --nocapture record_a_release
-
-torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]
-	target/release/quorate torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \
-		--out $(or $(OUT),target/torture/$(shell date +%Y%m%d-%H%M%S)) $(ARGS)
+##@ Test with other software
+.PHONY: etcd-failover import-etcd patroni haproxy prometheus backup-s3
 
 etcd-failover: build ## Check the watches and locks of etcd's Go client while leaders are killed: make etcd-failover MINUTES=5
 	@scripts/etcd-failover.sh $(or $(MINUTES),1)m
 
-contrast: build ## Compare the consistency levels while the leader is isolated, paused and killed, in an HTML report
-	rm -rf target/contrast
-	target/release/quorate torture --script contrast --workload register --duration 60s --seed 1 --out target/contrast
-	@echo "open target/contrast/report.html"
-
-demo: compiler ## Start three members, read at every consistency level, and kill the leader
-	@scripts/demo.sh
-
-QUICK_BIN := $(or $(CARGO_TARGET_DIR),target)/quick/quorate
-
-playground: compiler ## Break a real cluster in a browser, and watch each consistency level: make playground [NODES=5]
-	$(CARGO) build --locked --profile quick --bin quorate
-	@$(QUICK_BIN) playground --nodes $(NODES) $(ARGS)
-
-playground-picture: deps $(if $(QUORATE_BIN),,build) ## Take the picture of the playground in the README again
-	QUORATE_BIN=$(abspath $(or $(QUORATE_BIN),target/release/quorate)) CHROMIUM=$$(command -v $(or $(CHROMIUM),chromium)) \
-		node tests/browser/support/picture.js
-
-examples: compiler ## Run the examples of locks and elections
-	$(CARGO) run --release --locked --example paused_holder
-	$(CARGO) run --release --locked --example cron
-	$(CARGO) run --release --locked --example leader
+import-etcd: build ## Import a real etcd over TLS while it compacts, at two sizes: make import-etcd [ARGS="100000 400000"]
+	@scripts/import-etcd.sh $(ARGS)
 
 patroni: build ## Run PostgreSQL under Patroni on three members, and kill the primary: make patroni [ARGS=--keep]
 	@scripts/patroni.sh $(ARGS)
-
-import-etcd: build ## Import a real etcd over TLS while it compacts, at two sizes: make import-etcd [ARGS="100000 400000"]
-	@scripts/import-etcd.sh $(ARGS)
 
 haproxy: build ## Route a web service's traffic to its leader with HAProxy, then kill and pause the leader
 	@scripts/haproxy.sh $(ARGS)
@@ -173,31 +177,21 @@ haproxy: build ## Route a web service's traffic to its leader with HAProxy, then
 prometheus: build ## Check the dashboard's queries and the alerts with a real Prometheus, under real faults
 	@scripts/prometheus.sh $(ARGS)
 
-cluster: build ## Start a local cluster: make cluster NODES=3 DIR=.cluster
-	@scripts/cluster.sh start --nodes $(NODES) --dir $(DIR)
-
-clean-cluster: ## Stop the local cluster and delete its data
-	@scripts/cluster.sh stop --dir $(DIR)
-	@scripts/cluster.sh clean --dir $(DIR)
-
 backup-s3: compiler ## Test backups in S3 with a local server
 	$(CARGO) build --locked --features cloud --bin quorate
 	@scripts/backup-s3.sh
 
-powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
-	$(CARGO) build --release --locked --example load
-	@scripts/powercut.sh --rounds $(or $(ROUNDS),20)
-
-million: build ## Load a million keys and restart a member; print times, memory and disk space
-	$(CARGO) build --release --locked --example bulk
-	scripts/million.sh
-
-large: build ## List and delete a million keys on etcd and on Quorate; print times, pauses and memory (needs root)
-	$(CARGO) build --release --locked --example large
-	scripts/large.sh $(ARGS)
+##@ Benchmark
+.PHONY: bench bench-etcd bench-python bench-check failover growth million large soak
 
 bench: build ## Run each workload briefly on a local cluster of three members: make bench [ARGS='--clients 256']
 	@scripts/bench.sh $(ARGS)
+
+bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
+	@scripts/bench-etcd.sh $(ARGS)
+
+bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
+	@wheel=$$($(WHEEL)) && scripts/python.sh bench "$$wheel" $(ARGS)
 
 bench-check: build ## Compare the CPU time per operation with a no-op server, and fail if the ratio has grown
 	scripts/measure.py check
@@ -210,11 +204,37 @@ growth: build ## Measure how the cost grows with data and clients, during concur
 	scripts/measure.py beside
 	scripts/measure.py cold
 
+million: build ## Load a million keys and restart a member; print times, memory and disk space
+	$(CARGO) build --release --locked --example bulk
+	scripts/million.sh
+
+large: build ## List and delete a million keys on etcd and on Quorate; print times, pauses and memory (needs root)
+	$(CARGO) build --release --locked --example large
+	scripts/large.sh $(ARGS)
+
 soak: build ## Run at full load with periodic compaction: make soak MINUTES=30
 	scripts/measure.py soak --minutes $(or $(MINUTES),30)
 
-bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
-	@wheel=$$($(WHEEL)) && scripts/python.sh bench "$$wheel" $(ARGS)
+##@ Prepare a release
+.PHONY: upgrade-test install-test record-release playground-picture
 
-bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
-	@scripts/bench-etcd.sh $(ARGS)
+$(OLD)/Cargo.toml:
+	mkdir -p $(OLD)
+	git archive --output $(OLD).tar $(FROM) && tar -xf $(OLD).tar -C $(OLD) && rm $(OLD).tar
+
+$(OLD)/target/debug/quorate: | $(OLD)/Cargo.toml compiler
+	cd $(OLD) && $(CARGO) build --locked --bin quorate --target-dir target
+
+upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade a cluster under load from the last release, and roll it back: make upgrade-test [FROM=COMMIT]
+	QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) $(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
+
+install-test: compiler ## Install and embed the last commit as a user would; needs root: make install-test [PROFILE=quick]
+	@scripts/install-test.sh $(or $(PROFILE),release)
+
+record-release: compiler $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT
+	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE=$(OLD) QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) \
+		$(CARGO) test --locked --test it -- --ignored --nocapture record_a_release
+
+playground-picture: deps $(if $(QUORATE_BIN),,build) ## Take the picture of the playground in the README again
+	QUORATE_BIN=$(abspath $(or $(QUORATE_BIN),target/release/quorate)) CHROMIUM=$$(command -v $(or $(CHROMIUM),chromium)) \
+		node tests/browser/support/picture.js
