@@ -8,3 +8,4 @@ mod metrics;
 mod quantity;
 mod settings;
 mod table;
+mod tutorials;
