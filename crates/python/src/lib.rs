@@ -20,11 +20,11 @@ mod store;
 mod worker;
 
 use pyo3::prelude::*;
-use quorate::telemetry::{self, LogFormat};
+use quorate::telemetry::logs::{self, LogFormat};
 
 #[pyfunction]
 fn log_to_stderr(filter: &str) -> PyResult<()> {
-    Ok(telemetry::init(LogFormat::Human, Some(filter)).map_err(failure::invalid)?)
+    Ok(logs::init(LogFormat::Human, Some(filter)).map_err(failure::invalid)?)
 }
 
 #[pymodule]
