@@ -424,5 +424,10 @@ impl<R: BufRead> Reader<R> {
 /// Converts a number. The suffix `N` marks an arbitrary-precision integer.
 fn number(word: &str) -> Edn {
     let digits = word.strip_suffix('N').unwrap_or(word);
-    digits.parse().map_or_else(|_| Edn::Number(digits.to_owned()), Edn::Int)
+    // A double has many spellings, such as 1.5 and 1.50.
+    let other = |_| match digits.parse::<f64>() {
+        Ok(double) if digits.contains(['.', 'e', 'E']) => format!("{double:?}"),
+        _ => digits.to_owned(),
+    };
+    digits.parse().map_err(other).map_or_else(Edn::Number, Edn::Int)
 }

@@ -47,6 +47,12 @@ pub struct Hints {
     pub ignored_fields: Vec<String>,
 }
 
+impl Hints {
+    fn ignores(&self, field: &str) -> bool {
+        self.ignored_fields.iter().any(|ignored| ignored.trim_start_matches(':') == field)
+    }
+}
+
 /// Reads a history of any supported form and model. It may be compressed with gzip.
 ///
 /// # Errors

@@ -157,7 +157,7 @@ fn an_error_names_line_column_and_what_was_expected() {
         (with("\"key\":\"k\",", ""), "line 2, column 1: expected a field \"key\", found none"),
         (
             with("\"ret\":9", "\"ret\":\"nine\""),
-            "line 2, column 39: invalid value: string \"nine\", expected a non-negative number",
+            "line 2, column 39: invalid value: string \"nine\", expected a non-negative integer",
         ),
         (
             with("\"v\"}", "\"v\",\"token\":3}"),

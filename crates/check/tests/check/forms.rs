@@ -188,3 +188,32 @@ fn a_history_without_reads_is_void() {
         assert_eq!(check(calls(script)).verdict(), Verdict::Void, "{script}");
     }
 }
+
+#[test]
+fn rows_that_contradict_their_times_are_refused() {
+    let file = "{:process 1 :type :invoke :f :read :time 3000000000} {:process 1 :type :ok :f :read :time 4000000000}
+        {:process 0 :type :invoke :f :write :value 1 :time 1000000000} {:process 0 :type :ok :f :write :time ?}";
+    assert_eq!(check(file.replace('?', "5000000000")).verdict(), Verdict::Ok);
+    let joined = file.replace('?', "2000000000");
+    assert_refused(&joined, "sort the rows by :time");
+    let mut hints = Hints::default();
+    hints.ignored_fields.push("time".into());
+    assert!(format::load(joined.as_bytes(), &hints).is_ok());
+}
+
+#[test]
+fn a_named_model_overrides_the_inferred_one() {
+    let verdict = |model, script| {
+        let mut hints = Hints::default();
+        hints.model = Some(model);
+        Some(format::load(calls(script).as_bytes(), &hints).ok()?.check(&Options::default()).verdict())
+    };
+    assert_eq!(verdict(Model::Register, r#"put ""; get nil -> ""; get nil"#), Some(Verdict::Violated));
+    assert_eq!(verdict(Model::Kv, "add 1; add -1; read nil"), Some(Verdict::Ok));
+    assert_eq!(verdict(Model::Set, "add 1; add 2; read nil -> 3"), None);
+}
+
+#[test]
+fn doubles_are_compared_by_value() {
+    assert_decides(&calls("write 1.50; read nil -> ?"), "1.5", "1.6");
+}

@@ -46,7 +46,7 @@ impl<'de> Deserialize<'de> for Number {
             type Value = Number;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a non-negative number")
+                f.write_str("a non-negative integer")
             }
 
             fn visit_u64<E: de::Error>(self, number: u64) -> Result<Number, E> {
@@ -123,7 +123,7 @@ mod tests {
     fn negative_and_malformed_numbers_are_rejected() {
         for text in ["-1", "1.5", "\"\"", "\"-1\"", "\"0x1\"", "true", "\"18446744073709551616\""] {
             let read = serde_json::from_str::<Number>(text);
-            assert!(read.is_err_and(|error| error.to_string().contains("a non-negative number")), "{text}");
+            assert!(read.is_err_and(|error| error.to_string().contains("a non-negative integer")), "{text}");
         }
     }
 }

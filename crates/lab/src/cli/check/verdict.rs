@@ -145,6 +145,9 @@ fn print_guarantees(findings: &Findings, out: &mut dyn Write) -> io::Result<()> 
         };
         writeln!(out, "\n{}", output::table(&head, levels.iter().map(row)))?;
     }
+    if findings.guarantees.values().flat_map(|level| level.values()).any(|counts| !counts.promised) {
+        writeln!(out, "\nCounts in parentheses are allowed: the level does not promise that guarantee.")?;
+    }
     Ok(())
 }
 

@@ -66,8 +66,13 @@ const EPOCH_MIN: Nanos = 100_000_000_000_000_000;
 /// Maximum number of calls without a process that are in progress. Each completion is compared with them all.
 const UNNAMED_MAX: usize = 1_000;
 
+/// How long before the rows above it a call may have ended. Threads write their rows slightly out of order.
+const DISORDER_MAX: Nanos = 100_000_000;
+
 #[derive(Default)]
 pub(super) struct Calls {
+    /// Whether the order of the rows counts even where the times contradict it.
+    ignores_times: bool,
     pub calls: Vec<Call>,
     pub nemesis: Nemesis,
     /// Time of the last row.
@@ -88,6 +93,10 @@ pub(super) struct Calls {
 }
 
 impl Calls {
+    pub fn new(ignores_times: bool) -> Calls {
+        Calls { ignores_times, ..Calls::default() }
+    }
+
     pub fn add(&mut self, row: Row) -> Result<(), Malformed> {
         self.advance(row.number("time")?);
         if row.process == Process::Nemesis {
@@ -172,6 +181,7 @@ impl Calls {
         };
         let at = open.map_or_else(|| self.push_orphan(row, &value), Ok)?;
         self.calls[at].check_completion(row)?;
+        self.check_order(&self.calls[at], row)?;
         // Old versions of Jepsen put the error in the place of the value.
         let in_value = matches!(value.edn, Edn::Keyword(_)) && value != self.calls[at].value;
         let error = row.get("error").or(in_value.then_some(&value));
@@ -179,6 +189,18 @@ impl Calls {
         self.calls[at].end = Some(End { at: self.now, is, value, error });
         self.completions += 1;
         Ok(())
+    }
+
+    /// Rejects a call that ended before the rows above its `:invoke`, as in the joined logs of several clients.
+    fn check_order(&self, call: &Call, completion: &Row) -> Result<(), Malformed> {
+        let (Some(time), Some(origin)) = (completion.number("time")?, self.origin) else { return Ok(()) };
+        if self.ignores_times || time.saturating_add(DISORDER_MAX) >= origin.saturating_add(call.call) {
+            return Ok(());
+        }
+        Err(completion.form.error(
+            "this row's :time is before that of earlier rows: sort the rows by :time, or pass --ignore-field time \
+             if their order is right",
+        ))
     }
 
     /// Finds the call that a row without a process completes. If several fit, the choice must not matter: they

@@ -42,11 +42,11 @@ pub(in crate::format) fn load(
     syntax: Syntax,
     hints: &Hints,
 ) -> Result<Recording, ReadError> {
-    let (mut calls, mut fields) = (Calls::default(), Ok(()));
+    let (mut calls, mut fields) = (Calls::new(hints.ignores("time")), Ok(()));
     let add = |form: Node| {
         let row = row::Row::new(form)?;
         if fields.is_ok() {
-            fields = row.check_fields(&hints.ignored_fields);
+            fields = row.check_fields(hints);
         }
         calls.add(row)
     };

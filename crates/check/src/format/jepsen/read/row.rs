@@ -1,7 +1,7 @@
 //! The fields of a row.
 
 use crate::format::{
-    Malformed,
+    Hints, Malformed,
     edn::{Edn, Node},
     jepsen::value::text_of,
     text::one_of,
@@ -34,12 +34,13 @@ pub(super) const TYPES: [&str; 4] = ["invoke", "ok", "fail", "info"];
 const USED: [&str; 8] = ["process", "type", "f", "key", "value", "time", "index", "error"];
 
 /// Fields that say only where or how an operation ran.
-const REMARKS: [&str; 14] = [
+const REMARKS: [&str; 15] = [
     "node",
     "host",
     "client",
     "thread",
     "op-index",
+    "txn-info",
     "latency",
     "duration",
     "final?",
@@ -94,23 +95,23 @@ impl Row {
     }
 
     /// Rejects a field that could change what the row means. An `:info` row claims nothing, so it may have any.
-    pub fn check_fields(&self, ignored: &[String]) -> Result<(), Malformed> {
+    pub fn check_fields(&self, hints: &Hints) -> Result<(), Malformed> {
         let Edn::Map(fields) = &self.form.edn else { return Ok(()) };
         let is_used = |field: &Node| matches!(&field.edn, Edn::Keyword(name) if USED.contains(&&**name));
-        for (field, _) in fields.iter().filter(|(field, value)| !is_used(field) && value.edn != Edn::Nil) {
-            let name = text_of(&field.edn);
-            let name = name.trim_start_matches(':');
-            let is_ignored = ignored.iter().any(|other| other.trim_start_matches(':') == name);
-            if self.end != Some(EndType::Info) && !is_ignored && !REMARKS.contains(&&*name.replace('_', "-"))
-            {
-                let name = name.escape_debug();
-                return Err(field.error(format!(
-                    "the field :{name} is unknown, and could change what the row means; if it does not, pass \
-                     --ignore-field {name}"
-                )));
-            }
+        let (unknown, names): (Vec<_>, Vec<_>) = fields
+            .iter()
+            .filter(|(field, value)| !is_used(field) && value.edn != Edn::Nil)
+            .map(|(field, _)| (field, text_of(&field.edn).trim_start_matches(':').to_owned()))
+            .filter(|(_, name)| !hints.ignores(name) && !REMARKS.contains(&&*name.replace('_', "-")))
+            .unzip();
+        match unknown.first() {
+            Some(field) if self.end != Some(EndType::Info) => Err(field.error(format!(
+                "the field :{} is unknown, and could change what the row means; if it does not, pass --ignore-field {}",
+                names[0].escape_debug(),
+                names.join(",").escape_debug()
+            ))),
+            _ => Ok(()),
         }
-        Ok(())
     }
 }
 

@@ -134,13 +134,20 @@ fn data(calls: &[Call], model: Option<Model>) -> Data {
         call.f.word() == Some("get")
             && result(call).is_some_and(|result| result.edn == Edn::Text(String::new()))
     };
-    if has(Function::Increment) || has(Function::Decrement) || has(Function::Add) && reads_numbers {
+    let adds_to_counter = match model {
+        Some(Model::Set) => false,
+        // The name `counter` selects this model.
+        Some(Model::Kv) => !reads_many,
+        _ => reads_numbers,
+    };
+    let is_register = matches!(model, Some(Model::Register | Model::CasRegister));
+    if has(Function::Increment) || has(Function::Decrement) || has(Function::Add) && adds_to_counter {
         Data::Counters
     } else if has(Function::Add) {
         Data::Sets(Function::Add)
     } else if !reads_many
         && calls.iter().all(takes_text)
-        && (has(Function::Append) || calls.iter().any(gets_empty))
+        && (has(Function::Append) || !is_register && calls.iter().any(gets_empty))
     {
         Data::Strings
     } else if has(Function::Append) || with(calls, Function::Txn).any(|call| has_append(&call.value)) {
