@@ -32,6 +32,11 @@ fn a_hang_names_the_request() {
 }
 
 #[test]
+fn a_crash_after_the_last_answer_counts() {
+    run(&format!("{REFUSES_ALL}; exit 7"), 1).says(&["exit status: 7", "which was the last"]);
+}
+
+#[test]
 fn nonsense_is_quoted_with_its_line() {
     for (prints, why) in [
         (r"printf '\033[1mhello\n'", r"`\u{1b}[1mhello`"),
@@ -72,7 +77,8 @@ fn options_that_do_not_fit_are_refused() {
 #[tokio::test]
 async fn sigkill_leaves_neither_members_nor_paused_clients() {
     let (dir, marker) = (tempfile::tempdir().unwrap(), format!("MARKER_{}", rand::random::<u64>()));
-    let mut torture = command(&format!("{STARTS}; sleep 100"), "--holders 1 --nemesis client-pause", &dir);
+    let mut torture =
+        command(&format!("{STARTS}; {REFUSES_ALL}; sleep 100"), "--holders 1 --nemesis client-pause", &dir);
     let mut torture = torture.env(&marker, "1").stderr(Stdio::null()).spawn().unwrap();
     let processes = || Process::all().into_iter().filter(|process| process.has_variable(&marker));
     let paused = async || processes().find(|process| process.is_stopped).ok_or("all are running".into());

@@ -126,7 +126,9 @@ impl Driver {
     }
 
     pub async fn finish(self) {
-        self.instance.finish().await;
+        if let Err(failure) = self.instance.finish().await {
+            self.fleet.report(failure, None);
+        }
     }
 }
 

@@ -25,6 +25,8 @@ use super::protocol::{Answer, Request, printable};
 const LINE_BYTES_MAX: u64 = 64 << 10;
 /// The step in which the wait for an answer is measured. A stall of the whole machine counts as one step.
 const TICK: Duration = Duration::from_millis(100);
+/// After this time without an answer, a process may be hanging.
+const OVERDUE: Duration = Duration::from_secs(1);
 /// How long a process has to exit once its input or output is closed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -51,6 +53,8 @@ pub struct State {
     pub interruptions: u64,
     pub is_killed: bool,
     pub holds_lock: bool,
+    /// When the answer to the open request becomes overdue.
+    pub due: Option<Instant>,
 }
 
 pub struct Instance {
@@ -85,7 +89,10 @@ impl Instance {
         let (id, control, limit) = (self.requests, self.control.clone(), patience + request.wait());
         let sent = request.line(id);
         let asked = format!("line {id} of its input, {sent}");
-        let what = match control.within(limit, self.exchange(&sent)).await {
+        control.state.lock().due = Some(Instant::now() + request.wait() + OVERDUE);
+        let line = control.within(limit, self.exchange(&sent)).await;
+        control.state.lock().due = None;
+        let what = match line {
             Some(Some(line)) => match parse(&line, id, request) {
                 Ok(answer) => return Ok(answer),
                 Err(why) => format!(
@@ -100,10 +107,7 @@ impl Instance {
             ),
             _ => format!("{} before it answered {asked}{}", control.end().await, self.last_words()),
         };
-        if control.state.lock().is_killed {
-            return Err(NoAnswer::Killed);
-        }
-        Err(NoAnswer::Breach(format!("client {} {what}; see {}", control.number, self.log.display())))
+        Err(control.blame(&what, &self.log))
     }
 
     /// Sends a line, and returns the next line that is not empty. Returns `None` at the end of the output.
@@ -135,14 +139,29 @@ impl Instance {
             .map_or(String::new(), |line| format!(". Its log ends with `{}`", printable(line)))
     }
 
-    /// Closes the input, and gives the process a moment to exit.
-    pub async fn finish(self) {
+    /// Closes the input, and gives the process a moment to exit. Fails if it exits with an error.
+    pub async fn finish(self) -> Result<(), NoAnswer> {
         drop(self.input);
-        self.control.end().await;
+        let end = self.control.end().await;
+        match self.control.process.ended() {
+            Some(status) if !status.success() => Err(self.control.blame(
+                &format!("{end} after line {} of its input, which was the last", self.requests),
+                &self.log,
+            )),
+            _ => Ok(()),
+        }
     }
 }
 
 impl Control {
+    /// Reports `what` the process has done, unless the run has killed it.
+    fn blame(&self, what: &str, log: &Path) -> NoAnswer {
+        if self.state.lock().is_killed {
+            return NoAnswer::Killed;
+        }
+        NoAnswer::Breach(format!("client {} {what}; see {}", self.number, log.display()))
+    }
+
     /// Waits for `work`. Returns `None` once the process has exited, or has been awake for `limit`.
     async fn within<T>(&self, limit: Duration, work: impl Future<Output = T>) -> Option<T> {
         let (mut work, mut awake, mut was_alive) = (pin!(work), Duration::ZERO, true);

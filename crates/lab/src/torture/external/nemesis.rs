@@ -64,6 +64,8 @@ impl Fleet {
     fn choose(&self, prefers_holder: bool, rng: &mut SmallRng) -> Option<Arc<Control>> {
         let mut clients: Vec<_> = self.running.lock().values().filter_map(Weak::upgrade).collect();
         clients.retain(|client| client.process.is_alive());
+        // A fault would hide that a client hangs.
+        clients.retain(|client| client.state.lock().due.is_none_or(|due| Instant::now() < due));
         let holders: Vec<_> =
             clients.iter().filter(|client| prefers_holder && client.state.lock().holds_lock).collect();
         holders.choose(rng).copied().or_else(|| clients.choose(rng)).cloned()
