@@ -19,8 +19,8 @@ impl CtrlC {
         SignalsInfo::new([SIGINT]).map(CtrlC)
     }
 
-    /// Whether the terminal has sent SIGINT. On macOS, every SIGINT counts.
-    pub fn was_pressed(mut self) -> bool {
+    /// Whether the terminal has sent SIGINT since the last call. On macOS, every SIGINT counts.
+    pub fn was_pressed(&mut self) -> bool {
         self.0.pending().any(|signal| KEYBOARD_SIGNAL_CODE.is_none_or(|code| signal.si_code == code))
     }
 }

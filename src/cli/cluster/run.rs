@@ -14,6 +14,7 @@ use quorate_commands::{
     launcher::{self, MemberDir},
     signals::Signals,
 };
+use quorate_platform::CtrlC;
 use rustix::{
     process::{Pid, Signal, getpgrp, kill_process},
     termios::tcgetpgrp,
@@ -34,6 +35,7 @@ const GRACE: Duration = Duration::from_secs(10);
 
 /// Runs the command, and returns its exit code. The cluster's files are temporary unless there is a `kept` directory.
 pub(super) async fn run(mut args: RunArgs, kept: Option<&ClusterDir>) -> Result<ExitCode, ClusterError> {
+    let ctrl_c = CtrlC::listen().map_err(ClusterError::io("cannot receive signals"))?;
     let mut signals = Signals::all().map_err(ClusterError::io("cannot receive signals"))?;
     let base_port = args.settings.base_port.or_else(settings::free_base_port);
     args.settings.base_port = Some(base_port.ok_or(ClusterError::NoFreePorts)?);
@@ -47,7 +49,8 @@ pub(super) async fn run(mut args: RunArgs, kept: Option<&ClusterDir>) -> Result<
     launcher::connect_client(&mut command, &cluster.settings.endpoints(), cluster.client_tls());
     let not_run = |source| ClusterError::Command { program: args.command[0].clone().into(), source };
     let child = sweeper.spawn(command).map_err(not_run)?;
-    let status = wait(child, &mut signals).await.map_err(ClusterError::io("cannot wait for the command"))?;
+    let status =
+        wait(child, &mut signals, ctrl_c).await.map_err(ClusterError::io("cannot wait for the command"))?;
     let code = status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or(0));
     Ok(ExitCode::from(code as u8))
 }
@@ -72,7 +75,7 @@ fn claim(dir: &ClusterDir) -> Result<ClusterDir, ClusterError> {
 }
 
 /// Waits for the command, and passes signals on to it.
-async fn wait(mut child: Child, signals: &mut Signals) -> io::Result<ExitStatus> {
+async fn wait(mut child: Child, signals: &mut Signals, mut ctrl_c: CtrlC) -> io::Result<ExitStatus> {
     let mut first_signal: Option<Instant> = None;
     loop {
         if let Some(status) = child.try_wait()? {
@@ -80,7 +83,8 @@ async fn wait(mut child: Child, signals: &mut Signals) -> io::Result<ExitStatus>
         }
         let signal = match timeout(POLL_INTERVAL, signals.next()).await {
             // The terminal has sent it to the command too, which may be interactive and continue.
-            Ok("SIGINT" | "SIGQUIT") if is_in_foreground() => continue,
+            Ok("SIGINT") if ctrl_c.was_pressed() && is_in_foreground() => continue,
+            Ok("SIGQUIT") if is_in_foreground() => continue,
             Ok("SIGINT") => Signal::INT,
             Ok(_) => Signal::TERM,
             Err(_) if first_signal.is_some_and(|sent| sent.elapsed() >= GRACE) => Signal::KILL,

@@ -46,7 +46,7 @@ pub(super) async fn hold(
 ) -> Result<ExitCode, Failure> {
     let service = Service { health: Health::new(&args), endpoint };
     // Handlers run in the order of their registration, so Ctrl-C is recorded before anything reacts to it.
-    let ctrl_c = CtrlC::listen()?;
+    let mut ctrl_c = CtrlC::listen()?;
     let signals = Signals::all_but(&args.forward_signal)?;
     let mut holder = Holder { context, options, args: &args, signals, service, turn, took_ctrl_c: false };
     let outcome = holder.run().await;
