@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import inspect
 import os
 import time
 from collections.abc import Callable
@@ -81,7 +82,10 @@ class Store(BaseStore[Lease, Lock, Leadership], Blocking):
         while True:
             term, surviving = next(terms)
             with surviving, term:
-                return work(term)
+                result = work(term)
+                if inspect.isawaitable(result):
+                    raise TypeError("async work would run after the leadership has ended: use quorate.aio")
+                return result
             time.sleep(CAMPAIGN_PAUSE)
 
     def __enter__(self) -> Self:

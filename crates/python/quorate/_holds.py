@@ -2,12 +2,13 @@
 
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
+from threading import current_thread
 
 from . import _native
 from ._calls import request
 from ._errors import Error, Forked, LeaseNotFound, LockLost, Unavailable, UnknownOutcome, create
 from ._native import Call
-from ._process import in_use, log
+from ._process import holders, in_use, log
 from ._requests import Data, Guard
 from ._writes import Writes
 
@@ -69,6 +70,7 @@ class Hold:
         try:
             yield started.granted()
             in_use.add(self)
+            holders[self] = (self._store, current_thread())
         except BaseException:
             self._started, self._lease = None, 0
             started.release()
@@ -79,6 +81,7 @@ class Hold:
         if self not in in_use:
             return None
         in_use.discard(self)
+        holders.pop(self, None)
         try:
             was_held, releasing = self.held, self._acquired().release()
         except Forked:
@@ -145,8 +148,15 @@ class BaseLeadership(BaseLock):
         """Surrounds one term of `lead`, and swallows the errors that a new campaign can heal."""
         try:
             yield
-        except (LockLost, LeaseNotFound, Unavailable, UnknownOutcome) as error:
+        except Exception as error:
             # A campaign that waits through outages fails only if waiting cannot help.
-            if through_outages and not self._lease:
+            if not _is_temporary(error) or (through_outages and not self._lease):
                 raise
             log.warning("campaigning again for %s: %s", self._what, error)
+
+
+def _is_temporary(error: BaseException) -> bool:
+    # A task group wraps the errors of its tasks. Python 3.10 has no built-in class for that.
+    if grouped := getattr(error, "exceptions", None):
+        return all(map(_is_temporary, grouped))
+    return isinstance(error, LockLost | LeaseNotFound | Unavailable | UnknownOutcome)

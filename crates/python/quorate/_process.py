@@ -2,6 +2,7 @@
 
 import atexit
 import logging
+from threading import Thread, current_thread
 from weakref import WeakSet
 
 from . import _native
@@ -12,6 +13,9 @@ log = logging.getLogger("quorate")
 
 in_use: set[object] = set()
 """Running members and acquired locks. The garbage collector must not end them."""
+
+holders: dict[object, tuple[_native.Store, Thread]] = {}
+"""The store of each acquired lock or lease, and the thread that acquired it."""
 
 _stores: WeakSet[_native.Store] = WeakSet()
 
@@ -30,8 +34,10 @@ def new_store() -> _native.Store:
 
 @atexit.register
 def _close_stores() -> None:
+    # Daemon threads still run, so their locks must not pass to a rival yet.
+    busy = {store for store, thread in holders.copy().values() if thread.is_alive() and thread is not current_thread()}
+    stores = set(_stores) - busy
     # Members come last, because a client may need them to release its locks.
-    stores = set(_stores)
     for group in (stores - in_use, stores & in_use):
         for closing in [store.close() for store in group]:
             try:

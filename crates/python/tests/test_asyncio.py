@@ -1,4 +1,5 @@
 import asyncio
+import sys
 from functools import wraps
 
 import pytest
@@ -90,3 +91,25 @@ async def test_an_election_cancels_its_work_and_campaigns_again(store, client):
             cancelled.append(leadership.token)
 
     assert await store.lead("scheduler", work) > cancelled[0]
+
+
+@pytest.mark.skipif(sys.version_info < (3, 11), reason="needs TaskGroup")
+@in_loop
+async def test_an_election_survives_a_loss_inside_a_task_group(store):
+    terms = []
+
+    async def work(leadership):
+        terms.append(leadership)
+        async with asyncio.TaskGroup() as group:
+            group.create_task(store.put("key", "", guards=[stale if len(terms) == 1 else leadership.guard]))
+
+    async with store.lock("ledger") as lock:
+        stale = lock.guard
+    await store.lead("scheduler", work)
+    assert len(terms) == 2
+
+
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_the_blocking_election_refuses_async_work(client):
+    with pytest.raises(TypeError, match=r"quorate\.aio"):
+        client.lead("scheduler", lambda _: asyncio.sleep(0))

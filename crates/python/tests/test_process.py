@@ -105,3 +105,19 @@ def test_after_one_install_an_election_survives_a_killed_leader_a_fork_and_ctrl_
         assert first.wait() == -signal.SIGINT
         assert int(store.leader("scheduler").value) == second.pid
         assert int(second.stdout.readline().split()[-1]) > token
+
+
+def test_exit_leaves_a_daemon_thread_its_lock(python, cluster):
+    source = """
+        import atexit, threading
+        atexit.register(lambda: print(lock.held))
+        import quorate
+        lock, entered = quorate.connect().lock("daemon"), threading.Event()
+        def work():
+            with lock:
+                entered.set()
+                lock.sleep()
+        threading.Thread(target=work, daemon=True).start()
+        entered.wait()
+    """
+    assert python(source, cluster.env).communicate() == ("True\n", "")
