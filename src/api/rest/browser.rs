@@ -5,7 +5,7 @@
 
 use std::net::IpAddr;
 
-use http::{HeaderMap, HeaderValue, header, request::Parts, uri::Authority};
+use http::{HeaderMap, HeaderValue, Version, header, request::Parts, uri::Authority};
 
 use super::reply::Failure;
 use crate::node::Node;
@@ -20,10 +20,11 @@ pub fn refuse_pages(head: &Parts, node: &Node) -> Result<(), Failure> {
         return Err(Failure::Page("the request has the header Origin or Sec-Fetch-Site".into()));
     }
     // Without TLS, a page's GET to its own host has neither header, and the page's owner can point that host's name
-    // at a member (DNS rebinding). The page still has no token.
+    // at a member (DNS rebinding). The page still has no token, and browsers use HTTP/2 only with TLS.
     let is_open = node.config().tls_cert.as_os_str().is_empty() && !node.is_auth_enabled();
     if is_open
         && head.method.is_safe()
+        && head.version < Version::HTTP_2
         && site.is_none()
         && !host(head).is_some_and(|host| is_own(&host, node))
     {

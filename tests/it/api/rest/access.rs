@@ -16,11 +16,10 @@ async fn no_route_serves_a_web_page() {
         }
     }
     curl.send("PUT /v1/kv/a.html", json!({ "value": "<h1>a</h1>" })).ok();
-    for version in ["--http1.1", "--http2-prior-knowledge"] {
-        let rebound = curl.with(&[version, "-H", "Host: page.example:7401"]);
-        rebound.call("GET /v1/kv/a.html").fails(403, "web_page");
-        rebound.with(&["-H", "Sec-Fetch-Site: none"]).call("GET /v1/kv/a.html").ok();
-    }
+    curl.with(&["--http2-prior-knowledge"]).call("GET /v1/kv/a.html").ok();
+    let rebound = curl.with(&["-H", "Host: page.example:7401"]);
+    rebound.call("GET /v1/kv/a.html").fails(403, "web_page");
+    rebound.with(&["-H", "Sec-Fetch-Site: none"]).call("GET /v1/kv/a.html").ok();
     for host in ["localhost:7401", "[::1]:7401", "db1", "quorate.default.svc.cluster.local"] {
         let answer =
             curl.with(&["-H", &format!("Host: {host}"), "-H", "Accept: text/html"]).call("GET /v1/kv/a.html");
