@@ -1,5 +1,8 @@
 // Calls Quorate's HTTP API. It is an example to copy: see docs/http.md.
 
+import { request } from "node:http";
+import { json } from "node:stream/consumers";
+
 /**
  * The fields of all answers that this example reads. `status` is 0 if no answer arrived.
  * @typedef {{status: number, error?: {message: string}, kvs?: {value: string}[],
@@ -24,8 +27,11 @@ export class Client {
     const current = this.current;
     const url = `http://${this.endpoints[current % this.endpoints.length]}/v1/${path}`;
     const signal = AbortSignal.timeout(Math.ceil(timeoutMs));
-    const answer = await fetch(url, { method, body: body && JSON.stringify(body), signal })
-      .then(async (response) => ({ ...(await response.json()), status: response.status }))
+    // `fetch` works too, but its first calls take much more CPU time.
+    const answer = await new Promise((resolve, reject) => {
+      request(url, { method, signal }, resolve).on("error", reject).end(body ? JSON.stringify(body) : undefined);
+    })
+      .then(async (response) => Object.assign({ status: response.statusCode }, await json(response)))
       .catch((error) => ({ status: 0, error: error.cause ?? error }));
     // Calls that fail together move on by only one member.
     if ((answer.status === 0 || answer.status >= 429) && this.current === current) this.current++;
