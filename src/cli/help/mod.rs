@@ -8,7 +8,7 @@ pub(super) const ABOUT: &str =
 pub(super) const TOP: &str = "\
 Exit codes:
   0  success
-  1  negative answer: key, lease, member, user or role not found, compare failed, guard failed, hashes differ
+  1  negative answer: something was not found, a compare or guard failed, or hashes differ
   2  usage error: invalid arguments or an invalid request
   3  server or network error
   4  this member was removed from the cluster (only from `serve`)

@@ -20,7 +20,7 @@ const SOURCES: [&str; 5] =
     ["src", "crates/types/src", "crates/store/src", "crates/client/src", "crates/commands/src"];
 
 /// The errors that name a limit with a string, and what precedes that string in the code.
-const REFUSALS: [&str; 2] = ["Error::Overloaded {", "Refusal::TooMany {"];
+const REFUSALS: [&str; 2] = ["Error::Overloaded {", "Rejection::TooMany {"];
 const BEFORE_NAME: [&str; 3] = ["what: \"", "what = \"", "check_below(\""];
 
 #[test]
