@@ -8,6 +8,7 @@ use futures::{Stream, TryStreamExt, future::ready};
 use http::uri::PathAndQuery;
 use quorate_client::{
     Client,
+    api::AuthApi,
     env::Net,
     pb::{
         convert::{RequestKind, from_status, required},
@@ -17,7 +18,9 @@ use quorate_client::{
     recipes::lock,
 };
 use quorate_etcd_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use quorate_types::{Acquire, CallOptions, Error, Guard, Header, Held, LeaseId, LockMode, LockProgress};
+use quorate_types::{
+    Acquire, CallOptions, Error, Guard, Header, Held, LeaseId, LockMode, LockProgress, Refusal,
+};
 use rand::{Rng, RngExt};
 use tokio::time::timeout;
 use tonic::{Request, Response, Status, client::Grpc, transport::Channel};
@@ -156,7 +159,19 @@ impl Locker {
         limit: Duration,
     ) -> Result<Option<Header>, Error> {
         let late = |_| Error::Deadline { waiting_for: "the release".into(), maybe_committed: true };
-        timeout(limit, self.release_by_api(endpoint, guard)).await.map_err(late)?
+        let releasing = async {
+            match self.release_by_api(endpoint, guard.clone()).await {
+                // The token was voided. The client replaces it only when a call of its own is refused.
+                Err(error)
+                    if self.api == LockApi::Service && error.refusal() == Some(Refusal::InvalidToken) =>
+                {
+                    self.client.auth_status(CallOptions::default()).await?;
+                    self.release_by_api(endpoint, guard).await
+                }
+                released => released,
+            }
+        };
+        timeout(limit, releasing).await.map_err(late)?
     }
 
     async fn release_by_api(&self, endpoint: &str, guard: Guard) -> Result<Option<Header>, Error> {
