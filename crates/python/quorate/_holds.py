@@ -8,7 +8,7 @@ from . import _native
 from ._calls import request
 from ._errors import Error, Forked, LeaseNotFound, LockLost, Unavailable, UnknownOutcome, create
 from ._native import Call
-from ._process import holders, in_use, log
+from ._process import holders, log
 from ._requests import Data, Guard
 from ._writes import Writes
 
@@ -69,7 +69,6 @@ class Hold:
         self._started = started = self._start()
         try:
             yield started.granted()
-            in_use.add(self)
             holders[self] = (self._store, current_thread())
         except BaseException:
             self._started, self._lease = None, 0
@@ -78,10 +77,8 @@ class Hold:
 
     def _begin_release(self) -> Call[None] | None:
         """Returns the call to wait for, unless this process has nothing to release."""
-        if self not in in_use:
+        if holders.pop(self, None) is None:
             return None
-        in_use.discard(self)
-        holders.pop(self, None)
         try:
             was_held, releasing = self.held, self._acquired().release()
         except Forked:

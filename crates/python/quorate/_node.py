@@ -7,7 +7,7 @@ from typing import Any
 from ._answers import Status
 from ._calls import request
 from ._native import Call
-from ._process import in_use, new_store
+from ._process import members, new_store
 
 
 class BaseNode:
@@ -25,7 +25,7 @@ class BaseNode:
         text = json.dumps({"data_dir": data_dir, **settings}, default=os.fspath)
         self._store = new_store()
         starting = self._store.start_member(text)
-        in_use.add(self._store)
+        members.add(self._store)
         return starting
 
     @request

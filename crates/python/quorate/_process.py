@@ -11,11 +11,11 @@ from ._errors import Error
 
 log = logging.getLogger("quorate")
 
-in_use: set[object] = set()
-"""Running members and acquired locks. The garbage collector must not end them."""
+members: set[_native.Store] = set()
+"""The running members. This set keeps the garbage collector from ending them."""
 
 holders: dict[object, tuple[_native.Store, Thread]] = {}
-"""The store of each acquired lock or lease, and the thread that acquired it."""
+"""Keeps each acquired lock or lease alive, and records its store and the thread that acquired it."""
 
 _stores: WeakSet[_native.Store] = WeakSet()
 
@@ -38,7 +38,7 @@ def _close_stores() -> None:
     busy = {store for store, thread in holders.copy().values() if thread.is_alive() and thread is not current_thread()}
     stores = set(_stores) - busy
     # Members come last, because a client may need them to release its locks.
-    for group in (stores - in_use, stores & in_use):
+    for group in (stores - members, stores & members):
         for closing in [store.close() for store in group]:
             try:
                 block(closing)

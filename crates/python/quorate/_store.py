@@ -10,7 +10,7 @@ from ._answers import Event, GetAnswer, LeaderAnswer, LeaseInfo, RangeAnswer
 from ._calls import request
 from ._holds import BaseLeadership, BaseLease, BaseLock
 from ._native import Call
-from ._process import in_use
+from ._process import members
 from ._requests import Data, Get, Keys, Level, Route
 from ._stream import Stream
 from ._writes import Writes
@@ -150,7 +150,7 @@ class BaseStore(Writes, Generic[LeaseT, LockT, LeadershipT]):
     @request
     def close(self) -> Call[None]:
         """Releases the store's locks and leases, and ends its streams. A member then shuts down."""
-        in_use.discard(self._store)
+        members.discard(self._store)
         return self._store.close()
 
     def _campaign(

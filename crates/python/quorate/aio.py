@@ -19,7 +19,7 @@ from ._calls import Async, wait
 from ._client import BaseClient
 from ._holds import CAMPAIGN_PAUSE, BaseLeadership, BaseLease, BaseLock, Hold
 from ._node import BaseNode
-from ._process import in_use
+from ._process import holders
 from ._requests import Data
 from ._store import BaseStore
 
@@ -44,7 +44,7 @@ class _CancelOnLoss:
 
     async def _watch(self, hold: _Hold) -> None:
         await hold.ended()
-        if hold in in_use:
+        if hold in holders:
             self._has_cancelled = self._task.cancel()
 
     def stop(self) -> bool:
