@@ -133,15 +133,11 @@ impl Argument for CallOptions {
 impl Argument for Consistency {
     fn from_python(object: &Object<'_>) -> PyResult<Self> {
         let (level, Arg(max_age), Arg(min_revision), route): (String, _, _, String) = object.extract()?;
-        let level = match (level.parse::<Level>().map_err(invalid)?, max_age, min_revision) {
-            (Level::Bounded { .. }, Some(max_age), None) => Level::Bounded { max_age },
-            (Level::Session { .. }, None, Some(min_revision)) => Level::Session { min_revision },
-            (Level::Bounded { .. } | Level::Session { .. }, ..) | (_, Some(_), _) | (.., Some(_)) => {
-                return refuse(
-                    "the level \"bounded\" needs max_age, \"session\" needs min_revision, and no other takes them",
-                );
-            }
-            (level, None, None) => level,
+        let named = level.parse::<Level>().map_err(invalid)?;
+        let Some(level) = named.with_argument(max_age, min_revision) else {
+            return refuse(
+                "the level \"bounded\" needs max_age, \"session\" needs min_revision, and no other takes them",
+            );
         };
         Ok(Consistency { level, route: route.parse().map_err(invalid)? })
     }

@@ -144,6 +144,19 @@ impl Level {
             Level::Eventual => "eventual",
         }
     }
+
+    /// Sets the argument that this level needs. Returns `None` if it is missing, or if another one is given.
+    #[doc(hidden)]
+    pub fn with_argument(self, max_age: Option<Duration>, min_revision: Option<Revision>) -> Option<Level> {
+        match (self, max_age, min_revision) {
+            (Level::Bounded { .. }, max_age, None) => Some(Level::Bounded { max_age: max_age? }),
+            (Level::Session { .. }, None, min_revision) => {
+                Some(Level::Session { min_revision: min_revision? })
+            }
+            (level, None, None) => Some(level),
+            _ => None,
+        }
+    }
 }
 
 impl fmt::Display for Level {

@@ -13,6 +13,7 @@ use quorate_client::{
     },
     recipes::lock::THE_LOCK,
 };
+use quorate_store::state::GENERATED_IDS;
 use quorate_types::{Compare, Error, Guard, Header, LeaseId, LockMode, Op, Put, Txn, json::Number};
 use ring::digest::{SHA256, digest};
 use serde::Deserialize;
@@ -34,7 +35,7 @@ const DEFAULT_TTL_MS: u64 = 10_000;
 const ID_BYTES_MIN: usize = 16;
 
 /// The cluster generates the lease ids above this one.
-const CHOSEN_LEASE_MAX: u64 = (1 << 52) - 1;
+const CHOSEN_LEASE_MAX: u64 = GENERATED_IDS.start - 1;
 
 /// How often the lease of a waiting request is renewed within its time to live.
 const RENEWALS_PER_TTL: u32 = 3;

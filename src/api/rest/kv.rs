@@ -33,19 +33,10 @@ impl GetArgs {
     fn level(self) -> Result<Level, Error> {
         let named =
             self.consistency.map_or(Ok(Level::default()), |name| name.parse()).map_err(Error::Invalid)?;
-        match (named, self.max_age_ms, self.min_revision) {
-            (Level::Bounded { .. }, Some(Number(ms)), None) => {
-                Ok(Level::Bounded { max_age: Duration::from_millis(ms) })
-            }
-            (Level::Session { .. }, None, Some(Number(min_revision))) => Ok(Level::Session { min_revision }),
-            (Level::Bounded { .. } | Level::Session { .. }, ..) | (_, Some(_), _) | (_, _, Some(_)) => {
-                Err(invalid(
-                    "consistency=bounded needs max_age_ms, consistency=session needs min_revision, and no other level \
-                 takes either",
-                ))
-            }
-            (level, None, None) => Ok(level),
-        }
+        let max_age = self.max_age_ms.map(|Number(ms)| Duration::from_millis(ms));
+        named.with_argument(max_age, self.min_revision.map(|Number(revision)| revision)).ok_or_else(|| {
+invalid("consistency=bounded needs max_age_ms, consistency=session needs min_revision, and no other level \
+                 takes either")})
     }
 }
 
