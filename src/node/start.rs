@@ -24,7 +24,7 @@ use super::{
     Inner, Node,
     admission::Admission,
     applied::{ApplyProgress, Publisher},
-    auth::{self},
+    auth,
     backup::Backups,
     data_dir::{
         bootstrap::Bootstrap,

@@ -147,7 +147,7 @@ impl Node {
             view.applied.ok_or_else(|| Error::NotReady("it has not received any data yet".into()))?;
         let inner = node.clone();
         let snapshot = async move { inner.open_snapshot(applied.index).await }.boxed();
-        let source = PendingSnapshot::Pending(snapshot);
+        let source = SnapshotState::Pending(snapshot);
         let last_write = (view.revision, Instant::now());
         let backup = Backup { node: self.clone(), call, part_timeout, source, last_write, _turn: turn };
         let parts = read_ahead(stream::try_unfold(backup, Backup::next), node.lifecycle.stopping());
@@ -202,13 +202,13 @@ struct Backup {
     node: Node,
     call: Call,
     part_timeout: Duration,
-    source: PendingSnapshot,
+    source: SnapshotState,
     /// The newest revision that this backup has seen, and when it was first seen.
     last_write: (Revision, Instant),
     _turn: Option<OwnedSemaphorePermit>,
 }
 
-enum PendingSnapshot {
+enum SnapshotState {
     /// The snapshot is being taken.
     Pending(BoxFuture<'static, Result<File, Error>>),
     Ready(File),
@@ -229,18 +229,18 @@ impl Backup {
     async fn next(mut self) -> Result<Option<(Bytes, Backup)>, Error> {
         self.yield_to_writes().await;
         match self.source {
-            PendingSnapshot::Pending(mut snapshot) => {
+            SnapshotState::Pending(mut snapshot) => {
                 let (part, source) = match timeout(KEEPALIVE, &mut snapshot).await {
                     Ok(file) => begin(&self.node, file?).await?,
-                    Err(_) => (Bytes::new(), PendingSnapshot::Pending(snapshot)),
+                    Err(_) => (Bytes::new(), SnapshotState::Pending(snapshot)),
                 };
                 Ok(Some((part, Backup { source, ..self })))
             }
-            PendingSnapshot::Ready(file) => {
+            SnapshotState::Ready(file) => {
                 let call = Call { deadline: Instant::now() + self.part_timeout, ..self.call };
                 let (part, file) = read(&self.node, &call, file).await?;
                 self.node.check(Need::Root)?;
-                let rest = Backup { call, source: PendingSnapshot::Ready(file), ..self };
+                let rest = Backup { call, source: SnapshotState::Ready(file), ..self };
                 Ok((!part.is_empty()).then_some((part, rest)))
             }
         }
@@ -249,12 +249,12 @@ impl Backup {
 
 /// Returns the first part of the backup of a snapshot, and the source of the others. The part reaches past the
 /// snapshot's header.
-async fn begin(node: &Node, mut file: File) -> Result<(Bytes, PendingSnapshot), Error> {
+async fn begin(node: &Node, mut file: File) -> Result<(Bytes, SnapshotState), Error> {
     let cluster_id = node.inner.cluster_id;
     let begin = move || {
         let mut part = backup::begin(cluster_id, &mut file)?;
         (&file).take(PART_BYTES - part.len() as u64).read_to_end(&mut part)?;
-        Ok((part.into(), PendingSnapshot::Ready(file)))
+        Ok((part.into(), SnapshotState::Ready(file)))
     };
     let begun = blocking(begin).await.map_err(|panic| Error::Stopped(panic.to_string()))?;
     node.check(Need::Root)?;

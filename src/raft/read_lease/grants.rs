@@ -118,8 +118,8 @@ impl ReadLeases {
         if !Mutant::LaggardRenewed.is_on() {
             timeout(self.lag_max, self.caught_up(member)).await.ok()?;
         }
-        // The lock keeps entries from being committed between choosing the floor and recording the grant. It also
-        // ensures that if the leader gives up its own lease now, the recall sees this grant.
+        // The lock keeps acknowledgements from passing the gate between choosing the floor and recording the grant.
+        // It also ensures that if the leader gives up its own lease now, the recall sees this grant.
         let mut grants = self.grants.lock();
         let now = self.env.now();
         let own = self.held.read().valid_at(now)?;

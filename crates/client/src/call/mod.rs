@@ -47,7 +47,7 @@ pub(super) struct Plan {
     is_urgent: bool,
     /// Whether the call is a login, which needs no token and must not wait for a call that does.
     is_login: bool,
-    /// The endpoint of the first attempt, if the route must not choose it.
+    /// If set, the first attempt goes to this endpoint, whatever the route is.
     first_endpoint: Option<String>,
     request_id: AsciiMetadataValue,
 }

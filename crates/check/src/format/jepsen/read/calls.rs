@@ -66,7 +66,7 @@ const EPOCH_MIN: Nanos = 100_000_000_000_000_000;
 /// Maximum number of calls without a process that are in progress. Each completion is compared with them all.
 const UNNAMED_MAX: usize = 1_000;
 
-/// How long before the rows above it a call may have ended. Threads write their rows slightly out of order.
+/// The tolerance for times that contradict the order of the rows. Threads write their rows slightly out of order.
 const DISORDER_MAX: Nanos = 100_000_000;
 
 #[derive(Default)]
