@@ -62,7 +62,8 @@ ETCD_PIDS=()
 
 stop_etcd() {
     local pid
-    for pid in "${ETCD_PIDS[@]}"; do kill -TERM "$pid" 2>/dev/null || true; done
+    # A member can hang in a graceful shutdown, and its data is not needed.
+    for pid in "${ETCD_PIDS[@]}"; do kill -KILL "$pid" 2>/dev/null || true; done
     for pid in "${ETCD_PIDS[@]}"; do wait "$pid" 2>/dev/null || true; done
     ETCD_PIDS=()
     rm -rf "$RUN/etcd"
