@@ -4,7 +4,7 @@ pub(super) const GET: &str = "\
 Prints the value of a single key, or key<TAB>value lines for a range. Exit code 1 if no key was \
 found.
 
-Consistency levels (--consistency); --evidence shows how an answer was obtained:
+Consistency levels (--consistency); --evidence shows how the read was served:
   linearizable    reflects every write acknowledged before the read began; needs no clocks
   log             linearizable, by committing a marker entry to the log
   lease           linearizable as long as the members' clocks run at nearly the same rate
@@ -72,7 +72,7 @@ Examples:
 
 pub(super) const SCAN: &str = "\
 Prints key<TAB>value lines, all from the same revision. With -o json it prints one object per \
-pair, then a last line with header, count and evidence; without that line the output is \
+key-value pair, then a last line with header, count and evidence; without that line the output is \
 incomplete. --timeout limits the wait for each chunk, not the whole scan. For the consistency \
 levels see `quorate get --help`.
 
@@ -105,7 +105,7 @@ Examples:
 pub(super) const LEASE: &str = "\
 A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one \
 revision unless there are more than 10,000. A new leader continues the countdown, so a lease never expires \
-early, and one that is not renewed ends however often the leader changes.
+early, and a lease that is not renewed expires even if the leader keeps changing.
 
 Examples:
   lease=$(quorate lease grant --ttl 30s)
@@ -123,17 +123,17 @@ QUORATE_FENCING_TOKEN in its environment. If the lock is being lost, or if quora
 stopped, killed or told to terminate, COMMAND and all that it has started get SIGTERM. SIGKILL follows after \
 --kill-after, and before the lock expires. If the lock is revoked, they are killed at once.
 
-With --once-per, the first host that tries in a period runs COMMAND. The others wait for it, and then say so and exit \
-with 0. If COMMAND fails or its host dies, the next host runs it.
+With --once-per, the first host that tries in a period runs COMMAND. The others wait for it, and then exit with 0 \
+without running COMMAND. If COMMAND fails or its host dies, the next host runs it.
 
 When COMMAND exits, the lock stays held for the processes that it left running. After --grace they get \
-SIGTERM, and 3 s later SIGKILL. A process that reads a pipe, such as gzip in `tee >(gzip > FILE)`, may go on \
-until it has been idle for --grace, for at most 30 times that long. A signal or the loss of the lock ends the wait.
+SIGTERM, and 3 s later SIGKILL. A process that reads a pipe, such as gzip in `tee >(gzip > FILE)`, may continue \
+until it has been idle for --grace, up to a total of 30 times --grace. A signal or the loss of the lock ends the wait.
 
-That no process outlives the lock cannot be guaranteed if the whole machine is suspended. Protect critical writes with the fencing token: \
+If the whole machine is suspended, a process can outlive the lock. Protect critical writes with the fencing token: \
 pass it to `quorate put --guard`, or to a resource that rejects older tokens.
 
-With --health, an unhealthy service gives up the lock. The service is taken to be COMMAND, so the checks begin \
+With --health, an unhealthy service gives up the lock. By default the service is COMMAND, so the checks begin \
 when COMMAND starts. Without a COMMAND, or with --health-external, the lock is not taken until a check passes.
 
 Exit codes: that of COMMAND (128 + N if signal N ended it), 1 or --busy-exit-code if the lock was not acquired \
@@ -153,8 +153,8 @@ An election is an exclusive lock whose holder is the leader and whose value can 
 COMMAND runs while this candidate is the leader. Signals, environment, health checks and exit codes are \
 described in `quorate lock --help`.
 
-With --http, GET, HEAD and OPTIONS on any path are answered with 200 while this candidate leads, and with 503 \
-otherwise. After a loss, an outage of the cluster or a failed health check, it campaigns again, and restarts \
+With --http, GET, HEAD and OPTIONS on any path return 200 while this candidate leads, and 503 \
+otherwise. After lost leadership, a cluster outage or a failed health check, `elect` campaigns again, and restarts \
 COMMAND when it is elected. It runs until COMMAND exits by itself, or until a signal arrives.
 
 Examples:
@@ -188,7 +188,7 @@ caught up, stop it, and point the clients at Quorate, where they must restart th
 Users and roles are copied too, and compared every 5 seconds and when the import is stopped. etcd does not \
 reveal passwords: set them with `quorate user passwd`, and then run `quorate auth enable`.
 
-The --etcd options are for the connection to etcd, and --user and the --tls options for that to Quorate.
+The --etcd options apply to the connection to etcd. --user and the --tls options apply to Quorate.
 
 Examples:
   quorate import --from-etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
@@ -197,9 +197,9 @@ Examples:
       --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key";
 
 pub(super) const STATUS: &str = "\
-Queries every endpoint; an endpoint that does not answer is listed with its error. LAG is the \
+Queries every endpoint; an endpoint that does not respond is listed with its error. LAG is the \
 number of log entries that the member has yet to receive from the leader. Exit code 3 if no \
-endpoint answered, or if the endpoints belong to different clusters.
+endpoint responded, or if the endpoints belong to different clusters.
 
 Stages (--stages), measured since the member started; quantiles may be up to 12.5% too high:
   write     a write, from admission to response
@@ -256,7 +256,8 @@ Examples:
 
 pub(super) const USER: &str = "\
 While authentication is on, these commands need the role root, except that users may `get` themselves and set \
-their own password if they log in with the present one. A new password comes from --new-password-file, from QUORATE_NEW_PASSWORD, or from the \
+their own password if they log in with the current one. \
+A new password comes from --new-password-file, from QUORATE_NEW_PASSWORD, or from the \
 terminal. Exit code 1 if the user or the role does not exist.
 
 Examples:
@@ -279,8 +280,8 @@ Examples:
 
 pub(super) const AUTH: &str = "\
 Credentials do no harm while authentication is off, so give them to all clients first. The password of --user \
-comes from --password-file, from QUORATE_PASSWORD, or from the terminal. A token spares each command the login, \
-but is not renewed.
+comes from --password-file, from QUORATE_PASSWORD, or from the terminal. With a token, commands do not need to \
+log in. The token is not renewed.
 
 Examples:
   quorate user add root && quorate auth enable

@@ -38,7 +38,7 @@ pub enum Command {
     /// Run a member of a cluster.
     #[command(after_help = help::SERVE)]
     Serve(Box<ServeArgs>),
-    /// Run a cluster on this machine, and kill, pause, isolate or restart its nodes.
+    /// Run a cluster on this machine, and kill, pause, isolate or restart its members.
     #[command(after_help = help::CLUSTER)]
     Cluster(ClusterArgs),
     #[command(flatten)]

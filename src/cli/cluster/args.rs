@@ -61,7 +61,7 @@ impl Args for DirSource {
 
 #[derive(Debug, Subcommand)]
 pub(super) enum ClusterCommand {
-    /// Start all nodes, and wait until the cluster is ready.
+    /// Start all members, and wait until the cluster is ready.
     Start {
         #[command(flatten)]
         settings: SettingsArgs,
@@ -71,24 +71,24 @@ pub(super) enum ClusterCommand {
     /// Run a command with a cluster of its own on free ports, and remove the cluster afterwards.
     #[command(after_help = help::CLUSTER_RUN)]
     Run(RunArgs),
-    /// Stop all nodes (SIGTERM, then SIGKILL after 10 s). The data is kept.
+    /// Stop all members (SIGTERM, then SIGKILL after 10 s). The data is kept.
     Stop,
-    /// Show every node.
+    /// Show every member.
     Status,
-    /// Kill a node (SIGKILL).
+    /// Kill a member (SIGKILL).
     Kill(NodeArgs),
-    /// Pause a node (SIGSTOP).
+    /// Pause a member (SIGSTOP).
     Pause(NodeArgs),
-    /// Resume a paused node (SIGCONT).
+    /// Resume a paused member (SIGCONT).
     Resume {
-        /// The id of the node.
+        /// The id of the member.
         id: NodeId,
     },
-    /// Cut the links between a node and the others. Clients still reach it.
+    /// Cut the links between a member and the others. Clients still reach it.
     Isolate(NodeArgs),
-    /// Restore all links, and wait until the isolated nodes have caught up.
+    /// Restore all links, and wait until the isolated members have caught up.
     Heal,
-    /// Stop a node if it is running, start it, and wait until it is ready.
+    /// Stop a member if it is running, start it, and wait until it is ready.
     Restart {
         #[command(flatten)]
         node: NodeArgs,
@@ -97,7 +97,7 @@ pub(super) enum ClusterCommand {
     },
     /// Delete the data, logs and certificates of a stopped cluster.
     Clean,
-    /// Carry the traffic between the nodes. For internal use.
+    /// Carry the traffic between the members. For internal use.
     #[command(hide = true)]
     Relay,
     /// Clean up after `run`, once standard input is closed. For internal use.
@@ -109,7 +109,7 @@ pub(super) enum ClusterCommand {
 }
 
 impl ClusterCommand {
-    /// Whether the command may call nodes that have authentication on.
+    /// Whether the command may call members that have authentication on.
     pub fn logs_in(&self) -> bool {
         !matches!(self, Self::Run(_) | Self::Stop | Self::Clean | Self::Relay | Self::Sweep { .. })
     }
@@ -129,10 +129,10 @@ pub(super) struct RunArgs {
 /// The settings that the user asks for. An existing cluster supplies those that are missing.
 #[derive(Debug, Args)]
 pub(super) struct SettingsArgs {
-    /// Number of nodes [default: 3]
+    /// Number of members [default: 3]
     #[arg(long, value_name = "3|5", value_parser = settings::parse_nodes)]
     pub nodes: Option<u16>,
-    /// Node i serves clients on port N+i, and peers on N+100+i [default: 7400; for run, free ports]
+    /// Member i serves clients on port N+i, and peers on N+100+i [default: 7400; for run, free ports]
     #[arg(long, value_name = "N", value_parser = settings::parse_base_port)]
     pub base_port: Option<u16>,
     /// Implementation of the Raft log [default: wal]
@@ -146,10 +146,10 @@ pub(super) struct SettingsArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct ProgramArgs {
-    /// The program that the nodes run, such as another version [default: this one]
+    /// The program that the members run, such as another version [default: this one]
     #[arg(long, value_name = "FILE")]
     program: Option<PathBuf>,
-    /// Connect the nodes without the relay that `isolate` needs. Use this for benchmarks.
+    /// Connect the members without the relay that `isolate` needs. Use this for benchmarks.
     #[arg(long, env = "QUORATE_CLUSTER_DIRECT", value_parser = BoolishValueParser::new())]
     pub direct: bool,
 }
@@ -168,12 +168,12 @@ impl ProgramArgs {
 
 #[derive(Debug, Args)]
 pub(super) struct NodeArgs {
-    /// The id of the node, or `leader`.
+    /// The id of the member, or `leader`.
     #[arg(value_name = "ID", value_parser = parse_target)]
     pub target: Target,
 }
 
-/// The node that a command acts on.
+/// The member that a command acts on.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Target {
     Node(NodeId),

@@ -3,12 +3,12 @@
 pub(super) mod layout;
 
 pub(super) const ABOUT: &str =
-    "A replicated key-value store: each read chooses its consistency, each answer shows its evidence";
+    "A replicated key-value store: each read chooses its consistency, each response shows its evidence";
 
 pub(super) const TOP: &str = "\
 Exit codes:
   0  success
-  1  negative answer: something was not found, a compare or guard failed, or hashes differ
+  1  negative result: something was not found, a compare or guard failed, or hashes differ
   2  usage error: invalid arguments or an invalid request
   3  server or network error
   4  this member was removed from the cluster (only from `serve`)
@@ -53,12 +53,12 @@ Examples:
   quorate serve --config member1.toml --backup-to /mnt/backups --backup-every 1h --backup-keep 24";
 
 pub(super) const CLUSTER: &str = "\
-Each node is a `quorate serve` process on 127.0.0.1, which runs until you stop it, even after the terminal \
+Each member is a `quorate serve` process on 127.0.0.1, which runs until you stop it, even after the terminal \
 is closed. With the default ports and without TLS, clients find the cluster without any option. `start` \
-also starts a stopped cluster again, with its data and its settings. The nodes inherit variables such as \
+also starts a stopped cluster again, with its data and its settings. The members inherit variables such as \
 QUORATE_HEARTBEAT, except those that set the identity, addresses or certificates of a member.
 
-Exit codes: 0 success, 1 no such cluster, running node or leader, 2 usage error, 3 any other failure.
+Exit codes: 0 success, 1 no such cluster, running member or leader, 2 usage error, 3 any other failure.
 
 Examples:
   quorate cluster start
@@ -72,7 +72,7 @@ Examples:
 
 pub(super) const CLUSTER_RUN: &str = "\
 The command finds the cluster in QUORATE_ENDPOINTS. It can call `quorate cluster kill`, `isolate` and the \
-others without --dir. When the command ends, or this process is killed, the nodes and all processes that the \
+others without --dir. When the command ends, or this process is killed, the members and all processes that the \
 command has started are killed. Data and logs are in a temporary directory, which is then deleted. With --dir, \
 they are kept in that directory.
 

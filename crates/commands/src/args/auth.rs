@@ -31,7 +31,7 @@ pub enum UserCommand {
     Add {
         #[command(flatten)]
         password: NewPasswordArgs,
-        /// Add a user whom only a client certificate can name.
+        /// Add a user who has no password, and authenticates with a client certificate.
         #[arg(long, conflicts_with = "new_password_file")]
         no_password: bool,
         /// Grant this role too. Repeatable.
@@ -42,7 +42,7 @@ pub enum UserCommand {
         #[arg(long)]
         exist_ok: bool,
     },
-    /// Set a user's password. This voids the user's tokens.
+    /// Set a user's password. This invalidates the user's tokens.
     #[command(after_help = help::USER)]
     Passwd(NewPasswordArgs),
     /// Delete a user, and end its sessions and locks.
@@ -126,7 +126,7 @@ pub enum RoleCommand {
         #[command(flatten)]
         keys: KeyArgs,
     },
-    /// Take a permission from a role. Name the range as it was granted.
+    /// Take a permission from a role. Give exactly the range that was granted.
     #[command(after_help = help::ROLE, alias = "revoke-permission")]
     Revoke {
         /// Name of the role.
@@ -153,7 +153,7 @@ pub enum AuthCommand {
     /// Log in, and print a token for QUORATE_TOKEN or --token-file.
     #[command(after_help = help::AUTH)]
     Login,
-    /// Replace the key that signs tokens. All tokens become void, and clients must log in again.
+    /// Replace the key that signs tokens. All tokens become invalid, and clients must log in again.
     #[command(after_help = help::AUTH)]
     RotateKey,
 }

@@ -36,10 +36,10 @@ pub struct GlobalArgs {
     #[arg(value_parser = one_of(Level::ALL.map(|level| (level.name(), level))))]
     #[arg(hide_possible_values = true, hide_default_value = true)]
     pub consistency: Level,
-    /// With bounded: maximum age of the answer [default: 500ms]
+    /// With bounded: maximum age of the data [default: 500ms]
     #[arg(long, global = true, value_parser = positive_duration, value_name = "AGE")]
     pub max_age: Option<Duration>,
-    /// With session: minimum revision the answer must reflect
+    /// With session: minimum revision the read must reflect
     #[arg(long, global = true, value_name = "REVISION")]
     pub min_revision: Option<Revision>,
     /// Read from: any, nearest, leader, follower, or an id
@@ -52,7 +52,7 @@ pub struct GlobalArgs {
     #[arg(short, long, global = true, value_enum, default_value = "simple", value_name = "FORM")]
     #[arg(hide_possible_values = true)]
     pub output: OutputForm,
-    /// Print how the answer was obtained; JSON always includes it
+    /// Print how the read was served; JSON always includes it
     #[arg(long, global = true)]
     pub evidence: bool,
     /// Request id in the members' logs [default: random]

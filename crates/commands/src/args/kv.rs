@@ -50,7 +50,7 @@ pub struct GetArgs {
     /// Read at this revision; 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub revision: Revision,
-    /// Maximum number of pairs; 0 returns as many as fit into one response.
+    /// Maximum number of key-value pairs; 0 returns as many as fit into one response.
     #[arg(long, default_value_t = 0, value_name = "PAIRS")]
     pub limit: u64,
     /// Sort by key, version, create, mod or value.
@@ -114,7 +114,7 @@ pub struct PutArgs {
 pub struct DelArgs {
     #[command(flatten)]
     pub keys: KeyArgs,
-    /// Print the deleted pairs.
+    /// Print the deleted key-value pairs.
     #[arg(long)]
     pub prev_kv: bool,
     #[command(flatten)]
@@ -144,7 +144,7 @@ pub struct ScanArgs {
     /// Select all keys from PREFIX up to END (exclusive).
     #[arg(long, value_name = "END")]
     pub range_end: Option<OsString>,
-    /// Stop after this many pairs.
+    /// Stop after this many key-value pairs.
     #[arg(long, value_name = "PAIRS")]
     pub limit: Option<NonZeroU64>,
     /// Read at this revision; 0 means the latest when the scan starts.
@@ -162,7 +162,7 @@ pub struct WatchArgs {
     /// First revision to report, which may be in the future; 0 reports only new changes.
     #[arg(long, default_value_t = 0, value_name = "REVISION")]
     pub from_revision: Revision,
-    /// Include the previous pair, unless it has been compacted.
+    /// Include the previous key-value pair, unless it has been compacted.
     #[arg(long)]
     pub prev_kv: bool,
     /// Omit puts.

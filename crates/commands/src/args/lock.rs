@@ -58,8 +58,8 @@ pub struct HoldArgs {
     /// Exit code if another client still holds the lock after --wait [default: 1]
     #[arg(long, requires = "wait", value_name = "N")]
     pub busy_exit_code: Option<u8>,
-    /// How long the processes that COMMAND leaves running may take to exit. Those that write its output
-    /// get more time while they work.
+    /// How long the processes that COMMAND leaves running may take to exit. A process that reads a pipe
+    /// gets more time while it is busy.
     #[arg(long, value_parser = super::parsers::duration, default_value = "10s", value_name = "TIME")]
     pub grace: Duration,
     /// Apply --grace to daemons too, so that no process of COMMAND outlives the lock.
@@ -120,8 +120,8 @@ pub struct ElectArgs {
     /// Value that observers see while this candidate is the leader, such as its address.
     #[arg(value_name = "VALUE")]
     pub value: OsString,
-    /// Answer HTTP requests here with 200 while this candidate leads, and with 503 otherwise. Campaign again
-    /// after a loss.
+    /// Respond to HTTP requests at this address with 200 while this candidate leads, and with 503 otherwise.
+    /// Campaign again after losing leadership.
     #[arg(long, value_name = "HOST:PORT")]
     pub http: Option<String>,
     #[command(flatten)]

@@ -36,7 +36,7 @@ use crate::server::{ListenArgs, Server, Site, Tab, assets};
 /// The notes and examples below the options of `playground`.
 pub const HELP: &str = "\
 Starts members on this machine, and serves a page on which you kill them, cut their links and slow their \
-clocks. The page shows what reads at each consistency level return meanwhile, and what the checker makes of it. \
+clocks. The page shows what reads at each consistency level return meanwhile, and the checker's verdict. \
 Ctrl-C stops the members and deletes their data.
 
 Examples:

@@ -26,10 +26,10 @@ pub enum LabCommand {
     /// Measure throughput, latency and cost of a cluster under load.
     #[command(after_help = BENCH, args_override_self = true)]
     Bench(Box<BenchArgs>),
-    /// Answer requests without doing any work, until standard input is closed. Used internally by `bench`.
+    /// Respond to requests without doing any work, until standard input is closed. Used internally by `bench`.
     #[command(hide = true)]
     NoopServer {
-        /// Size of the values in the answers, in bytes.
+        /// Size of the values in the responses, in bytes.
         value_size: usize,
     },
 }
@@ -84,7 +84,7 @@ not finish, or there was too little traffic), 3 the run failed.
 Nemeses (--nemesis, comma-separated; `all` selects everything except clock-beyond):
   kill kill-all restart rolling-restart pause partition one-way slow drop reset client clock
   disk-full corrupt compact hostile members
-  bandwidth and wipe run alone, and must end in a large write and in a refused start
+  bandwidth and wipe run alone: a large write must succeed, and a wiped member must refuse to start
   clock-beyond exceeds the clock drift that leases assume; its violations are excused
 Workloads (--workload, comma-separated, or `all`):
   register cas txn append set counter lock lease watch election
@@ -135,7 +135,7 @@ lists or locks. Other models, such as bank or queue, are refused.
 
 It runs one checker per tier:
   t0  every value that was read had been written
-  t1  revision order explains every answer and respects real time
+  t1  revision order explains every response and respects real time
   t2  each key is linearizable, judging by its values alone
   t3  transactions over lists show no isolation anomaly
   t4  watches, leases, locks and elections keep their guarantees

@@ -73,7 +73,7 @@ pub struct ConfigFlags {
     /// Directory for log, state, snapshots and identity.
     #[arg(long, env = "QUORATE_DATA_DIR", value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// A founding member, as ID=PEER[,CLIENT] with host:port addresses. Repeat for each member,
+    /// A bootstrap member, as ID=PEER[,CLIENT] with host:port addresses. Repeat for each member,
     /// with the same list on all of them; in the variable, separate members with semicolons. Replaces
     /// all members in the file.
     #[arg(long = "member", env = "QUORATE_MEMBERS", value_name = "ID=PEER[,CLIENT]")]
@@ -81,8 +81,8 @@ pub struct ConfigFlags {
     #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "table")]
     members: Vec<PerMember<MemberAddr>>,
     /// Join an existing cluster: the peer address of any member, or srv:NAME for SRV records. Repeat
-    /// for several, or separate them with commas. Once this member has joined, it only checks that they
-    /// do not belong to another cluster
+    /// for several, or separate them with commas. Once this member has joined, it only checks that these
+    /// addresses do not belong to another cluster
     #[arg(long, env = "QUORATE_JOIN", value_name = "HOST:PEER_PORT")]
     #[arg(conflicts_with_all = ["id", "members"])]
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -208,7 +208,7 @@ struct TimingFlags {
     /// Interval at which a follower updates its staleness bound [default: 100ms]
     #[arg(long, env = "QUORATE_STALENESS_INTERVAL", value_parser = duration, value_name = "TIME")]
     staleness_interval: Option<String>,
-    /// Answer lease reads without asking the leader; every write then waits for this member
+    /// Serve lease reads without asking the leader; every write then waits for this member
     #[arg(long, env = "QUORATE_LOCAL_READS", value_parser = BoolishValueParser::new())]
     #[arg(value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
     #[arg(hide_possible_values = true)]
@@ -225,7 +225,7 @@ struct TimingFlags {
     /// Time limit for a shutdown, which hands over leadership and drains requests [default: 5s]
     #[arg(long, env = "QUORATE_SHUTDOWN_TIMEOUT", value_parser = duration, value_name = "TIME")]
     shutdown_timeout: Option<String>,
-    /// How long an etcd client's watch is idle before it reports its progress, if it asks for that [default: 10m]
+    /// Interval between progress notifications on an idle etcd watch that requests them [default: 10m]
     #[arg(long, env = "QUORATE_WATCH_PROGRESS_INTERVAL", value_parser = duration, value_name = "TIME")]
     watch_progress_interval: Option<String>,
 }
@@ -278,7 +278,7 @@ struct BackupFlags {
 #[derive(Debug, Default, Args, Serialize)]
 #[command(next_help_heading = "Monitoring")]
 struct MonitoringFlags {
-    /// Address of a further port that serves only /livez, /readyz, /health and /metrics, without TLS
+    /// Address of an extra port that serves only /livez, /readyz, /health and /metrics, without TLS
     /// [default: none]
     #[arg(long, env = "QUORATE_LISTEN_PROBES", value_name = "HOST:PORT")]
     listen_probes: Option<String>,
@@ -310,7 +310,7 @@ struct LimitFlags {
     /// Maximum nesting depth of transactions [default: 32]
     #[arg(long, env = "QUORATE_TXN_DEPTH_MAX", value_name = "COUNT")]
     txn_depth_max: Option<usize>,
-    /// Maximum number of pairs in the response to a range read [default: 10000]
+    /// Maximum number of key-value pairs in the response to a range read [default: 10000]
     #[arg(long, env = "QUORATE_RANGE_PAIRS_MAX", value_name = "COUNT")]
     range_pairs_max: Option<usize>,
     /// Maximum size of the response to a range read [default: 3MiB]

@@ -30,7 +30,7 @@ const FAULTS: [&str; 10] = [
 
 #[derive(Debug, Args)]
 pub(super) struct ClientArgs {
-    /// Test your own client: a shell command that answers operations as JSON lines (docs/torture-client.md).
+    /// Test your own client: a shell command that responds to operations in JSON lines (docs/torture-client.md).
     #[arg(long, value_name = "COMMAND", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     client: Option<String>,
     /// With --client: the number of locks. Two copies of the client compete for each.
@@ -40,7 +40,7 @@ pub(super) struct ClientArgs {
     /// With --client: the time to live of a lock, in whole seconds.
     #[arg(long, requires = "client", default_value = "3s", value_name = "TIME", value_parser = parse_ttl)]
     lock_ttl: Duration,
-    /// With --client: how long the client may take to start, or to answer.
+    /// With --client: how long the client may take to start, or to respond.
     #[arg(long, requires = "client", default_value = "20s", value_name = "TIME")]
     #[arg(value_parser = duration_from(Duration::from_secs(1)))]
     client_timeout: Duration,
