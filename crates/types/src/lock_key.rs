@@ -6,8 +6,7 @@
 //!
 //! etcd's clients queue under `<name>/<lease>`. Such a key is an exclusive entry of the same queue.
 //!
-//! The state machine uses all of these definitions but [`LockKey::of_entry`] and [`LockKey::is_certain_entry`], so
-//! changing one of them needs a new log format.
+//! The state machine uses these definitions, so changing one of them needs a new log format.
 
 use std::ops::RangeInclusive;
 
