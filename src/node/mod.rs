@@ -70,6 +70,7 @@ pub use self::data_dir::disaster_recovery::Survivor;
 pub(crate) use self::data_dir::identity::IDENTITY;
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
+pub(crate) use self::leases::Renewal;
 pub(crate) use self::read::pairs::{Fetched, PairReader};
 pub use self::status::{StateHash, Status};
 pub(crate) use self::txn::{only_delete, only_put, only_range};

@@ -290,8 +290,8 @@ impl PeerClient {
 /// The remaining time of a client lease, according to the leader.
 #[derive(Clone, Copy, Debug)]
 pub struct LeaseTime {
-    /// The position that a member must have applied before it reads the lease's other fields. Its
-    /// term is the leader's.
+    /// The leader's term, and the last entry that it has applied. A member must apply that entry before it
+    /// reads the lease's other fields or its keys.
     pub read_index: LogId,
     /// The remaining time. After a renewal, this is the full time to live, counted from the start
     /// of the call.

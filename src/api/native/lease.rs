@@ -22,7 +22,10 @@ use tokio::task::JoinError;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::api::{Handlers, Messages, Reply, context::RpcContext};
+use crate::{
+    api::{Handlers, Messages, Reply, context::RpcContext},
+    node::Renewal,
+};
 
 /// The maximum number of keep-alives per stream that are in flight or have unread responses. At
 /// this limit the member stops reading the stream.
@@ -55,13 +58,15 @@ impl Lease for Handlers {
         &self,
         request: Request<Streaming<v1::LeaseKeepAliveRequest>>,
     ) -> Reply<Messages<v1::LeaseKeepAliveResponse>> {
+        // Only the HTTP API, which calls this method from within the process, can attach an extension.
+        let renewal = request.extensions().get::<Renewal>().copied().unwrap_or_default();
         let (call, requests) = RpcContext::split(request)?;
         let node = self.node(&call);
         let responses =
             respond_concurrently(call.clone(), requests, move |request: v1::LeaseKeepAliveRequest| {
                 let (node, call, id) = (node.clone(), call.clone(), request.id);
                 async move {
-                    let renewed = node.keep_alive(id, call.part_options()).await;
+                    let renewed = node.renew(id, renewal, call.part_options()).await;
                     renewed.map_or_else(|error| keep_alive_error(id, &error, &call), Into::into)
                 }
             });

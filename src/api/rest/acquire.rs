@@ -28,6 +28,7 @@ use super::{
     reply::{self, Failure, Reply},
     rpc::Rpc,
 };
+use crate::node::Renewal;
 
 const DEFAULT_TTL_MS: u64 = 10_000;
 
@@ -113,7 +114,7 @@ async fn start_lease(
     let request = v1::LeaseGrantRequest { id: chosen.unwrap_or(0), ttl_ms, write_options: None };
     match rpc.lease().grant(request).await.map(tonic::Response::into_inner).map_err(Failure::from) {
         Ok(granted) => Ok((granted.id, Duration::from_millis(granted.ttl_ms))),
-        Err(Failure::Call(Error::LeaseExists(id))) => Ok((id, rpc.keep_alive(id).await?.ttl)),
+        Err(Failure::Call(Error::LeaseExists(id))) => Ok((id, rpc.keep_alive(id, Renewal::Plain).await?.ttl)),
         Err(failure) => Err(failure),
     }
 }
@@ -174,7 +175,7 @@ impl Attempt<'_> {
         sleep(interval).await;
         loop {
             let pause = sleep(interval);
-            match timeout(interval, self.rpc.keep_alive(self.lease)).await {
+            match timeout(interval, self.rpc.keep_alive(self.lease, Renewal::Plain)).await {
                 Ok(Err(Failure::Call(error))) if error.refusal().is_some() => return error.into(),
                 _ => pause.await,
             }

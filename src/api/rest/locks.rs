@@ -17,6 +17,7 @@ use super::{
     reply::{self, Reply},
     rpc::Rpc,
 };
+use crate::node::Renewal;
 
 /// The part of a lease's time that its holder may trust. The rest allows for clocks that run at different rates.
 const TRUSTED_PERCENT: u128 = 95;
@@ -49,10 +50,12 @@ pub async fn renew(rpc: &Rpc, args: GrantArgs) -> Reply {
 
 /// Renews a lock for a request that has already `waited`.
 pub async fn renew_after(rpc: &Rpc, grant: Grant, waited: Duration) -> Reply {
-    let ttl = rpc.keep_alive(grant.lease).await.map_err(|failure| grant.explain(failure))?.ttl;
+    let ttl =
+        rpc.keep_alive(grant.lease, Renewal::CatchUp).await.map_err(|failure| grant.explain(failure))?.ttl;
     // A live lease is no proof: the entry may have been deleted, or the lease granted again under the same id.
+    // The member has just caught up with the leader, so its own state shows either.
     let entry = Range { keys_only: true, ..Range::new(KeyRange::key(grant.guard.owner_key.clone())) };
-    let found = rpc.range(entry, Level::Linearizable).await?;
+    let found = rpc.range(entry, Level::Eventual).await?;
     match found.result.kvs.first() {
         Some(entry) if entry.create_revision == grant.guard.fencing_token => {
             granted(found.header, grant, waited + ttl)

@@ -20,7 +20,7 @@ use tonic::body::Body;
 use tower::{ServiceExt, util::BoxCloneSyncService};
 
 use super::reply::Failure;
-use crate::transport::CallMemory;
+use crate::{node::Renewal, transport::CallMemory};
 
 /// The gRPC services of a member.
 pub type Grpc = BoxCloneSyncService<Request<Body>, Response<Body>, Infallible>;
@@ -80,8 +80,9 @@ impl Rpc {
         Ok(convert::answer::txn(self.kv().txn(request).await?.into_inner())?)
     }
 
-    pub async fn keep_alive(&self, id: LeaseId) -> Result<KeptAlive, Failure> {
-        let requests = stream::iter([v1::LeaseKeepAliveRequest { id }]);
+    pub async fn keep_alive(&self, id: LeaseId, renewal: Renewal) -> Result<KeptAlive, Failure> {
+        let mut requests = tonic::Request::new(stream::iter([v1::LeaseKeepAliveRequest { id }]));
+        requests.extensions_mut().insert(renewal);
         let mut answers = self.lease().keep_alive(requests).await?.into_inner();
         let answer = convert::required("the renewal", answers.message().await?)?;
         // The metrics count a stream as cancelled unless it is read to its end.

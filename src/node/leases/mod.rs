@@ -40,6 +40,17 @@ const CHECKED_AT_ONCE: usize = 256;
 /// How often a call rechecks a lease while it waits for log entries that change the lease.
 const PENDING_POLL: Duration = Duration::from_millis(10);
 
+/// What a renewal waits for after the leader has extended the lease.
+#[derive(Clone, Copy, Default, PartialEq)]
+pub(crate) enum Renewal {
+    /// Nothing, so that even a member whose disk hangs can renew leases.
+    #[default]
+    Plain,
+    /// This member catches up with the leader's state. A local read then sees every write that was acknowledged
+    /// before the renewal. Unlike a linearizable read, this does not wait for a write that the leader is still applying.
+    CatchUp,
+}
+
 impl LeaseApi for Node {
     async fn grant(&self, grant: Grant, options: CallOptions) -> Result<WriteAnswer<Granted>, Error> {
         self.grant_for(Requester::Native, grant, options).await
@@ -50,16 +61,7 @@ impl LeaseApi for Node {
     }
 
     async fn keep_alive(&self, lease: LeaseId, options: CallOptions) -> Result<KeptAlive, Error> {
-        let node = &self.inner;
-        let call = self.enter(options).await?;
-        let _permit = node.admission.keep_alive(&call)?;
-        let time = node.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
-        let header = node.header(call.request_id, &node.state.view());
-        Ok(KeptAlive {
-            header: Header { term: time.read_index.term, ..header },
-            id: lease,
-            ttl: time.remaining,
-        })
+        self.renew(lease, Renewal::Plain, options).await
     }
 
     async fn time_to_live(
@@ -111,6 +113,28 @@ impl LeaseApi for Node {
 }
 
 impl Node {
+    pub(crate) async fn renew(
+        &self,
+        lease: LeaseId,
+        renewal: Renewal,
+        options: CallOptions,
+    ) -> Result<KeptAlive, Error> {
+        let node = &self.inner;
+        let call = self.enter(options).await?;
+        let permit = node.admission.keep_alive(&call)?;
+        let LeaseTime { read_index, remaining } =
+            node.lease_time(LeaseRequest { lease, renew: true }, &call).await?;
+        // Renewals that wait for a slow disk must not use up the permits of those that do not.
+        drop(permit);
+        if renewal == Renewal::CatchUp && !node.applied.has(read_index.index) {
+            let _permit = node.admission.read(&call)?;
+            node.check_is_fit_to_read(&call)?;
+            self.unless_stuck(node.applied.wait_for(read_index.index, &call)).await?;
+        }
+        let header = node.header(call.request_id, &node.state.view());
+        Ok(KeptAlive { header: Header { term: read_index.term, ..header }, id: lease, ttl: remaining })
+    }
+
     /// Grants a lease, by the rules for ids of the requester's API.
     pub(super) async fn grant_for(
         &self,
@@ -239,12 +263,13 @@ impl Inner {
     pub async fn lease_time_here(&self, request: LeaseRequest, call: &Call) -> Result<LeaseTime, Error> {
         let LeaseRequest { lease, renew } = request;
         let confirming = self.read_index.by_quorum.join(&call.request_id);
-        let read_index = call.within("a quorum to confirm the leader", confirming).await??;
+        let confirmed = call.within("a quorum to confirm the leader", confirming).await??;
         let remaining = match renew {
-            true => self.renew_here(lease, read_index, call).await?,
-            false => self.remaining_here(lease, read_index, call).await?,
+            true => self.renew_here(lease, confirmed, call).await?,
+            false => self.remaining_here(lease, confirmed, call).await?,
         };
-        Ok(LeaseTime { read_index, remaining })
+        let index = self.state.view().applied.unwrap_or(confirmed).index;
+        Ok(LeaseTime { read_index: LogId { index, ..confirmed }, remaining })
     }
 
     async fn remaining_here(&self, lease: LeaseId, confirmed: LogId, call: &Call) -> Result<Duration, Error> {

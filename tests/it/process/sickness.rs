@@ -1,29 +1,14 @@
 //! A member whose disk hangs gives way, says so everywhere, and comes back.
 
-use std::{fs, path::Path, time::Duration};
+use std::{fs, time::Duration};
 
 use quorate::{ClientBuilder, Error, Level};
-use quorate_client::env::DISK_VARIABLE;
 
 use crate::support::{
     SOON,
-    cluster::{Cluster, Spec},
+    cluster::{Cluster, HANG_MS, Spec},
     eventually, http,
 };
-
-const HANG_MS: &str = "3600000";
-
-/// Starts three members. The syncs of each wait for the milliseconds in the file of `dir` that has its id.
-async fn start(dir: &Path) -> Cluster {
-    let mut cluster = Cluster::prepare(Spec::stable_leader()).await;
-    for id in cluster.ids() {
-        let mut command = cluster.serve_command(id, &[]);
-        command.env(DISK_VARIABLE, dir.join(id.to_string()));
-        cluster.spawn(id, command);
-    }
-    cluster.wait_all_ready().await;
-    cluster
-}
 
 async fn page(cluster: &Cluster, id: u64, path: &str) -> (u16, String) {
     http::request(cluster.client_addr(id), "GET", path).await.unwrap()
@@ -32,7 +17,7 @@ async fn page(cluster: &Cluster, id: u64, path: &str) -> (u16, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_whose_disk_hangs_gives_way_and_recovers() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = start(dir.path()).await;
+    let cluster = Cluster::start_with_sync_delays(Spec::stable_leader(), dir.path()).await;
     let sick = cluster.leader().await;
     let client = ClientBuilder::new(cluster.endpoints()).timeout(SOON).build().unwrap();
     let lock = client.lock("job").await.unwrap();

@@ -60,6 +60,9 @@ impl Spec {
     }
 }
 
+/// A delay for [`Cluster::start_with_sync_delays`] that outlasts any test.
+pub const HANG_MS: &str = "3600000";
+
 /// A member's process, addresses and directory.
 struct Member {
     addrs: Addrs,
@@ -109,6 +112,18 @@ impl Cluster {
                 "the members do not connect through the proxies"
             );
         }
+        cluster
+    }
+
+    /// Starts a cluster. Each member's syncs wait for the milliseconds in the file of `dir` that is named after its id.
+    pub async fn start_with_sync_delays(spec: Spec, dir: &Path) -> Cluster {
+        let mut cluster = Cluster::prepare(spec).await;
+        for id in cluster.ids() {
+            let mut command = cluster.serve_command(id, &[]);
+            command.env(quorate_client::env::DISK_VARIABLE, dir.join(id.to_string()));
+            cluster.spawn(id, command);
+        }
+        cluster.wait_all_ready().await;
         cluster
     }
 

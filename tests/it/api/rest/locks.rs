@@ -1,6 +1,7 @@
 //! Locks and elections.
 
 use std::{
+    fs,
     process::Stdio,
     thread,
     time::{Duration, Instant},
@@ -11,7 +12,7 @@ use serde_json::{Value, json};
 use super::{Curl, member};
 use crate::support::{
     SOON, cli,
-    cluster::{Cluster, Spec},
+    cluster::{Cluster, HANG_MS, Spec},
     eventually,
 };
 
@@ -146,4 +147,48 @@ async fn an_id_finds_its_place_and_its_grant_on_another_member() {
         assert_eq!(healthy.call("DELETE /v1/locks/jobs/a?id=2222222222222222").ok()["withdrawn"], was_queued);
     }
     queue_has(&healthy, "jobs/a", 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_renewal_does_not_wait_for_a_write_that_the_leader_has_yet_to_apply() {
+    // With these timeouts, a leader whose disk hangs stays in office for 8 s.
+    let flags = ["--election-timeout-min", "3s", "--election-timeout-max", "4s"].map(str::to_owned).to_vec();
+    let delays = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_with_sync_delays(Spec { flags, ..Spec::default() }, delays.path()).await;
+    let id = cluster.leader().await;
+    let [leader, follower] = [id, id % 3 + 1].map(|id| Curl::to(cluster.client_addr(id)));
+    let has_write = |curl: &Curl| curl.call("GET /v1/kv/slow?consistency=eventual").status == 200;
+    let (held, delay, writer) = (hold(&leader), delays.path().join(id.to_string()), leader.clone());
+    // The first renewal under a new leader can need a log entry.
+    leader.send("POST /v1/renew", grant(&held)).ok();
+
+    fs::write(&delay, HANG_MS).unwrap();
+    let writing = thread::spawn(move || writer.send("PUT /v1/kv/slow", json!({ "value": "" })));
+    eventually("the write is committed", SOON, async || {
+        has_write(&follower).then_some(()).ok_or("the key is missing".to_owned())
+    })
+    .await;
+    leader.send("POST /v1/renew", grant(&held)).ok();
+    assert!(!has_write(&leader));
+
+    fs::remove_file(delay).unwrap();
+    writing.join().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_lags_does_not_renew_a_lock_that_was_deleted() {
+    let delays = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_with_sync_delays(Spec::stable_leader(), delays.path()).await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    let [healthy, lagging] = [leader, follower].map(|id| Curl::to(cluster.client_addr(id)));
+    let held = hold(&healthy);
+    let entry = format!("/v1/kv/{}", held["owner_key"].as_str().unwrap());
+    lagging.send("POST /v1/renew", grant(&held)).ok();
+
+    fs::write(delays.path().join(follower.to_string()), HANG_MS).unwrap();
+    healthy.call(&format!("DELETE {entry}")).ok();
+    let status = lagging.send("POST /v1/renew", grant(&held)).status;
+    assert!([503, 504].contains(&status), "{status}");
+    lagging.call(&format!("GET {entry}?consistency=eventual")).ok();
 }
