@@ -35,8 +35,11 @@ impl GetArgs {
             self.consistency.map_or(Ok(Level::default()), |name| name.parse()).map_err(Error::Invalid)?;
         let max_age = self.max_age_ms.map(|Number(ms)| Duration::from_millis(ms));
         named.with_argument(max_age, self.min_revision.map(|Number(revision)| revision)).ok_or_else(|| {
-invalid("consistency=bounded needs max_age_ms, consistency=session needs min_revision, and no other level \
-                 takes either")})
+            invalid(
+                "consistency=bounded needs max_age_ms, consistency=session needs min_revision, \
+                 and no other level takes either",
+            )
+        })
     }
 }
 

@@ -53,7 +53,7 @@ pub async fn renew_after(rpc: &Rpc, grant: Grant, waited: Duration) -> Reply {
     let ttl =
         rpc.keep_alive(grant.lease, Renewal::CatchUp).await.map_err(|failure| grant.explain(failure))?.ttl;
     // A live lease is no proof: the entry may have been deleted, or the lease granted again under the same id.
-    // The member has just caught up with the leader, so its own state shows either.
+    // The member has just caught up with the leader, so a local read detects both cases.
     let entry = Range { keys_only: true, ..Range::new(KeyRange::key(grant.guard.owner_key.clone())) };
     let found = rpc.range(entry, Level::Eventual).await?;
     match found.result.kvs.first() {

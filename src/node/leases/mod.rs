@@ -43,7 +43,7 @@ const PENDING_POLL: Duration = Duration::from_millis(10);
 /// What a renewal waits for after the leader has extended the lease.
 #[derive(Clone, Copy, Default, PartialEq)]
 pub(crate) enum Renewal {
-    /// Nothing, so that even a member whose disk hangs can renew leases.
+    /// The renewal returns at once, so that even a member whose disk hangs can renew leases.
     #[default]
     Plain,
     /// This member catches up with the leader's state. A local read then sees every write that was acknowledged
@@ -113,6 +113,7 @@ impl LeaseApi for Node {
 }
 
 impl Node {
+    /// Renews a lease at the leader, and then catches up if `renewal` asks for that.
     pub(crate) async fn renew(
         &self,
         lease: LeaseId,
