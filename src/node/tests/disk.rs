@@ -3,7 +3,7 @@
 use std::sync::atomic::AtomicU64;
 
 use futures::FutureExt;
-use openraft::async_runtime::WatchReceiver;
+use openraft::{async_runtime::WatchReceiver, storage::RaftStateMachine};
 use quorate_client::api::LeaseApi;
 use quorate_store::state::{EtcdOp, EtcdPut, EtcdTxn, Operation};
 use quorate_types::{Compare, CompareTarget, Delete, Grant, MemberChange, NewMember, Operator, Txn};
@@ -271,7 +271,24 @@ async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
     set_measured(&cluster, mib(100));
     delete(node).await.expect("deletes succeed");
     KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("compaction succeeds");
-    eventually("a small snapshot", || size().filter(|size| *size < 2 << 20)).await;
+    eventually("a snapshot too small to replace", || size().filter(|size| *size < REWRITE_BYTES_MIN)).await;
+}
+
+#[tokio::test]
+async fn a_snapshot_taken_during_a_compaction_is_replaced_without_a_further_write() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let node = &cluster.nodes[0];
+    put_values(node, 4, 1 << 20).await;
+    delete(node).await.expect("a delete");
+    // No record is removed while the state is pinned.
+    let pin = node.inner.raft.with_state_machine(|applier| Box::pin(applier.get_snapshot_builder())).await;
+    KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("a compaction");
+    let applied = node.inner.state.view().applied.expect("entries").index;
+    let size = async || node.inner.open_snapshot(applied).await.unwrap().metadata().unwrap().len();
+    assert!(size().await > 4 << 20, "control: the snapshot has all versions");
+    drop(pin);
+    node.defragment(within(SOON)).await.expect("a defragmentation");
+    assert!(size().await < 1 << 20);
 }
 
 /// Sets the free space of the only member, and has the member measure it.

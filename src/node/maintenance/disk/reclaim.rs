@@ -3,11 +3,11 @@
 //! Such data stays in the log, in the newest snapshot, and as holes in the state's files that only the engine can
 //! reuse. A member reclaims it when its files are mostly waste, earlier if its disk is nearly full, and on request.
 
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{cmp::Ordering, convert::Infallible, io, sync::Arc, time::Duration};
 
 use quorate_client::env::blocking;
 use quorate_store::state::{Compactor, Need, Step};
-use quorate_types::{CallOptions, Error, Revision};
+use quorate_types::{CallOptions, Error, LogId, Revision};
 use tokio::{
     sync::{mpsc, oneshot},
     time::{Instant, sleep, timeout},
@@ -107,13 +107,20 @@ async fn has_finished(compactor: &Compactor, revision: Revision) -> bool {
     blocking(move || compactor.has_finished(revision)).await.unwrap_or(false)
 }
 
+struct Measured {
+    /// The last entry that was applied when the measurement began.
+    applied: Option<LogId>,
+    /// The size that a snapshot of the state would have.
+    size: u64,
+}
+
 impl Inner {
     async fn defragment(&self, compactor: &Compactor) -> Result<(), Error> {
         info!("defragmenting on request");
         self.finish_compaction(compactor).await?;
-        let size = self.data_size().await?;
+        let Measured { applied, size } = self.measure_data().await?;
         // The snapshot comes first, because the space that it frees may be needed for the copy of the state.
-        self.replace_log(size).await?;
+        self.replace_log(applied, size).await?;
         self.rewrite_state(size).await
     }
 
@@ -145,11 +152,11 @@ impl Inner {
         if log_files < log_min && state_files < state_min {
             return Ok(());
         }
-        let size = self.data_size().await?;
+        let Measured { applied, size } = self.measure_data().await?;
         let is_sparse = |files: u64, files_min| files >= files_min && size <= files / factor;
         let fits = |bytes| self.space.check_snapshot(bytes).is_ok();
         if is_sparse(log_files, log_min) && fits(with_margin(size)) {
-            self.replace_log(size).await?;
+            self.replace_log(applied, size).await?;
         }
         if is_sparse(state_files, state_min) && fits(size * REWRITTEN_SIZE_MAX) {
             self.rewrite_state(size).await?;
@@ -157,10 +164,10 @@ impl Inner {
         Ok(())
     }
 
-    /// The size that a snapshot of the state would have.
-    async fn data_size(&self) -> Result<u64, Error> {
-        let state = self.state.clone();
-        on_disk(move || state.snapshot_size().map_err(io::Error::other)).await.map_err(failed)
+    async fn measure_data(&self) -> Result<Measured, Error> {
+        let (applied, state) = (self.state.view().applied, self.state.clone());
+        let size = on_disk(move || state.snapshot_size().map_err(io::Error::other)).await.map_err(failed)?;
+        Ok(Measured { applied, size })
     }
 
     fn require_space(&self, bytes: u64) -> Result<(), Error> {
@@ -169,10 +176,16 @@ impl Inner {
     }
 
     /// Replaces the log and the old snapshot with a new snapshot.
-    async fn replace_log(&self, size: u64) -> Result<(), Error> {
-        let Some(applied) = self.state.view().applied else { return Ok(()) };
+    async fn replace_log(&self, applied: Option<LogId>, size: u64) -> Result<(), Error> {
+        let Some(applied) = applied else { return Ok(()) };
         info!(log_bytes = self.log.size(), size, "taking a snapshot to free disk space");
-        while self.snapshot_and_purged().0 < Some(applied.index) {
+        let is_outdated = || match self.snapshot_and_purged().0.cmp(&Some(applied.index)) {
+            Ordering::Less => true,
+            // A snapshot that was taken during a compaction has the records that were not yet removed.
+            Ordering::Equal => self.snapshot_bytes() > with_margin(size),
+            Ordering::Greater => false,
+        };
+        while is_outdated() {
             // Raft ignores the trigger while it takes a snapshot, and that one may be too old.
             if !self.snapshots.is_writing() {
                 self.require_space(with_margin(size))?;
