@@ -120,7 +120,7 @@ impl Store {
         let tls = tls.map(|(ca, cert, key)| TlsFiles { ca, cert, key });
         let _runtime = worker.enter();
         let builder = ClientBuilder::new(endpoints).timeout(timeout.0).tls(tls).credentials(credentials);
-        let client = builder.build().map_err(Failure::from)?;
+        let client = builder.pipeline_above(0).build().map_err(Failure::from)?;
         opened.lock().backend = Some(Backend::Client(client));
         Ok(requests)
     }

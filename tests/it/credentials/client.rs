@@ -114,6 +114,27 @@ async fn a_password_outlasts_a_token_that_was_handed_on() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_busy_pipeline_does_not_keep_an_expired_token_working() {
+    let cluster = start(Duration::from_secs(2)).await;
+    cluster.enable_auth("root").await.unwrap();
+    let client = app(&cluster).pipeline_above(0).retry_budget(0).build().unwrap();
+    let borrowed = eventually("a token is used in time", SOON, async || {
+        let token = Credentials::token(client.token().await.unwrap().unwrap());
+        let borrowed = builder(&cluster, token).pipeline_above(0).build().unwrap();
+        borrowed.get("app/a").await.map(|_| borrowed.clone()).map_err(|error| error.to_string())
+    })
+    .await;
+    eventually("the token expires", SOON, async || {
+        client.put("app/a", "1").await.expect("a client with a password notices nothing");
+        match refusal(borrowed.get("app/a").await) {
+            Some(Refusal::InvalidToken) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_client_knows_its_user_and_follows_its_own_change_of_password() {
     let cluster = start(Duration::from_secs(300)).await;
     cluster.enable_auth("root").await.unwrap();

@@ -14,20 +14,22 @@ use std::{
     future::Future,
     pin::Pin,
     sync::{
-        Arc,
+        Arc, Weak,
         atomic::{AtomicBool, Ordering},
     },
     task::{Context, Poll},
+    time::Duration,
 };
 
 use futures::Stream;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_types::Error;
+use quorate_types::{Delete, Error, KeyRange, Op, Put, Txn};
 use tokio::{
     sync::{Mutex as AsyncMutex, mpsc, oneshot},
-    time::Instant,
+    time::{Instant, sleep},
 };
+use tokio_util::task::AbortOnDropHandle;
 use tonic::{Code, Request, Response, Status, Streaming, transport::Channel};
 
 use super::services;
@@ -54,6 +56,10 @@ const MESSAGE_BYTES_MAX: usize = 32 << 10;
 
 /// An upper bound on the per-call overhead: id, request id, timeout, tags and lengths.
 const CALL_BYTES_EXTRA: usize = 128;
+
+/// How long a stream takes new calls. A member checks a token's expiry only when a stream is opened, and
+/// does not consider a connection idle while it has a stream.
+const STREAM_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A request that can be sent through a pipeline or as a separate gRPC call.
 pub(crate) trait Pipelined: Message + Sized {
@@ -165,6 +171,7 @@ struct PipelineStream {
     generation: Option<u64>,
     queue: mpsc::Sender<QueuedCall>,
     unanswered: Arc<Mutex<Unanswered>>,
+    _retirement: AbortOnDropHandle<()>,
 }
 
 struct QueuedCall {
@@ -185,7 +192,7 @@ impl Pipeline {
     ///
     /// A stream keeps its token, so a newer token gets a new stream. The old one ends after its last answer.
     async fn queue(
-        &self,
+        self: &Arc<Self>,
         channel: &Channel,
         token: Option<&Token>,
     ) -> Result<Option<mpsc::Sender<QueuedCall>>, Status> {
@@ -205,7 +212,8 @@ impl Pipeline {
         match services::kv(channel.clone()).pipeline(request_with(token, messages)).await {
             Ok(answers) => {
                 tokio::spawn(deliver_answers(answers.into_inner(), unanswered.clone()));
-                *stream = Some(PipelineStream { generation, queue: queue.clone(), unanswered });
+                let _retirement = AbortOnDropHandle::new(tokio::spawn(retire_stream(Arc::downgrade(self))));
+                *stream = Some(PipelineStream { generation, queue: queue.clone(), unanswered, _retirement });
                 Ok(Some(queue))
             }
             Err(status) if status.code() == Code::Unimplemented => {
@@ -223,6 +231,14 @@ impl Pipeline {
     fn not_sent(&self, why: &str) -> Status {
         let (endpoint, why) = (self.address.clone(), why.to_owned());
         to_status(&Error::Connection { endpoint, why, maybe_committed: false }, "")
+    }
+}
+
+/// Lets the stream end after its last answer, once its lifetime is over. The next call opens another.
+async fn retire_stream(pipeline: Weak<Pipeline>) {
+    sleep(STREAM_LIFETIME).await;
+    if let Some(pipeline) = pipeline.upgrade() {
+        pipeline.stream.lock().await.take();
     }
 }
 
@@ -324,19 +340,50 @@ impl Messages {
     }
 }
 
+/// How large the answer to a call can be.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Size {
+    Small,
+    /// Unfit for a pipeline: a member builds its answers in memory, and slow calls hold up those behind them.
+    Any,
+}
+
+impl Size {
+    pub fn of_keys(keys: &KeyRange) -> Size {
+        if keys.single().is_some() { Size::Small } else { Size::Any }
+    }
+
+    pub fn of_delete(delete: &Delete) -> Size {
+        if delete.prev_kv { Size::of_keys(&delete.keys) } else { Size::Small }
+    }
+
+    pub fn of_txn(txn: &Txn) -> Size {
+        let of = |op: &Op| match op {
+            Op::Put(Put { prev_kv: true, .. }) | Op::Delete(Delete { prev_kv: true, .. }) => Size::Any,
+            Op::Put(_) | Op::Delete(_) => Size::Small,
+            Op::Range(range) => Size::of_keys(&range.keys),
+            Op::Txn(nested) => Size::of_txn(nested),
+        };
+        txn.ops().map(of).max().unwrap_or(Size::Small)
+    }
+}
+
 /// A guard that counts a call as in flight until dropped.
 pub(crate) struct InFlight {
     _count: Arc<()>,
-    /// Whether enough calls are in flight to use the pipeline.
+    /// Whether the call should use the pipeline.
     pub pipelined: bool,
 }
 
 impl Client {
     /// Registers a new `KvApi` call as in flight.
-    pub(crate) fn kv_call_started(&self) -> InFlight {
+    pub(crate) fn kv_call_started(&self, answer: Size) -> InFlight {
         let count = self.inner.kv_calls.clone();
         // Exclude the client's own reference and this call's clone.
         let others = Arc::strong_count(&count) - 2;
-        InFlight { _count: count, pipelined: others >= self.inner.settings.pipeline_above }
+        InFlight {
+            _count: count,
+            pipelined: answer == Size::Small && others >= self.inner.settings.pipeline_above,
+        }
     }
 }

@@ -3,8 +3,8 @@
 use std::future::Future;
 
 use quorate_types::{
-    CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Op, Put, Range,
-    RangeAnswer, Revision, Route, Txn, TxnResult, WriteAnswer,
+    CallOptions, Consistency, Delete, DeleteResult, Error, Grant, Header, KeyValue, Put, Range, RangeAnswer,
+    Revision, Route, Txn, TxnResult, WriteAnswer,
 };
 use tonic::{Request, Response, Status};
 
@@ -13,7 +13,7 @@ use crate::{
     api::{AsyncResult, KvApi},
     call::{boxed, retry::Kind, routing::route_of_read, session::SequenceNumber},
     connection::{
-        pipeline::{Pipelined, Transport},
+        pipeline::{Pipelined, Size, Transport},
         services,
     },
     pb::{
@@ -31,9 +31,9 @@ impl KvApi for Client {
     ) -> impl AsyncResult<RangeAnswer> {
         boxed(async move {
             let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
+            let in_flight = self.kv_call_started(Size::of_keys(&range.keys));
             let request =
                 v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
-            let in_flight = self.kv_call_started();
             let send = |to: Transport, request| to.send(request, in_flight.pipelined);
             let answered = self.call(&plan, || request.clone(), send).await?;
             let answer = answer::range(answered.message, consistency.level)?;
@@ -68,7 +68,7 @@ impl KvApi for Client {
             }
             // This is a read: it needs no session, and any member can serve it.
             let plan = self.plan(Kind::Read, route_of_read(Consistency::default()), options)?;
-            let in_flight = self.kv_call_started();
+            let in_flight = self.kv_call_started(Size::of_txn(&txn));
             let send = |to: Transport, request| to.send(request, in_flight.pipelined);
             let answered = self.call(&plan, || request(None), send).await?;
             let answer = answer::txn(answered.message)?;
@@ -96,29 +96,6 @@ impl KvApi for Client {
     }
 }
 
-/// How large the answer to a write can be.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Size {
-    Small,
-    /// Too large for a pipeline, whose answers a member builds in memory.
-    Any,
-}
-
-impl Size {
-    fn of_delete(delete: &Delete) -> Size {
-        if delete.prev_kv && delete.keys.single().is_none() { Size::Any } else { Size::Small }
-    }
-
-    fn of_txn(txn: &Txn) -> Size {
-        let of = |op: &Op| match op {
-            Op::Put(Put { prev_kv: true, .. }) | Op::Delete(Delete { prev_kv: true, .. }) => Size::Any,
-            Op::Txn(nested) => Size::of_txn(nested),
-            _ => Size::Small,
-        };
-        txn.ops().map(of).max().unwrap_or(Size::Small)
-    }
-}
-
 impl Client {
     /// Sends a write that can go through the pipeline if its answer is small.
     async fn write_kv<R: Pipelined, T>(
@@ -128,8 +105,8 @@ impl Client {
         request: impl Fn(Option<v1::WriteOptions>) -> R,
         convert: impl Fn(R::Answer) -> Result<WriteAnswer<T>, Error>,
     ) -> Result<WriteAnswer<T>, Error> {
-        let in_flight = self.kv_call_started();
-        let send = |to: Transport, request| to.send(request, in_flight.pipelined && answer == Size::Small);
+        let in_flight = self.kv_call_started(answer);
+        let send = |to: Transport, request| to.send(request, in_flight.pipelined);
         self.write(options, request, send, convert).await
     }
 
