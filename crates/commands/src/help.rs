@@ -128,7 +128,7 @@ without running COMMAND. If COMMAND fails or its host dies, the next host runs i
 
 When COMMAND exits, the lock stays held for the processes that it left running. After --grace they get \
 SIGTERM, and 3 s later SIGKILL. A process that reads a pipe, such as gzip in `tee >(gzip > FILE)`, may continue \
-until it has been idle for --grace, up to a total of 30 times --grace. A signal or the loss of the lock ends the wait.
+until it has been idle for --grace, but at most for a further 30 times --grace. A signal or the loss of the lock ends the wait.
 
 If the whole machine is suspended, a process can outlive the lock. Protect critical writes with the fencing token: \
 pass it to `quorate put --guard`, or to a resource that rejects older tokens.
