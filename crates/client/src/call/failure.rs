@@ -62,7 +62,9 @@ impl Failure {
             _ if self.error().maybe_committed() => 5,
             Failure::Other(Error::Connection { .. }) => 0,
             Failure::HeldBack(_) | Failure::Silence(_) => 1,
-            Failure::Other(Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_)) => 2,
+            Failure::Other(
+                Error::NotReady(_) | Error::ShuttingDown | Error::Stopped(_) | Error::WrongRoute { .. },
+            ) => 2,
             Failure::Other(Error::Deadline { .. }) => 3,
             Failure::Other(_) => 4,
         }
@@ -115,10 +117,12 @@ mod tests {
     #[test]
     fn the_caller_gets_the_most_informative_error() {
         let lost = Error::Connection { endpoint: "a:1".into(), why: "gone".into(), maybe_committed: false };
+        let wrong_route =
+            Error::WrongRoute { asked: "leader".into(), member: 2, role: "follower".into(), leader: None };
         let ascending = [
             vec![Failure::Other(lost)],
             vec![Failure::HeldBack(overloaded()), Failure::Silence(deadline(false))],
-            vec![Failure::Other(Error::ShuttingDown)],
+            vec![Failure::Other(Error::ShuttingDown), Failure::Other(wrong_route)],
             vec![Failure::Other(deadline(false))],
             vec![Failure::Other(Error::NoQuorum), Failure::Other(overloaded())],
             vec![Failure::Silence(deadline(true)), Failure::Other(deadline(true))],
