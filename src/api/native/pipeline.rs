@@ -20,6 +20,7 @@ use futures::{Stream, StreamExt, stream::FuturesUnordered};
 use prost::Message;
 use quorate_client::pb::{
     convert,
+    large::AnswerSize,
     v1::{self, pipeline_answer::Answer, pipeline_call::Request},
 };
 use quorate_types::{Error, Limit};
@@ -219,24 +220,12 @@ where
 
 /// Returns whether the answer to a call may hold more than one pair.
 fn is_large(call: &v1::PipelineCall) -> bool {
-    use v1::{keys::Of, op::Op};
-    let many = |keys: &Option<v1::Keys>| {
-        keys.as_ref().is_some_and(|keys| matches!(keys.of, Some(Of::Prefix(_) | Of::Interval(_))))
-    };
-    let returns_no_pairs = |op: &v1::Op| match &op.op {
-        Some(Op::Put(put)) => !put.prev_kv,
-        Some(Op::Delete(delete)) => !delete.prev_kv,
-        Some(Op::Range(_) | Op::Txn(_)) => false,
-        None => true,
-    };
     match &call.request {
-        Some(Request::Range(range)) => range.query.as_ref().is_some_and(|query| many(&query.keys)),
-        Some(Request::Txn(txn)) => txn
-            .txn
-            .as_ref()
-            .is_some_and(|txn| !txn.then_ops.iter().chain(&txn.else_ops).all(returns_no_pairs)),
-        Some(Request::Delete(delete)) => delete.prev_kv,
-        Some(Request::Put(_)) | None => false,
+        Some(Request::Range(range)) => range.is_large(),
+        Some(Request::Put(put)) => put.is_large(),
+        Some(Request::Delete(delete)) => delete.is_large(),
+        Some(Request::Txn(txn)) => txn.is_large(),
+        None => false,
     }
 }
 

@@ -24,7 +24,7 @@ use std::{
 use futures::Stream;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_types::{Delete, Error, KeyRange, Op, Put, Txn};
+use quorate_types::Error;
 use tokio::{
     sync::{Mutex as AsyncMutex, mpsc, oneshot},
     time::{Instant, sleep},
@@ -38,6 +38,7 @@ use crate::{
     call::login::{Token, request_with},
     pb::{
         convert::{RequestKind, error::status_of_failure, from_status, to_status},
+        large::AnswerSize,
         metadata::REQUEST_ID,
         v1::{self, kv_client::KvClient, pipeline_answer::Answer, pipeline_call},
     },
@@ -62,7 +63,7 @@ const CALL_BYTES_EXTRA: usize = 128;
 const STREAM_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A request that can be sent through a pipeline or as a separate gRPC call.
-pub(crate) trait Pipelined: Message + Sized {
+pub(crate) trait Pipelined: Message + AnswerSize + Sized {
     type Answer: Send;
 
     fn wrap(self) -> pipeline_call::Request;
@@ -114,14 +115,14 @@ pub(crate) struct Transport {
 }
 
 impl Transport {
-    /// Sends a request through the pipeline if `pipelined` is set, the request is small enough, and
+    /// Sends a request through the pipeline if `pipelined` is set, the request and its answer are small, and
     /// the member supports it. Otherwise sends a separate call.
     pub async fn send<R: Pipelined>(
         self,
         request: Request<R>,
         pipelined: bool,
     ) -> Result<Response<R::Answer>, Status> {
-        let is_small = || request.get_ref().encoded_len() <= CALL_BYTES_MAX;
+        let is_small = || request.get_ref().encoded_len() <= CALL_BYTES_MAX && !request.get_ref().is_large();
         if pipelined
             && is_small()
             && let Some(queue) = self.pipeline.queue(&self.channel, self.token.as_ref()).await?
@@ -340,50 +341,19 @@ impl Messages {
     }
 }
 
-/// How large the answer to a call can be.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Size {
-    Small,
-    /// Unfit for a pipeline: a member builds its answers in memory, and slow calls hold up those behind them.
-    Any,
-}
-
-impl Size {
-    pub fn of_keys(keys: &KeyRange) -> Size {
-        if keys.single().is_some() { Size::Small } else { Size::Any }
-    }
-
-    pub fn of_delete(delete: &Delete) -> Size {
-        if delete.prev_kv { Size::of_keys(&delete.keys) } else { Size::Small }
-    }
-
-    pub fn of_txn(txn: &Txn) -> Size {
-        let of = |op: &Op| match op {
-            Op::Put(Put { prev_kv: true, .. }) | Op::Delete(Delete { prev_kv: true, .. }) => Size::Any,
-            Op::Put(_) | Op::Delete(_) => Size::Small,
-            Op::Range(range) => Size::of_keys(&range.keys),
-            Op::Txn(nested) => Size::of_txn(nested),
-        };
-        txn.ops().map(of).max().unwrap_or(Size::Small)
-    }
-}
-
 /// A guard that counts a call as in flight until dropped.
 pub(crate) struct InFlight {
     _count: Arc<()>,
-    /// Whether the call should use the pipeline.
+    /// Whether enough calls are in flight to use the pipeline.
     pub pipelined: bool,
 }
 
 impl Client {
     /// Registers a new `KvApi` call as in flight.
-    pub(crate) fn kv_call_started(&self, answer: Size) -> InFlight {
+    pub(crate) fn kv_call_started(&self) -> InFlight {
         let count = self.inner.kv_calls.clone();
         // Exclude the client's own reference and this call's clone.
         let others = Arc::strong_count(&count) - 2;
-        InFlight {
-            _count: count,
-            pipelined: answer == Size::Small && others >= self.inner.settings.pipeline_above,
-        }
+        InFlight { _count: count, pipelined: others >= self.inner.settings.pipeline_above }
     }
 }

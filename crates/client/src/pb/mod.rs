@@ -3,6 +3,8 @@
 
 pub mod codec;
 pub mod convert;
+#[doc(hidden)]
+pub mod large;
 pub mod metadata;
 
 /// The generated types, clients and servers of the public API.

@@ -13,7 +13,7 @@ use crate::{
     api::{AsyncResult, KvApi},
     call::{boxed, retry::Kind, routing::route_of_read, session::SequenceNumber},
     connection::{
-        pipeline::{Pipelined, Size, Transport},
+        pipeline::{Pipelined, Transport},
         services,
     },
     pb::{
@@ -31,7 +31,7 @@ impl KvApi for Client {
     ) -> impl AsyncResult<RangeAnswer> {
         boxed(async move {
             let plan = self.plan(Kind::Read, route_of_read(consistency), options)?;
-            let in_flight = self.kv_call_started(Size::of_keys(&range.keys));
+            let in_flight = self.kv_call_started();
             let request =
                 v1::RangeRequest { query: Some(range.into()), consistency: Some(consistency.into()) };
             let send = |to: Transport, request| to.send(request, in_flight.pipelined);
@@ -45,7 +45,7 @@ impl KvApi for Client {
     fn put_with(&self, put: Put, options: CallOptions) -> impl AsyncResult<WriteAnswer<Option<KeyValue>>> {
         boxed(async move {
             let request = |write_options| v1::PutRequest { write_options, ..put.clone().into() };
-            self.write_kv(options, Size::Small, request, answer::put).await
+            self.write_kv(options, request, answer::put).await
         })
     }
 
@@ -56,7 +56,7 @@ impl KvApi for Client {
     ) -> impl AsyncResult<WriteAnswer<DeleteResult>> {
         boxed(async move {
             let request = |write_options| v1::DeleteRequest { write_options, ..delete.clone().into() };
-            self.write_kv(options, Size::of_delete(&delete), request, answer::delete).await
+            self.write_kv(options, request, answer::delete).await
         })
     }
 
@@ -64,11 +64,11 @@ impl KvApi for Client {
         boxed(async move {
             let request = |write_options| v1::TxnRequest { txn: Some(txn.clone().into()), write_options };
             if !txn.is_read_only() || !options.guards.is_empty() || options.session.is_some() {
-                return self.write_kv(options, Size::of_txn(&txn), request, answer::txn).await;
+                return self.write_kv(options, request, answer::txn).await;
             }
             // This is a read: it needs no session, and any member can serve it.
             let plan = self.plan(Kind::Read, route_of_read(Consistency::default()), options)?;
-            let in_flight = self.kv_call_started(Size::of_txn(&txn));
+            let in_flight = self.kv_call_started();
             let send = |to: Transport, request| to.send(request, in_flight.pipelined);
             let answered = self.call(&plan, || request(None), send).await?;
             let answer = answer::txn(answered.message)?;
@@ -97,15 +97,14 @@ impl KvApi for Client {
 }
 
 impl Client {
-    /// Sends a write that can go through the pipeline if its answer is small.
+    /// Sends a write that can go through the pipeline.
     async fn write_kv<R: Pipelined, T>(
         &self,
         options: CallOptions,
-        answer: Size,
         request: impl Fn(Option<v1::WriteOptions>) -> R,
         convert: impl Fn(R::Answer) -> Result<WriteAnswer<T>, Error>,
     ) -> Result<WriteAnswer<T>, Error> {
-        let in_flight = self.kv_call_started(answer);
+        let in_flight = self.kv_call_started();
         let send = |to: Transport, request| to.send(request, in_flight.pipelined);
         self.write(options, request, send, convert).await
     }

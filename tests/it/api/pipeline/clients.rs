@@ -2,8 +2,9 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::select_all;
 use quorate_client::{Client, ClientBuilder};
-use quorate_types::{Compare, CompareTarget, Error, KeyRange, Level, Op, Operator};
+use quorate_types::{Compare, CompareTarget, Error, KeyRange, Level, Op, Operator, Route};
 use tokio::task::JoinSet;
 
 use crate::support::{
@@ -39,6 +40,21 @@ async fn every_client_request_works_in_a_pipeline() {
     let refused = client.put("", "v").await.expect_err("an empty key");
     assert_eq!(refused.reason(), "invalid", "{refused:?}");
     client.put("large", vec![b'v'; 512 << 10]).await.expect("a large put, sent as a unary call");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stuck_transactions_do_not_hold_up_a_read() {
+    let cluster = Cluster::start(Spec::stable_leader()).await;
+    let (client, leader) = (client(&cluster, false), cluster.leader().await);
+    let read = || client.get("k").at(Level::Eventual).route(Route::Leader).timeout(PATIENT).into_future();
+    read().await.expect("a stream is open");
+    cluster.ids().into_iter().filter(|id| *id != leader).for_each(|id| cluster.pause(id));
+    let txn = |_| client.txn().then(Op::put("k", "v")).then(Op::get("k")).timeout(SOON).into_future();
+    tokio::select! {
+        biased;
+        _ = select_all((0..20).map(txn).map(Box::pin)) => panic!("the read waited for a transaction"),
+        answer = read() => assert!(answer.expect("read").kv.is_none()),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
