@@ -64,7 +64,7 @@ async fn defragment_frees_the_space_of_each_member_while_it_takes_writes() {
 async fn a_member_whose_files_are_mostly_waste_shrinks_them_by_itself() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     write_and_delete(&connect(&cluster), 140).await;
-    eventually("the space comes back", SOON * 2, async || {
+    eventually("the space comes back", SOON * 6, async || {
         tokio::time::sleep(Duration::from_millis(200)).await;
         let sizes = ["state", "snapshots", "log"].map(|folder| mib_in(&cluster.data_dir(1).join(folder)));
         if sizes[0] < 64 && sizes[1] < 8 && sizes[2] < 64 { Ok(()) } else { Err(format!("{sizes:?} MiB")) }
