@@ -59,7 +59,7 @@ build: compiler ## Build target/release/quorate: make build [FEATURES=cloud,otlp
 # Those who install a package cannot add a feature, and traces cost nothing until they are turned on.
 optimized package: FEATURES ?= otlp
 optimized: compiler ## Build target/optimized/quorate, the binary of the packages: make optimized [FEATURES=cloud,otlp]
-	$(CARGO) build --profile optimized --locked --bin quorate --features "$(FEATURES)"
+	CARGO="$(CARGO)" scripts/optimize.sh --features "$(FEATURES)"
 
 package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
 	@QUORATE_BIN=$(or $(QUORATE_BIN),target/optimized/quorate) scripts/package.sh

@@ -50,7 +50,7 @@ jobs:
     needs: [quick, long]
     # The packages need a glibc at least as new as that of the system that builds them.
     runs-on: ubuntu-22.04
-    timeout-minutes: 60
+    timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
       - run: make package
