@@ -17,7 +17,7 @@ use quorate_store::atomic_file;
 use quorate_types::input::Address;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
-    KeyPair, KeyUsagePurpose,
+    KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rustls::{
     RootCertStore,
@@ -254,7 +254,8 @@ fn private_key(path: &Path) -> Result<KeyPair, Box<dyn Error>> {
         };
         return Ok(KeyPair::try_from(&files::private_key(path)?).map_err(foreign)?);
     }
-    let key = KeyPair::generate()?;
+    // With rcgen's default, P-384, a handshake takes several times as much CPU time.
+    let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let file = private::create_file(path);
     let written = file.and_then(|mut file| file.write_all(key.serialize_pem().as_bytes()));
     written.map_err(|error| unusable(&error))?;

@@ -20,7 +20,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use rustls::{
-    ClientConfig, CommonState, RootCertStore,
+    ClientConfig, CommonState, NamedGroup, RootCertStore,
     client::WebPkiServerVerifier,
     crypto::{CryptoProvider, ring},
     pki_types::{CertificateDer, PrivateKeyDer, ServerName},
@@ -191,7 +191,10 @@ impl Certificates {
 /// other providers too.
 #[allow(deprecated, reason = "`aws-lc-rs` has post-quantum algorithms but builds a large C library")]
 pub fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    let mut provider = ring::default_provider();
+    // ring's P-384 is so slow that a busy member can time out all clients that reconnect at once.
+    provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
+    Arc::new(provider)
 }
 
 /// A network that encrypts the connections it opens. The peer's certificate must be valid for the host in the
