@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # The load from which optimize.sh records its profile, on temporary clusters of the `quorate` in the PATH.
-# The compiler optimizes code that does not run here for size, so include everything that must be fast.
+# Include everything that must be fast, because the compiler optimizes all other code for size.
 set -euo pipefail
 
 bench() {

@@ -254,7 +254,7 @@ fn private_key(path: &Path) -> Result<KeyPair, Box<dyn Error>> {
         };
         return Ok(KeyPair::try_from(&files::private_key(path)?).map_err(foreign)?);
     }
-    // With rcgen's default, P-384, a handshake takes several times as much CPU time.
+    // With rcgen's default, P-384, a handshake takes more CPU time.
     let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
     let file = private::create_file(path);
     let written = file.and_then(|mut file| file.write_all(key.serialize_pem().as_bytes()));

@@ -58,8 +58,8 @@ const MESSAGE_BYTES_MAX: usize = 32 << 10;
 /// An upper bound on the per-call overhead: id, request id, timeout, tags and lengths.
 const CALL_BYTES_EXTRA: usize = 128;
 
-/// How long a stream takes new calls. A member checks a token's expiry only when a stream is opened, and
-/// does not consider a connection idle while it has a stream.
+/// How long a stream takes new calls. A stream that stayed open would keep an expired token working, and would
+/// keep the member from closing an idle connection.
 const STREAM_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A request that can be sent through a pipeline or as a separate gRPC call.

@@ -1,5 +1,5 @@
-//! Which requests can have large answers. A member runs only a few of them per pipeline, and holds up the calls
-//! behind the next one. The client therefore sends them as separate calls.
+//! Which requests can have large answers. A member runs only a few of them at once per pipeline. A further one
+//! waits, and so do all calls behind it. The client therefore sends these requests as separate calls.
 
 use super::v1::{self, keys::Of, op::Op};
 

@@ -192,7 +192,7 @@ impl Certificates {
 #[allow(deprecated, reason = "`aws-lc-rs` has post-quantum algorithms but builds a large C library")]
 pub fn provider() -> Arc<CryptoProvider> {
     let mut provider = ring::default_provider();
-    // ring's P-384 is so slow that a busy member can time out all clients that reconnect at once.
+    // Put X25519 first. The default, P-384, is slow in ring, so handshakes with a busy member can time out.
     provider.kx_groups.sort_by_key(|group| group.name() != NamedGroup::X25519);
     Arc::new(provider)
 }
