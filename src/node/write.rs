@@ -267,7 +267,7 @@ impl Inner {
 
     /// Proposes a command on behalf of a follower if this member is the leader. Never forwards it again.
     pub async fn propose_forwarded(&self, encoded: Bytes, mut call: Call) -> Result<Applied, Error> {
-        let proposal = Proposal::decode(&encoded)?;
+        let proposal = Proposal::forwarded(&encoded)?;
         state::validate_command(proposal.command(), &self.config.limits)?;
         call.caller = proposal.command().caller.clone();
         call.permit = Some(self.admission.write(&call)?);

@@ -126,12 +126,23 @@ impl Proposal {
     /// Encodes a command.
     ///
     /// # Errors
-    /// [`CodecError::TooDeep`] if a transaction is nested so deeply that no member could decode it.
+    /// [`CodecError::TooDeep`] if a transaction is nested so deeply that no member could decode it, and
+    /// [`CodecError::Malformed`] if the command has too many parts.
     pub fn new(command: Command) -> Result<Self, CodecError> {
-        Proposal::from_record(codec::encode_command(command)?)
+        let record = codec::encode_command(command)?;
+        codec::check_parts(&record[1..])?;
+        Proposal::from_record(record)
     }
 
-    /// Decodes a command. Copies the bytes, so that the buffer of the message can be freed.
+    /// Decodes a new command from a follower. Fails if the command has too many parts.
+    pub fn forwarded(encoded: &[u8]) -> Result<Self, CodecError> {
+        codec::check_parts(encoded)?;
+        Proposal::decode(encoded)
+    }
+
+    /// Decodes the command of a log entry. Copies the bytes, so that the buffer of the message can be freed.
+    ///
+    /// The number of parts is not limited, because entries of log format 1 can have any number.
     pub fn decode(encoded: &[u8]) -> Result<Self, CodecError> {
         Proposal::from_record([&[codec::COMMAND], encoded].concat().into())
     }

@@ -20,7 +20,8 @@ use quorate_client::pb::convert::{all, each};
 use quorate_types::Error;
 
 pub use self::command::{
-    COMMAND, TXN_DEPTH_MAX, caller_bytes, caller_from_pb, caller_to_pb, decode_command, encode_command,
+    COMMAND, TXN_DEPTH_MAX, caller_bytes, caller_from_pb, caller_to_pb, check_parts, decode_command,
+    encode_command,
 };
 pub use self::entry::{entry_from_pb, from_record, to_record};
 pub use self::membership::{

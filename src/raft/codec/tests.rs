@@ -13,8 +13,8 @@ use quorate_store::{
     },
 };
 use quorate_types::{
-    Alarm, Compare, CompareTarget, Delete, Guard, KeyRange, LogId, Op, Operator, Put, Range, SessionSeq,
-    SortBy, Txn,
+    Alarm, Compare, CompareTarget, Delete, Guard, KeyRange, LogId, MESSAGE_PARTS_MAX, Op, Operator, Put,
+    Range, SessionSeq, SortBy, Txn,
 };
 
 use super::*;
@@ -192,6 +192,19 @@ fn transactions_that_are_nested_too_deeply_are_refused() {
     assert_eq!(decode_command(encode_command(deepest.clone()).unwrap().slice(1..)).unwrap(), deepest);
     let deeper = command(Operation::Txn(nested(TXN_DEPTH_MAX + 1)));
     assert_eq!(encode_command(deeper).unwrap_err(), CodecError::TooDeep { actual: TXN_DEPTH_MAX + 1 });
+}
+
+#[test]
+fn a_transaction_with_too_many_parts_is_replayed_and_replicated_but_not_proposed() {
+    let then_ops = vec![Op::Put(put("k", "v")); MESSAGE_PARTS_MAX + 1];
+    let huge = command(Operation::Txn(Txn { then_ops, ..Txn::default() }));
+    let payload = encode_command(huge.clone()).unwrap();
+    assert!(matches!(Proposal::new(huge.clone()), Err(CodecError::Malformed { .. })));
+    assert!(matches!(Proposal::forwarded(&payload[1..]), Err(CodecError::Malformed { .. })));
+
+    let replayed = from_record(Record { at: LogId::default(), payload }).unwrap();
+    let replicated = entry_from_pb(pb::Entry::from(&replayed)).unwrap();
+    assert!(matches!(replicated.payload, EntryPayload::Normal(proposal) if **proposal.command() == huge));
 }
 
 #[test]

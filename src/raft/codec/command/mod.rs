@@ -47,10 +47,14 @@ pub fn encode_command(command: Command) -> Result<Bytes, CodecError> {
     Ok(record.into())
 }
 
+/// Rejects a command message with more parts than a new command may have, without decoding it.
+pub fn check_parts(encoded: &[u8]) -> Result<(), CodecError> {
+    let malformed = |error: Error| CodecError::Malformed { what: "Command", why: error.to_string() };
+    check(encoded, &parts::COMMAND).map_err(malformed)
+}
+
 /// Decodes a command message that has no [`COMMAND`] prefix.
 pub fn decode_command(encoded: Bytes) -> Result<Command, CodecError> {
-    let malformed = |error: Error| CodecError::Malformed { what: "Command", why: error.to_string() };
-    check(&encoded, &parts::COMMAND).map_err(malformed)?;
     parse::<pb::Command>("Command", encoded)?.try_into()
 }
 
