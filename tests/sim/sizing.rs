@@ -72,14 +72,20 @@ pub fn show() -> ExitCode {
             return ExitCode::from(1);
         }
     };
-    println!("| call | {} |\n|---|---|---|---|", NETWORKS.map(|network| network.name).join(" | "));
+    println!(
+        "| request | member | {} |\n|---|---|---|---|---|",
+        NETWORKS.map(|network| network.name).join(" | ")
+    );
     for (row, (call, is_local)) in ROWS.into_iter().enumerate() {
         let name = match call {
             Call::Put => "put".to_owned(),
-            Call::Get(level) => format!("`{}`", level.name()),
+            Call::Get(level) => format!("`{}` read", level.name()),
         };
-        let cells: Vec<_> = columns.iter().map(|column| column[row].map(millis).join(" · ")).collect();
-        println!("| {name}{} | {} |", if is_local { ", with local reads" } else { "" }, cells.join(" | "));
+        let local = if is_local { " with local reads on" } else { "" };
+        for (index, member) in ["leader", "nearer follower"].into_iter().enumerate() {
+            let cells: Vec<_> = columns.iter().map(|column| millis(column[row][index])).collect();
+            println!("| {name}{local} | {member} | {} |", cells.join(" | "));
+        }
     }
     ExitCode::SUCCESS
 }
