@@ -75,8 +75,8 @@ pub struct Status {
     /// The error for writes that add data, if disk space is low. On a follower, this reflects only its
     /// own disk.
     pub low_space: Option<Error>,
-    /// Whether the member has recovered, and a quorum has confirmed its position. A leader is not ready
-    /// while it cannot reach a quorum, and no member is while it is sick.
+    /// Whether the member has recovered, and a quorum has confirmed its position. A member is not ready
+    /// while it is sick, or has lost contact with a quorum.
     pub ready: bool,
     /// Set while the member is stuck, or much slower than a majority of the voters.
     pub sickness: Option<Sickness>,
@@ -140,6 +140,7 @@ impl Node {
         let committed = metrics.cluster_committed.map_or(0, |at| at.index());
         let first = metrics.purged.map_or(0, |at| at.index() + 1);
         let sickness = node.health.sickness();
+        let is_in_contact = node.leads() || !self.lacks_leader();
         Status {
             header: node.header(String::new(), &view),
             role: node.role(),
@@ -163,7 +164,7 @@ impl Node {
             watch_bytes: node.watches.buffered_bytes() as u64,
             session_bytes: node.state.session_bytes(),
             low_space: node.low_space(),
-            ready: self.has_recovered_and_a_quorum() && sickness.is_none(),
+            ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
             sickness,
             uptime: node.env.now().since(node.contact.started),
             leader_contact_age: node.leader_contact_age(),
@@ -174,7 +175,7 @@ impl Node {
         }
     }
 
-    /// Whether the member is ready, unless it is sick.
+    /// Whether the member has recovered and, if it is the leader, still reaches a quorum.
     pub(crate) fn has_recovered_and_a_quorum(&self) -> bool {
         let node = &self.inner;
         node.lifecycle.is_ready() && !node.is_cut_off_for(node.config.election_timeout_max)

@@ -141,7 +141,10 @@ impl Inner {
 
     /// Hands leadership to the voter `to`, or to the best successor if `to` is 0.
     pub async fn hand_over_to(&self, to: NodeId, call: &Call) -> Result<ChangedMembers, Error> {
-        if to != self.config.id {
+        if to == self.config.id {
+            // A partitioned leader may have been replaced without knowing it.
+            self.catch_up_with_leader(call).await?;
+        } else {
             self.hand_over(Some(to).filter(|id| *id != 0), call.deadline).await?;
         }
         match self.leader() {

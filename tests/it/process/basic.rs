@@ -216,6 +216,31 @@ async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_leader_without_a_quorum_does_not_confirm_a_transfer_to_itself() {
+    let mut cluster = Cluster::three().await;
+    cluster.leader().await;
+    cluster.cli(&["transfer-leader", "1"]).expect(0);
+    cluster.kill(2);
+    cluster.kill(3);
+    cluster.cli_at(1, &["transfer-leader", "1", "--timeout", "2s"]).expect(3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_status_of_a_lone_follower_shows_the_outage() {
+    let mut cluster = Cluster::three().await;
+    cluster.leader().await;
+    cluster.cli(&["transfer-leader", "1"]).expect(0);
+    cluster.wait_all_ready().await;
+    cluster.kill(2);
+    cluster.kill(1);
+    eventually("the follower is not ready", SOON, async || {
+        let status = cluster.cli_at(3, &["status"]).expect(0).stdout;
+        if status.contains("may have no quorum") { Ok(()) } else { Err(status) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_write_reports_its_own_log_index_from_every_member() {
     let cluster = Cluster::three().await;
     for id in cluster.ids() {

@@ -84,12 +84,21 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
     let object = |endpoint, status| StatusObject { endpoint, status };
     print(context, &answers, object, if stages { stages_table } else { status_table })?;
     if context.global.output != OutputForm::Json {
+        print_outage(context.out, &answers)?;
         print_sickness(context.out, &answers)?;
         print_low_space(context.out, &answers)?;
         print_failed_backups(context.out, &answers)?;
     }
     require_one(answers)?;
     Ok(ExitCode::SUCCESS)
+}
+
+fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    let mut statuses = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).peekable();
+    if statuses.peek().is_some() && statuses.all(|status| !status.ready) {
+        writeln!(out, "none of these members is ready: the cluster may have no quorum")?;
+    }
+    Ok(())
 }
 
 fn print_sickness(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
