@@ -24,12 +24,12 @@ help:
 ##@ Try Quorate
 .PHONY: demo playground cluster clean-cluster contrast examples
 
-demo: compiler ## Start three members, read at every consistency level, and kill the leader
+demo: compiler ## Start three members, read at each level, kill the leader
 	@scripts/demo.sh
 
 QUICK_BIN := $(or $(CARGO_TARGET_DIR),target)/quick/quorate
 
-playground: compiler ## Break a real cluster in a browser, and watch each consistency level: make playground [NODES=5]
+playground: compiler ## Break a cluster in a browser, and see which reads go stale: make playground [NODES=5]
 	$(CARGO) build --locked --profile quick --bin quorate
 	@$(QUICK_BIN) playground --nodes $(NODES) $(ARGS)
 
@@ -40,7 +40,7 @@ clean-cluster: ## Stop the local cluster and delete its data
 	@scripts/cluster.sh stop --dir $(DIR)
 	@scripts/cluster.sh clean --dir $(DIR)
 
-contrast: build ## Compare the consistency levels while the leader is isolated, paused and killed, in an HTML report
+contrast: build ## Compare the read levels under faults, in an HTML report
 	rm -rf target/contrast
 	target/release/quorate torture --script contrast --workload register --duration 60s --seed 1 --out target/contrast
 	@echo "open target/contrast/report.html"
@@ -66,7 +66,7 @@ package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archiv
 
 WHEEL := CARGO="$(CARGO)" python3 crates/python/backend/quorate_build.py target/dist $(PROFILE)
 
-wheel: compiler ## Build the Python package, with the binary, in target/dist: make wheel [PROFILE=optimized]
+wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=optimized]
 	@$(WHEEL)
 
 ##@ Develop
@@ -78,7 +78,7 @@ LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) 
 HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
 NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
 
-test: deps ## Run the quick tests: Rust, Python, the browser and a few simulations
+test: deps ## Run the quick Rust, Python and browser tests
 	$(CARGO) test --locked -p quorate-model
 	@if $(HAS_NEXTEST); then \
 		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/browser.sh test && \
@@ -140,10 +140,10 @@ sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRAC
 sweep: compiler ## Simulate many seeds: make sweep SEEDS=10000 [FIRST=1] [PROFILE=sweep]
 	@scripts/sim.sh sweep --seeds $(or $(SEEDS),200) --first $(or $(FIRST),1) $(if $(ARGS),-- $(ARGS))
 
-mutants: compiler ## Check that the simulator catches each planted bug: docs/mutants.md
+mutants: compiler ## Check that the simulator catches each planted bug
 	@scripts/sim.sh mutants $(ARGS)
 
-model: compiler ## Search the model of leases and local reads for a stale read, within its large bounds
+model: compiler ## Model-check leases and local reads, with large bounds
 	$(CARGO) test --locked -p quorate-model -- --include-ignored --nocapture --test-threads=1
 
 torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]
@@ -162,19 +162,19 @@ powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
 ##@ Test with other software
 .PHONY: etcd-failover import-etcd patroni haproxy prometheus backup-s3
 
-etcd-failover: build ## Check the watches and locks of etcd's Go client while leaders are killed: make etcd-failover MINUTES=5
+etcd-failover: build ## Check etcd's Go client while leaders are killed: make etcd-failover MINUTES=5
 	@scripts/etcd-failover.sh $(or $(MINUTES),1)m
 
-import-etcd: build ## Import a real etcd over TLS while it compacts, at two sizes: make import-etcd [ARGS="100000 400000"]
+import-etcd: build ## Import a real etcd over TLS while it compacts: make import-etcd [ARGS="100000 400000"]
 	@scripts/import-etcd.sh $(ARGS)
 
-patroni: build ## Run PostgreSQL under Patroni on three members, and kill the primary: make patroni [ARGS=--keep]
+patroni: build ## Run PostgreSQL under Patroni, and kill the primary: make patroni [ARGS=--keep]
 	@scripts/patroni.sh $(ARGS)
 
-haproxy: build ## Route a web service's traffic to its leader with HAProxy, then kill and pause the leader
+haproxy: build ## Fail a web service over behind HAProxy
 	@scripts/haproxy.sh $(ARGS)
 
-prometheus: build ## Check the dashboard's queries and the alerts with a real Prometheus, under real faults
+prometheus: build ## Check the dashboard and alerts with a real Prometheus
 	@scripts/prometheus.sh $(ARGS)
 
 backup-s3: compiler ## Test backups in S3 with a local server
@@ -184,7 +184,7 @@ backup-s3: compiler ## Test backups in S3 with a local server
 ##@ Benchmark
 .PHONY: bench bench-etcd bench-python bench-check failover growth million large soak
 
-bench: build ## Run each workload briefly on a local cluster of three members: make bench [ARGS='--clients 256']
+bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
 	@scripts/bench.sh $(ARGS)
 
 bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
@@ -193,22 +193,22 @@ bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-et
 bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
 	@wheel=$$($(WHEEL)) && scripts/python.sh bench "$$wheel" $(ARGS)
 
-bench-check: build ## Compare the CPU time per operation with a no-op server, and fail if the ratio has grown
+bench-check: build ## Fail if the CPU time per operation has grown
 	scripts/measure.py check
 
-failover: build ## Give one member a lasting fault, and compare how etcd and Quorate serve: make failover [ARGS='--members leader']
+failover: build ## Compare etcd and Quorate while one member has a fault: make failover [ARGS='--members leader']
 	@scripts/failover.sh $(ARGS)
 
-growth: build ## Measure how the cost grows with data and clients, during concurrent work, and at startup
+growth: build ## Measure the cost of more data, background work and startup
 	scripts/measure.py growth $(ARGS)
 	scripts/measure.py beside
 	scripts/measure.py cold
 
-million: build ## Load a million keys and restart a member; print times, memory and disk space
+million: build ## Load a million keys, and restart a member
 	$(CARGO) build --release --locked --example bulk
 	scripts/million.sh
 
-large: build ## List and delete a million keys on etcd and on Quorate; print times, pauses and memory (needs root)
+large: build ## List and delete a million keys, also on etcd; needs root
 	$(CARGO) build --release --locked --example large
 	scripts/large.sh $(ARGS)
 
@@ -225,10 +225,10 @@ $(OLD)/Cargo.toml:
 $(OLD)/target/debug/quorate: | $(OLD)/Cargo.toml compiler
 	cd $(OLD) && $(CARGO) build --locked --bin quorate --target-dir target
 
-upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade a cluster under load from the last release, and roll it back: make upgrade-test [FROM=COMMIT]
+upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade from the last release under load, and roll back: make upgrade-test [FROM=COMMIT]
 	QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) $(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
 
-install-test: compiler ## Install and embed the last commit as a user would; needs root: make install-test [PROFILE=quick]
+install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=quick]
 	@scripts/install-test.sh $(or $(PROFILE),release)
 
 record-release: compiler $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT

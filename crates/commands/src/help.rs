@@ -5,9 +5,9 @@ Prints the value of a single key, or key<TAB>value lines for a range. Exit code 
 found.
 
 Consistency levels (--consistency); --evidence shows how the read was served:
-  linearizable    reflects every write acknowledged before the read began; needs no clocks
+  linearizable    reflects every write acknowledged before the read began
   log             linearizable, by committing a marker entry to the log
-  lease           linearizable as long as the members' clocks run at nearly the same rate
+  lease           linearizable if all clocks run at nearly the same rate
   lease-or-index  like lease, with a quorum round if the lease has expired
   leader-local    the applied state of a member that believes it is the leader
   bounded         at most --max-age old, with a proven bound
@@ -16,12 +16,12 @@ Consistency levels (--consistency); --evidence shows how the read was served:
 
 Examples:
   quorate get greeting
-  quorate get photo --raw > photo.jpg
+  quorate get greeting --consistency lease --evidence
   quorate get users/ --prefix --limit 10 --sort-by mod --desc
+  quorate get photo --raw > photo.jpg
   quorate get a --range-end m --keys-only
   quorate get users/ --prefix --count-only
   quorate get greeting --revision 17
-  quorate get greeting --consistency lease --evidence
   quorate get greeting --consistency session --min-revision 42 --route follower
   quorate get greeting --consistency eventual --route 3 -o json";
 
@@ -65,7 +65,7 @@ code 1 if a condition failed.
 
 Examples:
   quorate txn 'if not exists(lock); then put lock me; else get lock'
-  quorate txn 'if value(config) = \"v1\"; then put config v2; then get prefix conf'
+  quorate txn 'if value(config) = \"v1\"; then put config v2; else get config'
   quorate txn < move.txn
   quorate txn --json '{\"if\": [{\"key\": \"k\", \"version\": {\"=\": 0}}],
                        \"then\": [{\"put\": {\"key\": \"k\", \"value\": \"v\"}}]}'";
@@ -100,7 +100,7 @@ Examples:
   quorate watch users/ --prefix --prev-kv -o json
   quorate watch users/ --prefix --from-revision 1200 --no-delete
   quorate watch '' --prefix --progress 10s -o json
-  quorate watch config/ --prefix -- sh -c 'echo \"$QUORATE_WATCH_KEY\" changed; cat > app.conf'";
+  quorate watch config/ --prefix -- sh -c 'echo \"$QUORATE_WATCH_KEY\" changed'";
 
 pub(super) const LEASE: &str = "\
 A lease expires when it has not been renewed for its time to live. Its keys are then deleted, in one \
@@ -145,7 +145,8 @@ Examples:
   quorate lock backup --wait 0s --busy-exit-code 75 -- ./backup.sh
   quorate lock backup --health pg_isready --health-external -- ./backup.sh
   quorate lock reports --permits 3 --ttl 30s -- ./report.sh
-  quorate lock ledger -- sh -c 'quorate put total 7 --guard $QUORATE_LOCK_KEY:$QUORATE_FENCING_TOKEN'
+  quorate lock ledger -- sh -c \\
+      'quorate put total 7 --guard $QUORATE_LOCK_KEY:$QUORATE_FENCING_TOKEN'
   quorate lock inspect backup -o table";
 
 pub(super) const ELECT: &str = "\
@@ -160,7 +161,8 @@ COMMAND when it is elected. It runs until COMMAND exits by itself, or until a si
 Examples:
   quorate elect scheduler $(hostname):8080 -- ./scheduler
   quorate elect scheduler $(hostname):8080 --ttl 3s
-  quorate elect web $(hostname):8080 --http 0.0.0.0:8008 --health 'curl -fsS localhost:8080'";
+  quorate elect web $(hostname):8080 --http 0.0.0.0:8008 \\
+      --health 'curl -fsS localhost:8080'";
 
 pub(super) const OBSERVE: &str = "\
 Prints one line for the current leader and one for each change of leader or value, in order: \
@@ -193,7 +195,8 @@ The --etcd options apply to the connection to etcd. --user and the --tls options
 Examples:
   quorate import --from-etcd 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379
   quorate import --from-etcd 10.0.0.1:2379 --etcd-user root
-  cd /etc/kubernetes/pki && quorate import --from-etcd https://127.0.0.1:2379 --etcd-ca etcd/ca.crt \\
+  cd /etc/kubernetes/pki
+  quorate import --from-etcd https://127.0.0.1:2379 --etcd-ca etcd/ca.crt \\
       --etcd-cert apiserver-etcd-client.crt --etcd-key apiserver-etcd-client.key";
 
 pub(super) const STATUS: &str = "\
@@ -262,7 +265,8 @@ terminal. Exit code 1 if the user or the role does not exist.
 
 Examples:
   quorate user add root
-  quorate user add checkout --role shop --exist-ok --new-password-file checkout.password
+  quorate user add checkout --role shop --exist-ok \\
+      --new-password-file checkout.password
   quorate user add backup --no-password --role root
   quorate --user root user revoke checkout shop
   quorate --user root user list -o table";

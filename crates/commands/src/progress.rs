@@ -6,6 +6,7 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use rustix::termios::tcgetwinsize;
 
 /// Prints progress as a line that is overwritten on a terminal, and as separate lines elsewhere.
 pub struct Progress {
@@ -23,6 +24,10 @@ impl Progress {
     /// Prints a line. If `urgent` is set, the minimum interval does not apply.
     pub fn print(&self, line: &str, urgent: bool) {
         if self.in_place {
+            // A line that wraps cannot be overwritten. A terminal of unknown size reports 0 columns.
+            let columns = tcgetwinsize(io::stderr()).map_or(0, |size| usize::from(size.ws_col));
+            let width = columns.checked_sub(1).unwrap_or(usize::MAX);
+            let line: String = line.chars().take(width).collect();
             let _ = write!(io::stderr(), "\r\x1b[K{line}");
             return;
         }

@@ -38,17 +38,17 @@ pub enum Command {
     /// Run a member of a cluster.
     #[command(after_help = help::SERVE)]
     Serve(Box<ServeArgs>),
-    /// Run a cluster on this machine, and kill, pause, isolate or restart its members.
+    /// Run a local cluster, and kill, pause or isolate its members.
     #[command(after_help = help::CLUSTER)]
     Cluster(ClusterArgs),
     #[command(flatten)]
     Client(ClientCommand),
     #[command(flatten)]
     Access(AccessCommand),
-    /// Show the members, keys, locks and leases of a cluster in a browser.
+    /// Show members, keys, locks and leases in a browser.
     #[command(after_help = console::HELP)]
     Console(ConsoleArgs),
-    /// Break a real cluster in a browser, and watch what each consistency level returns.
+    /// Break a cluster in a browser, and see which reads go stale.
     #[cfg(feature = "lab")]
     #[command(after_help = playground::HELP)]
     Playground(PlaygroundArgs),

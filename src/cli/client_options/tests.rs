@@ -78,3 +78,19 @@ fn every_command_is_in_a_group_and_has_a_short_help() {
         assert!(short.contains("Use --help") && !short.contains("--request-id"), "{short}");
     }
 }
+
+/// A wrapped example cannot be pasted into a shell.
+#[test]
+fn examples_and_the_list_of_commands_fit_80_columns() {
+    let overview = help_of("");
+    let mut text =
+        overview[overview.find("Commands:").unwrap()..overview.find("Options:").unwrap()].to_owned();
+    let mut commands = vec![definition()];
+    while let Some(command) = commands.pop() {
+        let notes = command.get_after_help().map(ToString::to_string).unwrap_or_default();
+        text.extend(notes.find("Example").map(|at| format!("{}\n", &notes[at..])));
+        commands.extend(command.get_subcommands().cloned());
+    }
+    let wide: Vec<_> = text.lines().filter(|line| line.chars().count() > 80).collect();
+    assert!(wide.is_empty(), "{wide:#?}");
+}

@@ -74,8 +74,13 @@ fn shorten_option(option: Arg) -> Arg {
 /// Returns the first examples in a command's notes, with their heading.
 fn first_examples(notes: &str) -> String {
     let Some((_, examples)) = notes.split_once("Examples:\n") else { return String::new() };
-    let is_whole = |line: &&str| !line.ends_with('\\') && !line.contains("<<") && !line.is_empty();
-    let lines: Vec<_> = examples.lines().take_while(is_whole).take(EXAMPLES_SHOWN).collect();
+    let mut count = 0;
+    let is_shown = |line: &&str| {
+        // The lines that continue an example are indented further.
+        count += usize::from(!line.starts_with("   "));
+        count <= EXAMPLES_SHOWN && !line.is_empty()
+    };
+    let lines: Vec<_> = examples.lines().take_while(is_shown).collect();
     if lines.is_empty() { String::new() } else { format!("Examples:\n{}\n\n", lines.join("\n")) }
 }
 

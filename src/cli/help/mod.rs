@@ -8,7 +8,7 @@ pub(super) const ABOUT: &str =
 pub(super) const TOP: &str = "\
 Exit codes:
   0  success
-  1  negative result: something was not found, a compare or guard failed, or hashes differ
+  1  something was not found, a compare or guard failed, or hashes differ
   2  usage error: invalid arguments or an invalid request
   3  server or network error
   4  this member was removed from the cluster (only from `serve`)
@@ -21,7 +21,7 @@ Examples:
   quorate cluster start
   quorate put greeting hello
   quorate get greeting --evidence
-  quorate get greeting --consistency bounded --max-age 500ms --route follower -o json
+  quorate get greeting --consistency bounded --max-age 500ms -o json
   quorate status
   quorate status --endpoints srv:_quorate._tcp.example.com";
 
@@ -45,12 +45,14 @@ Examples:
       --member 1=10.0.0.1:7501,10.0.0.1:7401 \\
       --member 2=10.0.0.2:7501,10.0.0.2:7401 \\
       --member 3=10.0.0.3:7501,10.0.0.3:7401
-  quorate serve --join 10.0.0.1:7501 --advertise-peer 10.0.0.4:7501 --advertise-client 10.0.0.4:7401
+  quorate serve --join 10.0.0.1:7501 \\
+      --advertise-peer 10.0.0.4:7501 --advertise-client 10.0.0.4:7401
   quorate serve --join 10.0.0.1:7501 --replace 2 \\
       --advertise-peer 10.0.0.5:7501 --advertise-client 10.0.0.5:7401
-  quorate serve --config member1.toml --log-level debug --snapshot-log-bytes 16MiB
+  quorate serve --config member1.toml --log-level debug
   quorate serve --config member1.toml --heartbeat 50ms --print-config
-  quorate serve --config member1.toml --backup-to /mnt/backups --backup-every 1h --backup-keep 24";
+  quorate serve --config member1.toml \\
+      --backup-to /mnt/backups --backup-every 1h --backup-keep 24";
 
 pub(super) const CLUSTER: &str = "\
 Each member is a `quorate serve` process on 127.0.0.1, which runs until you stop it, even after the terminal \
@@ -82,7 +84,7 @@ command cannot be run, 127 it was not found.
 Examples:
   quorate cluster run -- go test ./...
   quorate cluster run --nodes 5 --tls --dir logs -- pytest
-  quorate cluster run -- sh -c 'quorate put a 1 && quorate cluster kill leader && quorate get a'";
+  quorate cluster run -- sh -c 'quorate cluster kill leader && quorate put a 1'";
 
 pub(super) const BACKUP: &str = "\
 A backup contains the state at one revision, with its leases and sessions and the history that is not \
@@ -156,8 +158,9 @@ Example, for a member at 10.0.0.1 that clients also know as db1:
   quorate cert ca --dir certs
   quorate cert member --dir certs db1,10.0.0.1
   quorate cert client --dir certs alice
-  quorate serve --tls-cert certs/db1.pem --tls-key certs/db1-key.pem --tls-client-ca certs/ca.pem \\
-      --peer-tls-cert certs/db1.pem --peer-tls-key certs/db1-key.pem --peer-tls-ca certs/ca.pem …
+  quorate serve --tls-cert certs/db1.pem --tls-key certs/db1-key.pem \\
+      --peer-tls-cert certs/db1.pem --peer-tls-key certs/db1-key.pem \\
+      --tls-client-ca certs/ca.pem --peer-tls-ca certs/ca.pem …
   quorate --endpoints db1:7401 --tls-ca certs/ca.pem \\
       --tls-cert certs/alice.pem --tls-key certs/alice-key.pem get greeting";
 

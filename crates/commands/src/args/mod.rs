@@ -29,7 +29,7 @@ pub enum ClientCommand {
     /// Delete a key, or a range of keys.
     #[command(after_help = help::DEL)]
     Del(DelArgs),
-    /// Run a transaction: compare keys, then apply one of two lists of operations.
+    /// Run a transaction: compare and change keys atomically.
     #[command(after_help = help::TXN)]
     Txn(TxnArgs),
     /// Stream a range of any size, read at a single revision.
@@ -63,7 +63,7 @@ pub enum ClientCommand {
         /// The oldest revision that stays readable.
         revision: Revision,
     },
-    /// Copy data from a running etcd cluster, and follow its changes until stopped.
+    /// Copy a running etcd cluster, and follow its changes.
     #[command(after_help = help::IMPORT)]
     Import(ImportArgs),
     /// Show each member's role, log position, lag and sizes.

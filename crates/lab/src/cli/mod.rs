@@ -20,7 +20,7 @@ pub enum LabCommand {
     /// Check a recorded history for consistency violations.
     #[command(after_help = CHECK)]
     Check(Box<CheckArgs>),
-    /// Inject faults into a cluster under load, and check its guarantees.
+    /// Inject faults into a cluster, and check its guarantees.
     #[command(after_help = TORTURE)]
     Torture(TortureArgs),
     /// Measure throughput, latency and cost of a cluster under load.
@@ -98,12 +98,14 @@ clock, disk-full, corrupt, hostile, members, bandwidth and wipe, and says so.
 Examples:
   quorate torture --duration 60s --seed 7 --out run7
   quorate torture --nemesis all --tls --out encrypted
-  quorate torture --nodes 5 --nemesis kill,partition --workload register,lock --out run8
+  quorate torture --nodes 5 --nemesis kill,partition \\
+      --workload register,lock --out run8
   quorate torture --script contrast --workload register --out contrast
   quorate torture --script clock --workload register --out clocks
   quorate torture --store etcd --program /usr/bin/etcd --out etcd
   quorate torture --client 'python3 client.py' --out mine
-  quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 --duration 5m --out theirs";
+  quorate torture --endpoints 10.0.0.1:7401,10.0.0.2:7401 \\
+      --duration 5m --out theirs";
 
 const BENCH: &str = "\
 Clients warm up for --warmup and are then measured for --duration. Read workloads first write \
@@ -155,5 +157,6 @@ Examples:
   quorate check store/latest/jepsen.log
   quorate check history.json.gz --initial 0 --initial x=5
   quorate check history.edn --model cas-register --deadline 5m -o json
-  quorate check run7/history.jsonl --export edn --key register/3 --out register3.edn
+  quorate check run7/history.jsonl --export edn --key register/3 \\
+      --out register3.edn
   quorate check run7/history.jsonl --export edn --out lists.edn";

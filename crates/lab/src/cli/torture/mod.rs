@@ -255,8 +255,8 @@ fn progress_line(phase: Phase, elapsed: &str, live: &LiveStats) -> String {
     };
     let LiveStats { ok, failed, unknown, stale, faults, landed, .. } = live;
     format!(
-        "{doing} · {ok} done, {failed} failed, {unknown} unknown · {landed} of {faults} faults landed · \
-         {leader} · {stale} violations so far"
+        "{doing} · {stale} violations so far · {ok} done, {failed} failed, {unknown} unknown · \
+         {landed} of {faults} faults landed · {leader}"
     )
 }
 
