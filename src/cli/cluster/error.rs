@@ -39,7 +39,10 @@ pub(super) enum ClusterError {
     StillRunning(PathBuf),
     #[error("another command is still working in {}: wait for it, or end it", .0.display())]
     Busy(PathBuf),
-    #[error("port {0} is in use: stop the other program, or create a cluster with another --base-port")]
+    #[error(
+        "port {0} is in use: stop the other program (perhaps a cluster in another directory), or create a \
+         cluster with another --base-port"
+    )]
     PortInUse(String),
     #[error("node {id} stopped during startup: {cause}")]
     Exited { id: NodeId, cause: String },

@@ -75,7 +75,7 @@ impl Report<'_> {
     pub fn outcome(&mut self, outcome: Outcome) -> io::Result<()> {
         let dir = self.dir.path().display().to_string();
         let text = match outcome {
-            Outcome::NoCluster => format!("there is no cluster in {dir}"),
+            Outcome::NoCluster => format!("there is no cluster in {dir}; use --dir if it is elsewhere"),
             Outcome::Healed => "no node is isolated any more".to_owned(),
             Outcome::Stopped if !self.dir.path().exists() => format!("stopped; {dir} is gone"),
             Outcome::Stopped => format!("stopped; the data is still in {dir} (`clean` deletes it)"),

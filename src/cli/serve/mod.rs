@@ -86,7 +86,10 @@ fn explain(error: ServerError) -> Failure {
         }
         ServerError::Start(Error::MemberNotFound(_)) => Failure::new(
             2,
-            format!("{error}: set replace to the id that `quorate members` shows for the lost member"),
+            format!(
+                "{error}: set replace to the id that `quorate members` shows for the lost member, \
+                 or omit it to add a member"
+            ),
         ),
         ServerError::Start(Error::Removed(_)) | ServerError::Removed(_) => Failure::new(4, error),
         _ => Failure::new(3, error),
