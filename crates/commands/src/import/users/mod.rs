@@ -144,8 +144,8 @@ impl<'a> Users<'a> {
         Ok(present.has_password)
     }
 
-    /// Deletes the imported users that etcd no longer has. Root, and a user that Quorate had before, only lose the
-    /// roles that etcd gave them.
+    /// Deletes the imported users that etcd no longer has. Root, and a user that Quorate had before, only lose their
+    /// roles.
     async fn remove_users(&self, records: &Records<'_>, etcd: &Directory) -> Result<(), Error> {
         for (user, is_added) in records.missing_from(&etcd.users) {
             if is_added && user != ROOT {
