@@ -70,7 +70,7 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 	@$(WHEEL)
 
 ##@ Develop
-.PHONY: test test-all test-python check check-macos fix proto deps compiler
+.PHONY: test test-all test-python check lint check-macos fix proto deps compiler
 
 # The tests that `make test` leaves to `make test-all`: most of the simulator, and processes under long load.
 LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) \
@@ -92,11 +92,17 @@ test-all: test ## Run `make test`, and then the rest of the tests
 test-python: deps ## Run only the tests of the Python package: make test-python [ARGS='-k fork']
 	@scripts/python.sh test $(ARGS)
 
+# The check for macOS has its own build directory, so it can use the cores that clippy leaves idle.
 check: deps ## Run all format checks, linters and type checkers
+	@$(MAKE) --no-print-directory -j2 lint check-macos
+
+# Otherwise Cargo would inherit the limit of two jobs.
+lint check-macos: MAKEFLAGS :=
+
+lint:
 	$(CARGO) fmt --all -- --check
-	$(CARGO) clippy --locked --workspace --all-targets -- -D warnings
+	$(CARGO) clippy --locked --workspace --all-targets --features cloud,otlp -- -D warnings
 	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
-	$(CARGO) clippy --locked --features cloud,otlp --lib -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --workspace --exclude quorate-codegen --lib
 	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh deploy/debian/p* .ci/run; fi
 	if command -v ruff >/dev/null; then ruff check --no-cache scripts/failover; fi
@@ -105,7 +111,6 @@ check: deps ## Run all format checks, linters and type checkers
 	@scripts/python.sh check
 	@scripts/browser.sh check
 	@scripts/check-deploy.sh
-	@scripts/check-macos.sh
 	@if ! $(CARGO) deny --version >/dev/null 2>&1; then \
 		echo "note: cargo-deny is not installed: dependencies are not checked"; \
 	elif $(CARGO) deny --locked fetch db 2>/dev/null; then \
@@ -116,7 +121,7 @@ check: deps ## Run all format checks, linters and type checkers
 	fi
 
 check-macos: compiler ## Type-check the library and the binary for macOS
-	@scripts/check-macos.sh
+	@nice scripts/check-macos.sh
 
 fix: ## Format the code, and apply the fixes that clippy suggests
 	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged

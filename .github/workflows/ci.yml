@@ -41,6 +41,7 @@ jobs:
           # `make upgrade-test` builds the last release from the history.
           fetch-depth: 0
       - run: make test-all
+      - run: make sweep
       - run: make model
       - run: make mutants
       - run: make upgrade-test

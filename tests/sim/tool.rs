@@ -225,7 +225,7 @@ fn show(setup: &Setup, report: &Report, cells: bool, began: Instant) {
 }
 
 /// Number of seeds in the fixed set, and how many of them one test runs.
-const SEEDS: u64 = 200;
+const SEEDS: u64 = 60;
 const SEEDS_PER_TEST: u64 = 10;
 /// Number of seeds that check progress.
 const PROGRESS_SEEDS: u64 = 2 * SEEDS_PER_TEST;
@@ -233,8 +233,9 @@ const PROGRESS_SEEDS: u64 = 2 * SEEDS_PER_TEST;
 /// Number of seeds with clocks beyond the allowed drift.
 const WILD_SEEDS: u64 = 15;
 
-/// Number of seeds that are repeated to check that they are deterministic.
-const REPEATED: u64 = 20;
+/// The seeds that are repeated to check that they are deterministic. Each feature that depends on the seed is on in
+/// at least one of them.
+const REPEATED: [u64; 6] = [7, 8, 9, 10, 11, 12];
 
 fn tests() -> Vec<Trial> {
     let mut tests = Vec::new();
@@ -253,7 +254,7 @@ fn tests() -> Vec<Trial> {
         (1..=WILD_SEEDS).try_for_each(|seed| held(&Setup { clocks: false, ..Setup::of(seed) }))
     }));
     tests.push(Trial::test("corpus", || corpus().into_iter().try_for_each(|setup| held(&setup))));
-    tests.push(Trial::test("repeats", || (1..=REPEATED).try_for_each(repeats)));
+    tests.push(Trial::test("repeats", || REPEATED.into_iter().try_for_each(repeats)));
     tests.extend(gallery::tests());
     tests
 }
