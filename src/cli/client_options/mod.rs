@@ -63,6 +63,10 @@ pub(super) fn parse(args: impl IntoIterator<Item = OsString>) -> Result<Cli, cla
         let short_help = || layout::shortened(definition()).try_get_matches_from(&args).err();
         is_short_help.then(short_help).flatten().unwrap_or(error)
     })?;
+    if matches!(matches.subcommand_name(), Some("serve" | "restore")) {
+        // clap would fill the member's `--tls-cert` and `--tls-key` from the variables of the client's options.
+        matches = definition().mut_args(|option| option.env(None)).try_get_matches_from(&args)?;
+    }
     let mut endpoints = None;
     if let Some((name, sub)) = matches.subcommand() {
         let given = |id: &str| sub.value_source(id) == Some(ValueSource::CommandLine);

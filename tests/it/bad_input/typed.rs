@@ -49,6 +49,15 @@ async fn addresses_may_be_urls_whose_scheme_agrees_with_tls() {
 }
 
 #[test]
+fn a_member_does_not_take_a_clients_certificate_from_the_environment() {
+    let mut command = cli::command();
+    command.args(["serve", "--print-config"]).env("QUORATE_TLS_KEY", "member-key.pem");
+    command.envs([("QUORATE_CLIENT_TLS_CERT", "alice.pem"), ("QUORATE_CLIENT_TLS_KEY", "alice-key.pem")]);
+    let config = cli::finish(command).stdout;
+    assert!(config.contains("member-key.pem") && !config.contains("alice"), "{config}");
+}
+
+#[test]
 fn ignored_variables_months_and_an_empty_file_are_warned_about() {
     let empty = tempfile::NamedTempFile::new().unwrap();
     let mut command = cli::command();
