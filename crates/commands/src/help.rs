@@ -50,13 +50,13 @@ Examples:
 pub(super) const TXN: &str = "\
 Write one statement per line, or separate statements with semicolons. # starts a comment.
   if value(KEYS) = TEXT           conditions; all must hold
-  if version(KEYS) > NUMBER       also create(KEYS), mod(KEYS), lease(KEYS), with = != < >
+  if version(KEYS) > NUMBER       also create, mod and lease, with = != < >
   if exists(KEYS)
   if not exists(KEYS)
   then put KEY VALUE [lease ID] [prev]
   then get KEYS [keys-only | count-only] [limit N]
   then del KEYS [prev]
-  else …                          the same operations, applied if a condition fails
+  else …                          the same operations, if a condition fails
 
 KEYS is KEY, prefix KEY, or range KEY END. Quote text that contains spaces or symbols:
   \"a b\", \"line\\n\", \"\\xff\".
