@@ -28,6 +28,11 @@ const CLUSTER_TIMEOUT: Duration = Duration::from_millis(500);
 /// Each endpoint with its answer.
 type Answers<T> = Vec<(String, Result<T, Error>)>;
 
+/// The answers that are not errors.
+fn successes<T>(answers: &Answers<T>) -> impl Iterator<Item = &T> {
+    answers.iter().filter_map(|(_, answer)| answer.as_ref().ok())
+}
+
 /// One endpoint's element in the JSON array.
 #[derive(Serialize)]
 #[serde(untagged)]
@@ -94,7 +99,7 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
 }
 
 fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
-    let mut statuses = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()).peekable();
+    let mut statuses = successes(answers).peekable();
     if statuses.peek().is_some() && statuses.all(|status| !status.ready) {
         writeln!(out, "none of these members is ready: the cluster may have no quorum")?;
     }
@@ -102,15 +107,13 @@ fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> i
 }
 
 fn print_sickness(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
-    let statuses = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let mut sick = statuses.filter_map(|status| Some((status.id, status.sickness.as_ref()?)));
+    let mut sick = successes(answers).filter_map(|status| Some((status.id, status.sickness.as_ref()?)));
     sick.try_for_each(|(id, sickness)| writeln!(out, "member {id} is sick: {}", sickness.description))
 }
 
 /// Prints which members are low on disk space, and whether writes are refused because of it.
 fn print_low_space(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
-    let low = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let mut low = low.filter(|status| !status.low_space.is_empty());
+    let mut low = successes(answers).filter(|status| !status.low_space.is_empty());
     low.try_for_each(|status| match status.role() {
         v1::MemberRole::RoleLeader => writeln!(out, "writes that add data are refused: {}", status.low_space),
         _ => writeln!(out, "{}", status.low_space),
@@ -119,7 +122,7 @@ fn print_low_space(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -
 
 /// Prints the members whose last periodic backup failed.
 fn print_failed_backups(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
-    for status in answers.iter().filter_map(|(_, answer)| answer.as_ref().ok()) {
+    for status in successes(answers) {
         let error = status.backups.as_ref().map_or("", |backups| &backups.error);
         if !error.is_empty() {
             writeln!(out, "the last backup of member {} failed: {error}", status.id)?;
@@ -161,8 +164,8 @@ fn milliseconds(micros: u64) -> String {
 /// Returns each member's lag in log entries, as reported by the leader of the newest term.
 fn lag_by_member(answers: &Answers<v1::StatusResponse>) -> BTreeMap<u64, u64> {
     let term = |status: &&v1::StatusResponse| status.header.as_ref().map_or(0, |header| header.term);
-    let leaders = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    let leader = leaders.filter(|status| status.role() == v1::MemberRole::RoleLeader).max_by_key(term);
+    let leader =
+        successes(answers).filter(|status| status.role() == v1::MemberRole::RoleLeader).max_by_key(term);
     let Some(leader) = leader else { return BTreeMap::new() };
     let peers = leader.lag.iter().map(|lag| (lag.id, lag.entries));
     peers.chain([(leader.id, 0)]).collect()
@@ -283,8 +286,7 @@ fn hash_table(answers: &Answers<v1::StateHashResponse>) -> String {
 /// Returns false if two members have different hashes at the same revision.
 fn hashes_agree(answers: &Answers<v1::StateHashResponse>) -> bool {
     let mut hashes = BTreeMap::new();
-    let mut answered = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-    answered.all(|answer| *hashes.entry(answer.revision).or_insert(&answer.hash) == &answer.hash)
+    successes(answers).all(|answer| *hashes.entry(answer.revision).or_insert(&answer.hash) == &answer.hash)
 }
 
 /// Fails if the endpoints belong to different clusters, because the member list would describe only one of
