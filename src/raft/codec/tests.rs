@@ -408,6 +408,7 @@ proptest! {
     #[test]
     fn garbage_never_panics(garbage in prop::collection::vec(any::<u8>(), 0..200)) {
         let garbage = Bytes::from(garbage);
+        let _ = check_parts(&garbage);
         let _ = decode_command(garbage.clone());
         let _ = from_record(Record { at: LogId::default(), payload: garbage });
     }
@@ -423,6 +424,7 @@ proptest! {
             let at = at.index(bytes.len());
             bytes[at] ^= 1u8 << bit;
         }
+        let _ = check_parts(&bytes);
         let _ = decode_command(bytes.into());
     }
 }
