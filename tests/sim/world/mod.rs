@@ -171,6 +171,8 @@ fn fresh_dir(seed: u64) -> PathBuf {
     let base = if memory.is_dir() { memory.to_owned() } else { std::env::temp_dir() };
     let number = COUNT.fetch_add(1, Ordering::Relaxed);
     let dir = base.join(format!("quorate-sim-{}-{seed}-{number}", std::process::id()));
+    // A killed run with the same process id may have left its data here.
+    let _ = std::fs::remove_dir_all(&dir);
     std::fs::create_dir_all(&dir).expect("a directory for snapshots");
     dir
 }
