@@ -176,7 +176,7 @@ import-etcd: build ## Import a real etcd over TLS while it compacts: make import
 patroni: build ## Run PostgreSQL under Patroni, and kill the primary: make patroni [ARGS=--keep]
 	@scripts/patroni.sh $(ARGS)
 
-haproxy: build ## Fail a web service over behind HAProxy
+haproxy: build ## Test a web service's failover behind HAProxy
 	@scripts/haproxy.sh $(ARGS)
 
 prometheus: build ## Check the dashboard and alerts with a real Prometheus
