@@ -1,9 +1,11 @@
 //! A program that was written against the public Rust API of each release. It must compile and run unchanged, so
 //! these files only grow: a later release adds the items that it introduces.
 //!
-//! The modules are checked by the compiler alone.
+//! Most of the modules are checked by the compiler alone.
 
+mod jobs_and_owners;
 mod lab;
+mod node;
 mod signatures;
 mod types;
 mod users_and_embedding;
