@@ -43,6 +43,10 @@ impl Members {
         Members::new(cli::binary(), set, release.unpack(set))
     }
 
+    pub fn program(&self) -> &Path {
+        &self.program
+    }
+
     pub fn ids(&self) -> Vec<NodeId> {
         self.addrs.keys().copied().collect()
     }

@@ -12,6 +12,7 @@ mod newer_formats;
 mod record;
 mod release;
 mod rolling_upgrade;
+mod rotation;
 mod rust_api;
 mod stored_data;
 mod users;

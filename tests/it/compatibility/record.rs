@@ -46,6 +46,9 @@ async fn record_a_release() {
     if release.has_users() {
         super::users::record(&release, &program).await;
     }
+    if release.has_rotation() {
+        super::rotation::record(&release, &program).await;
+    }
     names::record(&release, &program, &source).await;
 }
 
@@ -115,7 +118,7 @@ async fn write_one_of_everything(client: &Client, prefix: &str) {
     client.put(key("guarded"), "v").guarded(quorate::Guard { owner_key, fencing_token }).await.unwrap();
 
     let once = Put { key: key("txn").into(), value: "once".into(), lease: 0, prev_kv: true };
-    client.put_with(once, first_write_of(open_session(client).await)).await.unwrap();
+    client.put_with(once, first_write_of(open_session(client, None).await)).await.unwrap();
     if prefix == "early" {
         client.compact(revision, CallOptions::default()).await.unwrap();
     }
@@ -152,13 +155,17 @@ pub async fn grant(client: &Client) -> LeaseId {
     client.grant(grant, CallOptions::default()).await.unwrap().result.id
 }
 
-async fn open_session(client: &Client) -> LeaseId {
+/// Opens a session on the member of `client`. With a token, the session belongs to the token's user.
+pub async fn open_session(client: &Client, token: Option<&str>) -> LeaseId {
     let mut sessions = SessionClient::new(NodeClient::new(&client.endpoints()[0]).channel());
-    let request = v1::SessionOpenRequest { ttl_ms: TTL.as_millis() as u64 };
+    let mut request = tonic::Request::new(v1::SessionOpenRequest { ttl_ms: TTL.as_millis() as u64 });
+    if let Some(token) = token {
+        request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+    }
     sessions.open(request).await.unwrap().into_inner().session_id
 }
 
-async fn status(client: &Client) -> v1::StatusResponse {
+pub async fn status(client: &Client) -> v1::StatusResponse {
     client.status(&client.endpoints()[0], CallOptions::default()).await.unwrap()
 }
 

@@ -34,6 +34,11 @@ pub const CLUSTER: DataSet = DataSet { name: "cluster", members: 3, log_store: "
 /// lock that was taken with a claim. Some of these are in its snapshot, and some only in its log.
 pub const USERS: DataSet = DataSet { name: "users", members: 1, log_store: "wal" };
 
+/// One member that was killed after it had used every rule of log format 4. It has no snapshot and no state.
+pub const ROTATION_LOG: DataSet = DataSet { name: "rotation-log", members: 1, log_store: "wal" };
+/// The member of [`ROTATION_LOG`], with its state, after it has taken a snapshot and purged its log.
+pub const ROTATION_SNAPSHOT: DataSet = DataSet { name: "rotation-snapshot", members: 1, log_store: "wal" };
+
 /// A release, named by its commit.
 #[derive(Clone, Debug)]
 pub struct Release(pub String);
@@ -59,6 +64,11 @@ impl Release {
     /// Whether the release has log format 3, and so the set [`USERS`].
     pub fn has_users(&self) -> bool {
         self.0 != Release::first().0 && self.0 != Release::second().0
+    }
+
+    /// Whether the release has log format 4, and so the sets [`ROTATION_LOG`] and [`ROTATION_SNAPSHOT`].
+    pub fn has_rotation(&self) -> bool {
+        self.has_users() && self.0 != "d703110e"
     }
 
     pub fn file(&self, name: &str) -> PathBuf {

@@ -23,13 +23,13 @@ const IDLE_FOR: Duration = Duration::from_secs(45);
 
 const BACKUP: &str = "users.backup";
 
-fn client_as(members: &Members, user: &str) -> Client {
+pub fn client_as(members: &Members, user: &str) -> Client {
     let builder = ClientBuilder::new([members.client_addr(1)]).sessions(false).timeout(SOON);
     builder.credentials(Credentials::password(user, format!("the password of {user}"))).build().unwrap()
 }
 
 /// Adds a user who may use the keys below their name, and read one other key.
-async fn add_user(client: &Client, name: &str) {
+pub async fn add_user(client: &Client, name: &str) {
     let (user, role) = (name.to_owned(), name.to_owned());
     let password = Some(format!("the password of {name}").into());
     let permit = |access, keys| AuthChange::GrantPermission {
@@ -48,13 +48,26 @@ async fn add_user(client: &Client, name: &str) {
     }
 }
 
-async fn take_a_lock(client: &Client, name: &str) {
+/// Adds the user root, and enables authentication.
+pub async fn enable_auth(client: &Client) {
+    let (user, password) = ("root".to_owned(), Some("the password of root".into()));
+    let changes = [
+        AuthChange::AddUser { user: user.clone(), password },
+        AuthChange::GrantRole { user, role: "root".into() },
+        AuthChange::Enable,
+    ];
+    for change in changes {
+        client.change_auth(change, CallOptions::default()).await.unwrap();
+    }
+}
+
+pub async fn take_a_lock(client: &Client, name: &str) {
     let (name, session) = (format!("{name}/lock").into(), grant(client).await);
     let acquire = Acquire { name, session, mode: LockMode::Exclusive, value: "holder".into() };
     lock::try_acquire(client, acquire, CallOptions::default()).await.unwrap().1.unwrap();
 }
 
-async fn describe(root: &Client) -> String {
+pub async fn describe(root: &Client) -> String {
     let options = CallOptions::default;
     let mut text = format!("enabled {}\n", root.auth_status(options()).await.unwrap().enabled);
     for name in root.users(options()).await.unwrap() {
@@ -80,15 +93,7 @@ pub async fn record(release: &Release, program: &Path) {
     members.kill_all();
 
     members.start(&["--local-reads"]).await;
-    let (user, password) = ("root".to_owned(), Some("the password of root".into()));
-    let changes = [
-        AuthChange::AddUser { user: user.clone(), password },
-        AuthChange::GrantRole { user, role: "root".into() },
-        AuthChange::Enable,
-    ];
-    for change in changes {
-        open.change_auth(change, CallOptions::default()).await.unwrap();
-    }
+    enable_auth(&open).await;
     let root = client_as(&members, "root");
     add_user(&root, "late").await;
     take_a_lock(&client_as(&members, "late"), "late").await;

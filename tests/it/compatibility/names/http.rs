@@ -54,14 +54,6 @@ pub async fn metrics(cluster: &Cluster) -> Names {
     names
 }
 
-/// Adds each series without its last labels, because a later release may append a label.
-pub fn with_fewer_labels(metrics: Names) -> Names {
-    let shorter = |name: &String| -> Vec<String> {
-        name.match_indices(',').map(|(at, _)| format!("{}}}", &name[..at])).collect()
-    };
-    metrics.iter().flat_map(shorter).chain(metrics.clone()).collect()
-}
-
 fn metric(line: &str) -> Option<String> {
     if line.starts_with('#') {
         return line.strip_prefix("# TYPE ").map(str::to_owned);

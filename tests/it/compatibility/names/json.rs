@@ -44,6 +44,8 @@ const FIRST: &[&[&str]] = &[
 /// Commands that run while the [`STREAMS`] hold their locks.
 const LAST: &[&[&str]] = &[
     &["lock", "inspect", "jobs"],
+    &["lock", "daily", "--once-per", "1d", "--", "true"],
+    &["lock", "inspect", "daily"],
     &["compact", "3"],
     &["members"],
     &["member", "list"],
@@ -56,6 +58,7 @@ const LAST: &[&[&str]] = &[
     &["recover", "--data-dir", "restored", "--yes"],
     &["check", "history.jsonl"],
     &["bench", "put", "--duration", "500ms", "--warmup", "0s", "--clients", "1", "--connections", "1"],
+    &["bench", "lock", "--duration", "500ms", "--warmup", "0s", "--clients", "1", "--connections", "1"],
     &["role", "add", "app"],
     &["role", "grant", "app", "readwrite", "app/", "--prefix"],
     &["role", "get", "app"],
@@ -67,6 +70,27 @@ const LAST: &[&[&str]] = &[
     &["auth", "status"],
     &["transfer-leader"],
 ];
+
+/// Commands that run with authentication, after the others. All users have the same password.
+const WITH_USERS: &[&[&str]] = &[
+    &["user", "add", "root", "--role", "root", "--new-password-file", "password"],
+    &["user", "add", "bob", "--role", "app", "--new-password-file", "password"],
+    &["auth", "enable"],
+    &["auth", "login", "--user", "root"],
+    &["auth", "rotate-key", "--user", "root"],
+    &["lease", "grant", "--id", "8", "--ttl", "1h", "--user", "root"],
+    &["lease", "grant", "--id", "9", "--ttl", "1h", "--user", "bob"],
+    &["put", "app/k", "v", "--lease", "9", "--user", "bob"],
+    &["user", "delete", "bob", "--user", "root"],
+    &["lease", "list", "--user", "root"],
+    &["lease", "owners", "--user", "root"],
+    &["lease", "revoke", "--orphaned", "--user", "root"],
+    &["auth", "disable", "--user", "root"],
+];
+
+/// Commands that run under `quorate cluster run`.
+const LOCAL_CLUSTER: &[&[&str]] =
+    &[&["cluster", "status"], &["cluster", "isolate", "1"], &["cluster", "heal"]];
 
 /// Kills its process when it is dropped.
 struct Running(Child);
@@ -81,10 +105,15 @@ pub fn names(program: &Path, cluster: &Cluster) -> Names {
     let dir = tempfile::tempdir().unwrap();
     let history = Path::new(ROOT).join("crates/check/tests/histories/stale-read.jsonl");
     fs::copy(history, dir.path().join("history.jsonl")).unwrap();
+    fs::write(dir.path().join("password"), "the password").unwrap();
     let command = |arguments: &[&str]| {
         let mut command = cli::isolated(Command::new(program));
         command.current_dir(&dir).env("QUORATE_ENDPOINTS", cluster.endpoints().join(","));
-        command.args(arguments).args(["-o", "json"]);
+        if arguments.contains(&"--user") {
+            command.args(["--password-file", "password"]);
+        }
+        let end = arguments.iter().position(|word| *word == "--").unwrap_or(arguments.len());
+        command.args(&arguments[..end]).args(["-o", "json"]).args(&arguments[end..]);
         command
     };
     let help = super::help::names(program);
@@ -101,12 +130,27 @@ pub fn names(program: &Path, cluster: &Cluster) -> Names {
         running.push(process);
     }
     names.extend(LAST.iter().filter(exists).flat_map(run));
+    drop(running);
+    names.extend(WITH_USERS.iter().filter(exists).flat_map(run));
+    if help.contains("command quorate cluster run") {
+        names.extend(local_cluster_names(program));
+    }
     names
+}
+
+fn local_cluster_names(program: &Path) -> Names {
+    let script: String =
+        LOCAL_CLUSTER.iter().map(|words| format!("\"$0\" {} -o json\n", words.join(" "))).collect();
+    let mut run = cli::isolated(Command::new(program));
+    run.args(["cluster", "run", "--", "sh", "-ec", &script]).arg(program);
+    let output = cli::finish(run).expect(0).stdout;
+    LOCAL_CLUSTER.iter().zip(output.lines()).flat_map(|(arguments, line)| fields(arguments, line)).collect()
 }
 
 /// Returns the path of every field in the output of a command, which has one value per line.
 fn fields(arguments: &[&str], output: &str) -> Names {
-    let has_subcommands = ["lease", "member", "backup", "user", "role", "auth"].contains(&arguments[0])
+    let has_subcommands = ["lease", "member", "backup", "user", "role", "auth", "cluster"]
+        .contains(&arguments[0])
         || arguments.contains(&"inspect");
     let command = arguments[..1 + usize::from(has_subcommands)].join(" ");
     let mut names = Names::new();

@@ -1,12 +1,15 @@
 //! The names that programs and scripts depend on may only grow: commands, flags, variables, configuration
-//! keys, RPCs, protobuf fields, HTTP routes, JSON fields and metrics.
+//! keys, RPCs, protobuf fields, HTTP routes, JSON fields, metrics and Cargo features.
 //!
 //! `names.txt` lists those of a release, one per line. `superseded.txt`, if there is one, lists the names that
-//! a later release has already replaced with others that cannot coexist with them.
+//! a later release has already replaced with others that cannot coexist with them. `python.txt` lists the names
+//! of the Python package, which `crates/python/tests/test_compatibility.py` checks.
 
+mod features;
 mod help;
 mod http;
 mod json;
+mod openapi;
 mod protobuf;
 
 use std::{collections::BTreeSet, fs, path::Path, process::Command};
@@ -19,16 +22,25 @@ use crate::support::{
 
 type Names = BTreeSet<String>;
 
-/// Writes `names.txt` and `config.toml` for a release, given its program and its source.
+/// Writes `names.txt`, `python.txt` and `config.toml` for a release, given its program and its source.
 pub async fn record(release: &Release, program: &Path, source: &Path) {
     let cluster = start(program).await;
     let mut names = help::names(program);
     names.extend(protobuf::names(source));
+    names.extend(features::names(source));
     names.extend(json::names(program, &cluster));
     names.extend(http::routes(&cluster, http::paths_in(source)).await);
     names.extend(http::metrics(&cluster).await);
+    names.extend(openapi::names(&cluster).await);
     fs::write(release.file("names.txt"), names.into_iter().map(|name| name + "\n").collect::<String>())
         .unwrap();
+
+    let package = source.join("crates/python");
+    if package.exists() {
+        let mut list = Command::new("python3");
+        list.arg("-B").arg(Path::new(ROOT).join("crates/python/tests/public_names.py")).arg(package);
+        fs::write(release.file("python.txt"), cli::finish(list).expect(0).stdout).unwrap();
+    }
 
     let mut print = cli::isolated(Command::new(program));
     print.args(["serve", "--print-config", "--id", "1", "--data-dir", "data", "--member", "1=a:1,a:2"]);
@@ -76,13 +88,19 @@ fn every_rpc_and_protobuf_field_is_kept() {
     assert_kept(&["rpc", "field"], &protobuf::names(Path::new(ROOT)));
 }
 
+#[test]
+fn every_cargo_feature_is_kept() {
+    assert_kept(&["feature"], &features::names(Path::new(ROOT)));
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_json_field_route_and_metric_is_kept() {
     let cluster = start(&cli::binary()).await;
     assert_kept(&["json"], &json::names(&cli::binary(), &cluster));
     let paths = released(&["route"]).into_iter().map(|route| route.replace("route ", ""));
     assert_kept(&["route"], &http::routes(&cluster, paths.collect()).await);
-    assert_kept(&["metric"], &http::with_fewer_labels(http::metrics(&cluster).await));
+    assert_kept(&["metric"], &http::metrics(&cluster).await);
+    assert_kept(&["http"], &openapi::names(&cluster).await);
 }
 
 #[test]
