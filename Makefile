@@ -59,10 +59,10 @@ build: compiler ## Build target/release/quorate: make build [FEATURES=cloud,otlp
 # Those who install a package cannot add a feature, and traces cost nothing until they are turned on.
 optimized package: FEATURES ?= otlp
 optimized: compiler ## Build target/optimized/quorate, the binary of the packages: make optimized [FEATURES=cloud,otlp]
-	CARGO="$(CARGO)" scripts/optimize.sh --features "$(FEATURES)"
+	CARGO="$(CARGO)" scripts/package/optimize.sh --features "$(FEATURES)"
 
 package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
-	@QUORATE_BIN=$(or $(QUORATE_BIN),target/optimized/quorate) scripts/package.sh
+	@QUORATE_BIN=$(or $(QUORATE_BIN),target/optimized/quorate) scripts/package/build.sh
 
 WHEEL := CARGO="$(CARGO)" python3 crates/python/backend/quorate_build.py target/dist $(PROFILE)
 
@@ -81,16 +81,16 @@ NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPRO
 test: deps ## Run the quick Rust, Python and browser tests
 	$(CARGO) test --locked -p quorate-model
 	@if $(HAS_NEXTEST); then \
-		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/browser.sh test && \
-		scripts/python.sh test && $(NEXTEST) -E 'not ($(LONG))'; \
+		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/test/browser.sh test && \
+		scripts/test/python.sh test && $(NEXTEST) -E 'not ($(LONG))'; \
 	else echo "note: cargo-nextest is not installed: all tests run, which takes longer"; \
-		$(CARGO) test --locked --no-run && scripts/browser.sh test && scripts/python.sh test && $(CARGO) test --locked; fi
+		$(CARGO) test --locked --no-run && scripts/test/browser.sh test && scripts/test/python.sh test && $(CARGO) test --locked; fi
 
 test-all: test ## Run `make test`, and then the rest of the tests
 	@if $(HAS_NEXTEST); then $(NEXTEST) -E '$(LONG)'; fi
 
 test-python: deps ## Run only the tests of the Python package: make test-python [ARGS='-k fork']
-	@scripts/python.sh test $(ARGS)
+	@scripts/test/python.sh test $(ARGS)
 
 # The check for macOS has its own build directory, so it can use the cores that clippy leaves idle.
 check: deps ## Run all format checks, linters and type checkers
@@ -104,13 +104,13 @@ lint:
 	$(CARGO) clippy --locked --workspace --all-targets --features cloud,otlp -- -D warnings
 	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
 	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --workspace --exclude quorate-codegen --lib
-	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh deploy/debian/p* .ci/run; fi
+	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh scripts/*/*.sh deploy/debian/p* .ci/run; fi
 	if command -v ruff >/dev/null; then ruff check --no-cache scripts/failover; fi
 	if command -v mypy >/dev/null; then mypy --strict --cache-dir target/mypy scripts/failover; fi
-	@scripts/check-examples.sh
-	@scripts/python.sh check
-	@scripts/browser.sh check
-	@scripts/check-deploy.sh
+	@scripts/check/examples.sh
+	@scripts/test/python.sh check
+	@scripts/test/browser.sh check
+	@scripts/check/deploy.sh
 	@if ! $(CARGO) deny --version >/dev/null 2>&1; then \
 		echo "note: cargo-deny is not installed: dependencies are not checked"; \
 	elif $(CARGO) deny --locked fetch db 2>/dev/null; then \
@@ -121,7 +121,7 @@ lint:
 	fi
 
 check-macos: compiler ## Type-check the library and the binary for macOS
-	@nice scripts/check-macos.sh
+	@nice scripts/check/macos.sh
 
 fix: ## Format the code, and apply the fixes that clippy suggests
 	$(CARGO) clippy --locked --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -140,13 +140,13 @@ compiler:
 .PHONY: sim sweep mutants model torture chaos powercut
 
 sim: compiler ## Simulate a cluster from a seed: make sim SEED=7 [NODES=5] [TRACE=1] [ARGS='--mutant …']
-	@scripts/sim.sh run --seed $(or $(SEED),1) $(if $(filter file,$(origin NODES)),,--nodes $(NODES)) $(if $(TRACE),--trace) $(ARGS)
+	@scripts/test/sim.sh run --seed $(or $(SEED),1) $(if $(filter file,$(origin NODES)),,--nodes $(NODES)) $(if $(TRACE),--trace) $(ARGS)
 
 sweep: compiler ## Simulate many seeds: make sweep SEEDS=10000 [FIRST=1] [PROFILE=sweep]
-	@scripts/sim.sh sweep --seeds $(or $(SEEDS),200) --first $(or $(FIRST),1) $(if $(ARGS),-- $(ARGS))
+	@scripts/test/sim.sh sweep --seeds $(or $(SEEDS),200) --first $(or $(FIRST),1) $(if $(ARGS),-- $(ARGS))
 
 mutants: compiler ## Check that the simulator catches each planted bug
-	@scripts/sim.sh mutants $(ARGS)
+	@scripts/test/sim.sh mutants $(ARGS)
 
 model: compiler ## Model-check leases and local reads, with large bounds
 	$(CARGO) test --locked -p quorate-model -- --include-ignored --nocapture --test-threads=1
@@ -162,29 +162,29 @@ chaos: compiler ## Kill members under load, in a release build: make chaos ROUND
 
 powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
 	$(CARGO) build --release --locked --example load
-	@scripts/powercut.sh --rounds $(or $(ROUNDS),20)
+	@scripts/test/powercut.sh --rounds $(or $(ROUNDS),20)
 
 ##@ Test with other software
 .PHONY: etcd-failover import-etcd patroni haproxy prometheus backup-s3
 
 etcd-failover: build ## Check etcd's Go client while leaders are killed: make etcd-failover MINUTES=5
-	@scripts/etcd-failover.sh $(or $(MINUTES),1)m
+	@scripts/interop/etcd-failover.sh $(or $(MINUTES),1)m
 
 import-etcd: build ## Import a real etcd over TLS while it compacts: make import-etcd [ARGS="100000 400000"]
-	@scripts/import-etcd.sh $(ARGS)
+	@scripts/interop/import-etcd.sh $(ARGS)
 
 patroni: build ## Run PostgreSQL under Patroni, and kill the primary: make patroni [ARGS=--keep]
-	@scripts/patroni.sh $(ARGS)
+	@scripts/interop/patroni.sh $(ARGS)
 
 haproxy: build ## Test a web service's failover behind HAProxy
-	@scripts/haproxy.sh $(ARGS)
+	@scripts/interop/haproxy.sh $(ARGS)
 
 prometheus: build ## Check the dashboard and alerts with a real Prometheus
-	@scripts/prometheus.sh $(ARGS)
+	@scripts/interop/prometheus.sh $(ARGS)
 
 backup-s3: compiler ## Test backups in S3 with a local server
 	$(CARGO) build --locked --features cloud --bin quorate
-	@scripts/backup-s3.sh
+	@scripts/interop/backup-s3.sh
 
 ##@ Benchmark
 .PHONY: bench bench-etcd bench-python bench-check failover growth million large soak
@@ -196,7 +196,7 @@ bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-et
 	@scripts/bench-etcd.sh $(ARGS)
 
 bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
-	@wheel=$$($(WHEEL)) && scripts/python.sh bench "$$wheel" $(ARGS)
+	@wheel=$$($(WHEEL)) && scripts/test/python.sh bench "$$wheel" $(ARGS)
 
 bench-check: build ## Fail if the CPU time per operation has grown
 	scripts/measure.py check
@@ -234,7 +234,7 @@ upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade from the last release under
 	QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) $(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
 
 install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=quick]
-	@scripts/install-test.sh $(or $(PROFILE),release)
+	@scripts/test/install.sh $(or $(PROFILE),release)
 
 record-release: compiler $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT
 	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE=$(OLD) QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) \

@@ -1,7 +1,7 @@
 //! Puts unique keys until it is killed, and prints each key once its write is acknowledged: `load
 //! ENDPOINTS PREFIX [WRITERS]`, with the endpoints separated by commas.
 //!
-//! `scripts/powercut.sh` compares the output with the keys that survive a power failure. No key is
+//! `scripts/test/powercut.sh` compares the output with the keys that survive a power failure. No key is
 //! written twice.
 
 use std::{env, process::exit, time::Duration};

@@ -1,4 +1,4 @@
-// The paths are relative to the root of the repository, where scripts/browser.sh runs eslint.
+// The paths are relative to the root of the repository, where scripts/test/browser.sh runs eslint.
 
 import js from "@eslint/js";
 import globals from "globals";

@@ -1,4 +1,4 @@
-# Cases for `promtool test rules`, which scripts/check-deploy.sh runs.
+# Cases for `promtool test rules`, which scripts/check/deploy.sh runs.
 rule_files: [../../deploy/prometheus/alerts.yml]
 tests:
   - name: only a cluster without any member that answers is down

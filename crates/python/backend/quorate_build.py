@@ -89,7 +89,7 @@ def platform_tag(*binaries: bytes) -> str:
 
 def dist_info(crate: dict[str, Any], tag: str) -> dict[str, bytes]:
     licences = {path.name: path.read_bytes() for path in sorted(ROOT.glob("LICENSE-*"))}
-    licences["LICENSE-THIRD-PARTY"] = run("scripts/package-licences.sh", "--package=quorate-python")
+    licences["LICENSE-THIRD-PARTY"] = run("scripts/package/licences.sh", "--package=quorate-python")
     metadata = [
         "Metadata-Version: 2.4",
         "Name: quorate",

@@ -71,7 +71,7 @@ fn documents_have_one_title_and_no_broken_links_or_paths() {
 #[test]
 fn the_packaged_manual_has_no_broken_links() {
     let dir = tempfile::tempdir().expect("a directory");
-    let copied = Command::new(root().join("scripts/package-docs.sh")).arg(dir.path()).status();
+    let copied = Command::new(root().join("scripts/package/docs.sh")).arg(dir.path()).status();
     assert!(copied.expect("the script starts").success());
     let documents = files(dir.path(), "md");
     assert!(documents.len() > 20, "{documents:?}");

@@ -1,5 +1,5 @@
 //! Starts members with the exact command lines, environment variables and configurations found in `deploy/`.
-//! `scripts/check-deploy.sh` validates those files against their schemas.
+//! `scripts/check/deploy.sh` validates those files against their schemas.
 //!
 //! Each test has its own loopback addresses (`127.A.B.1` and so on), so the configured ports are free. Only
 //! the binary's path, the data directory and the listen addresses are replaced.
@@ -134,7 +134,7 @@ async fn the_container_starts_a_member() {
 #[test]
 fn the_debian_package_installs_what_the_service_starts() {
     // `make install-test` installs the real package. Here, its script must at least mention each file.
-    let script = files::read("scripts/package.sh");
+    let script = files::read("scripts/package/build.sh");
     let is_installed = |path: &str| match path.strip_prefix("/usr") {
         Some(below_usr) => script.contains(&format!("put 755 \"$prefix{below_usr}\"")),
         None => script.contains(&format!("put 644 \"$tree{path}\"")),

@@ -1,4 +1,4 @@
-//! The dashboard and the alerts in `deploy/`. `scripts/prometheus.sh` runs their queries.
+//! The dashboard and the alerts in `deploy/`. `scripts/interop/prometheus.sh` runs their queries.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 # Checks the files in deploy/ against their schemas. A check whose tool is missing is
 # reported and skipped. The tests in tests/it/process/deploy run the commands in these files.
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 dir=$(mktemp -d)
 trap 'rm -rf "$dir"' EXIT
@@ -37,5 +37,5 @@ else
     echo "note: promtool is not installed: the alerts are not checked"
 fi
 
-scripts/package-licences.sh >/dev/null
+scripts/package/licences.sh >/dev/null
 echo "every library in the packages has a licence text"

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Checks the dashboard and the alerts in deploy/ with a real Prometheus.
-# Run it with `make prometheus`, or see `scripts/prometheus.sh --help`.
+# Run it with `make prometheus`, or see `scripts/interop/prometheus.sh --help`.
 set -euo pipefail
 
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-$ROOT/target/release/quorate}")
 BASE_PORT=9400
 WAIT_SECONDS=120
@@ -17,7 +17,7 @@ FIRED=()
 
 usage() {
     cat <<'USAGE'
-usage: scripts/prometheus.sh [options]
+usage: scripts/interop/prometheus.sh [options]
 
 Starts Prometheus and a cluster of three members. Checks that each query of deploy/grafana/quorate.json has data, and
 that no alert of deploy/prometheus/alerts.yml fires. Then causes a fault for each alert, and waits for it to fire.

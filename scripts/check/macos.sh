@@ -4,7 +4,7 @@
 # The check needs Rust's standard library for macOS. If the compiler lacks it, this script installs a compiler that
 # has it from conda-forge, or adds it with rustup. If neither works, it says so and skips the check.
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 target=aarch64-apple-darwin
 dir=$PWD/target/macos

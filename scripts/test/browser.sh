@@ -1,14 +1,14 @@
 #!/bin/sh
 # Checks and tests the page of the console and the playground. `make deps` installs what this needs.
-#   scripts/browser.sh check          checks all JavaScript, also in examples/, with tsc and eslint
-#   scripts/browser.sh test [ARGS…]   runs tests/browser in Chromium; ARGS go to `playwright test`
+#   scripts/test/browser.sh check          checks all JavaScript, also in examples/, with tsc and eslint
+#   scripts/test/browser.sh test [ARGS…]   runs tests/browser in Chromium; ARGS go to `playwright test`
 # Variables:
 #   QUORATE_BIN      the program to test [default: the one that the Rust tests have built]
 #   CHROMIUM         the browser [default: chromium, from the PATH]
 #   FROM_SOURCE      if set, scripts and styles come from the source tree instead of the program
 #   REQUIRE_BROWSER  if set, a missing tool is an error instead of a note
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 tools=tests/browser/node_modules/.bin
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs and embeds the last commit as a user would, outside of the checkout: `make install-test`.
-#   scripts/install-test.sh [PROFILE [PART…]]
+#   scripts/test/install.sh [PROFILE [PART…]]
 # PROFILE is the Cargo profile of the program: release (default), or quick. The parts are, in this order:
 #   git       installs the program from the repository's URL, and tries it
 #   debian    packs that program, installs the package, tries it, and removes it; needs root
@@ -9,7 +9,7 @@
 # All builds share target/install-test. The program remains as target/install-test/root/bin/quorate.
 set -euo pipefail
 
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 URL=file://$ROOT
 PROFILE=${1:-release}
 PARTS=("${@:2}")
@@ -132,7 +132,7 @@ check_debian() {
 test_debian() {
     step "make package, and dpkg --install"
     local package files file
-    package=$ROOT/$(QUORATE_BIN=$INSTALLED "$ROOT/scripts/package.sh" | sed -n 's/^built \(.*\.deb\)$/\1/p')
+    package=$ROOT/$(QUORATE_BIN=$INSTALLED "$ROOT/scripts/package/build.sh" | sed -n 's/^built \(.*\.deb\)$/\1/p')
     if command -v lintian >/dev/null; then
         # A program of the profile `quick` keeps its symbols.
         lintian --fail-on error,warning --suppress-tags unstripped-binary-or-object "$package" || fail "lintian rejects $package"

@@ -1,10 +1,10 @@
 #!/usr/bin/env bash
 # Builds target/optimized/quorate with profile-guided optimization (PGO). It compiles a binary that counts which code
 # runs, puts load on it with optimize-load.sh, and compiles again with these counts.
-# Usage: scripts/optimize.sh [options of cargo build]
+# Usage: scripts/package/optimize.sh [options of cargo build]
 # Without rustup, set LLVM_PROFDATA to an llvm-profdata of the LLVM version that `rustc -vV` shows.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 OPTIONS=("$@")
 HOST=$(rustc --print host-tuple)
@@ -29,11 +29,11 @@ fi
 
 build -Cprofile-generate
 # A new binary or load gives the profile a new name, which makes Cargo compile the dependencies again too.
-PROFILE=$WORK/$(cat "$BUILT" scripts/optimize-load.sh | cksum | cut -d' ' -f1).profdata
+PROFILE=$WORK/$(cat "$BUILT" scripts/package/optimize-load.sh | cksum | cut -d' ' -f1).profdata
 if [ ! -f "$PROFILE" ]; then
     echo "Recording a profile under load."
     rm -rf "$WORK/counts"
-    PATH=$(dirname "$BUILT"):$PATH LLVM_PROFILE_FILE=$WORK/counts/%p.profraw scripts/optimize-load.sh
+    PATH=$(dirname "$BUILT"):$PATH LLVM_PROFILE_FILE=$WORK/counts/%p.profraw scripts/package/optimize-load.sh
     # Skip the incomplete file of a process that was killed while it exited.
     "$PROFDATA" merge --failure-mode=all --output "$WORK/counts/merged" "$WORK"/counts/*.profraw
     mv "$WORK/counts/merged" "$PROFILE"

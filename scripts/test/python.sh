@@ -1,13 +1,13 @@
 #!/bin/sh
 # Checks, tests and measures the Python package. `make deps` installs what this needs.
-#   scripts/python.sh check                 runs ruff and mypy
-#   scripts/python.sh test [ARGS…]          tests a wheel of the Rust tests' build; ARGS go to pytest
-#   scripts/python.sh bench WHEEL [ARGS…]   compares a wheel with aetcd and PySyncObj
+#   scripts/test/python.sh check                 runs ruff and mypy
+#   scripts/test/python.sh test [ARGS…]          tests a wheel of the Rust tests' build; ARGS go to pytest
+#   scripts/test/python.sh bench WHEEL [ARGS…]   compares a wheel with aetcd and PySyncObj
 # Variables:
 #   TOOLS           the virtual environment with pytest, ruff and mypy [default: target/tools]
 #   REQUIRE_PYTHON  if set, a missing tool is an error instead of a note
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 python=${TOOLS:-target/tools}/bin/python3
 work=$PWD/target/python

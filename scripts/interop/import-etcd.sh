@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Imports a real etcd that is set up like that of Kubernetes, and shows how the time grows with the keys.
-# Run it with `make import-etcd`, or see `scripts/import-etcd.sh --help`.
+# Run it with `make import-etcd`, or see `scripts/interop/import-etcd.sh --help`.
 set -euo pipefail
 
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 QUORATE_BIN=${QUORATE_BIN:-$ROOT/target/release/quorate}
 ETCD_BIN=${ETCD_BIN:-etcd}
 BASE_PORT=${BASE_PORT:-9400}
@@ -14,7 +14,7 @@ PIDS=()
 
 if [[ ! "$*" =~ ^[0-9\ ]*$ ]]; then
     cat <<'USAGE'
-usage: scripts/import-etcd.sh [KEYS...]
+usage: scripts/interop/import-etcd.sh [KEYS...]
 
 For each number of keys (a multiple of 5000; default: 100000 and 400000), fills an etcd that requires client
 certificates, and imports it while it is written and compacted every second. Prints the time of the copy, and how long

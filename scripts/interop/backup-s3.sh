@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Tests backups in S3 with a local server (moto): a multipart upload, the restore, and the
-# periodic backups. Usage: make backup-s3, or QUORATE_BIN=… scripts/backup-s3.sh with a binary
+# periodic backups. Usage: make backup-s3, or QUORATE_BIN=… scripts/interop/backup-s3.sh with a binary
 # built with `--features cloud`
 set -euo pipefail
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 bin=${QUORATE_BIN:-target/debug/quorate}
 port=${BASE_PORT:-22700}

@@ -10,7 +10,7 @@ fail() {
     exit 1
 }
 
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 BIN=${QUORATE_BIN:-$ROOT/target/release/quorate}
 [ -f "$BIN" ] || fail "there is no program $BIN: run make package, or set QUORATE_BIN"
 BIN=$(cd "$(dirname "$BIN")" && pwd)/$(basename "$BIN")
@@ -38,8 +38,8 @@ lay_out() {
     "$BIN" completion zsh | put 644 "$prefix/share/zsh/site-functions/_quorate"
     "$BIN" completion fish | put 644 "$prefix/share/fish/vendor_completions.d/quorate.fish"
     "$BIN" manual "$prefix/share/man/man1"
-    scripts/package-licences.sh | gzip -9n | put 644 "$doc/LICENSE-THIRD-PARTY.gz"
-    scripts/package-docs.sh "$doc"
+    scripts/package/licences.sh | gzip -9n | put 644 "$doc/LICENSE-THIRD-PARTY.gz"
+    scripts/package/docs.sh "$doc"
     chmod -R u=rwX,go=rX "$doc"
 }
 

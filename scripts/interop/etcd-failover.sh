@@ -1,11 +1,11 @@
 #!/usr/bin/env bash
 # Builds tests/etcd-failover, and runs it on a new cluster of three members.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 usage() {
     cat <<'USAGE'
-usage: scripts/etcd-failover.sh [DURATION]
+usage: scripts/interop/etcd-failover.sh [DURATION]
 
 Checks the watches and locks of etcd's Go client while the leader is killed every 5 s. DURATION is a time such as 30s
 or 5m (default 1m). Exits with 1 if a check fails or the run is inconclusive, in which case

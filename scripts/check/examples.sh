@@ -1,7 +1,7 @@
 #!/bin/sh
 # Lints and type-checks the examples that are not in Rust. A check whose tool is missing is skipped.
 set -eu
-cd "$(dirname "$0")/.."
+cd "$(dirname "$0")/../.."
 
 has() {
     command -v "$1" >/dev/null || { echo "note: $1 is not installed: it does not check the examples" && false; }

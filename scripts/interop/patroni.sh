@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs two PostgreSQL servers under Patroni, which keeps its state in Quorate, and shows a failover.
-# Run it with `make patroni`, or see `scripts/patroni.sh --help`.
+# Run it with `make patroni`, or see `scripts/interop/patroni.sh --help`.
 set -euo pipefail
 
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-$ROOT/target/release/quorate}")
 export QUORATE_BIN
 VENV=$ROOT/target/patroni
@@ -19,7 +19,7 @@ if [ "$EUID" -eq 0 ]; then AS_OWNER=(setpriv --reuid postgres --regid postgres -
 
 usage() {
     cat <<'USAGE'
-usage: scripts/patroni.sh [options]
+usage: scripts/interop/patroni.sh [options]
 
 Starts three Quorate members and two PostgreSQL servers under Patroni. Writes a row, kills the primary, and checks that
 the replica is promoted and has the row. Then stops everything and deletes the data. Exits with 1 if a step fails.

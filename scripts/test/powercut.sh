@@ -19,7 +19,7 @@
 # Not simulated: a disk that reorders writes without a flush between them.
 set -euo pipefail
 
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 BIN=${QUORATE_BIN:-$ROOT/target/release/quorate}
 LOAD=${QUORATE_LOAD_BIN:-$ROOT/target/release/examples/load}
 ROUNDS=20
@@ -36,7 +36,7 @@ UP=$IDS
 
 usage() {
     cat <<'USAGE'
-usage: scripts/powercut.sh [--rounds 20] [--log-store wal|sled] [--seconds 4] [--commit random|SECONDS] [--lying ID]
+usage: scripts/test/powercut.sh [--rounds 20] [--log-store wal|sled] [--seconds 4] [--commit random|SECONDS] [--lying ID]
 
   --rounds N       number of power cuts
   --log-store S    implementation of the Raft log

@@ -2,7 +2,7 @@
 # Prints the licences of the libraries that the program can contain, with any of its features.
 # Fails if it finds no text for one of them. An argument such as --package=quorate-python adds a crate.
 set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 # One line for each crate: NAME vVERSION|LICENCE|REPOSITORY. Our own crates have a path.
 CRATES=$(cargo tree --locked --package quorate "$@" --features cloud,otlp --edges normal,no-proc-macro --prefix none \

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
 # Runs three copies of a web service behind HAProxy, which finds their leader through `quorate elect --http`.
-# Run it with `make haproxy`, or see `scripts/haproxy.sh --help`.
+# Run it with `make haproxy`, or see `scripts/interop/haproxy.sh --help`.
 set -euo pipefail
 
-ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
+ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-$ROOT/target/release/quorate}")
 export QUORATE_BIN
 PATH=$PATH:/usr/sbin
@@ -13,7 +13,7 @@ declare -A PIDS=()
 
 usage() {
     cat <<'USAGE'
-usage: scripts/haproxy.sh [options]
+usage: scripts/interop/haproxy.sh [options]
 
 Starts three Quorate members, three copies of a web service, and HAProxy with deploy/haproxy/haproxy.cfg. Kills the
 leader, pauses the next one, and makes the third one unhealthy. Checks that the traffic moves each time, and that two
