@@ -5,7 +5,7 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 
-bin=${QUORATE_BIN:-target/debug/quorate}
+bin=${QUORATE_BIN:-${CARGO_TARGET_DIR:-target}/debug/quorate}
 port=${BASE_PORT:-22700}
 tools=target/tools
 dir=$(mktemp -d)

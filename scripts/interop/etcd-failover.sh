@@ -12,7 +12,7 @@ or 5m (default 1m). Exits with 1 if a check fails or the run is inconclusive, in
 the members' data and logs are kept.
 
 environment:
-  QUORATE_BIN  default target/release/quorate
+  QUORATE_BIN  default: release/quorate in CARGO_TARGET_DIR, or in target
   BASE_PORT    member i uses the ports BASE_PORT+i and BASE_PORT+100+i (default 9200)
 USAGE
 }
@@ -24,6 +24,7 @@ case $#:${1:-} in
 esac
 command -v go >/dev/null || { echo "error: go is missing: install Go" >&2; exit 1; }
 
+export QUORATE_BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-target}/release/quorate}
 OUT=$PWD/target/etcd-failover
 BASE_PORT=${BASE_PORT:-9200}
 ENDPOINTS=127.0.0.1:$((BASE_PORT + 1)),127.0.0.1:$((BASE_PORT + 2)),127.0.0.1:$((BASE_PORT + 3))

@@ -4,7 +4,7 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-$ROOT/target/release/quorate}")
+QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}")
 export QUORATE_BIN
 PATH=$PATH:/usr/sbin
 BASE_PORT=9200
@@ -23,7 +23,7 @@ copies never answer 200 at the same time. Then stops everything. Exits with 1 if
 
 If HAProxy, curl or Python is missing, it is installed with apt-get (using sudo if needed).
 
-environment: QUORATE_BIN   the program to run (default target/release/quorate)
+environment: QUORATE_BIN   the program to run (default: release/quorate in CARGO_TARGET_DIR, or in target)
 USAGE
 }
 

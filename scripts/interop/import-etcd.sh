@@ -4,7 +4,7 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-QUORATE_BIN=${QUORATE_BIN:-$ROOT/target/release/quorate}
+QUORATE_BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}
 ETCD_BIN=${ETCD_BIN:-etcd}
 BASE_PORT=${BASE_PORT:-9400}
 FROM=127.0.0.1:$((BASE_PORT + 1))

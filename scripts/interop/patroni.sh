@@ -4,7 +4,7 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-$ROOT/target/release/quorate}")
+QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}")
 export QUORATE_BIN
 VENV=$ROOT/target/patroni
 BASE_PORT=9000
@@ -31,7 +31,7 @@ the replica is promoted and has the row. Then stops everything and deletes the d
 If PostgreSQL is missing, it is installed with apt-get (using sudo if needed). Patroni is installed
 with apt-get for root, and from PyPI into target/patroni for other users.
 
-environment: QUORATE_BIN   the program to run (default target/release/quorate)
+environment: QUORATE_BIN   the program to run (default: release/quorate in CARGO_TARGET_DIR, or in target)
 USAGE
 }
 
@@ -209,8 +209,8 @@ keep_running() {
 Logs are in $DIR. Ctrl-C stops everything and deletes the data. Try these commands:
 
   PGPASSWORD=$PASSWORD $PG_BIN/psql $(database_url 2)
-  ${PATRONI}ctl -c $DIR/postgres/pg1.yml list
-  ${AUTH:+QUORATE_USER=patroni QUORATE_PASSWORD=$PASSWORD }$QUORATE_BIN --endpoints $ENDPOINTS get /service/example/leader
+  $(printf %q "${PATRONI}ctl") -c $DIR/postgres/pg1.yml list
+  ${AUTH:+QUORATE_USER=patroni QUORATE_PASSWORD=$PASSWORD }$(printf %q "$QUORATE_BIN") --endpoints $ENDPOINTS get /service/example/leader
 TEXT
     trap 'exit 0' INT
     while true; do sleep 1; done

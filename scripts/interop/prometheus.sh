@@ -4,7 +4,7 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-$ROOT/target/release/quorate}")
+QUORATE_BIN=$(realpath -m "${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}")
 BASE_PORT=9400
 WAIT_SECONDS=120
 # Replaces every range in the rules and the dashboard. Elections and stalls take longer to add up.
@@ -27,7 +27,7 @@ Prometheus gets a copy of the rules with shorter times. Exits with 1 if a step f
 
 It needs prometheus, curl, jq, openssl and strace.
 
-environment: QUORATE_BIN   the program to run (default target/release/quorate)
+environment: QUORATE_BIN   the program to run (default: release/quorate in CARGO_TARGET_DIR, or in target)
 USAGE
 }
 

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Builds an archive and a Debian package for this machine's architecture, in target/dist: `make package`.
-#   QUORATE_BIN            the program to pack (default: target/release/quorate)
+#   QUORATE_BIN            the program to pack (default: release/quorate in CARGO_TARGET_DIR, or in target)
 #   DEBFULLNAME, DEBEMAIL  the maintainer that the Debian package names
 set -euo pipefail
 umask 022
@@ -11,7 +11,7 @@ fail() {
 }
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-BIN=${QUORATE_BIN:-$ROOT/target/release/quorate}
+BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}
 [ -f "$BIN" ] || fail "there is no program $BIN: run make package, or set QUORATE_BIN"
 BIN=$(cd "$(dirname "$BIN")" && pwd)/$(basename "$BIN")
 VERSION=$("$BIN" --version | awk '$1 == "quorate" { print $2 }')

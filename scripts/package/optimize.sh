@@ -2,13 +2,16 @@
 # Builds target/optimized/quorate with profile-guided optimization (PGO). It compiles a binary that counts which code
 # runs, puts load on it with optimize-load.sh, and compiles again with these counts.
 # Usage: scripts/package/optimize.sh [options of cargo build]
+# CARGO_TARGET_DIR, if set, replaces the directory target.
 # Without rustup, set LLVM_PROFDATA to an llvm-profdata of the LLVM version that `rustc -vV` shows.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
 OPTIONS=("$@")
 HOST=$(rustc --print host-tuple)
-WORK=$PWD/target/pgo
+TARGET=${CARGO_TARGET_DIR:-target}
+[[ $TARGET == /* ]] || TARGET=$PWD/$TARGET
+WORK=$TARGET/pgo
 BUILT=$WORK/$HOST/optimized/quorate
 PROFDATA=${LLVM_PROFDATA:-$(dirname "$(rustc --print target-libdir)")/bin/llvm-profdata}
 
@@ -40,5 +43,5 @@ if [ ! -f "$PROFILE" ]; then
     rm -rf "$WORK/counts"
 fi
 build "-Cprofile-use=$PROFILE"
-mkdir -p target/optimized
-install "$BUILT" target/optimized/quorate
+mkdir -p "$TARGET/optimized"
+install "$BUILT" "$TARGET/optimized/quorate"

@@ -7,10 +7,11 @@
 #   embed     runs the README's example, with the README's dependencies, and again with the optional [patch]
 #   crates    runs `cargo package --workspace`, and the example on these crates
 # All builds share target/install-test. The program remains as target/install-test/root/bin/quorate.
+# CARGO_TARGET_DIR, if set, replaces the directory target.
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-URL=file://$ROOT
+URL=file://${ROOT// /%20}
 PROFILE=${1:-release}
 PARTS=("${@:2}")
 [ ${#PARTS[@]} -gt 0 ] || PARTS=(git debian embed crates)
@@ -18,7 +19,9 @@ WORK=$(mktemp -d)
 BIN='' IS_PACKAGE_OURS='' IS_USER_OURS=''
 
 unset "${!QUORATE_@}"
-export CARGO_TARGET_DIR=$ROOT/target/install-test
+TARGET=${CARGO_TARGET_DIR:-$ROOT/target}
+[[ $TARGET == /* ]] || TARGET=$PWD/$TARGET
+export CARGO_TARGET_DIR=$TARGET/install-test
 INSTALLED=$CARGO_TARGET_DIR/root/bin/quorate
 # Outside of the checkout, rustup would not read rust-toolchain.toml.
 RUSTUP_TOOLCHAIN=$(sed -n 's/^channel = "\(.*\)"/\1/p' "$ROOT/rust-toolchain.toml")

@@ -20,8 +20,8 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
-BIN=${QUORATE_BIN:-$ROOT/target/release/quorate}
-LOAD=${QUORATE_LOAD_BIN:-$ROOT/target/release/examples/load}
+BIN=${QUORATE_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/quorate}
+LOAD=${QUORATE_LOAD_BIN:-${CARGO_TARGET_DIR:-$ROOT/target}/release/examples/load}
 ROUNDS=20
 LOG_STORE=wal
 SECONDS_MAX=4
@@ -45,8 +45,8 @@ usage: scripts/test/powercut.sh [--rounds 20] [--log-store wal|sled] [--seconds 
   --lying ID       the disk of node ID (1 to 3) acknowledges log syncs without performing them
 
 environment:
-  QUORATE_BIN       default target/release/quorate
-  QUORATE_LOAD_BIN  default target/release/examples/load
+  QUORATE_BIN       default: release/quorate in CARGO_TARGET_DIR, or in target
+  QUORATE_LOAD_BIN  default: release/examples/load in CARGO_TARGET_DIR, or in target
 USAGE
 }
 
