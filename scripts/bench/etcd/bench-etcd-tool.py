@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs etcd's `benchmark` tool against the leader of a cluster, for `scripts/bench-etcd.sh --benchmark`.
+"""Runs etcd's `benchmark` tool against the leader of a cluster, for `scripts/bench/run.sh etcd --benchmark`.
 
 Prints one line of JSON, with the field names of `quorate bench -o json`.
 """

@@ -1,12 +1,12 @@
-#!/usr/bin/env bash
-# Times the requests of the console's tab "Keys" on the keys that scripts/million.sh has loaded.
-# Usage: `make million`, or scripts/time-console.sh ENDPOINTS
-set -euo pipefail
-cd "$(dirname "$0")/.."
+# shellcheck shell=bash
+# Times the console's tab "Keys" on a running cluster with keys under bulk/. The benchmark `million` runs it too.
+# usage: scripts/bench/run.sh console ENDPOINTS
 
-exec {output}< <(exec "${QUORATE_BIN:-target/release/quorate}" console --endpoints "$1")
+[ $# -eq 1 ] || usage_error
+need_quorate
+exec {output}< <(exec "$QUORATE_BIN" console --endpoints "$1")
 console=$!
-trap 'kill $console' EXIT
+CHILDREN+=("$console")
 read -r url <&"$output"
 keys=${url/\/\?//api/keys?}
 

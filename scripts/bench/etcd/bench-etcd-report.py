@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Prints the medians and ratios of the runs of scripts/bench-etcd.sh.
+"""Prints the medians and ratios of the runs of scripts/bench/run.sh etcd.
 
-  scripts/bench-etcd-report.py RESULTS table|json ETCD_VERSION
+  scripts/bench/etcd/bench-etcd-report.py RESULTS table|json ETCD_VERSION
 
 Each line of RESULTS has a side, a workload and the JSON of one run, separated by tabs.
 """

@@ -118,11 +118,10 @@ def with_rust_client(cluster: Cluster, fault: str, victim: int, others: list[int
     return Outcome(pause, healthy.get("p50_ms"), later.get("p50_ms"), holder.poll() is None)
 
 
-def cell(program: Path, side: str, victim_kind: str, fault: str) -> str:
+def cell(program: Path, side: str, victim_kind: str, fault: str, work: Path) -> str:
     if side == "etcd" and (victim_kind == "local" or fault.startswith("disk") and not shutil.which("strace")):
         return "" if victim_kind == "local" else "needs strace"
-    Path("target").mkdir(exist_ok=True)
-    with tempfile.TemporaryDirectory(prefix="failover-", dir="target") as folder:
+    with tempfile.TemporaryDirectory(prefix="failover-", dir=work) as folder:
         flags = ["--local-reads"] if victim_kind == "local" else []
         cluster = Cluster(program, side == "etcd", Path(folder).resolve(), fault in NETWORK_FAULTS, flags)
         with cluster.running():
@@ -138,6 +137,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--quorate", type=Path, required=True, help="the program")
     parser.add_argument("--etcd", type=Path, required=True, help="the program")
+    parser.add_argument("--dir", type=Path, default="target", help="the directory for the data of the members")
     parser.add_argument("--members", nargs="+", choices=VICTIMS, default=list(VICTIMS))
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS))
     options = parser.parse_args()
@@ -145,7 +145,7 @@ def main() -> None:
     print("| member | fault | etcd | Quorate | Quorate, Rust client |\n|---|---|---|---|---|")
     for victim in options.members:
         for fault in options.faults:
-            cells = [cell(program, side, victim, fault) for side, program in sides.items()]
+            cells = [cell(program, side, victim, fault, options.dir) for side, program in sides.items()]
             print("| " + " | ".join([VICTIMS[victim], FAULTS[fault], *cells]) + " |", flush=True)
 
 

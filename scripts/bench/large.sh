@@ -1,29 +1,15 @@
-#!/usr/bin/env bash
-# Measures a list and a delete of a large directory on three members of etcd and of Quorate, through the etcd API.
+# shellcheck shell=bash
+# Lists and deletes a large directory on Quorate and etcd, through the etcd API. Needs root.
 # Then checks that a member in a cgroup of 512 MiB refuses a request beyond a limit, and serves those within it.
-# Usage: `make large`, or scripts/large.sh [KEYS…]. ETCD_BIN is as for scripts/bench-etcd.sh.
-set -euo pipefail
-cd "$(dirname "${BASH_SOURCE[0]}")/.."
+# usage: [LARGE_BIN=CLIENT] scripts/bench/run.sh large [KEYS…]
 
-BIN=${QUORATE_BIN:-target/release/quorate}
-LARGE=${LARGE_BIN:-target/release/examples/large}
-BASE_PORT=${BASE_PORT:-}
-CGROUP=
-CONFINED=
+LARGE_BIN=${LARGE_BIN:-$RELEASE_DIR/examples/large}
 CGROUP_BYTES=$((512 << 20))
 [ $# -gt 0 ] || set -- 100000 1000000
 
-fail() {
-    echo "error: $*" >&2
-    exit 1
-}
-
-for program in "$BIN" "$LARGE"; do
-    [ -x "$program" ] || fail "$program does not exist: run \`make large\`"
-done
-
-# shellcheck source=scripts/bench-clusters.sh
-. scripts/bench-clusters.sh
+need_quorate
+need LARGE_BIN large
+need_etcd
 
 row() { printf '%-16s %9s  %-7s %8s %9s %11s %9s %10s\n' "$@"; }
 
@@ -38,12 +24,12 @@ memory() {
 measure() {
     local store=$1 keys=$2 step pid before measured took pause terms
     shift 2
-    "$LARGE" "${ENDPOINTS%%,*}" "$keys" load
+    "$LARGE_BIN" "${ENDPOINTS%%,*}" "$keys" load
     for step in "$@"; do
         # Resets the peak of the resident memory.
         for pid in ${PIDS//,/ }; do echo 5 >"/proc/$pid/clear_refs"; done
         before=$(memory VmRSS)
-        measured=$("$LARGE" "${ENDPOINTS%%,*}" "$keys" "$step") || fail "$step failed on $store"
+        measured=$("$LARGE_BIN" "${ENDPOINTS%%,*}" "$keys" "$step") || fail "$step failed on $store"
         read -r took pause terms <<<"$measured"
         row "$store" "$keys" "$step" "$took" "$pause" "$before" "$(memory VmHWM)" "$terms"
     done
@@ -56,35 +42,28 @@ create_cgroup() {
     if [ ! -d "$own" ]; then own=/sys/fs/cgroup$(sed -n 's/^0:://p' /proc/self/cgroup) limit=memory.max; fi
     mkdir "$own/quorate-large-$$" || return 1
     CGROUP=$own/quorate-large-$$
+    trap 'cleanup; rmdir "$CGROUP"' EXIT
     echo "$CGROUP_BYTES" >"$CGROUP/$limit"
 }
 
 # Starts one member in the cgroup, and sets ENDPOINTS and PIDS.
 start_confined() {
-    local base
-    base=${BASE_PORT:-$(free_base)}
-    ENDPOINTS=127.0.0.1:$((base + 1))
+    choose_ports
+    ENDPOINTS=$(client_address 1)
     (
         echo "$BASHPID" >"$CGROUP/cgroup.procs"
-        exec "$BIN" serve --id 1 --data-dir "$RUN/confined" --member "1=127.0.0.1:$((base + 101)),$ENDPOINTS"
-    ) >"$RUN/confined.log" 2>&1 &
-    CONFINED=$! PIDS=$!
-    "$BIN" --endpoints "$ENDPOINTS" --timeout "${READY_SECONDS}s" put ready yes >/dev/null
+        exec "$QUORATE_BIN" serve --id 1 --data-dir "$WORK/confined" --member "1=$(peer_address 1),$ENDPOINTS"
+    ) >"$WORK/confined.log" 2>&1 &
+    CHILDREN+=($!) PIDS=$!
+    "$QUORATE_BIN" --endpoints "$ENDPOINTS" --timeout "${READY_SECONDS}s" put ready yes >/dev/null
 }
 
-stop_confined() {
-    if [ -n "$CONFINED" ] && kill "$CONFINED"; then wait "$CONFINED" || true; fi
-    [ -z "$CGROUP" ] || rmdir "$CGROUP"
-}
-
-trap 'stop_confined; cleanup' EXIT
-find_etcd
 row store keys request ms "pause ms" "before MiB" "peak MiB" "new terms"
 for keys in "$@"; do
     for store in etcd quorate; do
         "start_$store"
         measure "$store" "$keys" list delete
-        "stop_$store"
+        stop_cluster
     done
 done
 

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""Draws the results of `scripts/bench-etcd.sh -o json` as an SVG.
+"""Draws the results of `scripts/bench/run.sh etcd -o json` as an SVG.
 
-  scripts/bench-etcd.sh --clients "1 4 16 64 256 1000" --workloads "put get" -o json > both.json
-  scripts/curves.py both.json > docs/beside-etcd.svg
+  scripts/bench/run.sh etcd --clients "1 4 16 64 256 1000" --workloads "put get" -o json > both.json
+  scripts/bench/etcd/curves.py both.json > docs/beside-etcd.svg
 
 Each workload gets a row of three charts: throughput, latency and CPU time by number of clients.
 Needs only Python's standard library.

@@ -36,7 +36,7 @@ import argparse, http.client, json, os, re, shutil, signal, socket, statistics, 
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parent.parent.parent
 BIN = Path(os.environ.get("QUORATE_BIN", ROOT / "target/release/quorate"))
 BASELINE = ROOT / "docs/bench-baseline.json"
 TOLERANCE = 1.5

@@ -1,0 +1,59 @@
+# shellcheck shell=bash
+# Finds and runs the programs that the benchmarks need.
+
+RELEASE_DIR=${CARGO_TARGET_DIR:-target}/release
+export QUORATE_BIN=${QUORATE_BIN:-$RELEASE_DIR/quorate}
+ETCD_RELEASE=3.7.4
+PYTHON_PID=
+
+# need VARIABLE TARGET: fails unless the variable names a program. `make TARGET` builds that program.
+need() { [ -x "${!1}" ] || fail "${!1} does not exist: run \`make $2\`, or set $1"; }
+need_quorate() { need QUORATE_BIN build; }
+
+# Sets ETCD_BIN and ETCD_VERSION.
+need_etcd() {
+    if [ -z "${ETCD_BIN:-}" ]; then
+        ETCD_BIN=target/bench/etcd-$ETCD_RELEASE/etcd
+        [ -x "$ETCD_BIN" ] || build_etcd "$(dirname "$ETCD_BIN")"
+    fi
+    ETCD_VERSION=$("$ETCD_BIN" --version | sed -n 's/^etcd Version: //p') || fail "cannot run $ETCD_BIN: check ETCD_BIN"
+    echo "comparing with etcd $ETCD_VERSION ($ETCD_BIN)" >&2
+}
+
+# Builds etcd in a directory. `go install` refuses etcd's module because of its replace directives.
+build_etcd() (
+    command -v go >/dev/null || fail "go is missing: install Go, or set ETCD_BIN"
+    echo "building etcd $ETCD_RELEASE in $1; this takes a few minutes" >&2
+    mkdir -p "$1"
+    cd "$1" || exit
+    echo "module etcd" >go.mod
+    cat >main.go <<'GO'
+package main
+
+import (
+	"os"
+
+	"go.etcd.io/etcd/server/v3/etcdmain"
+)
+
+func main() { etcdmain.Main(os.Args) }
+GO
+    go get "go.etcd.io/etcd/server/v3/etcdmain@v$ETCD_RELEASE"
+    CGO_ENABLED=0 go build -trimpath -buildvcs=false -o etcd
+)
+
+# run_python PYTHON ARG…: runs a Python program that starts its own clusters. Only SIGINT makes Python clean up, so the
+# program gets its own process group, and stop_python sends it SIGINT whichever signal ends the runner.
+run_python() {
+    python3 -c 'import os, signal, sys
+os.setpgrp()
+signal.signal(signal.SIGINT, signal.SIG_DFL)
+os.execvp(sys.argv[1], sys.argv[1:])' "$1" -B "${@:2}" &
+    PYTHON_PID=$!
+    wait "$PYTHON_PID"
+    PYTHON_PID=
+}
+
+stop_python() {
+    if [ -n "$PYTHON_PID" ] && kill -INT -- "-$PYTHON_PID" 2>/dev/null; then wait "$PYTHON_PID" || true; fi
+}
