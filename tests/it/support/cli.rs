@@ -1,8 +1,11 @@
 //! Runs the CLI and captures its output, exit code and duration. Kills it if it hangs.
 
 use std::{
+    fmt::Debug,
     path::PathBuf,
     process::{Command, Stdio},
+    sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel},
+    thread::{self, JoinHandle},
     time::{Duration, Instant},
 };
 
@@ -73,9 +76,8 @@ pub fn run(arguments: &[&str]) -> Done {
 pub fn finish(mut command: Command) -> Done {
     let start = Instant::now();
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program starts");
-    let watchdog = Watchdog::over(child.id());
+    let _watchdog = Watchdog::over(child.id()).named(&command);
     let output = child.wait_with_output().expect("the program's output");
-    assert!(!watchdog.fired(), "{command:?} hung for {HANG_TIMEOUT:?}");
     Done {
         code: output.status.code(),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
@@ -84,28 +86,43 @@ pub fn finish(mut command: Command) -> Done {
     }
 }
 
-/// Kills a process that hangs.
+/// Kills a process that hangs. If it has done so, dropping the watchdog fails the test.
+#[must_use = "a watchdog stops when it is dropped"]
 pub struct Watchdog {
-    finished: std::sync::mpsc::SyncSender<()>,
-    thread: std::thread::JoinHandle<bool>,
+    process: String,
+    finished: SyncSender<()>,
+    /// Returns whether it has killed the process.
+    thread: Option<JoinHandle<bool>>,
 }
 
 impl Watchdog {
     pub fn over(pid: u32) -> Watchdog {
-        let (finished, waits) = std::sync::mpsc::sync_channel(1);
-        let thread = std::thread::spawn(move || {
-            let late = waits.recv_timeout(HANG_TIMEOUT) == Err(std::sync::mpsc::RecvTimeoutError::Timeout);
+        let (finished, waits) = sync_channel(1);
+        let thread = thread::spawn(move || {
+            let late = waits.recv_timeout(HANG_TIMEOUT) == Err(RecvTimeoutError::Timeout);
             if late {
                 super::cluster::signal(pid, rustix::process::Signal::KILL);
             }
             late
         });
-        Watchdog { finished, thread }
+        Watchdog { process: format!("process {pid}"), finished, thread: Some(thread) }
     }
 
-    pub fn fired(self) -> bool {
+    /// Sets the name that the process has in the failure message.
+    pub fn named(mut self, process: impl Debug) -> Watchdog {
+        self.process = format!("{process:?}");
+        self
+    }
+}
+
+impl Drop for Watchdog {
+    fn drop(&mut self) {
         // The send fails if the watchdog has already fired.
         let _ = self.finished.send(());
-        self.thread.join().expect("the watchdog does not panic")
+        if self.thread.take().is_some_and(|thread| thread.join().unwrap_or(true)) {
+            eprintln!("{} hung for {HANG_TIMEOUT:?}", self.process);
+            // A second panic would abort all tests in this process.
+            assert!(thread::panicking(), "the watchdog has killed a process");
+        }
     }
 }

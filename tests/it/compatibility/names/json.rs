@@ -123,9 +123,9 @@ pub fn names(program: &Path, cluster: &Cluster) -> Names {
     let mut running = Vec::new();
     for arguments in STREAMS {
         let mut process = Running(command(arguments).stdout(Stdio::piped()).spawn().unwrap());
-        let (watchdog, mut line) = (cli::Watchdog::over(process.0.id()), String::new());
+        let (watchdog, mut line) = (cli::Watchdog::over(process.0.id()).named(arguments), String::new());
         BufReader::new(process.0.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
-        assert!(!watchdog.fired(), "{arguments:?} printed nothing");
+        drop(watchdog);
         names.extend(fields(arguments, &line));
         running.push(process);
     }

@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::support::{
     SOON,
-    cli::{command, finish},
+    cli::{Watchdog, command, finish},
     cluster::{Cluster, signal},
     eventually,
     load::connect,
@@ -29,6 +29,14 @@ pub(super) fn quorate(cluster: &Cluster, arguments: &[&str]) -> Command {
 
 /// A running command. Dropping it kills the process.
 pub(super) struct Started(pub Child);
+
+impl Started {
+    /// Waits for the process to exit, and returns its exit code. Panics if it hangs.
+    pub fn exit_code(&mut self) -> Option<i32> {
+        let _watchdog = Watchdog::over(self.0.id());
+        self.0.wait().expect("an exit status").code()
+    }
+}
 
 impl Drop for Started {
     fn drop(&mut self) {
@@ -126,7 +134,7 @@ async fn waiters_are_listed_and_served_in_order_or_time_out() {
     assert!(table.contains("holds") && table.contains("waits"), "{table}");
 
     signal(holder.0.id(), Signal::TERM);
-    assert_eq!(holder.0.wait().expect("an exit status").code(), Some(0));
+    assert_eq!(holder.exit_code(), Some(0));
     let (second, _out) = line(&mut waiter);
     let (key, token) = second.split_once('\t').expect("two fields");
     assert!(key.ends_with('s') && token.parse::<u64>().ok() > held["fencing_token"].as_u64(), "{second}");
@@ -143,7 +151,7 @@ async fn an_interrupted_wait_is_not_reported_as_a_timeout() {
     assert!(notes.any(|note| note.contains("1 ahead")));
     signal(waiter.0.id(), Signal::TERM);
     assert!(notes.any(|note| note.contains("interrupted by SIGTERM")));
-    assert_eq!(waiter.0.wait().expect("an exit status").code(), Some(1));
+    assert_eq!(waiter.exit_code(), Some(1));
 }
 
 #[tokio::test]
@@ -158,7 +166,7 @@ async fn a_signal_terminates_the_command_and_all_its_descendants() {
     let mut holder = start(quorate(&cluster, &["lock", "sig", "--", "sh", "-c", &script]));
     let grandchild: u32 = written_line(&output).await.trim().parse().expect("a process id");
     signal(holder.0.id(), Signal::INT);
-    assert_eq!(holder.0.wait().expect("an exit status").code(), Some(5));
+    assert_eq!(holder.exit_code(), Some(5));
     assert!(fs::read_to_string(&output).expect("text").ends_with("asked\n"));
     eventually("no process is left", SOON, async || match is_running(grandchild) {
         false => Ok(()),
@@ -187,7 +195,7 @@ async fn every_catchable_signal_terminates_the_command() {
         let name = format!("signal-{}", sent.as_raw());
         let (mut holder, descendant) = lock_with_descendant(&cluster, &[&name], dir.path()).await;
         signal(holder.0.id(), sent);
-        assert_eq!(holder.0.wait().expect("an exit status").code(), Some(143), "{name}");
+        assert_eq!(holder.exit_code(), Some(143), "{name}");
         assert!(!is_running(descendant), "{name}");
         cluster.cli(&["lock", "inspect", &name]).expect(1);
     }
@@ -213,7 +221,7 @@ async fn descendants_in_other_groups_do_not_outlive_a_holder_that_is_killed_or_s
     for sent in [Signal::KILL, Signal::STOP] {
         let name = format!("signal-{}", sent.as_raw());
         let output = dir.path().join(&name);
-        let run = format!("timeout 60 sh -c 'echo $$ > {}; sleep 60'; true", output.display());
+        let run = format!("timeout 600 sh -c 'echo $$ > {}; sleep 600'; true", output.display());
         let holder = start(quorate(&cluster, &["lock", "--ttl", "2s", &name, "--", "sh", "-c", &run]));
         let descendant = written_line(&output).await.trim().parse().expect("a process id");
         signal(holder.0.id(), sent);
@@ -251,7 +259,7 @@ async fn descendants_in_other_groups_do_not_outlive_the_lock() {
         let mut holder = start(quorate(&cluster, &["lock", name, "--", "bash", "-c", &run]));
         let descendant: u32 = written_line(&output).await.trim().parse().expect("a process id");
         signal(holder.0.id(), Signal::TERM);
-        holder.0.wait().expect("an exit status");
+        holder.exit_code();
         assert!(!is_running(descendant), "{name}");
         cluster.cli(&["lock", "inspect", name]).expect(1);
     }
@@ -264,7 +272,7 @@ async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
     let dir = tempfile::tempdir().expect("a directory");
     let program = dir.path().join("é".repeat(8));
     std::os::unix::fs::symlink("/bin/sh", &program).expect("a link");
-    let script = r#"set -m; "$0" -c 'echo $$ > "$0.pid"; sleep 60; true' >/dev/null 2>&1 &
+    let script = r#"set -m; "$0" -c 'echo $$ > "$0.pid"; sleep 600; true' >/dev/null 2>&1 &
         until [ -s "$0.pid" ]; do sleep 0.05; done; cat "$0.pid""#;
     let done = cluster.cli(&[
         "lock",
@@ -316,7 +324,7 @@ async fn a_command_with_a_long_lease_may_clean_up_after_a_signal() {
     let mut holder = start(quorate(&cluster, &arguments));
     written_line(&output).await;
     signal(holder.0.id(), Signal::INT);
-    assert_eq!(holder.0.wait().expect("an exit status").code(), Some(5), "no time was left to clean up");
+    assert_eq!(holder.exit_code(), Some(5), "no time was left to clean up");
 }
 
 /// Whether a process exists and is not a zombie.
@@ -375,7 +383,7 @@ async fn elected_leaders_are_printed_by_observe() {
     let client = connect(&cluster);
     assert!(client.try_lock(LockOptions::new("boss")).await.expect("an answer").is_none());
     signal(leader.0.id(), Signal::TERM);
-    leader.0.wait().expect("an exit status");
+    leader.exit_code();
     let mut next = || {
         let mut text = String::new();
         lines.read_line(&mut text).expect("a line");
@@ -389,5 +397,5 @@ async fn elected_leaders_are_printed_by_observe() {
     );
     assert_eq!(changes[2].1.to_string(), held.split_once('\t').expect("two fields").1);
     signal(observer.0.id(), Signal::TERM);
-    assert_eq!(observer.0.wait().expect("an exit status").code(), Some(0));
+    assert_eq!(observer.exit_code(), Some(0));
 }

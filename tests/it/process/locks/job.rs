@@ -56,7 +56,7 @@ impl Holder {
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        self.process.0.wait().expect("an exit status").code()
+        self.process.exit_code()
     }
 }
 
@@ -120,7 +120,7 @@ async fn a_background_job_of_su_is_no_daemon() {
         (su, "env --default-signal", true),
         ("setsid -w sh", "", true),
     ] {
-        let script = format!("{shell} -c '{prefix} sleep 60 >/dev/null 2>&1 & {starts}; echo $!'");
+        let script = format!("{shell} -c '{prefix} sleep 600 >/dev/null 2>&1 & {starts}; echo $!'");
         let done = jobs
             .run(&["lock", "job", "--grace", "100ms"], &format!("env --default-signal {script}"))
             .expect(0);
@@ -191,7 +191,7 @@ async fn a_job_that_cannot_be_ended_is_named_and_keeps_its_lock() {
         return;
     }
     let jobs = Jobs::new().await;
-    let script = r#"echo $$ > "$0"; exec setpriv --reuid 65534 sleep 60"#;
+    let script = r#"echo $$ > "$0"; exec setpriv --reuid 65534 sleep 600"#;
     let mut command = cli::isolated(Command::new("setpriv"));
     command.args(without_kill).arg(cli::binary()).args(["--endpoints", jobs.cluster.client_addr(1)]);
     command.args(jobs.arguments(&["lock", "job", "--kill-after", "100ms"], script));

@@ -20,7 +20,7 @@ use crate::support::{
 };
 
 /// A leftover in a process group of its own, which ignores SIGTERM and writes its pid to the file.
-const STUBBORN: &str = r#"set -m; (trap '' TERM; echo $BASHPID > "$0"; exec sleep 60) >/dev/null 2>&1 &
+const STUBBORN: &str = r#"set -m; (trap '' TERM; echo $BASHPID > "$0"; exec sleep 600) >/dev/null 2>&1 &
     until [ -s "$0" ]; do sleep 0.01; done"#;
 
 /// A member, and a file that scripts know as `$0`.
@@ -89,7 +89,7 @@ async fn a_writer_that_keeps_working_outlasts_the_grace_period() {
 #[tokio::test]
 async fn a_writer_finishes_after_the_leftover_that_kept_its_input_open_is_ended() {
     let jobs = Jobs::new().await;
-    let done = jobs.run(&["lock", "job", "--grace", "1s"], r#"exec > >(tac > "$0"); sleep 60 & seq 2"#);
+    let done = jobs.run(&["lock", "job", "--grace", "1s"], r#"exec > >(tac > "$0"); sleep 600 & seq 2"#);
     assert_eq!(jobs.written(), "2\n1\n", "{done:?}");
     assert!(done.stderr.contains("SIGTERM") && done.stderr.contains("sleep (pid"), "{done:?}");
 }
@@ -97,7 +97,7 @@ async fn a_writer_finishes_after_the_leftover_that_kept_its_input_open_is_ended(
 #[tokio::test]
 async fn a_writer_that_is_stuck_or_never_finishes_is_ended_with_a_warning() {
     let jobs = Jobs::new().await;
-    for writer in ["sleep 60", "while :; do sleep 0.01; done"] {
+    for writer in ["sleep 600", "while :; do sleep 0.01; done"] {
         let done = jobs.run(&["lock", "job", "--grace", "100ms"], &format!("exec > >({writer})")).expect(0);
         assert!(done.stderr.contains("output may be incomplete"), "{done:?}");
     }
@@ -123,7 +123,7 @@ async fn the_lock_is_held_during_the_wait_until_a_signal_ends_it() {
     jobs.cluster.cli(&["lock", "job", "--wait", "0s", "--", "true"]).expect(1);
     signal(holder.0.id(), Signal::TERM);
     assert_gone_before_next_holder(&jobs.cluster, "job", leftover);
-    assert_eq!(holder.0.wait().expect("an exit status").code(), Some(0));
+    assert_eq!(holder.exit_code(), Some(0));
     let mut said = String::new();
     notes.read_to_string(&mut said).expect("text");
     assert!(said.contains("interrupted by a signal"), "{said}");
@@ -153,5 +153,5 @@ async fn a_leftover_is_killed_before_a_lock_that_cannot_be_renewed_expires() {
     assert!(paused.elapsed() < Duration::from_secs(4), "it outlived the lock");
     jobs.cluster.resume(1);
     assert!(notes.lines().map_while(Result::ok).any(|note| note.contains("the lock is being lost")));
-    assert_eq!(holder.0.wait().expect("an exit status").code(), Some(3));
+    assert_eq!(holder.exit_code(), Some(3));
 }

@@ -78,7 +78,7 @@ async fn hosts_that_start_together_and_do_not_wait_all_succeed() {
     let arguments = jobs.arguments(&[&ONCE[..], &["--wait", "0s"]].concat(), r#"echo ran >> "$0""#);
     let hosts =
         [(); 5].map(|()| Started(quorate(&jobs.cluster, &arguments).spawn().expect("the program starts")));
-    assert_eq!(hosts.map(|mut host| host.0.wait().expect("an exit status").code()), [Some(0); 5]);
+    assert_eq!(hosts.map(|mut host| host.exit_code()), [Some(0); 5]);
     assert_eq!(jobs.written(), "ran\n");
 }
 
@@ -122,7 +122,7 @@ async fn three_hosts_run_a_job_once_in_each_of_twenty_periods_while_members_and_
         for host in 0..3 {
             sleep(Duration::from_secs((first + period) * PERIOD + host).saturating_sub(now())).await;
             // In every fifth period, the first runner dies before it has done anything.
-            let dies = if period % 5 == 2 && host == 0 { "kill -KILL $PPID; sleep 60;" } else { "" };
+            let dies = if period % 5 == 2 && host == 0 { "kill -KILL $PPID; sleep 600;" } else { "" };
             let script = format!("{dies} echo {period} >> runs");
             let arguments = ["lock", "job", "--once-per", "4s", "--ttl", "3s", "--", "sh", "-c", &script];
             let started = quorate(&cluster, &arguments).current_dir(dir.path()).stderr(Stdio::null()).spawn();

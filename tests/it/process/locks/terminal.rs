@@ -20,18 +20,18 @@ struct Terminal {
 }
 
 impl Terminal {
-    /// Runs a bash script, in which `lock` stands for `quorate lock job`.
+    /// Runs a bash script, in which `lock` stands for `quorate lock job`. `$PROGRAM` is the binary, and `$FILE`
+    /// is the file of `jobs`.
     fn run(jobs: &Jobs, script: &str) -> Terminal {
-        let lock =
-            format!("{} --endpoints {} lock job", cli::binary().display(), jobs.cluster.client_addr(1));
         let mut command = cli::isolated(Command::new("script"));
-        command
-            .args(["-qec", &format!("lock() {{ {lock} \"$@\"; }}; {script}"), "/dev/null"])
-            .env("SHELL", "/bin/bash");
-        let script = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
-        let mut script = Started(script.expect("`script` is installed"));
-        let screen = BufReader::new(script.0.stdout.take().expect("piped")).lines();
-        Terminal { screen, _watchdog: Watchdog::over(script.0.id()), script }
+        command.args(["-qec", r#"exec bash -c "$SCRIPT""#, "/dev/null"]).env("SHELL", "/bin/sh");
+        command.env("SCRIPT", format!(r#"lock() {{ "$PROGRAM" lock job "$@"; }}; {script}"#));
+        command.env("PROGRAM", cli::binary()).env("FILE", &jobs.file);
+        command.env("QUORATE_ENDPOINTS", jobs.cluster.client_addr(1));
+        let process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut process = Started(process.expect("`script` is installed"));
+        let screen = BufReader::new(process.0.stdout.take().expect("piped")).lines();
+        Terminal { screen, _watchdog: Watchdog::over(process.0.id()).named(script), script: process }
     }
 
     fn press(&mut self, keys: &str) {
@@ -67,13 +67,9 @@ async fn a_command_reads_from_the_terminal_and_gives_it_back() {
 #[tokio::test]
 async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
     let jobs = Jobs::new().await;
-    let (program, member, file) = (cli::binary(), jobs.cluster.client_addr(1), jobs.file.display());
-    let job = format!("read typed </dev/tty; echo $typed; until [ -e {file} ]; do sleep 0.05; done");
-    let pager = format!("read line; echo got $line; read key </dev/tty; echo then $key; touch {file}");
-    let line = format!(
-        "set -m; {} --endpoints {member} lock job -- sh -c '{job}' | sh -c '{pager}'",
-        program.display()
-    );
+    let job = r#"read typed </dev/tty; echo $typed; until [ -e "$FILE" ]; do sleep 0.05; done"#;
+    let pager = r#"read line; echo got $line; read key </dev/tty; echo then $key; touch "$FILE""#;
+    let line = format!(r#"set -m; "$PROGRAM" lock job -- sh -c '{job}' | sh -c '{pager}'"#);
     let mut terminal = Terminal::run(&jobs, &line);
     for (typed, shown) in [("one\n", "got one"), ("two\n", "then two")] {
         terminal.press(typed);
@@ -84,7 +80,7 @@ async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
 #[tokio::test]
 async fn a_step_that_cannot_have_the_terminal_is_named() {
     let jobs = Jobs::new().await;
-    let mut terminal = Terminal::run(&jobs, "lock -- sh -c 'timeout 60 head -1 /dev/tty & wait'");
+    let mut terminal = Terminal::run(&jobs, "lock -- sh -c 'timeout 600 head -1 /dev/tty & wait'");
     terminal.shows("is stopped, and the lock stays held");
     terminal.press(CTRL_C);
     terminal.rest();
@@ -93,12 +89,17 @@ async fn a_step_that_cannot_have_the_terminal_is_named() {
 #[tokio::test]
 async fn ctrl_c_releases_the_lock_and_ends_the_calling_script() {
     let jobs = Jobs::new().await;
-    for (job, redirection) in
-        [("exec sleep 60", ""), ("exec sleep 60", "</dev/null"), ("trap \"exit 130\" INT; sleep 60", "")]
-    {
-        let script =
-            format!("lock --ttl 1h -- sh -c 'sleep 0.3; echo started; {job}' {redirection}; echo went on");
+    std::fs::write(&jobs.file, "started\n").expect("a file");
+    // `tail` reports its own start. A program misses a Ctrl-C that comes earlier, and a shell runs its trap only
+    // after that program has ended. Reading a line proves that the command has the terminal.
+    for (job, redirection) in [
+        ("read line; exec tail", ""),
+        ("exec tail", "</dev/null"),
+        ("read line; trap \"exit 130\" INT; tail", ""),
+    ] {
+        let script = format!(r#"lock --ttl 1h -- sh -c '{job} -f "$FILE"' {redirection}; echo went on"#);
         let mut terminal = Terminal::run(&jobs, &script);
+        terminal.press("\n");
         terminal.shows("started");
         terminal.press(CTRL_C);
         let rest = terminal.rest();
@@ -120,10 +121,8 @@ async fn ctrl_c_ends_the_script_around_a_lock_without_a_command() {
 #[tokio::test]
 async fn sigint_from_a_script_is_not_taken_for_ctrl_c() {
     let jobs = Jobs::new().await;
-    let (program, member) = (cli::binary(), jobs.cluster.client_addr(1));
-    let lock = format!("{} --endpoints {member} lock job", program.display());
-    let script = format!("exec 3< <(exec {lock}); read held <&3; kill -INT $!; wait $!; echo code $?");
-    Terminal::run(&jobs, &script).shows("code 0");
+    let script = r#"exec 3< <(exec "$PROGRAM" lock job); read held <&3; kill -INT $!; wait $!; echo code $?"#;
+    Terminal::run(&jobs, script).shows("code 0");
 }
 
 #[tokio::test]
@@ -145,9 +144,8 @@ async fn the_steps_that_ctrl_c_misses_get_sigterm_without_a_grace_period() {
 #[tokio::test]
 async fn ctrl_z_in_a_pipeline_does_not_cost_the_lock() {
     let jobs = Jobs::new().await;
-    let (program, member, file) = (cli::binary(), jobs.cluster.client_addr(1), jobs.file.display());
-    let job = format!("echo started; until rm {file} 2>/dev/null; do sleep 0.05; done; echo finished");
-    let pipeline = format!("{} --endpoints {member} lock job -- sh -c '{job}' | cat", program.display());
+    let job = r#"echo started; until rm "$FILE" 2>/dev/null; do sleep 0.05; done; echo finished"#;
+    let pipeline = format!(r#""$PROGRAM" lock job -- sh -c '{job}' | cat"#);
     // In the second line, the shell suspends the script that has started the pipeline.
     for line in [format!("{pipeline} && read key"), format!("({pipeline}); read key; fg >/dev/null")] {
         let mut terminal = Terminal::run(&jobs, &format!("set -mo pipefail; {line}; echo code $?"));
