@@ -1,3 +1,4 @@
+import os
 import subprocess
 import sys
 from textwrap import dedent
@@ -6,6 +7,18 @@ import pytest
 
 import quorate
 from quorate.testing import Cluster
+
+
+def pytest_terminal_summary(terminalreporter):
+    """Appends `TEST NAME: needs WHAT` for each skip to the file that SKIP_LOG names, or else to standard error."""
+    for report in terminalreporter.stats.get("skipped", []):
+        what = report.longrepr[2].removeprefix("Skipped: ").removeprefix("needs ")
+        line = f"{report.nodeid}: needs {what}\n"
+        if path := os.environ.get("SKIP_LOG"):
+            with open(path, "a", encoding="utf-8") as log:
+                log.write(line)
+        else:
+            sys.__stderr__.write(line)
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     api::rest::{Curl, openapi},
-    support::repository::report,
+    support::{needs, repository::report},
 };
 
 /// Who may make the request of a row. Root always may.
@@ -335,6 +335,7 @@ async fn each_route_of_the_gateway_serves_only_those_who_may_call_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_route_of_the_http_api_serves_only_those_who_may_call_it() {
+    needs::require!(tool("curl"));
     let (matrix, ..) = Matrix::start().await;
     let rows = http_rows(&matrix.curl(&matrix.fixture.ann));
     for (route, operation) in openapi::operations() {

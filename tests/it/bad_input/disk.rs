@@ -8,7 +8,7 @@ use quorate_types::{Error, Level};
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
-    eventually,
+    eventually, needs,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -55,7 +55,8 @@ impl SmallDisk {
     /// Returns `None` if this process is not permitted to mount file systems.
     fn mount(size: &str) -> Option<SmallDisk> {
         let disk = SmallDisk(tempfile::tempdir().expect("a temporary directory"));
-        mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], disk.0.path()).then_some(disk)
+        let is_mounted = mount(&["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"], disk.0.path());
+        needs::that("the right to mount a tmpfs (root)", is_mounted).then_some(disk)
     }
 
     /// Returns the spec for a single member that runs on this disk with no free-space reserve.
@@ -78,7 +79,7 @@ impl SmallDisk {
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
-        let _ = Command::new("umount").arg("-l").arg(self.0.path()).status();
+        let _ = Command::new("umount").arg("-l").arg(self.0.path()).output();
     }
 }
 
@@ -96,10 +97,7 @@ fn damaged(cluster: &Cluster) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_loses_no_acknowledged_write() {
-    let Some(disk) = SmallDisk::mount("32m") else {
-        println!("skipped: mounting a small disk needs root");
-        return;
-    };
+    let Some(disk) = SmallDisk::mount("32m") else { return };
     let mut cluster = Cluster::start(disk.member_without_reserve()).await;
     let node = cluster.node(1);
     let value = "x".repeat(100_000);
@@ -133,10 +131,7 @@ async fn a_full_disk_loses_no_acknowledged_write() {
 /// supervisor could restart it. Only a member without a reserve gets that far.
 #[tokio::test]
 async fn a_member_that_fails_on_a_full_disk_exits() {
-    let Some(disk) = SmallDisk::mount("200m") else {
-        println!("skipped: mounting a small disk needs root");
-        return;
-    };
+    let Some(disk) = SmallDisk::mount("200m") else { return };
     let mut cluster = Cluster::start(disk.member_without_reserve()).await;
     let (node, value) = (cluster.node(1).within(SOON), "x".repeat(1_000_000));
     for number in 0..300 {
@@ -162,10 +157,7 @@ fn large_comparison() -> v1::Txn {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_survives_a_nearly_full_disk_and_compaction_frees_space() {
-    let Some(disk) = SmallDisk::mount("200m") else {
-        println!("skipped: mounting a small disk needs root");
-        return;
-    };
+    let Some(disk) = SmallDisk::mount("200m") else { return };
     let spec = Spec {
         members: 1,
         flags: ["--free-bytes-min", "64MiB"].map(str::to_owned).to_vec(),

@@ -8,6 +8,7 @@ use tempfile::NamedTempFile;
 use crate::support::{
     cli::{self, Done},
     cluster::{Cluster, Spec},
+    needs,
 };
 
 const ROOT: &[(&str, &str)] = &[("QUORATE_USER", "root"), ("QUORATE_PASSWORD", "root's secret")];
@@ -119,6 +120,7 @@ async fn a_holder_whose_password_is_replaced_learns_why_it_has_lost_its_lock() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_job_and_the_lock_of_a_deleted_user_end_at_once() {
+    needs::require!(tool("curl"));
     let cluster = start().await;
     let watched = "until curl -s $at/metrics | grep -q '^quorate_watches [1-9]'; do sleep 0.1; done";
     hold(&cluster, APP, "lock app/lock --ttl 1h", &format!("{watched}; root user delete app; sleep 600"))

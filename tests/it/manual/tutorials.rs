@@ -10,7 +10,7 @@ use quorate_commands::launcher::ports::free_base;
 use quorate_platform::Process;
 use rustix::process::Signal;
 
-use crate::support::{SOON, cli, eventually, repository::root};
+use crate::support::{SOON, cli, eventually, needs, repository::root};
 
 /// The base port of `quorate cluster start`, and the distances from it of the ports that the tutorials use.
 const BASE_PORT: u16 = 7400;
@@ -121,6 +121,7 @@ async fn a_local_cluster() {
 
 #[tokio::test]
 async fn locks_and_leader_election() {
+    needs::require!(tool("curl"));
     follow("locks-and-elections.md").await;
 }
 

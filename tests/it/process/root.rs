@@ -15,6 +15,7 @@ use tempfile::TempDir;
 use crate::support::{
     cli,
     cluster::{Cluster, Spec},
+    needs,
 };
 
 const USER: u32 = 10001;
@@ -32,7 +33,11 @@ impl Machine {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         fs::create_dir(&data).unwrap();
-        chown(&data, Some(owner), Some(USER)).ok()?;
+        let is_root = chown(&data, Some(owner), Some(USER)).is_ok()
+            && Command::new("/bin/sh").args(["-c", ":"]).uid(USER).gid(0).status().is_ok();
+        if !needs::that("the right to act as another user (root)", is_root) {
+            return None;
+        }
         fs::set_permissions(&data, Permissions::from_mode(mode)).unwrap();
         fs::set_permissions(dir.path(), Permissions::from_mode(0o755)).unwrap();
         // The user may not be able to reach the build directory.

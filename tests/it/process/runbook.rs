@@ -13,7 +13,7 @@ use std::{
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, Spec},
-    eventually, ports,
+    eventually, needs, ports,
 };
 
 const RUNBOOK: &str = include_str!("../../../docs/runbook.md");
@@ -177,10 +177,17 @@ impl Operator {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_runbook_command_works_as_written() {
+    needs::require!(tool("bash"));
     let sections = sections(RUNBOOK);
     assert!(sections.len() >= 9, "only {} sections have commands", sections.len());
     for (title, steps) in sections {
         println!("{title}");
+        let uses = |tool: &&str| {
+            steps.iter().any(|step| matches!(step, Step::Run { commands, .. } if commands.contains(tool)))
+        };
+        if !["jq", "openssl"].into_iter().filter(uses).all(needs::tool) {
+            continue;
+        }
         let mut operator = Operator::start().await;
         for step in steps {
             operator.take(step).await;

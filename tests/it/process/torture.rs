@@ -21,6 +21,7 @@ use tempfile::TempDir;
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, signal},
+    needs,
 };
 
 /// Runs `quorate torture`. Returns the finished command, its JSON output, and the run directory.
@@ -146,9 +147,7 @@ async fn the_workloads_for_etcd_hold_on_quorates_etcd_api() {
 #[test]
 fn an_isolated_member_of_etcd_serves_stale_serializable_reads() {
     let program = std::env::var("ETCD_BIN").unwrap_or("etcd".to_owned());
-    if std::process::Command::new(&program).arg("--version").output().is_err() {
-        return eprintln!("skipped: {program} is not installed");
-    }
+    needs::require!(tool(&program));
     let arguments = ["--nemesis", "partition", "--workload", "register", "--duration", "12s", "--seed", "4"];
     let (done, answer, _) =
         torture(&[&["--store", "etcd", "--program", &program, "--rate", "200"], &arguments[..]].concat());

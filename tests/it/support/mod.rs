@@ -6,6 +6,7 @@ pub mod cli;
 pub mod cluster;
 pub mod http;
 pub mod load;
+pub mod needs;
 pub mod node;
 pub mod ports;
 pub mod repository;

@@ -5,10 +5,14 @@ use std::fs;
 use serde_json::{Value, json};
 
 use super::{Curl, member, openapi};
-use crate::auth::fixture::{Fixture, password_of};
+use crate::{
+    auth::fixture::{Fixture, password_of},
+    support::needs,
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_route_serves_a_web_page() {
+    needs::require!(curl_with_http2());
     let (_cluster, curl) = member().await;
     for (route, _) in openapi::operations() {
         for header in ["Origin: http://page.example", "Origin: null", "Sec-Fetch-Site: same-site"] {
@@ -30,6 +34,7 @@ async fn no_route_serves_a_web_page() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_writes_and_refusals_are_audited_and_counted() {
+    needs::require!(tool("curl"));
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("audit.log");
     let mut fixture =

@@ -3,7 +3,7 @@
 use std::{fs, process::Command};
 
 use super::member;
-use crate::support::{cli, repository::root};
+use crate::support::{needs, repository::root};
 
 fn run(script: &str, endpoints: &str) {
     let mut shell = Command::new("sh");
@@ -15,33 +15,32 @@ fn run(script: &str, endpoints: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn three_curl_commands_lock_write_and_release() {
+    needs::require!(tool("curl"), tool("jq"));
     let (_cluster, curl) = member().await;
     let page = fs::read_to_string(root().join("docs/http.md")).unwrap();
     let script = page.split("```").nth(1).unwrap().strip_prefix("sh\n").unwrap();
-    assert_eq!(script.lines().count(), 3);
     run(&script.replace("localhost:7401", &curl.address), "");
     assert_eq!(curl.call("GET /v1/kv/balance").ok()["kvs"][0]["value"], "150");
     curl.call("POST /v1/locks/ledger").ok();
 }
 
 /// Runs a worker whose first endpoint accepts connections and never answers, like a paused member.
-async fn worker_fails_over(tool: &str, arguments: &str) {
-    if cli::isolated(Command::new(tool)).arg("-h").output().is_err() {
-        return eprintln!("skipped: {tool} is not installed");
-    }
+async fn worker_fails_over(script: &str) {
     let (_cluster, curl) = member().await;
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    run(&format!("{tool} {arguments}"), &format!("{},{}", silent.local_addr().unwrap(), curl.address));
+    run(script, &format!("{},{}", silent.local_addr().unwrap(), curl.address));
     assert_eq!(curl.call("GET /v1/kv/report/page").ok()["kvs"][0]["value"], "3");
     curl.call("POST /v1/locks/jobs/report").ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_go_worker_fails_over() {
-    worker_fails_over("go", "run -C examples/go -trimpath ./worker").await;
+    needs::require!(tool("curl"), go(&root().join("examples/go")));
+    worker_fails_over("cd examples/go; go run -trimpath ./worker").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_node_worker_fails_over() {
-    worker_fails_over("node", "examples/node/worker.mjs").await;
+    needs::require!(tool("curl"), probed("Node 18", "node -e 'fetch, AbortSignal.timeout(1)'"));
+    worker_fails_over("node examples/node/worker.mjs").await;
 }

@@ -4,10 +4,11 @@ use quorate::{Level, testing::Cluster};
 use serde_json::json;
 
 use super::{Curl, member};
-use crate::support::cli;
+use crate::support::{cli, needs};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_get_has_the_form_of_the_command_line_at_every_level() {
+    needs::require!(curl_with_http2());
     let (_cluster, curl) = member().await;
     curl.with(&["--http2-prior-knowledge"]).send("PUT /v1/kv//a/b%20c+%3F", json!({ "value": "é\n" })).ok();
     let printed = cli::run(&["get", "/a/b c+?", "-o", "json", "--endpoints", &curl.address]).expect(0).json();
@@ -31,6 +32,7 @@ async fn a_get_has_the_form_of_the_command_line_at_every_level() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bytes_and_large_numbers_stay_exact() {
+    needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;
     curl.send("PUT /v1/kv/%FF", json!({ "value_base64": "AP4=" })).ok();
     let pair = curl.call("GET /v1/kv/%ff").ok()["kvs"][0].take();
@@ -48,6 +50,7 @@ async fn bytes_and_large_numbers_stay_exact() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_condition_keeps_a_repeated_write_from_being_applied_twice() {
+    needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;
     let put = |body| curl.send("PUT /v1/kv/a", body);
     let created = put(json!({ "value": "1", "if_mod_revision": 0 })).ok();
@@ -61,6 +64,7 @@ async fn a_condition_keeps_a_repeated_write_from_being_applied_twice() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_input_is_named_and_changes_nothing() {
+    needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;
     let before = curl.with(&["-d", "\u{feff}{\"value\":\r\n\"1\"}\r\n"]).call("PUT /v1/kv/a").ok();
     for (request, body, cause) in [
@@ -98,6 +102,7 @@ async fn bad_input_is_named_and_changes_nothing() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_limits_of_the_member_apply() {
+    needs::require!(tool("curl"));
     let cluster = Cluster::start_with(1, |config| {
         let limits = &mut config.limits;
         (limits.key_bytes_max, limits.value_bytes_max, limits.request_bytes_max) = (100, 100, 10_000);

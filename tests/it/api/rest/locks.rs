@@ -13,7 +13,7 @@ use super::{Curl, member};
 use crate::support::{
     SOON, cli,
     cluster::{Cluster, HANG_MS, Spec},
-    eventually,
+    eventually, needs,
 };
 
 const ACQUIRE: &str = "POST /v1/locks/jobs/a";
@@ -49,6 +49,7 @@ fn assert_lost(curl: &Curl, held: &Value) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_holder_leads_the_election_and_excludes_other_kinds_of_client() {
+    needs::require!(tool("curl"));
     let (cluster, curl) = member().await;
     let command =
         || cli::run(&["lock", "jobs/a", "--endpoints", &curl.address, "--wait", "0s", "--", "echo", "ran"]);
@@ -66,6 +67,7 @@ async fn a_holder_leads_the_election_and_excludes_other_kinds_of_client() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shared_locks_and_semaphores_have_several_holders() {
+    needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;
     let shared = |shared| curl.send(ACQUIRE, json!({ "ttl_ms": LONG_MS, "shared": shared })).status;
     assert_eq!([true, true, false].map(shared), [200, 200, 423]);
@@ -77,6 +79,7 @@ async fn shared_locks_and_semaphores_have_several_holders() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_that_has_expired_or_was_deleted_or_released_is_lost() {
+    needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;
     let expired = curl.send(ACQUIRE, json!({ "ttl_ms": 2000 })).ok();
     queue_has(&curl, "jobs/a", 0).await;
@@ -95,6 +98,7 @@ async fn a_lock_that_has_expired_or_was_deleted_or_released_is_lost() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wait_can_outlast_the_time_to_live() {
+    needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;
     let (held, sent, waiter) = (hold(&curl), Instant::now(), curl.clone());
     let waiting =
@@ -111,6 +115,7 @@ async fn a_wait_can_outlast_the_time_to_live() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiter_that_hangs_up_leaves_the_queue() {
+    needs::require!(curl_with_http2());
     let (_cluster, curl) = member().await;
     hold(&curl);
     for version in ["--http1.1", "--http2-prior-knowledge"] {
@@ -126,6 +131,7 @@ async fn a_waiter_that_hangs_up_leaves_the_queue() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_id_finds_its_place_and_its_grant_on_another_member() {
+    needs::require!(tool("curl"));
     let cluster = Cluster::start(Spec::stable_leader()).await;
     let leader = cluster.leader().await;
     let follower = leader % 3 + 1;
@@ -151,6 +157,7 @@ async fn an_id_finds_its_place_and_its_grant_on_another_member() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_renewal_does_not_wait_for_a_write_that_the_leader_has_yet_to_apply() {
+    needs::require!(tool("curl"));
     // With these timeouts, a leader whose disk hangs stays in office for 8 s.
     let flags = ["--election-timeout-min", "3s", "--election-timeout-max", "4s"].map(str::to_owned).to_vec();
     let delays = tempfile::tempdir().unwrap();
@@ -177,6 +184,7 @@ async fn a_renewal_does_not_wait_for_a_write_that_the_leader_has_yet_to_apply() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_lags_does_not_renew_a_lock_that_was_deleted() {
+    needs::require!(tool("curl"));
     let delays = tempfile::tempdir().unwrap();
     let cluster = Cluster::start_with_sync_delays(Spec::stable_leader(), delays.path()).await;
     let leader = cluster.leader().await;

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{Answer, member};
+use crate::support::needs;
 
 const TEXT: &str = include_str!("../../../../src/api/rest/openapi.yaml");
 
@@ -83,6 +84,7 @@ fn fits(value: &Value, schema: &Value) -> bool {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_route_takes_exactly_the_arguments_in_the_file() {
+    needs::require!(tool("curl"));
     let (_cluster, curl) = member().await;
     assert_eq!(curl.call("GET /v1/openapi.yaml").ok(), TEXT);
     for (route, operation) in operations() {

@@ -17,6 +17,7 @@ use crate::support::{
     cluster::{Cluster, Spec, signal},
     eventually,
     load::connect,
+    needs,
 };
 
 /// A member whose backup does not fit in a pipe, and an empty working directory.
@@ -36,7 +37,9 @@ impl Shell {
     fn command(&self, script: &str) -> Command {
         let mut command = cli::isolated(Command::new("bash"));
         command.args(["-o", "pipefail", "-c", script]).current_dir(&self.dir);
-        command.env("SAVE", format!("{} backup save --timeout 30s", text(&cli::binary())));
+        let programs = cli::binary().parent().expect("a directory").to_owned();
+        command.env("PATH", format!("{}:{}", text(&programs), std::env::var("PATH").expect("a search path")));
+        command.env("SAVE", "quorate backup save --timeout 30s").env("SHELL", "/bin/sh");
         command.env("QUORATE_ENDPOINTS", self.cluster.client_addr(1));
         command
     }
@@ -60,6 +63,7 @@ impl Shell {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_streamed_to_what_is_not_a_plain_file() {
+    needs::require!(tool("bash"));
     let shell = Shell::start().await;
     // A private link, so that a faulty build cannot replace the machine's /dev/stdout.
     symlink("/proc/self/fd/1", shell.path("stdout")).expect("a link");
@@ -81,6 +85,7 @@ async fn a_backup_is_streamed_to_what_is_not_a_plain_file() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stream_that_cannot_carry_the_backup_is_an_error() {
+    needs::require!(tool("bash"), script());
     let shell = Shell::start().await;
     let closed = shell.run("$SAVE - | head -c 1").expect(3);
     assert!(closed.stderr.contains("cannot write -: Broken pipe"), "{closed:?}");
@@ -95,6 +100,7 @@ async fn a_stream_that_cannot_carry_the_backup_is_an_error() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn links_are_kept_and_directories_are_refused() {
+    needs::require!(tool("bash"));
     let shell = Shell::start().await;
     shell.run("mkdir dir && echo old >dir/old && ln -s old dir/link && ln -s dir/link chain").expect(0);
     shell.run("ln -s dir/new dangling && ln -s loop loop && ln -s dir to-dir").expect(0);
@@ -111,8 +117,9 @@ async fn links_are_kept_and_directories_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_and_keys_are_private_whatever_the_umask() {
+    needs::require!(tool("bash"));
     let shell = Shell::start().await;
-    let cert = format!("{} cert ca --dir", text(&cli::binary()));
+    let cert = "quorate cert ca --dir";
     for umask in ["000", "277"] {
         shell.run(&format!("umask {umask} && $SAVE {umask}/new/backup && {cert} {umask}/certs")).expect(0);
         let modes = ["", "new", "new/backup", "certs", "certs/ca-key.pem"];
@@ -127,6 +134,7 @@ async fn backups_and_keys_are_private_whatever_the_umask() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_backup_leaves_nothing_behind() {
+    needs::require!(tool("bash"));
     let shell = Shell::start().await;
     fs::write(shell.path("backup"), "old").expect("a file");
     shell.cluster.pause(1);

@@ -11,12 +11,15 @@ use tempfile::TempDir;
 use yaml_rust2::{Yaml, YamlLoader};
 
 use super::{Process, address, files::read, network, wait_for_probe};
-use crate::support::{SOON, cli, eventually};
+use crate::support::{SOON, cli, eventually, needs};
 
 /// A shell script that makes the file `hosts` in the directory `$0` the only source of names, then runs the
 /// remaining arguments.
 const WITH_HOSTS: &str =
     r#"for file in hosts nsswitch.conf; do mount --bind "$0/$file" "/etc/$file" || exit; done; exec "$@""#;
+
+/// Succeeds on a machine that allows the mounts of [`WITH_HOSTS`].
+const CAN_MOUNT: &str = "unshare --map-root-user --mount mount --bind /etc/hosts /etc/nsswitch.conf";
 
 const NAMESPACE: &str = "db";
 
@@ -174,6 +177,7 @@ impl Pods {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
+    needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
     let pods = Pods::from_manifest();
     assert_eq!(pods.ids(), [1, 2, 3]);
     pods.create_secret();
@@ -204,6 +208,7 @@ async fn pods_find_each_other_by_name_over_tls_and_follow_a_pod_that_moves() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guide_replaces_a_lost_volume_twice() {
+    needs::require!(probed("unshare, and bind mounts in a user namespace", CAN_MOUNT));
     let pods = Pods::from_manifest();
     pods.create_secret();
     pods.resolve(&[(1, 1), (2, 2), (3, 3)]);

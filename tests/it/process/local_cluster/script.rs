@@ -3,7 +3,10 @@
 use std::{fs, process::Command};
 
 use super::{Place, as_told, assert_fails, names_in};
-use crate::support::cli::{self, Done};
+use crate::support::{
+    cli::{self, Done},
+    needs,
+};
 
 fn script(place: &Place, arguments: &[&str]) -> Done {
     let mut script = cli::isolated(Command::new(concat!(env!("CARGO_MANIFEST_DIR"), "/scripts/cluster.sh")));
@@ -13,6 +16,7 @@ fn script(place: &Place, arguments: &[&str]) -> Done {
 
 #[test]
 fn the_script_runs_a_cluster_with_tls() {
+    needs::require!(tool("bash"));
     let place = Place::new();
     let (base_port, dir) = (place.base_port.to_string(), place.dir.display());
     let started = script(&place, &["start", "--tls", "--base-port", &base_port]).expect(0);
@@ -37,6 +41,7 @@ fn the_script_runs_a_cluster_with_tls() {
 
 #[test]
 fn the_script_reports_failures_in_its_own_name() {
+    needs::require!(tool("bash"));
     let place = Place::new();
     assert_fails(script(&place, &["status"]), 1, "error: there is no cluster in");
     assert_fails(script(&place, &["status"]), 1, "`scripts/cluster.sh start --dir");

@@ -19,6 +19,7 @@ use crate::support::{
     cluster::{Cluster, signal},
     eventually,
     load::connect,
+    needs,
 };
 
 pub(super) fn quorate(cluster: &Cluster, arguments: &[&str]) -> Command {
@@ -96,10 +97,7 @@ async fn lock_runs_a_command_with_key_and_token_and_returns_its_exit_code() {
 #[tokio::test]
 async fn lock_works_without_a_process_group_id_or_session_id() {
     let isolated = ["--map-root-user", "--pid", "--fork", "--mount-proc"];
-    if !Command::new("unshare").args(isolated).arg("true").status().is_ok_and(|status| status.success()) {
-        println!("skipped: this user cannot create a PID namespace");
-        return;
-    }
+    needs::require!(probed("unshare, and a PID namespace", &format!("unshare {} true", isolated.join(" "))));
     let cluster = Cluster::three().await;
     let mut lock = Command::new("unshare");
     lock.args(isolated).arg(crate::support::cli::binary());
@@ -247,6 +245,7 @@ async fn descendants_of_a_command_do_not_outlive_the_lock() {
 /// `timeout` and shells with job control move processes into their own process groups.
 #[tokio::test]
 async fn descendants_in_other_groups_do_not_outlive_the_lock() {
+    needs::require!(tool("bash"));
     let cluster = Cluster::three().await;
     let dir = tempfile::tempdir().expect("a directory");
     for (name, run) in [
@@ -268,6 +267,7 @@ async fn descendants_in_other_groups_do_not_outlive_the_lock() {
 /// The kernel truncates a process name to 15 bytes, even in the middle of a character.
 #[tokio::test]
 async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
+    needs::require!(tool("bash"));
     let cluster = Cluster::three().await;
     let dir = tempfile::tempdir().expect("a directory");
     let program = dir.path().join("é".repeat(8));
@@ -291,6 +291,7 @@ async fn a_descendant_whose_name_is_not_utf8_does_not_outlive_the_lock() {
 /// In `quorate lock … > >(gzip)`, the shell makes `gzip` a child of `quorate`, which must not kill it.
 #[tokio::test]
 async fn a_child_that_the_command_did_not_start_outlives_the_lock() {
+    needs::require!(tool("bash"));
     let cluster = Cluster::three().await;
     let dir = tempfile::tempdir().expect("a directory");
     let output = dir.path().join("output");

@@ -6,13 +6,13 @@ use std::{
     process::{ChildStderr, Command, Stdio},
 };
 
-use rustix::process::{Signal, geteuid};
+use rustix::process::Signal;
 
 use super::{
     command::{Started, assert_gone_before_next_holder, is_running, quorate, written_line},
     leftovers::Jobs,
 };
-use crate::support::{SOON, cli, cluster::signal, eventually};
+use crate::support::{SOON, cli, cluster::signal, eventually, needs};
 
 /// Like `su - USER -c`: a step in another session and with another environment, whose parent passes no signal on.
 const IN_OWN_SESSION: &str = r#"setsid -fw env -i sh -c 'echo $$ > "$0"; exec sleep 600' "$0"; true"#;
@@ -79,6 +79,7 @@ fn break_lock(jobs: &Jobs, by_lease: bool) {
 
 #[tokio::test]
 async fn a_step_in_another_session_does_not_outlive_the_lock() {
+    needs::require!(tool("bash"), setsid());
     let jobs = Jobs::new().await;
     for sent in [Signal::TERM, Signal::KILL, Signal::STOP] {
         let holder = Holder::start(&jobs, &["lock", "job", "--ttl", "3s"], IN_OWN_SESSION).await;
@@ -89,6 +90,7 @@ async fn a_step_in_another_session_does_not_outlive_the_lock() {
 
 #[tokio::test]
 async fn a_daemon_is_spared_only_after_a_normal_exit() {
+    needs::require!(tool("bash"), setsid());
     let jobs = Jobs::new().await;
     for (options, end, code, is_spared) in [
         (&[][..], "exit 1", 1, true),
@@ -106,10 +108,8 @@ async fn a_daemon_is_spared_only_after_a_normal_exit() {
 
 #[tokio::test]
 async fn a_background_job_of_su_is_no_daemon() {
-    if !geteuid().is_root() {
-        println!("skipped: this test needs root");
-        return;
-    }
+    needs::require!(tool("bash"), setsid());
+    needs::require!(su(), probed("GNU env 8.31", "env --default-signal true"));
     let (jobs, su) = (Jobs::new().await, "su -s /bin/sh nobody");
     let starts = "until grep -qx sleep /proc/$!/comm; do sleep 0.01; done";
     for (shell, prefix, is_spared) in [
@@ -130,6 +130,7 @@ async fn a_background_job_of_su_is_no_daemon() {
 
 #[tokio::test]
 async fn a_lock_that_is_broken_ends_the_command_long_before_the_next_renewal() {
+    needs::require!(tool("bash"), setsid());
     let jobs = Jobs::new().await;
     for (command, by_lease) in
         [(&["lock", "job"][..], true), (&["lock", "job"], false), (&["elect", "job", "me"], true)]
@@ -143,6 +144,7 @@ async fn a_lock_that_is_broken_ends_the_command_long_before_the_next_renewal() {
 
 #[tokio::test]
 async fn a_broken_lock_ends_the_command_of_a_holder_that_is_killed_or_stopped() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     for sent in [Signal::KILL, Signal::STOP] {
         let mut holder = Holder::start(&jobs, &PATIENT, IGNORES_SIGTERM).await;
@@ -155,6 +157,7 @@ async fn a_broken_lock_ends_the_command_of_a_holder_that_is_killed_or_stopped() 
 
 #[tokio::test]
 async fn the_supervisor_watches_the_lock_with_the_credentials_of_the_holder() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let mut add_root = quorate(&jobs.cluster, &["user", "add", "root", "--role", "root"]);
     add_root.env("QUORATE_NEW_PASSWORD", "open sesame");
@@ -184,12 +187,10 @@ async fn the_supervisor_watches_the_lock_with_the_credentials_of_the_holder() {
 
 #[tokio::test]
 async fn a_job_that_cannot_be_ended_is_named_and_keeps_its_lock() {
+    needs::require!(tool("bash"));
     let without_kill = ["--bounding-set=-kill", "--inh-caps=-kill"];
-    let can_drop = Command::new("setpriv").args(without_kill).arg("true").status();
-    if !geteuid().is_root() || !can_drop.is_ok_and(|status| status.success()) {
-        println!("skipped: this test needs root and setpriv");
-        return;
-    }
+    let probe = format!("setpriv {} setpriv --reuid 65534 true", without_kill.join(" "));
+    needs::require!(probed("root and setpriv", &probe));
     let jobs = Jobs::new().await;
     let script = r#"echo $$ > "$0"; exec setpriv --reuid 65534 sleep 600"#;
     let mut command = cli::isolated(Command::new("setpriv"));
@@ -213,6 +214,7 @@ async fn a_job_that_cannot_be_ended_is_named_and_keeps_its_lock() {
 
 #[tokio::test]
 async fn sigkill_comes_after_the_chosen_time_and_is_announced() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let mut holder =
         Holder::start(&jobs, &["lock", "job", "--grace", "1h", "--kill-after", "200ms"], IGNORES_SIGTERM)
@@ -225,6 +227,7 @@ async fn sigkill_comes_after_the_chosen_time_and_is_announced() {
 /// The shell exits at once, so the service is a leftover. Those of a command that exits by itself get only 3 s.
 #[tokio::test]
 async fn a_service_behind_a_shell_gets_all_of_its_time_to_shut_down() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let service =
         r#"(trap 'sleep 4; echo drained > "$0"; exit' TERM; echo $$ > "$0"; sleep 600 & wait); true"#;
@@ -235,6 +238,7 @@ async fn a_service_behind_a_shell_gets_all_of_its_time_to_shut_down() {
 
 #[tokio::test]
 async fn a_reload_reaches_the_service_and_ends_neither_a_leader_nor_a_standby() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let command = ["elect", "job", "me", "--forward-signal", "hup,SIGUSR1"];
     let service = r#"trap 'echo reloaded >> "$0"' HUP; echo $$ > "$0"; while :; do sleep 0.05; done"#;

@@ -16,7 +16,7 @@ use crate::support::{
     SOON,
     cli::Done,
     cluster::{Cluster, Spec, signal},
-    eventually,
+    eventually, needs,
 };
 
 /// A leftover in a process group of its own, which ignores SIGTERM and writes its pid to the file.
@@ -63,6 +63,7 @@ impl Jobs {
 /// Regression: the writer was killed as soon as the command exited.
 #[tokio::test]
 async fn an_output_writer_finishes_under_a_lock_and_under_a_leadership() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     for command in [&["lock", "job"][..], &["elect", "boss", "me"]] {
         let done = jobs.run(command, r#"exec > >(sleep 0.3; tac > "$0"); seq 3; exit 7"#).expect(7);
@@ -74,12 +75,14 @@ async fn an_output_writer_finishes_under_a_lock_and_under_a_leadership() {
 
 #[tokio::test]
 async fn a_job_without_leftovers_does_not_wait() {
+    needs::require!(tool("bash"));
     let done = Jobs::new().await.run(&["lock", "job", "--grace", "10m"], "true").expect(0);
     assert!(done.stderr.is_empty() && done.took < Duration::from_secs(10), "{done:?}");
 }
 
 #[tokio::test]
 async fn a_writer_that_keeps_working_outlasts_the_grace_period() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let script = r#"exec > >(while read -r line; do sleep 0.1; echo $line; done > "$0"); seq 30"#;
     let done = jobs.run(&["lock", "job", "--grace", "1s"], script).expect(0);
@@ -88,6 +91,7 @@ async fn a_writer_that_keeps_working_outlasts_the_grace_period() {
 
 #[tokio::test]
 async fn a_writer_finishes_after_the_leftover_that_kept_its_input_open_is_ended() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let done = jobs.run(&["lock", "job", "--grace", "1s"], r#"exec > >(tac > "$0"); sleep 600 & seq 2"#);
     assert_eq!(jobs.written(), "2\n1\n", "{done:?}");
@@ -96,6 +100,7 @@ async fn a_writer_finishes_after_the_leftover_that_kept_its_input_open_is_ended(
 
 #[tokio::test]
 async fn a_writer_that_is_stuck_or_never_finishes_is_ended_with_a_warning() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     for writer in ["sleep 600", "while :; do sleep 0.01; done"] {
         let done = jobs.run(&["lock", "job", "--grace", "100ms"], &format!("exec > >({writer})")).expect(0);
@@ -105,6 +110,7 @@ async fn a_writer_that_is_stuck_or_never_finishes_is_ended_with_a_warning() {
 
 #[tokio::test]
 async fn a_leftover_that_ignores_sigterm_is_killed_and_named() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let done = jobs.run(&["lock", "job", "--grace", "100ms"], STUBBORN).expect(0);
     let pid = jobs.written().trim().parse().expect("a process id");
@@ -118,6 +124,7 @@ async fn a_leftover_that_ignores_sigterm_is_killed_and_named() {
 
 #[tokio::test]
 async fn the_lock_is_held_during_the_wait_until_a_signal_ends_it() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let (mut holder, leftover, mut notes) = jobs.with_leftover("10s").await;
     jobs.cluster.cli(&["lock", "job", "--wait", "0s", "--", "true"]).expect(1);
@@ -131,6 +138,7 @@ async fn the_lock_is_held_during_the_wait_until_a_signal_ends_it() {
 
 #[tokio::test]
 async fn a_leftover_does_not_outlive_a_holder_that_is_killed_or_stopped_during_the_wait() {
+    needs::require!(tool("bash"));
     for sent in [Signal::KILL, Signal::STOP] {
         let jobs = Jobs::new().await;
         let (holder, leftover, _notes) = jobs.with_leftover("3s").await;
@@ -141,6 +149,7 @@ async fn a_leftover_does_not_outlive_a_holder_that_is_killed_or_stopped_during_t
 
 #[tokio::test]
 async fn a_leftover_is_killed_before_a_lock_that_cannot_be_renewed_expires() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let (mut holder, leftover, notes) = jobs.with_leftover("4s").await;
     jobs.cluster.pause(1);

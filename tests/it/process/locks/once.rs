@@ -18,6 +18,7 @@ use crate::support::{
     cli::finish,
     cluster::{Cluster, signal},
     load::connect,
+    needs,
 };
 
 /// No period of this length ends while a test runs.
@@ -29,6 +30,7 @@ fn inspect(jobs: &Jobs) -> String {
 
 #[tokio::test]
 async fn a_job_runs_again_until_it_has_succeeded() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let on = |host| [&ONCE[..], &["--value", host]].concat();
     jobs.run(&on("a"), "exit 7").expect(7);
@@ -45,6 +47,7 @@ async fn a_job_runs_again_until_it_has_succeeded() {
 
 #[tokio::test]
 async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted() {
+    needs::require!(tool("bash"));
     for sent in [Signal::KILL, Signal::TERM] {
         let jobs = Jobs::new().await;
         let script = r#"trap 'exit 0' TERM; echo > "$0"; sleep 600 & wait"#;
@@ -62,6 +65,7 @@ async fn a_waiting_host_takes_over_from_a_runner_that_is_killed_or_interrupted()
 
 #[tokio::test]
 async fn a_plain_holder_is_not_taken_for_a_runner() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     jobs.run(&ONCE, "exit 7").expect(7);
     let _held =
@@ -74,6 +78,7 @@ async fn a_plain_holder_is_not_taken_for_a_runner() {
 
 #[tokio::test]
 async fn hosts_that_start_together_and_do_not_wait_all_succeed() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let arguments = jobs.arguments(&[&ONCE[..], &["--wait", "0s"]].concat(), r#"echo ran >> "$0""#);
     let hosts =
@@ -84,6 +89,7 @@ async fn hosts_that_start_together_and_do_not_wait_all_succeed() {
 
 #[tokio::test]
 async fn an_interrupted_job_that_exits_with_0_is_said_to_run_again() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let done = jobs.run(&ONCE, "trap 'exit 0' TERM; kill $PPID; while :; do sleep 0.05; done").expect(0);
     assert!(done.stderr.contains("will run again"), "{done:?}");
@@ -92,6 +98,7 @@ async fn an_interrupted_job_that_exits_with_0_is_said_to_run_again() {
 
 #[tokio::test]
 async fn a_day_is_that_of_the_host_and_a_wrong_clock_is_an_error() {
+    needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
     let run_in = |zone| {
         let mut command =

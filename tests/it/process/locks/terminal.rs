@@ -5,10 +5,11 @@ use std::{
     process::{ChildStdout, Command, Stdio},
 };
 
-use rustix::process::geteuid;
-
 use super::{command::Started, leftovers::Jobs};
-use crate::support::cli::{self, Watchdog};
+use crate::support::{
+    cli::{self, Watchdog},
+    needs,
+};
 
 const CTRL_C: &str = "\x03";
 const CTRL_Z: &str = "\x1a";
@@ -50,6 +51,7 @@ impl Terminal {
 
 #[tokio::test]
 async fn a_command_reads_from_the_terminal_and_gives_it_back() {
+    needs::require!(tool("bash"), script());
     let jobs = Jobs::new().await;
     for redirection in ["", "| cat", "</dev/null"] {
         let script = format!(
@@ -66,6 +68,7 @@ async fn a_command_reads_from_the_terminal_and_gives_it_back() {
 /// As with `quorate lock -- JOB | less`, in a shell with job control.
 #[tokio::test]
 async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
+    needs::require!(tool("bash"), script());
     let jobs = Jobs::new().await;
     let job = r#"read typed </dev/tty; echo $typed; until [ -e "$FILE" ]; do sleep 0.05; done"#;
     let pager = r#"read line; echo got $line; read key </dev/tty; echo then $key; touch "$FILE""#;
@@ -79,6 +82,7 @@ async fn the_reader_of_a_pipe_gets_the_terminal_back_while_the_command_runs() {
 
 #[tokio::test]
 async fn a_step_that_cannot_have_the_terminal_is_named() {
+    needs::require!(tool("bash"), script());
     let jobs = Jobs::new().await;
     let mut terminal = Terminal::run(&jobs, "lock -- sh -c 'timeout 600 head -1 /dev/tty & wait'");
     terminal.shows("is stopped, and the lock stays held");
@@ -88,6 +92,7 @@ async fn a_step_that_cannot_have_the_terminal_is_named() {
 
 #[tokio::test]
 async fn ctrl_c_releases_the_lock_and_ends_the_calling_script() {
+    needs::require!(tool("bash"), script());
     let jobs = Jobs::new().await;
     std::fs::write(&jobs.file, "started\n").expect("a file");
     // `tail` reports its own start. A program misses a Ctrl-C that comes earlier, and a shell runs its trap only
@@ -110,6 +115,7 @@ async fn ctrl_c_releases_the_lock_and_ends_the_calling_script() {
 
 #[tokio::test]
 async fn ctrl_c_ends_the_script_around_a_lock_without_a_command() {
+    needs::require!(tool("bash"), script());
     let jobs = Jobs::new().await;
     let mut terminal = Terminal::run(&jobs, "lock --ttl 1h; echo went on");
     terminal.shows("job/");
@@ -120,6 +126,7 @@ async fn ctrl_c_ends_the_script_around_a_lock_without_a_command() {
 
 #[tokio::test]
 async fn sigint_from_a_script_is_not_taken_for_ctrl_c() {
+    needs::require!(tool("bash"), script());
     let jobs = Jobs::new().await;
     let script = r#"exec 3< <(exec "$PROGRAM" lock job); read held <&3; kill -INT $!; wait $!; echo code $?"#;
     Terminal::run(&jobs, script).shows("code 0");
@@ -127,8 +134,9 @@ async fn sigint_from_a_script_is_not_taken_for_ctrl_c() {
 
 #[tokio::test]
 async fn the_steps_that_ctrl_c_misses_get_sigterm_without_a_grace_period() {
+    needs::require!(tool("bash"), script(), setsid());
     let jobs = Jobs::new().await;
-    let su = geteuid().is_root().then_some("su -s /bin/sh nobody");
+    let su = needs::su().then_some("su -s /bin/sh nobody");
     for shell in ["sh", "setsid -fw sh"].into_iter().chain(su) {
         // Reading a line proves that the command has the terminal.
         let job = format!("read line; exec {shell} -c \"(echo started; exec sleep 600) & wait\"");
@@ -143,6 +151,7 @@ async fn the_steps_that_ctrl_c_misses_get_sigterm_without_a_grace_period() {
 
 #[tokio::test]
 async fn ctrl_z_in_a_pipeline_does_not_cost_the_lock() {
+    needs::require!(tool("bash"), script());
     let jobs = Jobs::new().await;
     let job = r#"echo started; until rm "$FILE" 2>/dev/null; do sleep 0.05; done; echo finished"#;
     let pipeline = format!(r#""$PROGRAM" lock job -- sh -c '{job}' | cat"#);

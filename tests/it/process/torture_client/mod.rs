@@ -49,12 +49,3 @@ fn command(client: &str, options: &str, out: &TempDir) -> Command {
         .current_dir(root().join("examples/torture"));
     command
 }
-
-/// Whether a tool works. If not, says that the test is skipped.
-fn is_installed(program: &str, arguments: &[&str]) -> bool {
-    let works = Command::new(program).args(arguments).output().is_ok_and(|output| output.status.success());
-    if !works {
-        eprintln!("skipped: `{program} {}` fails", arguments.join(" "));
-    }
-    works
-}

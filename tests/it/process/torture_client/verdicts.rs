@@ -2,8 +2,8 @@
 
 use std::{env, fs};
 
-use super::{Run, is_installed};
-use crate::support::{cli, repository::root};
+use super::{Run, command};
+use crate::support::{cli, needs, repository::root};
 
 const CORRECT: &str = "python3 http_client.py";
 
@@ -21,6 +21,7 @@ fn run_with_bugs(bugs: &[(&str, &str)], options: &str) -> Run {
 
 #[test]
 fn a_correct_client_is_not_blamed_for_being_paused_or_killed() {
+    needs::require!(python());
     let options = "--holders 3 --nemesis pause,client-pause,client-kill --duration 17s";
     let Run { summary, dir } = Run::new(CORRECT, options, 0);
     for fault in ["pause", "client-pause", "client-kill"] {
@@ -32,14 +33,18 @@ fn a_correct_client_is_not_blamed_for_being_paused_or_killed() {
 
 #[test]
 fn a_correct_client_passes_on_etcd() {
+    needs::require!(python());
     let etcd = env::var("ETCD_BIN").unwrap_or("etcd".to_owned());
-    if is_installed(&etcd, &["--version"]) {
-        Run::new(CORRECT, &format!("--store etcd --program {etcd} --holders 2 --duration 9s"), 0);
-    }
+    needs::require!(tool(&etcd));
+    let dir = tempfile::tempdir().unwrap();
+    let mut torture = command(CORRECT, "--store etcd --holders 2 --duration 9s", &dir);
+    torture.args(["--program", &etcd]);
+    cli::finish(torture).expect(0);
 }
 
 #[test]
 fn a_write_that_is_sent_again_is_found() {
+    needs::require!(python());
     let put = r#"call("kv/put", key=key, value=value)"#;
     let repeated = format!(r#"{put}; request["id"] % 10 == 0 and {put}"#);
     let run = run_with_bugs(&[(put, &repeated)], "--workload set --nemesis none --duration 5s");
@@ -49,6 +54,7 @@ fn a_write_that_is_sent_again_is_found() {
 
 #[test]
 fn a_holder_that_ignores_its_clock_and_its_guard_is_found() {
+    needs::require!(python());
     let bugs = [
         ("0.95 * self.ttl", "10 * self.ttl"),
         ("put_if(guard, key=key, value=value) > 0", r#"bool(call("kv/put", key=key, value=value))"#),
@@ -58,5 +64,6 @@ fn a_holder_that_ignores_its_clock_and_its_guard_is_found() {
         "--workload lock --holders 3 --lock-ttl 2s --nemesis client-pause --duration 13s",
     );
     run.says(&["both held"]);
+    run.reports("split-brain-lock");
     run.says(&["wrote with token"]);
 }
