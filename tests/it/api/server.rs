@@ -1,6 +1,6 @@
 //! End-to-end tests that call a single-member cluster through the generated gRPC clients.
 
-use std::{net::TcpListener, time::Duration};
+use std::net::TcpListener;
 
 use futures::{StreamExt, stream};
 use quorate::{
@@ -22,7 +22,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-use crate::support::ports;
+use crate::support::{NEVER, SOON, ports};
 
 /// An in-process, single-member cluster.
 pub(crate) struct Member {
@@ -36,17 +36,11 @@ pub(crate) struct Member {
 fn config(dir: &TempDir) -> Config {
     let own = MemberAddr { peer: ports::free_addr(), client: ports::free_addr() };
     let data_dir = dir.path().join("data");
-    Config { id: 1, data_dir, members: [(1, own)].into(), ..Config::default() }
+    Config { id: 1, data_dir, members: [(1, own)].into(), default_timeout: SOON, ..Config::default() }
 }
 
 async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
-    for _ in 0..500 {
-        if let Some(found) = probe().await {
-            return found;
-        }
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    panic!("timed out after 10 s waiting for {what}");
+    crate::support::eventually(what, SOON, async || probe().await.ok_or_else(String::new)).await
 }
 
 pub(crate) async fn start() -> Member {
@@ -55,7 +49,7 @@ pub(crate) async fn start() -> Member {
 
 pub(crate) async fn start_with(limits: Limits) -> Member {
     let dir = TempDir::new().expect("a directory");
-    let config = Config { limits, ..config(&dir) };
+    let config = Config { limits, shutdown_timeout: NEVER, ..config(&dir) };
     let address = config.members[&1].client.clone();
     let (stop, stopped) = oneshot::channel::<()>();
     let running = tokio::spawn(server::run(config, async { stopped.await.unwrap_or(()) }));
@@ -267,8 +261,7 @@ async fn a_shutdown_is_clean_and_reported_to_health_watchers() {
     let last = watching.message().await.expect("a status").expect("the second status");
     assert_eq!(last.status(), ServingStatus::NotServing);
     assert!(watching.message().await.expect("a clean end of stream").is_none());
-    let ended =
-        tokio::time::timeout(Duration::from_secs(10), member.running).await.expect("a prompt shutdown");
+    let ended = tokio::time::timeout(SOON, member.running).await.expect("a prompt shutdown");
     ended.expect("no panic").expect("a clean shutdown");
     assert!(TcpStream::connect(member.address).await.is_err(), "the port is still open");
 }

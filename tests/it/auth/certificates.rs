@@ -14,7 +14,7 @@ use super::{
     fixture::{enable, key, login},
     wire::{Caller, Verdict},
 };
-use crate::support::{SOON, cli};
+use crate::support::{SOON, cli, embedded};
 
 fn issue(dir: &Path, certificates: &[&[&str]]) {
     for arguments in certificates {
@@ -29,7 +29,7 @@ fn files(dir: &Path, name: &str) -> TlsFiles {
 
 async fn start(dir: &Path) -> Cluster {
     issue(dir, &[&["ca"], &["member", "127.0.0.1"]]);
-    let starting = Cluster::start_with(1, |config| {
+    let starting = embedded::start_with(1, |config| {
         let TlsFiles { ca, cert, key } = files(dir, "127.0.0.1");
         (config.tls_client_ca, config.tls_cert, config.tls_key) = (ca.clone(), cert.clone(), key.clone());
         (config.peer_tls_ca, config.peer_tls_cert, config.peer_tls_key) = (ca, cert, key);

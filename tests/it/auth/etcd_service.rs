@@ -1,9 +1,9 @@
 //! The texts and codes of etcd's `Auth` service, which its clients match.
 
-use quorate::testing::Cluster;
 use serde_json::{Value, json};
 
 use super::wire::Caller;
+use crate::support::embedded;
 
 async fn transcript(caller: &Caller, steps: &[(&str, Value, &str)]) {
     for (method, request, expected) in steps {
@@ -15,7 +15,7 @@ async fn transcript(caller: &Caller, steps: &[(&str, Value, &str)]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_mistake_has_the_error_that_etcd_gives() {
-    let cluster = Cluster::start(1).await.expect("started");
+    let cluster = embedded::start(1).await.expect("started");
     let nobody = Caller::anonymous(&cluster.endpoints()[0]);
     let (root, none) = (json!({ "name": "root", "password": "p" }), json!({}));
     let perm = |key, end| json!({ "name": "r", "perm": { "key": key, "range_end": end } });

@@ -4,6 +4,7 @@ use quorate::{Config, Node, testing::Cluster};
 use serde_json::{Value, json};
 
 use super::wire::Caller;
+use crate::support::embedded;
 
 pub struct Fixture {
     pub cluster: Cluster,
@@ -55,7 +56,7 @@ impl Fixture {
     }
 
     pub async fn start_with(configure: impl FnMut(&mut Config)) -> Fixture {
-        let cluster = Cluster::start_with(1, configure).await.expect("started");
+        let cluster = embedded::start_with(1, configure).await.expect("started");
         let nobody = Caller::anonymous(&cluster.endpoints()[0]);
         enable(&nobody).await;
         let (root, ann) = (login(&nobody, "root").await, login(&nobody, "ann").await);

@@ -9,13 +9,13 @@ use quorate::{
 };
 use tokio::time::timeout;
 
-use crate::support::{SOON, eventually};
+use crate::support::{SOON, embedded, eventually};
 
 const PASSWORD: &str = "open sesame";
 
 /// Starts a member with a user `app`, who may use the prefix `app/`. Authentication is still off.
 async fn start(token_ttl: Duration) -> Cluster {
-    let cluster = Cluster::start_with(1, |config| config.token_ttl = token_ttl).await.unwrap();
+    let cluster = embedded::start_with(1, |config| config.token_ttl = token_ttl).await.unwrap();
     let permission = Permission::new(Access::ReadWrite, KeyRange::prefix("app/"));
     for next in [
         AuthChange::AddRole { role: "app".into() },

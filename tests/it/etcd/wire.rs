@@ -23,7 +23,7 @@ use tonic_prost::ProstCodec;
 
 use crate::{
     api::server,
-    support::{self, SOON, eventually},
+    support::{self, SOON, embedded, eventually},
 };
 
 const PUT: &str = "/etcdserverpb.KV/Put";
@@ -147,7 +147,7 @@ async fn only_metadata_that_etcd_refuses_fails_a_call() {
 async fn an_idle_watch_reports_its_progress_at_the_configured_interval() {
     let interval = Duration::from_millis(100);
     let cluster =
-        Cluster::start_with(1, |config| config.watch_progress_interval = interval).await.expect("started");
+        embedded::start_with(1, |config| config.watch_progress_interval = interval).await.expect("started");
     let responses = Caller::connect(&cluster.endpoints()[0]).await.watch(&["a"]).await.expect("a stream");
     let reports = timeout(SOON, responses.skip(1).take(2).collect::<Vec<_>>()).await.expect("two reports");
     let is_report = |report: &pb::WatchResponse| report.events.is_empty() && !report.canceled;

@@ -11,7 +11,7 @@ use tonic::{Code, Status, client::Grpc, transport::Channel};
 use tonic_prost::ProstCodec;
 
 use super::*;
-use crate::support::http;
+use crate::support::{SOON, embedded, eventually, http};
 
 #[derive(Clone)]
 struct Etcd(Channel);
@@ -139,7 +139,7 @@ async fn a_transaction_reads_and_deletes_a_large_directory_and_a_watch_gets_ever
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_keys_and_nested_transactions_are_taken_as_by_etcd() {
-    let cluster = Cluster::start(1).await.unwrap();
+    let cluster = embedded::start(1).await.unwrap();
     let (etcd, long) = (Etcd::of(&cluster, 1).await, Bytes::from(vec![b'k'; 1_500_000]));
     etcd.txn(vec![put(long.clone())]).await.unwrap();
     let found =
@@ -162,9 +162,10 @@ async fn only_a_serializable_transaction_is_read_without_a_quorum() {
         Cluster::start_with(3, |config| config.default_timeout = Duration::from_secs(2)).await.unwrap();
     cluster.client().put_with(quorate::Put { key: key(0), ..Default::default() }, patiently()).await.unwrap();
     let etcd = Etcd::of(&cluster, 1).await;
-    while etcd.range(list()).await.is_err() {
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    eventually("member 1 has the key", SOON, async || {
+        etcd.range(list()).await.map_err(|error| error.to_string())
+    })
+    .await;
     cluster.isolate(1);
     let read =
         |serializable| etcd.txn(vec![Request::RequestRange(pb::RangeRequest { serializable, ..list() })]);

@@ -1,13 +1,14 @@
 //! Quorate's own API, through a client and on an embedded node.
 
 use futures::{TryStreamExt, future::try_join_all};
-use quorate::{Client, Compare, Delete, Op, OpResult, Txn, Watch, WatchUpdate, testing::Cluster};
+use quorate::{Client, Compare, Delete, Op, OpResult, Txn, Watch, WatchUpdate};
 use quorate_client::{
     api::{KvApi, WatchApi},
     pb::v1::{self, kv_client::KvClient},
 };
 
 use super::*;
+use crate::support::embedded;
 
 async fn delete_with_previous_pairs(store: &(impl KvApi + WatchApi)) {
     let mut watch = store.watch_with(Watch { prev_kv: true, ..Watch::new(directory()) }).await.unwrap();
@@ -50,7 +51,7 @@ async fn lists_that_arrive_together_wait_for_memory() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_transaction_that_only_reads_adds_nothing_to_the_log() {
-    let cluster = Cluster::start(1).await.unwrap();
+    let cluster = embedded::start(1).await.unwrap();
     let (client, node): (Client, _) = (cluster.client(), cluster.node(1));
     client.put("a", "1").await.unwrap();
     let txn =

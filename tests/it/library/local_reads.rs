@@ -2,18 +2,14 @@
 
 use std::time::Duration;
 
-use quorate::{Error, Level, Node, testing::Cluster};
+use quorate::{Error, GetAnswer, Level, Node, testing::Cluster};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{SOON, eventually};
+use crate::support::{SOON, embedded, eventually};
 
 /// Starts three members. Those with one of these ids read locally.
 async fn start(local: &[u64]) -> Result<Cluster, Error> {
-    Cluster::start_with(3, |config| {
-        (config.default_timeout, config.shutdown_timeout) = (SOON, SOON);
-        config.local_reads = local.contains(&config.id);
-    })
-    .await
+    embedded::start_with(3, |config| config.local_reads = local.contains(&config.id)).await
 }
 
 /// Returns the value of the first read that the member answers from its own lease.
@@ -29,6 +25,12 @@ async fn read_locally(node: &Node) -> Option<bytes::Bytes> {
     timeout(SOON, reading).await.expect("a local read")
 }
 
+/// Repeats a read until it is answered. On a loaded machine, the leader can lose its quorum for a while.
+async fn read(node: &Node, level: Level) -> GetAnswer {
+    eventually("a read", SOON, async || node.get("k").at(level).await.map_err(|error| error.to_string()))
+        .await
+}
+
 fn metric(node: &Node, name: &str) -> f64 {
     let page = node.metrics().to_string();
     page.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).expect("the metric")
@@ -37,12 +39,15 @@ fn metric(node: &Node, name: &str) -> f64 {
 #[tokio::test]
 async fn every_member_that_opts_in_reads_each_acknowledged_write_from_its_own_lease() -> Result<(), Error> {
     let cluster = start(&[1, 2, 3]).await?;
-    let client = cluster.client();
+    let client = embedded::client(&cluster);
     for value in ["1", "2", "3"] {
         client.put("k", value).await?;
         for node in cluster.nodes() {
             assert_eq!(read_locally(&node).await, Some(value.into()), "at member {}", node.id());
-            assert!(!node.get("k").await?.evidence.is_from_own_lease(), "`linearizable` trusts no clock");
+            assert!(
+                !read(&node, Level::Linearizable).await.evidence.is_from_own_lease(),
+                "`linearizable` trusts no clock"
+            );
         }
     }
     Ok(())
@@ -54,7 +59,7 @@ async fn without_opting_in_only_the_leader_reads_from_its_own_lease() -> Result<
     read_locally(&cluster.leader().await?).await;
     for node in cluster.nodes() {
         let term = node.header("").term;
-        let answer = node.get("k").at(Level::LeaseOrIndex).await?;
+        let answer = read(&node, Level::LeaseOrIndex).await;
         // A loaded machine may elect another leader at any time.
         let has_followed = answer.evidence.leader_id != Some(node.id()) && answer.header.term == term;
         assert!(!(has_followed && answer.evidence.is_from_own_lease()), "{:?}", answer.evidence);

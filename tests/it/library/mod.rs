@@ -5,11 +5,4 @@ mod faults;
 mod local_reads;
 mod server;
 
-use quorate::{Error, testing::Cluster};
-
-use crate::support::SOON;
-
-/// Starts a cluster whose nodes are patient enough for a loaded machine.
-async fn start(size: usize) -> Result<Cluster, Error> {
-    Cluster::start_with(size, |config| (config.default_timeout, config.shutdown_timeout) = (SOON, SOON)).await
-}
+use crate::support::embedded::start;

@@ -5,10 +5,11 @@ use std::time::Duration;
 use quorate::{Client, ClientBuilder, Error, WatchUpdate};
 
 use super::member::{assert_refused, next};
-use crate::support::{cluster::Cluster, ports};
+use crate::support::{cluster::Cluster, idle_time, ports};
 
 #[tokio::test]
 async fn a_watch_that_reaches_no_member_fails_in_the_call_and_names_the_cause() -> Result<(), Error> {
+    idle_time::start();
     let nobody = ports::free_addr();
     let client = ClientBuilder::new([&nobody]).timeout(Duration::from_secs(1)).build()?;
     assert_refused(client.watch("a").await, "connection", &nobody);

@@ -34,6 +34,7 @@ impl Member {
             members: [(1, MemberAddr { peer: ports::free_addr(), client: ports::free_addr() })].into(),
             log_store: LogStoreKind::Memory,
             default_timeout: SOON,
+            shutdown_timeout: SOON,
             limits: Limits { watches_max: WATCHES_MAX, ..Limits::default() },
             ..Config::default()
         };

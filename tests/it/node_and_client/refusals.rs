@@ -7,7 +7,10 @@ use quorate::{
 };
 
 use super::start;
-use crate::node_and_client::member::{LONG, assert_refused, options};
+use crate::{
+    node_and_client::member::{LONG, assert_refused, options},
+    support::idle_time,
+};
 
 #[tokio::test]
 async fn every_call_checks_its_options() -> Result<(), Error> {
@@ -76,6 +79,8 @@ async fn bad_transactions_are_refused() {
 
 #[tokio::test]
 async fn a_consistency_that_cannot_be_met_is_refused() {
+    // A client retries until its deadline, and must have the refusal by then.
+    idle_time::start();
     let (store, _member) = start().await;
     let get = || store.get("a").timeout(Duration::from_secs(1));
     for max_age in [Duration::ZERO, Duration::from_micros(999)] {

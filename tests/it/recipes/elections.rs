@@ -12,14 +12,10 @@ use quorate_client::recipes::{
 use quorate_types::{CallOptions, ElectionLeader, Error, Revision};
 
 use super::fixture::Nodes;
-use crate::support::SOON;
+use crate::support::{NEVER, SOON};
 
 fn candidate(value: &str) -> LockOptions {
-    LockOptions {
-        ttl: Duration::from_secs(5),
-        value: value.to_owned().into(),
-        ..LockOptions::new("election")
-    }
+    LockOptions { ttl: NEVER, value: value.to_owned().into(), ..LockOptions::new("election") }
 }
 
 async fn elected(node: &Node, value: &str) -> Leadership<Node> {

@@ -55,7 +55,7 @@ async fn a_waiter_survives_members_that_are_shutting_down() {
 
 #[tokio::test]
 async fn a_member_with_too_many_watches_is_retried_only_after_its_retry_delay() {
-    let nodes = Nodes::three().await;
+    let nodes = Nodes::on_idle_time().await;
     let holder = nodes.contend(0, "full", LockMode::Exclusive).await.held();
     let (waiter_store, observer_store) = (Faulty::new(nodes.node(1)), Faulty::new(nodes.node(2)));
     [&waiter_store, &observer_store].iter().for_each(|store| store.set_watches_full(true));
@@ -84,7 +84,7 @@ async fn a_member_with_too_many_watches_is_retried_only_after_its_retry_delay() 
 
 #[tokio::test]
 async fn a_lease_is_renewed_in_time_despite_a_late_grant_response() {
-    let nodes = Nodes::three().await;
+    let nodes = Nodes::on_idle_time().await;
     let (store, ttl) = (Faulty::new(nodes.node(1)), Duration::from_secs(4));
     store.delay_grants(ttl * 3 / 4);
     let lease = KeptLease::grant(&store, ttl, CallOptions::default()).await.expect("a lease");

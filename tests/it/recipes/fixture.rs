@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate::{Config, LogStoreKind, MemberAddr, Node};
 use quorate_client::{
     api::LeaseApi,
+    env::Env,
     recipes::lock::{self, Waiter},
 };
 use quorate_types::{
@@ -12,7 +13,7 @@ use quorate_types::{
 };
 use tempfile::TempDir;
 
-use crate::support::{SOON, ports};
+use crate::support::{SOON, embedded, idle_time, ports};
 
 /// A time to live that outlasts every test.
 pub const LONG: Duration = Duration::from_secs(600);
@@ -24,20 +25,31 @@ pub struct Nodes {
 }
 
 impl Nodes {
-    /// Starts three members, and waits until they are ready.
+    /// Starts three members, and waits until they are ready. The first one leads until it stops.
     pub async fn three() -> Nodes {
+        Nodes::start(Env::real()).await
+    }
+
+    /// Starts three members, and puts them and the test on [`idle_time`].
+    pub async fn on_idle_time() -> Nodes {
+        Nodes::start(idle_time::start()).await
+    }
+
+    async fn start(env: Env) -> Nodes {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let addr = |id| (id, MemberAddr { peer: ports::free_addr(), client: String::new() });
         let members: BTreeMap<_, _> = (1..=3).map(addr).collect();
-        let config = |id: u64| Config {
-            id,
-            data_dir: dir.path().join(id.to_string()),
-            members: members.clone(),
+        let mut shared = Config {
+            members,
             log_store: LogStoreKind::Memory,
+            default_timeout: SOON,
+            shutdown_timeout: SOON,
             ..Config::default()
         };
-        let starting = (1..=3).map(|id| Node::start(config(id)));
-        let nodes = futures::future::try_join_all(starting).await.expect("a new cluster");
+        embedded::no_elections(&mut shared);
+        let config = |id: u64| Config { id, data_dir: dir.path().join(id.to_string()), ..shared.clone() };
+        let nodes = embedded::start_nodes(&env, (1..=3).map(config)).await;
+        embedded::elect(&nodes[0]).await;
         for node in &nodes {
             let mut ready = node.readiness();
             let ready = tokio::time::timeout(SOON, ready.wait_for(|ready| *ready)).await;

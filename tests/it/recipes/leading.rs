@@ -16,7 +16,7 @@ use tokio::{sync::mpsc, task::yield_now, time::timeout};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::fixture::LONG;
-use crate::support::{SOON, eventually};
+use crate::support::{SOON, embedded, eventually};
 
 const NAME: &str = "boss";
 const SHORT: Duration = Duration::from_secs(2);
@@ -84,18 +84,18 @@ async fn campaigns_again_after_each_loss<A: Api>(store: A) -> Result<(), Error> 
 
 #[tokio::test]
 async fn a_node_and_a_client_campaign_again_after_each_loss() -> Result<(), Error> {
-    let cluster = Cluster::start(1).await?;
+    let cluster = embedded::start(1).await?;
     campaigns_again_after_each_loss(cluster.node(1)).await?;
-    campaigns_again_after_each_loss(cluster.client()).await
+    campaigns_again_after_each_loss(embedded::client(&cluster)).await
 }
 
 #[tokio::test]
 async fn dropping_the_loop_resigns_although_its_tenure_is_kept() -> Result<(), Error> {
-    let cluster = Cluster::start(1).await?;
-    let mut leader = Candidate::start(cluster.client(), LONG);
+    let cluster = embedded::start(1).await?;
+    let mut leader = Candidate::start(embedded::client(&cluster), LONG);
     let (tenure, dropped) = leader.elected().await;
-    let mut next = Candidate::start(cluster.client(), LONG);
-    queue_has(&cluster.client(), 2).await;
+    let mut next = Candidate::start(embedded::client(&cluster), LONG);
+    queue_has(&embedded::client(&cluster), 2).await;
     assert!(next.tenures.is_empty());
     drop(leader);
     next.elected().await;
@@ -135,7 +135,7 @@ async fn a_campaign_outlasts_a_cluster_without_a_quorum() -> Result<(), Error> {
 /// The test's runtime has one thread, so blocking it pauses the work and the keep-alives alike.
 #[tokio::test]
 async fn work_is_not_polled_again_after_a_pause() -> Result<(), Error> {
-    let (cluster, elections) = (Cluster::start(1).await?, AtomicU32::new(0));
+    let (cluster, elections) = (embedded::start(1).await?, AtomicU32::new(0));
     let work = async |tenure: Tenure<_>| {
         if elections.fetch_add(1, Ordering::SeqCst) > 0 {
             return Ok("elected again");
@@ -144,14 +144,14 @@ async fn work_is_not_polled_again_after_a_pause() -> Result<(), Error> {
         yield_now().await;
         Ok("polled after the deadline")
     };
-    assert_eq!(soon(cluster.client().lead(options(SHORT), work)).await?, "elected again");
+    assert_eq!(soon(embedded::client(&cluster).lead(options(SHORT), work)).await?, "elected again");
     Ok(())
 }
 
 #[tokio::test]
 async fn work_is_restarted_only_after_errors_that_can_heal() -> Result<(), Error> {
-    let cluster = Cluster::start(1).await?;
-    let (client, invalid) = (cluster.client(), Error::Invalid("a bug".into()));
+    let cluster = embedded::start(1).await?;
+    let (client, invalid) = (embedded::client(&cluster), Error::Invalid("a bug".into()));
     let mut results = [Err(Error::NoQuorum), Ok(7), Err(invalid.clone())].into_iter();
     let mut work = |_| std::future::ready(results.next().expect("no further election"));
     assert_eq!(soon(client.lead(options(LONG), &mut work)).await, Ok(7));
@@ -162,7 +162,7 @@ async fn work_is_restarted_only_after_errors_that_can_heal() -> Result<(), Error
 
 #[tokio::test]
 async fn a_campaign_that_cannot_succeed_ends_the_loop() -> Result<(), Error> {
-    let mut cluster = Cluster::start(1).await?;
+    let mut cluster = embedded::start(1).await?;
     let (node, work) = (cluster.node(1), async |_| Ok(()));
     assert!(matches!(soon(node.elect("").lead(work)).await, Err(Error::Invalid(_))));
     assert!(matches!(soon(node.elect(NAME).ttl(Duration::ZERO).lead(work)).await, Err(Error::Invalid(_))));
@@ -181,8 +181,8 @@ async fn a_campaign_that_cannot_succeed_ends_the_loop() -> Result<(), Error> {
 
 #[tokio::test]
 async fn a_stopped_loop_has_left_the_queue_when_it_returns() -> Result<(), Error> {
-    let cluster = Cluster::start(1).await?;
-    let client = cluster.client();
+    let cluster = embedded::start(1).await?;
+    let client = embedded::client(&cluster);
     let length =
         async || lock::inspect(&client, &NAME.into(), CallOptions::default()).await.map(|q| q.entries.len());
     let [stop_leader, stop_standby] = [(); 2].map(|()| CancellationToken::new());

@@ -1,11 +1,8 @@
 //! Tests the lock queue: holders, waiters and ordering.
 
-use std::{
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Instant,
+use std::sync::{
+    Arc, Mutex,
+    atomic::{AtomicUsize, Ordering},
 };
 
 use quorate_client::api::LeaseApi;
@@ -118,11 +115,11 @@ async fn changes_behind_a_waiter_do_not_affect_its_turn() {
 
 #[tokio::test]
 async fn a_waiter_is_refused_as_soon_as_its_session_ends() {
-    let nodes = Nodes::three().await;
+    let nodes = Nodes::on_idle_time().await;
     let holder = nodes.contend(0, "ended", LockMode::Exclusive).await;
     let waiter = nodes.contend(1, "ended", LockMode::Exclusive).await;
     let next = nodes.contend(2, "ended", LockMode::Exclusive).await;
-    let (session, began) = (waiter.session, Instant::now());
+    let (session, began) = (waiter.session, tokio::time::Instant::now());
     let refused = tokio::spawn(waiter.refused());
     nodes.revoke(session).await;
     assert_eq!(refused.await.expect("no panic"), Error::LeaseNotFound(session));
@@ -148,7 +145,7 @@ async fn a_lock_is_handed_over_when_the_holders_session_ends_and_a_late_release_
 
 #[tokio::test]
 async fn a_session_that_is_not_kept_alive_loses_the_lock() {
-    let nodes = Nodes::three().await;
+    let nodes = Nodes::on_idle_time().await;
     let session = nodes.lease(std::time::Duration::from_secs(1)).await;
     let request = acquire_of("short", session, LockMode::Exclusive);
     nodes.contend_as(0, session, request).await.expect("a place in the queue").held();

@@ -4,7 +4,9 @@
 
 pub mod cli;
 pub mod cluster;
+pub mod embedded;
 pub mod http;
+pub mod idle_time;
 pub mod load;
 pub mod needs;
 pub mod node;
@@ -23,6 +25,9 @@ use rand::{SeedableRng, rngs::StdRng};
 
 /// Deadline for anything that is normally quick. It is generous because test machines are loaded.
 pub const SOON: Duration = Duration::from_secs(30);
+
+/// A timeout or time to live that never runs out in a test. Code that wrongly waits for it misses [`SOON`].
+pub const NEVER: Duration = Duration::from_secs(3600);
 
 /// Polls `condition` until it returns a value. Panics with `what` and the last error after `limit`.
 pub async fn eventually<T>(

@@ -1,10 +1,10 @@
 //! Gets, puts and deletes.
 
-use quorate::{Level, testing::Cluster};
+use quorate::Level;
 use serde_json::json;
 
 use super::{Curl, member};
-use crate::support::{cli, needs};
+use crate::support::{cli, embedded, needs};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_get_has_the_form_of_the_command_line_at_every_level() {
@@ -103,7 +103,7 @@ async fn bad_input_is_named_and_changes_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_limits_of_the_member_apply() {
     needs::require!(tool("curl"));
-    let cluster = Cluster::start_with(1, |config| {
+    let cluster = embedded::start_with(1, |config| {
         let limits = &mut config.limits;
         (limits.key_bytes_max, limits.value_bytes_max, limits.request_bytes_max) = (100, 100, 10_000);
     });

@@ -11,10 +11,10 @@ use std::process::Command;
 use quorate::testing::Cluster;
 use serde_json::Value;
 
-use crate::support::cli;
+use crate::support::{cli, embedded};
 
 async fn member() -> (Cluster, Curl) {
-    let cluster = Cluster::start(1).await.unwrap();
+    let cluster = embedded::start(1).await.unwrap();
     let curl = Curl::to(&cluster.endpoints()[0]);
     (cluster, curl)
 }

@@ -117,8 +117,8 @@ async fn wait_until_equal(source: &Client, target: &Client) {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart() {
     let (from, to) = (server::start().await, server::start().await);
-    let [source, target] =
-        [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
+    let [source, target] = [&from, &to]
+        .map(|member| ClientBuilder::new([&member.address]).timeout(SOON).build().expect("an endpoint"));
     for number in 0..250 {
         source.put(format!("k/{number}"), "old").await.expect("a write");
     }
@@ -151,8 +151,8 @@ async fn an_import_follows_a_busy_source_and_keeps_its_leases_across_a_restart()
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lock_keeps_its_holder_and_revisions_continue_above_the_source() {
     let (from, to) = (server::start().await, server::start().await);
-    let [source, target] =
-        [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
+    let [source, target] = [&from, &to]
+        .map(|member| ClientBuilder::new([&member.address]).timeout(SOON).build().expect("an endpoint"));
     // The target has already used the source's revisions.
     for _ in 0..10 {
         target.put("own", "").await.expect("a write");
@@ -184,8 +184,8 @@ async fn a_lock_keeps_its_holder_and_revisions_continue_above_the_source() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_import_does_not_take_a_lock_from_a_client_of_the_target() {
     let (from, to) = (server::start().await, server::start().await);
-    let [source, target] =
-        [&from, &to].map(|member| Client::connect([&member.address]).expect("an endpoint"));
+    let [source, target] = [&from, &to]
+        .map(|member| ClientBuilder::new([&member.address]).timeout(SOON).build().expect("an endpoint"));
     source
         .grant(Grant { id: 7, ttl: 100 * TTL, session: false }, CallOptions::default())
         .await

@@ -1,16 +1,14 @@
 //! An import of users and roles.
 
-use quorate::{
-    Access, AuthApi, AuthChange, CallOptions, Client, KeyRange, Permission, Role, User, testing::Cluster,
-};
+use quorate::{Access, AuthApi, AuthChange, CallOptions, Client, KeyRange, Permission, Role, User};
 use rustix::process::Signal;
 
 use super::{Import, Stores};
-use crate::support::{SOON, cli, cluster::signal, eventually};
+use crate::support::{SOON, cli, cluster::signal, embedded, eventually};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn users_and_roles_follow_the_source_and_passwords_do_not() {
-    let (from, to) = (Cluster::start(1).await.unwrap(), Cluster::start(1).await.unwrap());
+    let (from, to) = (embedded::start(1).await.unwrap(), embedded::start(1).await.unwrap());
     let (source, target, options) = (from.node(1), to.node(1), CallOptions::default);
     let permissions = vec![
         Permission::new(Access::ReadWrite, KeyRange::prefix("app/")),

@@ -1,7 +1,7 @@
 //! Hazards H1 and H4 in `docs/adr/0002-openraft-alpha.md`: a restarted leader must not resume its old term,
 //! and an isolated member must not raise its term.
 
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{future::Future, sync::Arc};
 
 use openraft::{
     OptionalSend, ServerState,
@@ -145,7 +145,7 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
     // campaign, and that only its failed pre-votes held it back.
     protected.trigger().elect(false).await.expect("Raft is running");
     protected
-        .wait(Some(Duration::from_secs(10)))
+        .wait(Some(SOON))
         .metrics(|m| m.vote.leader_id.term > 3, "a vote without pre-vote")
         .await
         .expect("a vote");

@@ -87,18 +87,23 @@ fn forged(term: u64, index: u64) -> Vec<(Forged, &'static str)> {
     ]
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn a_forged_message_is_refused_and_changes_nothing() {
     // The timeouts are longer because an election on a loaded machine would also raise the term.
-    let mut members = Members::start(|config| {
+    let mut members = Members::on_idle_time(|config| {
         config.election_timeout_min = Duration::from_millis(600);
         config.election_timeout_max = Duration::from_millis(800);
     })
     .await;
     // Wait until each member knows that its log is complete. Before that, a member would believe the forged
     // claim that it has lost acknowledged entries, and would stop.
-    tokio::time::sleep(members.config(1).election_timeout_max * 2).await;
+    let (started, proof_after) = (tokio::time::Instant::now(), members.config(1).election_timeout_max);
     for to in [1, 3] {
+        eventually("a late enough message from the leader", SOON, async || {
+            let (running, age) = (started.elapsed(), members.node(to).status().await.leader_contact_age);
+            age.filter(|age| running > proof_after + *age).ok_or(format!("{age:?}"))
+        })
+        .await;
         let (term, last) = (members.node(to).header("").term, members.node(to).status().await.last_log_index);
         for (message, expected) in forged(term, last) {
             let refused = members.caller(to).forge(message).await.expect_err(expected);

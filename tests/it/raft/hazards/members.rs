@@ -4,6 +4,7 @@
 use std::{
     collections::BTreeMap,
     fs,
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -11,6 +12,7 @@ use futures::stream::{self, BoxStream};
 use quorate::{
     Config, Node,
     config::MemberAddr,
+    node::Disks,
     raft::{
         envelope::Envelope,
         wire::{
@@ -19,6 +21,7 @@ use quorate::{
         },
     },
 };
+use quorate_client::env::Env;
 use quorate_client::pb::v1;
 use quorate_types::{Error, NodeId};
 use tempfile::TempDir;
@@ -26,10 +29,11 @@ use tokio::sync::watch;
 use tonic::{Code, Request, Response, Status, Streaming};
 
 use super::{read_index_stream::ReadIndexes, snapshots::PeerCaller};
-use crate::support::{SOON, eventually, ports};
+use crate::support::{SOON, embedded, eventually, idle_time, ports};
 
 /// The members of one cluster, all running in this process.
 pub struct Members {
+    env: Env,
     configs: BTreeMap<NodeId, Config>,
     nodes: BTreeMap<NodeId, Node>,
     _dir: TempDir,
@@ -41,30 +45,45 @@ impl Members {
         Members::start_ready(3, change).await
     }
 
+    /// Starts three members, and puts them and the test on [`idle_time`].
+    pub async fn on_idle_time(change: impl Fn(&mut Config)) -> Members {
+        Members::bootstrap(idle_time::start(), 3, change).await.elected().await
+    }
+
     async fn start_ready(count: u64, change: impl Fn(&mut Config)) -> Members {
-        let members = Members::bootstrap(count, change).await;
-        for node in members.nodes.values() {
-            members.ready(node.id()).await;
+        Members::bootstrap(Env::real(), count, change).await.elected().await
+    }
+
+    async fn elected(self) -> Members {
+        embedded::elect(self.node(1)).await;
+        for node in self.nodes.values() {
+            self.ready(node.id()).await;
         }
-        members
+        self
     }
 
     /// Bootstraps a cluster without waiting until it has a leader.
-    async fn bootstrap(count: u64, change: impl Fn(&mut Config)) -> Members {
+    async fn bootstrap(env: Env, count: u64, change: impl Fn(&mut Config)) -> Members {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let addr = |id| (id, MemberAddr { peer: ports::free_addr(), client: String::new() });
         let addrs: BTreeMap<_, _> = (1..=count).map(addr).collect();
         let config = |id: NodeId| {
             let data_dir = dir.path().join(id.to_string());
-            let mut config = Config { id, data_dir, members: addrs.clone(), ..Config::default() };
+            let mut config = Config {
+                id,
+                data_dir,
+                members: addrs.clone(),
+                default_timeout: SOON,
+                shutdown_timeout: SOON,
+                ..Config::default()
+            };
             change(&mut config);
             (id, config)
         };
         let configs: BTreeMap<_, _> = addrs.keys().copied().map(config).collect();
-        let starting = configs.values().cloned().map(Node::start);
-        let started = futures::future::try_join_all(starting).await.expect("a new cluster");
+        let started = embedded::start_nodes(&env, configs.values().cloned()).await;
         let nodes = started.into_iter().map(|node| (node.id(), node)).collect();
-        Members { configs, nodes, _dir: dir }
+        Members { env, configs, nodes, _dir: dir }
     }
 
     pub fn config(&self, id: NodeId) -> &Config {
@@ -86,7 +105,7 @@ impl Members {
     /// Stops a member, and returns how long the shutdown took.
     pub async fn stop(&mut self, id: NodeId) -> Duration {
         let node = self.nodes.remove(&id).expect("the member is running");
-        let began = Instant::now();
+        let began = tokio::time::Instant::now();
         node.shutdown().await.expect("a graceful shutdown");
         began.elapsed()
     }
@@ -102,11 +121,12 @@ impl Members {
     pub async fn restart(&mut self, id: NodeId, change: impl Fn(&mut Config)) -> Result<(), Error> {
         let mut config = self.configs[&id].clone();
         change(&mut config);
-        let started =
-            eventually("the directory is free", SOON, async || match Node::start(config.clone()).await {
+        let started = eventually("the directory is free", SOON, async || {
+            match Node::start_on(Arc::new(Disks), self.env.clone(), config.clone()).await {
                 Err(error) if error.to_string().contains("in use") => Err(error.to_string()),
                 started => Ok(started),
-            });
+            }
+        });
         self.nodes.insert(id, started.await?);
         Ok(())
     }
@@ -162,7 +182,7 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn h2_a_voter_that_cannot_have_promised_a_lease_is_not_delayed() {
-    let unused = Members::bootstrap(3, long_vote_guard).await;
+    let unused = Members::bootstrap(Env::real(), 3, long_vote_guard).await;
     let vote = unused.caller(3).ask_for_vote(true, false).await;
     vote.expect("control: a member that has never voted has no vote guard");
 
@@ -308,26 +328,26 @@ async fn h2_a_voter_that_restarts_with_shorter_timeouts_keeps_its_longer_promise
     let began = Instant::now();
     let short = |config: &mut Config| config.election_timeout_max = Duration::from_millis(600);
     members.restart(3, short).await.expect("a restart");
-    let config = members.node(3).config();
-    tokio::time::sleep(config.vote_guard(config.promise()) + Duration::from_millis(300)).await;
-    let caller = members.caller(3);
-    let refused =
-        caller.ask_for_vote(true, false).await.expect_err("it promised a longer lease before the restart");
-    assert!(refused.message().contains("cannot vote yet"), "{refused:?}");
-
-    let path = config.data_dir.join("identity.toml");
-    eventually("the old promise has expired", SOON, async || {
+    let (caller, path) = (members.caller(3), members.config(3).data_dir.join("identity.toml"));
+    let votes = eventually("the vote guard is over", SOON, async || {
+        let Err(refused) = caller.ask_for_vote(true, false).await else { return Ok(began.elapsed()) };
+        assert!(refused.message().contains("cannot vote yet"), "{refused:?}");
+        Err(refused.to_string())
+    });
+    let forgets = eventually("the old promise has expired", SOON, async || {
         let identity = fs::read_to_string(&path).map_err(|error| error.to_string())?;
-        if identity.contains("promise_ms = 600") { Ok(()) } else { Err(identity) }
-    })
-    .await;
-    assert!(began.elapsed() >= promise, "after {:?}", began.elapsed());
-    caller.ask_for_vote(true, false).await.expect("control: the vote guard is over");
+        if identity.contains("promise_ms = 600") { Ok(began.elapsed()) } else { Err(identity) }
+    });
+    let (voted, forgot) = tokio::join!(votes, forgets);
+    assert!(
+        voted.min(forgot) >= promise,
+        "it voted after {voted:?}, and forgot its promise after {forgot:?}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn h5_a_voter_that_lost_its_data_does_not_start_and_the_others_continue() {
-    let mut members = Members::start(|_| ()).await;
+    let mut members = Members::start(embedded::no_elections).await;
     members.put(1, "before").await.expect("a write");
     members.stop(3).await;
     let dir = members.config(3).data_dir.clone();
@@ -346,7 +366,7 @@ async fn h5_a_voter_that_lost_its_data_does_not_start_and_the_others_continue() 
 /// The member's disk shows no damage, but its leader knows which entries the member had acknowledged.
 #[tokio::test(flavor = "multi_thread")]
 async fn h5_a_member_restored_from_an_old_copy_stops_and_does_not_start_again() {
-    let mut members = Members::start(|_| ()).await;
+    let mut members = Members::start(embedded::no_elections).await;
     // Pick a follower, because a restarted leader forgets which entries the others have acknowledged.
     let leader = members.leader().await;
     let id = if leader == 3 { 2 } else { 3 };
@@ -382,7 +402,7 @@ async fn h5_a_member_restored_from_an_old_copy_stops_and_does_not_start_again() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn h5_the_bootstrapping_member_does_not_bootstrap_again_after_losing_its_data() {
-    let mut members = Members::start(|_| ()).await;
+    let mut members = Members::start(embedded::no_elections).await;
     members.stop(1).await;
     fs::remove_dir_all(&members.config(1).data_dir).expect("the directory is removed");
     let wiped = members.start_error(1).await;
@@ -433,9 +453,9 @@ async fn a_crash_before_the_bootstrap_is_recorded_is_not_mistaken_for_lost_data(
     assert!(emptied.contains("log is empty"), "control: a missing log must be detected: {emptied}");
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test]
 async fn h7_a_leader_without_peers_shuts_down_within_its_timeout() {
-    let mut members = Members::start(|config| config.shutdown_timeout = Duration::from_secs(4)).await;
+    let mut members = Members::on_idle_time(|config| config.shutdown_timeout = Duration::from_secs(4)).await;
     let leader = members.leader().await;
     for id in (1..=3).filter(|id| *id != leader) {
         members.stop(id).await;
@@ -453,18 +473,10 @@ async fn h7_a_leader_without_peers_shuts_down_within_its_timeout() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn h7_a_leader_transfers_leadership_before_it_stops() {
-    // Without a transfer, the other members would wait this long before an election.
-    let election_timeout = Duration::from_secs(4);
-    let mut members = Members::start(|config| {
-        config.election_timeout_min = election_timeout;
-        config.election_timeout_max = Duration::from_secs(6);
-    })
-    .await;
+    let mut members = Members::start(embedded::no_elections).await;
     let leader = members.leader().await;
     let other = (1..=3).find(|id| *id != leader).expect("another member");
     members.put(leader, "before").await.expect("a write");
     members.stop(leader).await;
-    let began = Instant::now();
     members.put(other, "after").await.expect("a write through another member");
-    assert!(began.elapsed() < election_timeout / 2, "took {:?}", began.elapsed());
 }

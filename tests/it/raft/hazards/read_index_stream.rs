@@ -14,7 +14,7 @@ use quorate_client::{env::Env, pb::convert::to_status};
 use quorate_types::Error;
 use tonic::{Status, Streaming};
 
-use super::{fixture::QUIET_PERIOD, members::Recorder};
+use super::members::Recorder;
 use crate::support::{SOON, eventually, ports};
 
 /// Serves read indexes for a fake leader. Records the request ids in order of arrival.
@@ -74,8 +74,11 @@ async fn each_read_index_request_gets_its_own_answer_and_a_refused_one_is_not_re
     let mut stream = ReadIndexStream::default();
 
     assert_eq!(ask(&client, &mut stream, "1").await, Ok(1));
-    let given_up = tokio::time::timeout(QUIET_PERIOD, ask(&client, &mut stream, "silence")).await;
-    given_up.expect_err("it is never answered");
+    let has_arrived = async || asked.all().into_iter().find(|id| id == "silence").ok_or_else(String::new);
+    tokio::select! {
+        answer = ask(&client, &mut stream, "silence") => panic!("it is never answered: {answer:?}"),
+        _ = eventually("the request arrives", SOON, has_arrived) => {}
+    }
     assert_eq!(ask(&client, &mut stream, "2").await, Ok(2), "expected an answer on a new stream");
     assert_eq!(ask(&client, &mut stream, "refusal").await, Err(Error::NoLeader));
     assert_eq!(ask(&client, &mut stream, "3").await, Ok(3));

@@ -22,7 +22,7 @@ use quorate_types::{Level, LogId, Put};
 use tonic::{Code, Status, transport::Channel};
 
 use super::{fixture::bootstrap, members::Members};
-use crate::support::{SOON, eventually};
+use crate::support::{SOON, embedded, eventually};
 
 /// Bytes of data per message.
 const CHUNK: usize = 100;
@@ -202,7 +202,7 @@ struct Isolated {
 }
 
 async fn isolated_member() -> Isolated {
-    let mut members = Members::start(|_| ()).await;
+    let mut members = Members::start(embedded::no_elections).await;
     members.stop(2).await;
     members.stop(3).await;
     let node = members.node(1).clone();

@@ -4,7 +4,6 @@
 use std::{
     collections::BTreeMap,
     sync::{Arc, OnceLock},
-    time::Duration,
 };
 
 use openraft::{
@@ -316,7 +315,7 @@ async fn s1_control_openraft_acknowledges_a_snapshot_whose_entries_are_only_in_m
     let follower = Follower::start_unsynced().await;
     let image = image();
     let installing = follower.install_unprotected(Vote::new_committed(TERM, 2), &image);
-    tokio::time::timeout(Duration::from_secs(10), installing)
+    tokio::time::timeout(SOON, installing)
         .await
         .expect("an answer without a disk sync")
         .expect("Raft is running");
