@@ -226,22 +226,21 @@ fn undecidable(n: u64) -> History {
 
 #[test]
 fn the_verdict_is_unknown_when_a_search_hits_its_time_limit() {
-    let options = Options { deadline: Duration::from_secs(1), ..Options::default() };
-    let began = Instant::now();
+    let options = Options { deadline: Duration::from_millis(100), ..Options::default() };
     let findings = check(&undecidable(40), &options);
+    let note = findings.tiers["t2"].note.clone().unwrap_or_default();
+    assert!(note.contains("time limit"), "{note}");
     assert_eq!(findings.verdict(), Verdict::Unknown, "{findings:?}");
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
 #[test]
 fn the_verdict_is_unknown_when_a_search_hits_its_memory_limit() {
-    let options = Options { memory_bytes_max: 1 << 20, ..Options::default() };
-    let began = Instant::now();
+    let options =
+        Options { memory_bytes_max: 1 << 20, deadline: Duration::from_secs(3600), ..Options::default() };
     let findings = check(&undecidable(40), &options);
     let note = findings.tiers["t2"].note.clone().unwrap_or_default();
     assert!(note.contains("memory"), "{note}");
     assert_eq!(findings.verdict(), Verdict::Unknown);
-    assert!(began.elapsed() < options.deadline);
 }
 
 #[test]

@@ -53,6 +53,7 @@ async fn start(errors: impl IntoIterator<Item = Error>) -> (Member, Client) {
 
 #[tokio::test]
 async fn concurrent_calls_share_one_login() {
+    use_idle_time();
     let (member, client) = start([]).await;
     try_join_all((0..20).map(|_| client.put_with(put(), within(30_000)))).await.expect("written");
     assert_eq!(*member.logins.0.lock(), 1);
@@ -60,6 +61,7 @@ async fn concurrent_calls_share_one_login() {
 
 #[tokio::test]
 async fn a_refused_token_is_replaced_a_few_times_and_a_denied_call_is_not_repeated() {
+    use_idle_time();
     for (refusal, attempts) in [(Refusal::PermissionDenied, 1), (Refusal::InvalidToken, 4)] {
         let (member, client) = start(vec![refusal.into(); 10]).await;
         let error = client.put_with(put(), within(30_000)).await.expect_err("refused");
@@ -70,6 +72,7 @@ async fn a_refused_token_is_replaced_a_few_times_and_a_denied_call_is_not_repeat
 
 #[tokio::test]
 async fn a_refusal_after_an_attempt_of_unknown_outcome_leaves_it_unknown() {
+    use_idle_time();
     let unknown = || Error::UnknownOutcome("the leader was lost".into());
     let (member, client) =
         start([unknown(), Refusal::InvalidToken.into(), Refusal::PermissionDenied.into()]).await;

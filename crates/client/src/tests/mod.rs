@@ -6,7 +6,7 @@ mod overload;
 use std::{
     collections::VecDeque,
     io,
-    net::{SocketAddr, TcpListener as StdListener},
+    net::{SocketAddr, TcpListener as StdListener, TcpStream as StdStream},
 };
 
 use futures::{
@@ -38,6 +38,21 @@ use crate::{
         },
     },
 };
+
+/// Lets tokio's clock advance only while the runtime is idle. The members share the client's thread, so a slow or
+/// busy machine makes no deadline pass.
+fn use_idle_time() {
+    tokio::time::pause();
+    tokio::spawn(async {
+        // A paused clock jumps to the next timer whenever the runtime is idle. This timer keeps the jumps short,
+        // and the real sleep gives sockets and other threads as much time as the clock shows.
+        let mut ticks = tokio::time::interval(Duration::from_millis(1));
+        loop {
+            ticks.tick().await;
+            std::thread::sleep(ticks.period());
+        }
+    });
+}
 
 /// What a scripted member does with a call.
 enum Act {
@@ -214,10 +229,15 @@ impl Session for LostAnswers {
     }
 }
 
-/// An address that nothing is listening on.
+/// An address that nothing is listening on. It stays bound, so that no concurrent test gets it.
 fn closed_port() -> String {
-    let listener = StdListener::bind("127.0.0.1:0").expect("a port");
-    listener.local_addr().expect("an address").to_string()
+    static BOUND: Mutex<Vec<(StdStream, StdStream)>> = Mutex::new(Vec::new());
+    // An open connection keeps the port occupied after its listener is closed.
+    let (listener, address) = frozen();
+    let stream = StdStream::connect(&address).expect("a connection");
+    let (accepted, _) = listener.accept().expect("a connection");
+    BOUND.lock().push((stream, accepted));
+    address
 }
 
 /// A marker included in each request so that [`dropping_proxy`] can recognize it.
@@ -286,6 +306,7 @@ fn within(millis: u64) -> CallOptions {
 
 #[tokio::test]
 async fn a_write_that_was_not_sent_is_retried_on_another_member() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let client = client(&[&closed_port(), &address]);
     client.put_with(put(), within(5000)).await.expect("written");
@@ -294,6 +315,7 @@ async fn a_write_that_was_not_sent_is_retried_on_another_member() {
 
 #[tokio::test]
 async fn a_member_without_pipelines_gets_separate_calls() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let builder = ClientBuilder::new([address]).sessions(false).retry_budget(0).pipeline_above(0);
     let client = builder.build().expect("a client");
@@ -304,6 +326,7 @@ async fn a_member_without_pipelines_gets_separate_calls() {
 
 #[tokio::test]
 async fn a_write_whose_answer_is_lost_is_not_retried() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let client = client(&[&dropping_proxy().await, &address]);
     let error = client.put_with(put(), within(5000)).await.expect_err("lost");
@@ -313,6 +336,7 @@ async fn a_write_whose_answer_is_lost_is_not_retried() {
 
 #[tokio::test]
 async fn a_compaction_is_sent_and_retried_without_a_session() {
+    use_idle_time();
     let unknown = Act::Fail(Error::UnknownOutcome("the leader changed".into()));
     let (member, address) = Member::start(1, [unknown]).await;
     let client = ClientBuilder::new([address]).sessions(true).build().expect("a client");
@@ -328,6 +352,7 @@ fn numbered(millis: u64) -> CallOptions {
 
 #[tokio::test]
 async fn a_write_with_a_session_is_retried_with_the_same_sequence_number() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let client = client(&[&dropping_proxy().await, &address]);
     client.put_with(put(), numbered(5000)).await.expect("written");
@@ -338,6 +363,7 @@ async fn a_write_with_a_session_is_retried_with_the_same_sequence_number() {
 
 #[tokio::test]
 async fn a_write_with_a_session_is_retried_until_a_definite_answer() {
+    use_idle_time();
     let unknown = || Act::Fail(Error::UnknownOutcome("the leader changed".into()));
     let lost = Error::LockLost { owner_key: "k".into(), token: 3, current_token: 5 };
     let (member, address) = Member::start(1, [unknown(), unknown()]).await;
@@ -353,6 +379,7 @@ async fn a_write_with_a_session_is_retried_until_a_definite_answer() {
 
 #[tokio::test]
 async fn a_refusal_by_one_member_does_not_hide_an_unknown_outcome() {
+    use_idle_time();
     let unknown = || Error::UnknownOutcome("the leader changed".into());
     let too_large = Error::TooLarge { what: "limits.value_bytes_max".into(), limit: 1, actual: 2 };
     for refusal in [Error::Invalid("the key is empty".into()), too_large] {
@@ -366,6 +393,7 @@ async fn a_refusal_by_one_member_does_not_hide_an_unknown_outcome() {
 
 #[tokio::test]
 async fn a_write_is_not_sent_if_its_session_cannot_be_opened() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let client = ClientBuilder::new([address]).retry_budget(0).build().expect("a client");
     let error = client.put_with(put(), within(5000)).await.expect_err("no session");
@@ -375,6 +403,7 @@ async fn a_write_is_not_sent_if_its_session_cannot_be_opened() {
 
 #[tokio::test]
 async fn a_session_that_expires_during_a_write_leaves_its_outcome_unknown() {
+    use_idle_time();
     let unknown = || Error::UnknownOutcome("the leader changed".into());
     let ended = || Act::Fail(Error::SessionExpired(7));
     let (_, address) = Member::start(1, [Act::Fail(unknown()), ended()]).await;
@@ -386,6 +415,7 @@ async fn a_session_that_expires_during_a_write_leaves_its_outcome_unknown() {
 
 #[tokio::test]
 async fn a_write_is_not_sent_to_a_frozen_member() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let (_listener, frozen) = frozen();
     client(&[&frozen, &address]).put_with(put(), within(1000)).await.expect("written to the other member");
@@ -413,6 +443,7 @@ impl Net for TwoAddresses {
 
 #[tokio::test]
 async fn the_second_resolved_address_is_used_if_the_first_is_unresponsive() {
+    use_idle_time();
     let (_, answers) = Member::start(1, []).await;
     let (_listener, silent) = frozen();
     let client = || {
@@ -426,6 +457,7 @@ async fn the_second_resolved_address_is_used_if_the_first_is_unresponsive() {
 
 #[tokio::test]
 async fn a_definite_error_is_preferred_to_connection_errors() {
+    use_idle_time();
     let refusals = || std::iter::repeat_with(|| Act::Fail(Error::NoQuorum)).take(100);
     let (_, address) = Member::start(1, refusals()).await;
     let client = client(&[&closed_port(), &address, &closed_port()]);
@@ -434,6 +466,7 @@ async fn a_definite_error_is_preferred_to_connection_errors() {
 
 #[tokio::test]
 async fn a_lost_read_is_retried_at_the_same_level() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let client = client(&[&dropping_proxy().await, &address]);
     client.range_with(range(), Level::Linearizable.into(), within(5000)).await.expect("read");
@@ -443,6 +476,7 @@ async fn a_lost_read_is_retried_at_the_same_level() {
 
 #[tokio::test]
 async fn a_write_with_unknown_outcome_is_not_retried() {
+    use_idle_time();
     let unknown = || Error::UnknownOutcome("the leader changed".into());
     let (member, address) = Member::start(1, [Act::Fail(unknown())]).await;
     let error = client(&[&address]).put_with(put(), within(5000)).await.expect_err("unknown");
@@ -452,6 +486,7 @@ async fn a_write_with_unknown_outcome_is_not_retried() {
 
 #[tokio::test]
 async fn a_redirect_to_the_leader_keeps_the_request_id() {
+    use_idle_time();
     let (leader, leader_address) = Member::start(2, []).await;
     let hint = LeaderHint { id: 2, client_addr: leader_address.clone() };
     let refusal = Error::NotLeader { leader: Some(hint) };
@@ -468,6 +503,7 @@ async fn a_redirect_to_the_leader_keeps_the_request_id() {
 
 #[tokio::test]
 async fn a_write_waits_for_a_leader() {
+    use_idle_time();
     let script = || [Act::Fail(Error::NoLeader), Act::Fail(Error::NoQuorum), Act::Answer];
     let (member, address) = Member::start(1, script()).await;
     client(&[&address]).put_with(put(), within(5000)).await.expect("written");
@@ -480,6 +516,7 @@ async fn a_write_waits_for_a_leader() {
 
 #[tokio::test]
 async fn each_member_that_is_too_stale_is_asked_once() {
+    use_idle_time();
     let stale = || Error::TooStale { have: None, want: Duration::from_millis(5) };
     let (first, first_address) = Member::start(1, [Act::Fail(stale())]).await;
     let (second, second_address) = Member::start(2, [Act::Fail(stale())]).await;
@@ -491,6 +528,7 @@ async fn each_member_that_is_too_stale_is_asked_once() {
 
 #[tokio::test]
 async fn one_deadline_covers_all_attempts_and_is_sent_to_members() {
+    use_idle_time();
     let script = [Act::Fail(Error::NoLeader), Act::Hang];
     let (member, address) = Member::start(1, script).await;
     let client = client(&[&address]);
@@ -504,6 +542,7 @@ async fn one_deadline_covers_all_attempts_and_is_sent_to_members() {
 
 #[tokio::test]
 async fn a_read_fails_over_from_a_hung_member() {
+    use_idle_time();
     let (_, hangs) = Member::start(1, [Act::Hang]).await;
     let (_, answers) = Member::start(2, []).await;
     let client = client(&[&hangs, &answers]);
@@ -513,6 +552,7 @@ async fn a_read_fails_over_from_a_hung_member() {
 
 #[tokio::test]
 async fn unreachable_members_are_reported_within_the_deadline() {
+    use_idle_time();
     let dead = [closed_port(), closed_port()];
     let client = client(&[&dead[0], &dead[1]]);
     let call = client.range_with(range(), Level::Eventual.into(), within(300));
@@ -525,6 +565,7 @@ async fn unreachable_members_are_reported_within_the_deadline() {
 
 #[tokio::test]
 async fn an_empty_scan_stream_is_a_protocol_error() {
+    use_idle_time();
     let (_, address) = Member::start(1, []).await;
     let scan = Scan { keys: KeyRange::all(), revision: 0, keys_only: false };
     let answer = client(&[&address]).scan(scan, Level::Eventual.into(), within(1000)).await;

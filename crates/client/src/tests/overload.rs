@@ -8,6 +8,7 @@ use crate::{api::LeaseApi, connection::services};
 
 #[tokio::test]
 async fn concurrent_writes_share_one_probe() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let client = client(&[&address]);
     let written = join_all((0..50).map(|_| client.put_with(put(), within(10_000)))).await;
@@ -17,6 +18,7 @@ async fn concurrent_writes_share_one_probe() {
 
 #[tokio::test]
 async fn a_write_keeps_waiting_for_a_probe_that_another_write_gave_up_on() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let (proxy, is_open) = holding_proxy(address).await;
     is_open.send_replace(false);
@@ -33,6 +35,7 @@ async fn a_write_keeps_waiting_for_a_probe_that_another_write_gave_up_on() {
 
 #[tokio::test]
 async fn a_late_failure_does_not_drop_the_next_connection() {
+    use_idle_time();
     let (_, address) = Member::start(1, []).await;
     let pool = Pool::new(Arc::new(Tcp), Duration::from_secs(10));
     let connect = async || pool.get(&address).await.expect("a connection");
@@ -47,6 +50,7 @@ async fn a_late_failure_does_not_drop_the_next_connection() {
 /// By default, the HTTP/2 library closes a connection after 1,024 frames for calls that it has forgotten.
 #[tokio::test]
 async fn late_answers_do_not_close_the_connection() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let (proxy, is_open) = holding_proxy(address).await;
     let connection =
@@ -73,6 +77,7 @@ async fn late_answers_do_not_close_the_connection() {
 /// Regression: callers replaced each expired call with a new one, so an overloaded member never caught up.
 #[tokio::test]
 async fn only_keep_alives_and_a_few_calls_are_sent_to_a_silent_member() {
+    use_idle_time();
     let (_, address) = Member::start(1, []).await;
     let (proxy, is_open) = holding_proxy(address).await;
     let client = ClientBuilder::new([proxy]).retry_budget(0).pipeline_above(usize::MAX);
@@ -94,6 +99,7 @@ async fn only_keep_alives_and_a_few_calls_are_sent_to_a_silent_member() {
 
 #[tokio::test]
 async fn a_held_back_call_moves_to_another_member_and_later_calls_follow_it() {
+    use_idle_time();
     let (member, address) = Member::start(1, []).await;
     let (_listener, frozen) = frozen();
     let client = ClientBuilder::new([&frozen, &address]).retry_budget(1).build().expect("a client");

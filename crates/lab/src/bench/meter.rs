@@ -66,25 +66,22 @@ pub(super) struct Usage {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Instant;
-
     use super::*;
 
     #[test]
     fn cpu_time_is_measured_for_this_process_and_the_server() {
         // This process stands in for the server.
         let meter = Meter::new(&[std::process::id()]).expect("this process exists");
-        let (before, start) = (meter.sample(), Instant::now());
+        let (before, start) = (meter.sample(), quorate_platform::own_cpu_time());
         let mut number = 1u64;
-        while start.elapsed() < Duration::from_millis(300) {
+        while quorate_platform::own_cpu_time() < start + Duration::from_millis(200) {
             number = std::hint::black_box(number.wrapping_mul(3));
         }
         let after = meter.sample();
         let own = after.own_cpu - before.own_cpu;
         let server = after.server_cpu.expect("readable") - before.server_cpu.expect("readable");
-        assert!(own > Duration::from_millis(30), "{own:?}");
-        // A tick is 10 ms, and other tests may run in this process between the two measurements.
-        assert!(server + Duration::from_millis(50) > own, "server CPU: {server:?}, own CPU: {own:?}");
+        // The server's time comes in ticks of 10 ms. Other tests in this process can only add to both times.
+        assert!(own.min(server) > Duration::from_millis(150), "server CPU: {server:?}, own CPU: {own:?}");
         assert!(after.resident[0] > 1 << 20 && number != 0);
     }
 

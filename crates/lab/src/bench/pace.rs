@@ -123,7 +123,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_open_loop_measures_from_the_scheduled_start() {
-        let window = Window::start_now(Duration::ZERO, Duration::from_millis(200));
+        let window = Window::start_now(Duration::ZERO, Duration::from_secs(3600));
         let pace = Pace::new(window, Some(100));
         // The client is busy at first, so the next operations start late.
         tokio::time::sleep(Duration::from_millis(60)).await;
@@ -131,17 +131,29 @@ mod tests {
             let start = pace.next_start().await.expect("an operation is due");
             assert_eq!(start - window.start, Duration::from_millis(10 * number));
         }
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        assert_eq!(pace.open_loop.expect("an open loop").started.load(Ordering::Relaxed), 5);
+
+        let pace = Pace::new(Window::start_now(Duration::ZERO, Duration::from_millis(200)), Some(100));
+        let started = u64::from(pace.next_start().await.is_some());
+        // No run has this many operations, so the wait lasts until the end.
+        pace.open_loop
+            .as_ref()
+            .expect("an open loop")
+            .due
+            .acquire_many(1000)
+            .await
+            .map(drop)
+            .expect_err("the end");
         assert_eq!(pace.next_start().await, None, "the run has ended");
-        assert_eq!(pace.behind(), Some(15), "20 operations were due, 5 started");
+        assert_eq!(pace.behind(), Some(20 - started), "20 operations were due");
     }
 
     #[tokio::test]
     async fn a_closed_loop_ends_with_the_run() {
-        let pace = Pace::new(Window::start_now(Duration::ZERO, Duration::from_millis(20)), None);
+        let pace = Pace::new(Window::start_now(Duration::ZERO, Duration::from_secs(3600)), None);
         let start = pace.next_start().await.expect("the run has just started");
         assert!(pace.window.measures(start) && pace.behind().is_none());
-        tokio::time::sleep(Duration::from_millis(30)).await;
+        let pace = Pace::new(Window { end: Instant::now(), ..pace.window }, None);
         assert_eq!(pace.next_start().await, None);
     }
 }

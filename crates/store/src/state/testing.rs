@@ -1,8 +1,9 @@
 //! Helpers for the state machine's unit tests.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use quorate_types::{KeyRange, KeyValue, LeaseId, Limits, LogId, Put, Range, Revision};
+use rustix::time::{ClockId, clock_gettime};
 
 use super::{Command, Compactor, GrantLease, Operation, Outcome, Rules, StateMachine, Step};
 use crate::storage::MemoryEngine;
@@ -69,4 +70,9 @@ pub fn finish(compactor: &Compactor) -> Step {
             last => return last,
         }
     }
+}
+
+/// Returns the processor time of this thread, which does not grow while the machine runs something else.
+pub fn cpu_time() -> Duration {
+    clock_gettime(ClockId::ThreadCPUTime).try_into().unwrap()
 }

@@ -14,6 +14,15 @@ async fn connect() -> (Network, TcpStream, TcpStream) {
     (network, near, far)
 }
 
+/// Waits until the traffic from member 1 to member 2 meets a condition.
+async fn wait_for(network: &Network, condition: impl Fn(Traffic) -> bool) {
+    let began = Instant::now();
+    while !condition(network.traffic(&[(1, 2)])) {
+        assert!(began.elapsed() < Duration::from_secs(30), "the traffic is not counted");
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
 #[tokio::test]
 async fn a_cut_stops_bytes_in_one_direction_until_it_ends() {
     let (network, mut near, mut far) = connect().await;
@@ -24,7 +33,7 @@ async fn a_cut_stops_bytes_in_one_direction_until_it_ends() {
     tokio::time::timeout(READ_TIMEOUT, far.read_exact(&mut byte)).await.expect_err("requests are cut");
     far.write_all(b"b").await.expect("a write");
     near.read_exact(&mut byte).await.expect("responses still get through");
-    assert!(network.traffic(&[(1, 2)]).held > 0, "the cut is counted");
+    wait_for(&network, |traffic| traffic.held > 0).await;
 
     network.end(cut);
     far.read_exact(&mut byte).await.expect("the held byte arrives");
@@ -49,21 +58,19 @@ async fn ending_one_fault_does_not_heal_another() {
 #[tokio::test]
 async fn a_delay_adds_latency_without_limiting_throughput() {
     let (network, mut near, mut far) = connect().await;
-    let (delay, chunks) = (Duration::from_millis(100), 50);
+    let delay = Duration::from_millis(100);
     network.inject([(1, 2)], LinkFault::Delay(delay));
     let start = Instant::now();
-    let sending = async {
-        for _ in 0..chunks {
-            near.write_all(b"a").await.expect("a write");
-            tokio::time::sleep(Duration::from_millis(1)).await;
-        }
-    };
-    let mut bytes = vec![0; chunks];
-    let (_, read) = tokio::join!(sending, far.read_exact(&mut bytes));
-    read.expect("all bytes arrive");
-    let took = start.elapsed();
-    assert!(took >= delay, "the bytes are delayed: {took:?}");
-    assert!(took < delay * (chunks as u32) / 2, "the delays overlap: {took:?}");
+    near.write_all(b"a").await.expect("a write");
+    far.read_exact(&mut [0]).await.expect("the byte arrives");
+    assert!(start.elapsed() >= delay, "the byte is delayed: {:?}", start.elapsed());
+
+    // The delays overlap: each chunk's delay begins while all earlier chunks are still in transit.
+    network.inject([(1, 2)], LinkFault::Delay(Duration::from_secs(3600)));
+    for chunks in 2..50 {
+        near.write_all(b"a").await.expect("a write");
+        wait_for(&network, |traffic| traffic.delayed == chunks).await;
+    }
 }
 
 #[tokio::test]

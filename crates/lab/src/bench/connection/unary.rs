@@ -222,10 +222,7 @@ fn decode<A: Message + Default>(mut answer: Bytes) -> Result<A, Status> {
 
 #[cfg(test)]
 mod tests {
-    use std::{
-        sync::atomic::{AtomicUsize, Ordering},
-        time::Duration,
-    };
+    use std::sync::atomic::{AtomicUsize, Ordering};
 
     use h2::{
         Reason,
@@ -244,8 +241,8 @@ mod tests {
     struct Server {
         address: String,
         connections: Arc<AtomicUsize>,
-        /// Gains a permit whenever the client resets a call.
-        reset_calls: Arc<Semaphore>,
+        /// Gains a permit when a call that gets no answer arrives, and another when the client resets it.
+        silent_calls: Arc<Semaphore>,
     }
 
     impl Server {
@@ -253,15 +250,15 @@ mod tests {
             let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
             let address = listener.local_addr().expect("a valid address").to_string();
             let connections = Arc::new(AtomicUsize::new(0));
-            let reset_calls = Arc::new(Semaphore::new(0));
-            let (counter, resets) = (connections.clone(), reset_calls.clone());
+            let silent_calls = Arc::new(Semaphore::new(0));
+            let (counter, silent) = (connections.clone(), silent_calls.clone());
             tokio::spawn(async move {
                 while let Ok((socket, _)) = listener.accept().await {
                     counter.fetch_add(1, Ordering::Relaxed);
-                    tokio::spawn(serve(socket, resets.clone()));
+                    tokio::spawn(serve(socket, silent.clone()));
                 }
             });
-            Server { address, connections, reset_calls }
+            Server { address, connections, silent_calls }
         }
 
         fn client(&self) -> UnaryClient {
@@ -269,7 +266,7 @@ mod tests {
         }
     }
 
-    async fn serve(socket: TcpStream, resets: Arc<Semaphore>) {
+    async fn serve(socket: TcpStream, silent: Arc<Semaphore>) {
         let mut connection = server::handshake(socket).await.expect("a handshake");
         while let Some(Ok((request, respond))) = connection.accept().await {
             let (head, body) = request.into_parts();
@@ -279,16 +276,17 @@ mod tests {
             );
             match head.uri.path() {
                 "/test/Break" => return,
-                "/test/Silent" => drop(tokio::spawn(wait_for_reset(respond, resets.clone()))),
+                "/test/Silent" => drop(tokio::spawn(wait_for_reset(respond, silent.clone()))),
                 path => drop(tokio::spawn(answer(path.to_owned(), body, respond))),
             }
         }
     }
 
-    async fn wait_for_reset(mut respond: SendResponse<Bytes>, resets: Arc<Semaphore>) {
+    async fn wait_for_reset(mut respond: SendResponse<Bytes>, silent: Arc<Semaphore>) {
+        silent.add_permits(1);
         let reset = poll_fn(|cx| respond.poll_reset(cx)).await;
         assert_eq!(reset.expect("a reset"), Reason::CANCEL);
-        resets.add_permits(1);
+        silent.add_permits(1);
     }
 
     async fn answer(path: String, mut body: RecvStream, mut respond: SendResponse<Bytes>) {
@@ -362,9 +360,11 @@ mod tests {
     async fn a_dropped_call_leaves_the_connection_open() {
         let server = Server::start().await;
         let mut client = server.client();
-        let late = timeout(Duration::from_millis(50), call(&mut client, "/test/Silent")).await;
-        assert!(late.is_err(), "{late:?}");
-        let _reset = server.reset_calls.acquire().await.expect("a reset");
+        tokio::select! {
+            answer = call(&mut client, "/test/Silent") => panic!("{answer:?}"),
+            arrived = server.silent_calls.acquire() => arrived.expect("a call").forget(),
+        }
+        let _reset = server.silent_calls.acquire().await.expect("a reset");
         assert_eq!(call(&mut client, "/test/Echo").await, Ok("hello".into()));
         assert_eq!(server.connections.load(Ordering::Relaxed), 1);
     }

@@ -1,10 +1,7 @@
 //! Leases and their keys in a batch: the result does not depend on how the log is divided into batches, and
 //! the cost of expiring a lease depends only on its own keys.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{sync::Arc, time::Duration};
 
 use proptest::prelude::*;
 use quorate_types::{
@@ -14,7 +11,7 @@ use quorate_types::{
 use crate::{
     state::{
         Applied, Command, Expire, ExpiredLease, GrantLease, Operation, Outcome, Rejection, SetAlarm,
-        StateMachine, Step,
+        StateMachine, Step, testing,
     },
     storage::MemoryEngine,
 };
@@ -149,7 +146,6 @@ fn the_time_is_recorded_while_the_corrupt_alarm_is_raised() {
 
 /// A follower that is catching up can apply all these expiries in one batch.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "compares the duration of two runs")]
 fn expiring_many_leases_in_one_batch_is_not_much_slower_than_one_by_one() {
     const ENDS: u64 = 400;
     const LEASES: u64 = 256;
@@ -162,9 +158,9 @@ fn expiring_many_leases_in_one_batch_is_not_much_slower_than_one_by_one() {
         let mut store = Store::new();
         store.apply(&grants, 10_000);
         store.apply(&puts, 10_000);
-        let began = Instant::now();
+        let began = testing::cpu_time();
         let answers = store.apply(&ends, batch_size);
-        (answers, store.contents(), began.elapsed())
+        (answers, store.contents(), testing::cpu_time() - began)
     };
     let (expected_answers, expected, one_by_one) = run(1);
     let (answers, contents, at_once) = run(ends.len());

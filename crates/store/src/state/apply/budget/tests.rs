@@ -1,6 +1,6 @@
 //! Tests the work limits: an expensive command is either refused without effect or executed in steps.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use quorate_types::{
     Compare, CompareTarget, Delete, KeyRange, LeaseId, LogId, Op, Operator, Put, Range, Revision, Revoked,
@@ -292,14 +292,13 @@ fn a_write_whose_response_cannot_be_stored_is_rolled_back_and_can_be_retried() {
 
 /// Regression: ranges visited compacted tombstones that were not yet removed, without being charged.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "compares the duration of two runs")]
 fn compacted_tombstones_do_not_slow_down_a_transaction() {
     let mut store = Store::with_keys(KEYS_VISITED_MAX, 0);
     let fastest = |store: &mut Store, op: Operation| {
         let timed = |_| {
-            let started = Instant::now();
+            let started = testing::cpu_time();
             assert!(matches!(store.apply([op.clone()]), Outcome::Txn(_)));
-            started.elapsed()
+            testing::cpu_time() - started
         };
         (0..5).map(timed).min()
     };
