@@ -63,6 +63,16 @@ async fn stored_values_do_not_exhaust_memory() {
     assert!(peak < 300, "{peak} MiB for 400 MB of values");
 }
 
+/// Waits until the member buffers data for its clients, and then gives it `time` in which to buffer too much.
+async fn let_buffers_grow(cluster: &Cluster, time: Duration) {
+    eventually("the member buffers data", SOON, async || {
+        let bytes = cluster.node(1).status().await.map_err(|error| error.to_string())?.client_bytes;
+        if bytes > 1 << 20 { Ok(()) } else { Err(format!("{bytes} bytes")) }
+    })
+    .await;
+    tokio::time::sleep(time).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn half_sent_requests_do_not_exhaust_memory() {
     let cluster = member(&["--client-bytes-max", "16MiB"]).await;
@@ -78,7 +88,7 @@ async fn half_sent_requests_do_not_exhaust_memory() {
         let _ = stream.send_data(half.clone(), false);
         calls.push((answer, stream));
     }
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    let_buffers_grow(&cluster, Duration::from_secs(1)).await;
     assert_serving(&cluster).await;
     let after = cluster.peak_mib(1);
     assert!(after < before + 50, "{before} MiB before, {after} MiB with 120 MiB half sent");
@@ -109,7 +119,7 @@ async fn unread_answers_do_not_exhaust_memory() {
                 .expect("sent"),
         );
     }
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    let_buffers_grow(&cluster, Duration::from_secs(2)).await;
     assert_serving(&cluster).await;
     let after = cluster.peak_mib(1);
     assert!(after < before + 120, "{before} MiB before, {after} MiB with 280 MB of unread answers");

@@ -59,7 +59,7 @@ async fn the_command_line_deletes_many_keys_in_one_revision_and_says_when_a_list
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_with_many_keys_is_fully_revoked() {
     let cluster = member().await;
-    let lease = cluster.cli(&["lease", "grant", "--ttl", "60s"]).expect(0).stdout.trim().to_owned();
+    let lease = cluster.cli(&["lease", "grant", "--ttl", "1h"]).expect(0).stdout.trim().to_owned();
     fill(&cluster, short_keys(), lease.parse().expect("an id")).await;
     let revoked = cluster.cli(&["lease", "revoke", &lease]).expect(0);
     assert!(revoked.stdout.starts_with("revoked, 10001 keys deleted"), "{revoked:?}");
@@ -75,7 +75,7 @@ async fn a_lease_with_many_keys_is_fully_revoked() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_key_list_is_paginated() {
     let cluster = member().await;
-    let lease = cluster.cli(&["lease", "grant", "--ttl", "60s"]).expect(0).stdout.trim().to_owned();
+    let lease = cluster.cli(&["lease", "grant", "--ttl", "1h"]).expect(0).stdout.trim().to_owned();
     let long = "y".repeat(8000);
     for part in 0..5 {
         let keys = (0..100).map(|number| format!("k/{part}{number:02}/{long}"));

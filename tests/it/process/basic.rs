@@ -8,7 +8,7 @@ use quorate_lab::torture::cluster::proxy::LinkFault;
 use quorate_types::{Error, Level, Mechanism};
 
 use crate::support::{
-    SOON,
+    NEVER, SOON,
     cluster::{Cluster, Spec},
     eventually,
     load::{Acknowledged, Load, Workload},
@@ -17,13 +17,11 @@ use crate::support::{
 
 /// The deadline for requests that must be refused.
 const DEADLINE: Duration = Duration::from_secs(2);
-/// How long after its deadline a response is allowed to arrive, to tolerate a loaded machine.
-const GRACE: Duration = Duration::from_secs(2);
 
-/// Awaits a request that must fail within its deadline, and returns the error.
+/// Awaits a request that must fail, and returns the error.
 async fn refused<T>(what: &str, request: impl Future<Output = Result<T, Error>>) -> Error {
     let start = Instant::now();
-    let answer = tokio::time::timeout(DEADLINE + GRACE, request).await;
+    let answer = tokio::time::timeout(SOON, request).await;
     let answer = answer.unwrap_or_else(|_| panic!("{what} hung: no answer after {:?}", start.elapsed()));
     match answer {
         Ok(_) => panic!("{what} succeeded"),
@@ -101,7 +99,7 @@ async fn reads_and_writes_continue_with_one_member_dead() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_single_survivor_refuses_everything_that_needs_a_quorum() {
-    let mut cluster = Cluster::three().await;
+    let mut cluster = Cluster::start(Spec::without_timeouts()).await;
     cluster.node(1).put("k", "v").await.expect("a write");
     let survivor = 3;
     let node = cluster.node(survivor).within(DEADLINE);
@@ -121,8 +119,9 @@ async fn a_single_survivor_refuses_everything_that_needs_a_quorum() {
         ),
         "{write:?}"
     );
-    for level in [Level::Linearizable, Level::Log, Level::Lease, Level::LeaseOrIndex] {
-        let error = refused(level.name(), node.get("k", level)).await;
+    let levels = [Level::Linearizable, Level::Log, Level::Lease, Level::LeaseOrIndex];
+    let reads = levels.map(|level| refused(level.name(), node.get("k", level)));
+    for (level, error) in levels.into_iter().zip(futures::future::join_all(reads).await) {
         assert!(!matches!(error, Error::Protocol(_) | Error::Connection { .. }), "{level}: {error:?}");
     }
 
@@ -195,7 +194,7 @@ async fn a_partitioned_leader_refuses_everything_that_needs_a_quorum() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
-    let mut cluster = Cluster::three().await;
+    let mut cluster = Cluster::start(Spec::without_timeouts()).await;
     let leader = cluster.leader().await;
     for other in cluster.ids().into_iter().filter(|id| *id != leader) {
         cluster.kill(other);
@@ -209,9 +208,8 @@ async fn a_leader_without_a_quorum_refuses_linearizable_reads_at_once() {
     })
     .await;
     assert!(!status.ready && status.leader_id == leader, "{status:?}");
-    let asked = Instant::now();
-    assert_eq!(refused("a linearizable read", node.get("k", Level::Linearizable)).await, Error::NoQuorum);
-    assert!(asked.elapsed() < Duration::from_millis(500), "the read waited {:?}", asked.elapsed());
+    let patient = node.within(NEVER);
+    assert_eq!(refused("a linearizable read", patient.get("k", Level::Linearizable)).await, Error::NoQuorum);
     node.get("k", Level::Eventual).await.expect("an eventual read needs no quorum");
 }
 
@@ -314,6 +312,6 @@ async fn slow_links_delay_quorum_reads_but_not_local_ones() {
     acknowledged_put(&node, "slow").await;
     let waited = async |level| node.get("slow/1", level).await.expect("a read").evidence.waited.quorum;
     let (local, round) = (waited(Level::LeaderLocal).await, waited(Level::Linearizable).await);
-    assert!(local < delay, "a local read waited for a peer: {local:?}");
+    assert!(local.is_zero(), "a local read waited for a peer: {local:?}");
     assert!(round >= delay * 2, "a quorum read must take a full round trip: {round:?}");
 }

@@ -171,10 +171,10 @@ async fn a_failure_prints_one_line_and_one_json_object() {
 
     let unused = ports::free_addr();
     let unreachable =
-        cli::run(&["--endpoints", &unused, "--timeout", "2s", "-o", "json", "get", "k"]).expect(3);
+        cli::run(&["--endpoints", &unused, "--timeout", "6s", "-o", "json", "get", "k"]).expect(3);
+    assert!(unreachable.took.as_millis() > 5_250, "the default timeout of 5 s was used: {unreachable:?}");
     let error = error_of(&unreachable);
     assert_eq!(error["maybe_committed"], false, "an unsent request cannot have committed: {error}");
-    assert!(unreachable.took.as_secs() < 5, "{unreachable:?}");
 }
 
 #[test]

@@ -64,12 +64,16 @@ async fn defragment_frees_the_space_of_each_member_while_it_takes_writes() {
 async fn a_member_whose_files_are_mostly_waste_shrinks_them_by_itself() {
     let cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
     write_and_delete(&connect(&cluster), 140).await;
-    eventually("the space comes back", SOON * 6, async || {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-        let sizes = ["state", "snapshots", "log"].map(|folder| mib_in(&cluster.data_dir(1).join(folder)));
-        if sizes[0] < 64 && sizes[1] < 8 && sizes[2] < 64 { Ok(()) } else { Err(format!("{sizes:?} MiB")) }
-    })
-    .await;
+    let measure = || ["state", "snapshots", "log"].map(|folder| mib_in(&cluster.data_dir(1).join(folder)));
+    let mut sizes = measure();
+    // The member pauses in proportion to its work, so the deadline applies to each step.
+    while sizes[0] >= 64 || sizes[1] >= 8 || sizes[2] >= 64 {
+        sizes = eventually("the member rewrites its files", SOON * 2, async || {
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            Some(measure()).filter(|now| *now != sizes).ok_or(format!("{sizes:?} MiB"))
+        })
+        .await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -150,9 +150,9 @@ struct KeepAlive {
 }
 
 impl KeepAlive {
-    fn start(cluster: &Cluster, lease: &str) -> KeepAlive {
+    fn start(endpoints: &str, lease: &str) -> KeepAlive {
         let mut command = cli::command();
-        command.args(["--endpoints", &cluster.endpoints().join(","), "lease", "keep-alive", lease]);
+        command.args(["--endpoints", endpoints, "--timeout", "1h", "lease", "keep-alive", lease]);
         let mut child =
             command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn().expect("the program starts");
         let lines = BufReader::new(child.stdout.take().expect("its output"));
@@ -178,7 +178,7 @@ impl Drop for KeepAlive {
 async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     let mut cluster = Cluster::three().await;
     let lease = cluster.cli(&["lease", "grant", "--ttl", "3s"]).expect(0).stdout.trim().to_owned();
-    let mut keep_alive = KeepAlive::start(&cluster, &lease);
+    let mut keep_alive = KeepAlive::start(&cluster.endpoints().join(","), &lease);
     assert!(keep_alive.renews());
 
     // The outage is longer than the time to live. Without a quorum the lease cannot expire, and the
@@ -195,18 +195,15 @@ async fn lease_keep_alive_survives_an_outage_and_stops_on_a_signal() {
     }
     cluster.cli(&["lease", "ttl", &lease]).expect(0);
 
-    // A signal must also stop the command while it waits for an answer.
-    cluster.ids().iter().for_each(|id| cluster.pause(*id));
-    tokio::time::sleep(Duration::from_millis(1_500)).await;
-    signal(keep_alive.child.id(), Signal::INT);
-    let asked = Instant::now();
-    let code = eventually("the command exits", SOON, async || match keep_alive.child.try_wait() {
-        Ok(Some(status)) => Ok(status.code()),
-        other => Err(format!("{other:?}")),
-    })
-    .await;
-    assert_eq!(code, Some(0));
-    assert!(asked.elapsed() < Duration::from_secs(1), "after {:?}", asked.elapsed());
+    // A signal must also stop the command while it waits for an answer that never comes.
+    let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let waiting = KeepAlive::start(&silent.local_addr().expect("an address").to_string(), &lease);
+    let _connection = tokio::time::timeout(SOON, silent.accept()).await.expect("the command connects");
+    for mut command in [waiting, keep_alive] {
+        signal(command.child.id(), Signal::INT);
+        let exited = async || command.child.try_wait().expect("a child").ok_or("it is running".to_owned());
+        assert_eq!(eventually("the command exits", SOON, exited).await.code(), Some(0));
+    }
 }
 
 /// Runs sequential puts until at least 200 have completed and `busy` returns false. Returns their latencies,

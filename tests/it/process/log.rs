@@ -4,7 +4,6 @@ use std::{
     io::{Read, Seek, SeekFrom},
     process::{Child, ChildStderr, Stdio},
     thread,
-    time::{Duration, Instant},
 };
 
 use futures::future::join_all;
@@ -26,7 +25,7 @@ impl Redirected {
     /// Starts a member whose standard output and standard error are pipes.
     async fn start(level: &str) -> Redirected {
         let cluster = Cluster::prepare(Spec { members: 1, ..Spec::default() }).await;
-        let mut command = cluster.serve_command(1, &["--log-level", level]);
+        let mut command = cluster.serve_command(1, &["--log-level", level, "--shutdown-timeout", "1h"]);
         let process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn();
         Redirected { cluster, process: process.expect("the program starts") }
     }
@@ -42,14 +41,13 @@ impl Redirected {
         }
     }
 
-    /// Sends SIGTERM. Returns the exit code and how long the process took to exit.
-    async fn stop(&mut self) -> (Option<i32>, Duration) {
-        let stopped = Instant::now();
+    /// Sends SIGTERM. Returns the exit code.
+    async fn stop(&mut self) -> Option<i32> {
         signal(self.process.id(), Signal::TERM);
         let ended = eventually("the process exits", SOON, async || {
             self.process.try_wait().expect("a child").ok_or_else(|| "still running".to_owned())
         });
-        (ended.await.code(), stopped.elapsed())
+        ended.await.code()
     }
 }
 
@@ -76,7 +74,7 @@ async fn a_member_serves_while_its_log_is_not_read() {
     member.flood_log().await;
     let log = read(member.process.stderr.take().expect("a pipe"));
     member.cluster.node(1).put("k", "v").await.expect("a write");
-    let (code, _) = member.stop().await;
+    let code = member.stop().await;
     let log = log.join().expect("the log");
     assert_eq!(code, Some(0));
     assert!(log.contains("log lines were lost"), "the lost lines must be reported");
@@ -88,9 +86,7 @@ async fn a_member_exits_even_if_its_log_is_not_read() {
     let mut member = Redirected::start("trace").await;
     member.cluster.wait_ready(1).await;
     member.flood_log().await;
-    let (code, took) = member.stop().await;
-    assert_eq!(code, Some(0));
-    assert!(took < Duration::from_secs(15), "{took:?}");
+    assert_eq!(member.stop().await, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -98,14 +94,13 @@ async fn a_member_with_closed_outputs_still_starts_and_expires_leases() {
     let mut member = Redirected::start("info").await;
     drop((member.process.stdout.take(), member.process.stderr.take()));
     member.cluster.wait_ready(1).await;
-    let granted = member.cluster.cli(&["lease", "grant", "--ttl", "3s"]).expect(0).stdout;
-    member.cluster.cli(&["put", "leased", "x", "--lease", granted.trim()]).expect(0);
+    member.cluster.cli(&["put", "leased", "x", "--ttl", "1s"]).expect(0);
     eventually("the lease expires", SOON, async || {
         let found = member.cluster.cli(&["get", "leased"]);
         if found.code == Some(1) { Ok(()) } else { Err(format!("{found:?}")) }
     })
     .await;
-    assert_eq!(member.stop().await.0, Some(0));
+    assert_eq!(member.stop().await, Some(0));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -121,5 +116,5 @@ async fn a_member_serves_after_its_log_reaches_the_file_size_limit() {
     prlimit(Some(Pid::from_child(&member.process)), Resource::Fsize, limit).expect("a lower limit");
     member.cluster.wait_ready(1).await;
     member.flood_log().await;
-    assert_eq!(member.stop().await.0, Some(0));
+    assert_eq!(member.stop().await, Some(0));
 }

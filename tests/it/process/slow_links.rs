@@ -4,7 +4,10 @@
 //! election. The simulator runs slow links with the default ones.
 
 use std::{
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicUsize, Ordering},
+    },
     time::Duration,
 };
 
@@ -35,18 +38,23 @@ const TIME_PER_BYTE: Duration = Duration::from_micros(1);
 const PACKET_BYTES: usize = 4 << 10;
 const PACKETS_MAX: usize = 1024;
 
-/// One direction of a link. All connections wait in the same queue. It holds the time at which it is empty.
+/// One direction of a link. All connections wait in the same queue.
 #[derive(Clone)]
-struct Wire(Arc<Mutex<Instant>>);
+struct Wire {
+    /// The time at which the queue is empty.
+    empty_at: Arc<Mutex<Instant>>,
+    bytes_total: Arc<AtomicUsize>,
+}
 
 impl Wire {
     fn new() -> Wire {
-        Wire(Arc::new(Mutex::new(Instant::now())))
+        Wire { empty_at: Arc::new(Mutex::new(Instant::now())), bytes_total: Arc::default() }
     }
 
     /// Queues a packet, and returns when it arrives.
     fn queue(&self, bytes: usize) -> Instant {
-        let mut empty_at = self.0.lock().expect("no panic");
+        self.bytes_total.fetch_add(bytes, Ordering::Relaxed);
+        let mut empty_at = self.empty_at.lock().expect("no panic");
         *empty_at = Instant::now().max(*empty_at) + TIME_PER_BYTE * bytes as u32;
         *empty_at
     }
@@ -93,13 +101,19 @@ struct SlowCluster {
     /// The flags with which each member dials the others.
     flags: Vec<Vec<String>>,
     term: u64,
+    wires: Vec<Wire>,
 }
 
 impl SlowCluster {
     async fn start(flags: &[&str]) -> SlowCluster {
         let mut spec = Spec::stable_leader();
         spec.flags.extend(flags.iter().map(ToString::to_string));
-        let mut slow = SlowCluster { cluster: Cluster::prepare(spec).await, flags: Vec::new(), term: 0 };
+        let mut slow = SlowCluster {
+            cluster: Cluster::prepare(spec).await,
+            flags: Vec::new(),
+            term: 0,
+            wires: Vec::new(),
+        };
         let wires = [1, 2, 3].map(|id| (id, Wire::new()));
         for (from, back) in &wires {
             let mut flags = Vec::new();
@@ -108,6 +122,7 @@ impl SlowCluster {
                 flags.push(format!("--peer-dial={to}={addr}"));
             }
             slow.flags.push(flags);
+            slow.wires.push(back.clone());
             slow.launch(*from);
         }
         slow.cluster.wait_all_ready().await;
@@ -207,6 +222,10 @@ async fn a_new_leader_does_not_resend_what_its_followers_have() {
     let slow = SlowCluster::start(&[]).await;
     slow.fill(1, 30, 100_000).await;
     slow.cluster.wait_all_ready().await;
+    let carried = || slow.wires.iter().map(|wire| wire.bytes_total.load(Ordering::Relaxed)).sum::<usize>();
+    let before = carried();
     slow.cluster.cli(&["transfer-leader", "2"]).expect(0);
-    slow.cluster.node(2).within(Duration::from_secs(1)).put("small", "v").await.expect("a prompt write");
+    slow.cluster.node(2).within(SOON).put("small", "v").await.expect("a write");
+    slow.cluster.wait_all_ready().await;
+    assert!(carried() - before < 1_000_000, "{} bytes were sent for a small write", carried() - before);
 }

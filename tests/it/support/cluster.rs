@@ -53,6 +53,12 @@ impl Default for Spec {
 }
 
 impl Spec {
+    /// Returns options with which only the caller's own deadline ends a request.
+    pub fn without_timeouts() -> Spec {
+        let flags = ["--default-timeout", "1h", "--timeout-max", "1h"];
+        Spec { flags: flags.map(str::to_owned).to_vec(), ..Spec::default() }
+    }
+
     /// Returns options with longer election timeouts, so that a loaded machine does not cause an election.
     pub fn stable_leader() -> Spec {
         let flags = ["--election-timeout-min", "700ms", "--election-timeout-max", "1s"];

@@ -123,8 +123,12 @@ async fn session_writes_are_applied_once_while_leaders_are_killed() {
             }
         });
     }
-    for _ in 0..2 {
-        tokio::time::sleep(Duration::from_millis(400)).await;
+    for eighths in [1, 2] {
+        eventually("the writers are under way", SOON, async || {
+            let revision = client.get("any").await.map_err(|error| error.to_string())?.header.revision;
+            if revision > writers * each * eighths / 8 { Ok(()) } else { Err(format!("revision {revision}")) }
+        })
+        .await;
         let leader = cluster.leader().await;
         cluster.kill(leader);
         cluster.leader_other_than(leader).await;

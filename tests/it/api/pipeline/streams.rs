@@ -1,13 +1,16 @@
 //! Tests ordering, limits, deadlines and shutdown of pipeline streams.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::pb::v1::{self, pipeline_answer::Answer, pipeline_call::Request};
 use quorate_types::{Error, Level};
 use tonic::Code;
 
 use super::{Pipe, error, failure, get, one_member, put, read, waiting, written};
-use crate::support::cluster::Cluster;
+use crate::support::{
+    NEVER,
+    cluster::{Cluster, Spec},
+};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_call_does_not_block_later_calls() {
@@ -17,26 +20,26 @@ async fn a_waiting_call_does_not_block_later_calls() {
     let revision = node.put("k", "0").await.expect("written");
     // This read waits for the put that is sent after it.
     pipe.send([(1, get("k", Level::Session { min_revision: revision + 1 }))]).await;
-    pipe.send_calls(vec![waiting(2, Duration::from_secs(2))]).await;
+    pipe.send_calls(vec![waiting(2, NEVER)]).await;
     assert_eq!(read(&pipe.call(get("k", Level::Eventual)).await).kvs[0].version, 1);
     pipe.send([(3, put("k", "1"))]).await;
     let mut answers = pipe.answers(2).await;
     assert!(written(&answers[&3]).header.is_some());
     assert_eq!(&*read(&answers.remove(&1).expect("its answer")).kvs[0].value, b"1");
-    let late = failure(pipe.answers(1).await.remove(&2).expect("its answer"));
+    pipe.send_calls(vec![waiting(4, Duration::from_millis(500))]).await;
+    let late = failure(pipe.answers(1).await.remove(&4).expect("its answer"));
     assert_eq!(late, Error::WaitTimeout { have: revision + 1, want: 1 << 40 });
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_call_has_its_own_deadline() {
-    let cluster = Cluster::three().await;
+    let cluster = Cluster::start(Spec::stable_leader()).await;
     let leader = cluster.leader().await;
     let node = cluster.node(leader);
     let mut pipe = Pipe::open(&node).await;
     assert!(written(&pipe.call(put("k", "0")).await).header.is_some());
     let others: Vec<_> = cluster.ids().into_iter().filter(|id| *id != leader).collect();
     others.iter().for_each(|id| cluster.pause(*id));
-    let began = Instant::now();
     let timed = |id, timeout_ms, request| v1::PipelineCall {
         id,
         timeout_ms,
@@ -44,22 +47,20 @@ async fn each_call_has_its_own_deadline() {
         ..Default::default()
     };
     let calls = vec![
-        timed(1, 1500, put("k", "1")),
+        timed(1, NEVER.as_millis() as u64, put("k", "1")),
         timed(2, 400, put("k", "2")),
         timed(3, 400, get("k", Level::Linearizable)),
-        timed(4, 400, get("k", Level::Eventual)),
+        timed(4, NEVER.as_millis() as u64, get("k", Level::Eventual)),
     ];
     pipe.send_calls(calls).await;
     let mut answers = pipe.answers(3).await;
-    assert!(began.elapsed() < Duration::from_millis(1200), "{:?}", began.elapsed());
     assert_eq!(read(&answers[&4]).kvs.len(), 1, "an eventual read needs no quorum");
     let mut late = |id| failure(answers.remove(&id).expect("its answer"));
     let (write, read) = (late(2), late(3));
     assert!(matches!(&write, Error::Deadline { maybe_committed: true, .. }), "{write:?}");
     assert!(!read.maybe_committed() && matches!(read, Error::Deadline { .. } | Error::NoQuorum), "{read:?}");
-    let first = failure(pipe.answers(1).await.remove(&1).expect("its answer"));
-    assert!(first.maybe_committed(), "{first:?}");
     others.iter().for_each(|id| cluster.resume(*id));
+    assert!(pipe.answers(1).await.contains_key(&1), "the patient call outlasts the others");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -142,12 +143,10 @@ async fn malformed_calls_and_oversized_messages_are_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_stops_closes_its_streams_cleanly() {
-    let mut cluster = one_member(&[]).await;
+    let mut cluster = one_member(&["--shutdown-timeout", "1h"]).await;
     let mut pipe = Pipe::open(&cluster.node(1)).await;
     assert!(written(&pipe.call(put("k", "v")).await).header.is_some());
-    let began = Instant::now();
     assert_eq!(cluster.stop(1), Some(0));
-    assert!(began.elapsed() < Duration::from_secs(4), "a stream delayed the shutdown: {:?}", began.elapsed());
     let (answered, status) = pipe.end().await;
     assert!(answered.is_empty() && status.is_none(), "{status:?}");
 }

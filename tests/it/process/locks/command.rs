@@ -5,11 +5,10 @@ use std::{
     io::{BufRead, BufReader},
     path::Path,
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
 };
 
 use quorate_client::recipes::{LockOptions, Recipes};
-use quorate_types::NodeId;
+use quorate_lab::torture::cluster::proxy::{CLIENTS, LinkFault, Network};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -26,6 +25,15 @@ pub(super) fn quorate(cluster: &Cluster, arguments: &[&str]) -> Command {
     let mut command = command();
     command.args(["--endpoints", &cluster.endpoints().join(",")]).args(arguments);
     command
+}
+
+/// Like [`quorate`], but the command reaches member 1 through the returned proxy, which needs a runtime thread.
+pub(super) async fn quorate_by_proxy(cluster: &Cluster, arguments: &[&str]) -> (Command, Network) {
+    let member = [(1, cluster.client_addr(1).to_owned())].into();
+    let network = Network::start(&[].into(), &member).await.expect("a port for the proxy");
+    let mut command = command();
+    command.arg("--endpoints").args(network.client_addr(1)).args(arguments);
+    (command, network)
 }
 
 /// A running command. Dropping it kills the process.
@@ -88,7 +96,7 @@ async fn lock_runs_a_command_with_key_and_token_and_returns_its_exit_code() {
     cluster.cli(&["lock", "--ttl", "0s", "job", "--", "true"]).expect(2);
     cluster.cli(&["lock"]).expect(2);
     // This lock has the same name as a subcommand. After an option, `inspect` is parsed as a lock name.
-    cluster.cli(&["lock", "--ttl", "2s", "inspect", "--", "true"]).expect(0);
+    cluster.cli(&["lock", "--ttl", "1h", "inspect", "--", "true"]).expect(0);
     cluster.cli(&["lock", "inspect", "job"]).expect(1);
 }
 
@@ -335,40 +343,18 @@ pub(super) fn is_running(pid: u32) -> bool {
     state.rsplit(") ").next().is_some_and(|rest| !rest.is_empty() && !rest.starts_with('Z'))
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_command_that_ignores_signals_is_killed_before_its_lock_expires() {
-    let cluster = Cluster::three().await;
-    let dir = tempfile::tempdir().expect("a directory");
-    let started = dir.path().join("started");
-    let script = format!("trap '' TERM; echo > {}; while :; do sleep 0.05; done", started.display());
-    let ttl = Duration::from_secs(4);
-    let mut prepared = quorate(&cluster, &["lock", "stubborn", "--ttl", "4s", "--", "sh", "-c", &script]);
-    prepared.stderr(Stdio::null()).stdout(Stdio::null());
-    let stopping = async {
-        written_line(&started).await;
-        // Paused members do not answer keep-alives.
-        let frozen: Vec<NodeId> = cluster.ids();
-        frozen.iter().for_each(|id| cluster.pause(*id));
-        Instant::now()
-    };
-    let running = tokio::task::spawn_blocking(move || (finish(prepared), Instant::now()));
-    let frozen_at = stopping.await;
-    let (ended_within, code) = {
-        let ended = eventually("the command exits", SOON, async || {
-            let shell = fs::read_dir("/proc").expect("processes").flatten().find(|process| {
-                let line = fs::read(process.path().join("cmdline")).unwrap_or_default();
-                let line = String::from_utf8_lossy(&line).into_owned();
-                line.contains(&*started.to_string_lossy()) && line.starts_with("sh\0")
-            });
-            if shell.is_none() { Ok(frozen_at.elapsed()) } else { Err("it is running".to_owned()) }
-        })
-        .await;
-        cluster.ids().iter().for_each(|id| cluster.resume(*id));
-        (ended, running.await.expect("no panic").0.code)
-    };
-    println!("the command ended {ended_within:.2?} after the members were paused; the lease lasts {ttl:?}");
-    assert!(ended_within < ttl, "the command outlived the lock: {ended_within:?}");
-    assert_eq!(code, Some(3));
+    let cluster = super::candidate::one_member().await;
+    let script = "trap '' TERM; echo $$; exec sleep 600";
+    let (lock, network) =
+        quorate_by_proxy(&cluster, &["lock", "stubborn", "--ttl", "4s", "--", "sh", "-c", script]).await;
+    let mut holder = start(lock);
+    let job = line(&mut holder).0.parse().expect("a process id");
+    network.inject([(CLIENTS, 1)], LinkFault::Cut);
+    assert_gone_before_next_holder(&cluster, "stubborn", job);
+    network.heal();
+    assert_eq!(holder.exit_code(), Some(3));
 }
 
 #[tokio::test]
@@ -379,7 +365,7 @@ async fn elected_leaders_are_printed_by_observe() {
     let vacant: Value = serde_json::from_str(&vacant).expect("JSON");
     assert_eq!(vacant["leader"], Value::Null);
     cluster.cli(&["elect", "boss", "alice", "--", "true"]).expect(0);
-    let mut leader = start(quorate(&cluster, &["elect", "boss", "bob", "--ttl", "3s"]));
+    let mut leader = start(quorate(&cluster, &["elect", "boss", "bob", "--ttl", "1h"]));
     let (held, _out) = line(&mut leader);
     let client = connect(&cluster);
     assert!(client.try_lock(LockOptions::new("boss")).await.expect("an answer").is_none());

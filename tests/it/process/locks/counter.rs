@@ -14,16 +14,12 @@ use quorate_client::{
 use quorate_types::Error;
 use tokio::task::JoinSet;
 
-use crate::support::{cluster::Cluster, setting, stalled_leases::StalledLeases};
+use crate::support::{SOON, cluster::Cluster, setting, stalled_leases::StalledLeases};
 
 const TTL: Duration = Duration::from_secs(2);
 
-/// How long a holder is suspended. This exceeds the TTL plus the interval between the leader's expiry checks,
-/// so the holder loses its lock.
-const SUSPENDED: Duration = Duration::from_millis(4500);
-
-/// Time between leader kills. The first kill comes after half this interval, before any suspended holder
-/// resumes.
+/// Time between leader kills. The first kill comes after half this interval, before the leases of all
+/// suspended holders have expired.
 const KILL_EVERY: Duration = Duration::from_secs(8);
 
 /// Statistics for one run.
@@ -171,11 +167,26 @@ impl Counter {
         let value = read(&self.client, self.key).await + 1;
         if suspends {
             self.store.set_stalled(true);
-            tokio::time::sleep(SUSPENDED).await;
+            self.wait_until_overtaken(guard, value - 1).await;
             self.store.set_stalled(false);
         }
         let put = self.client.put(self.key, value.to_string());
         let put = if self.with_guard { put.guarded(guard) } else { put };
         put.await.map(drop)
+    }
+
+    /// Waits until the lock has expired, and another client has changed the counter from `old` or none wants to.
+    async fn wait_until_overtaken(&self, guard: &LockGuard<StalledLeases<Client>>, old: u64) {
+        let began = Instant::now();
+        loop {
+            let queue = self.client.range(quorate::KeyRange::prefix(format!("lock-{}/", self.key))).await;
+            let queue = queue.expect("a read").result.kvs;
+            let has_expired = queue.iter().all(|entry| entry.key != guard.owner_key());
+            if has_expired && (queue.is_empty() || read(&self.client, self.key).await != old) {
+                return;
+            }
+            assert!(has_expired || began.elapsed() < SOON, "the lock does not expire");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
     }
 }

@@ -189,10 +189,13 @@ async fn silent_and_slow_clients_do_not_block_the_endpoint() {
         connection.write_all(start.as_bytes()).await.expect("a write");
         idle.push(connection);
     }
-    let answer = timeout(SOON / 2, status(send(&leader, "GET").await)).await;
-    assert_eq!(answer, Ok(200));
-    let closed = timeout(SOON / 3, idle[0].read(&mut [0])).await;
+    assert_eq!(status(send(&leader, "GET").await).await, 200);
+    let closed = timeout(SOON, idle[0].read(&mut [0])).await;
     assert!(matches!(closed, Ok(Ok(0))), "the oldest connection is still open: {closed:?}");
+    // It was closed to make room: a timeout would close the newest connection too.
+    let mut newest = idle.pop().expect("a connection");
+    newest.write_all(b"TP/1.0\r\n\r\n").await.expect("the rest of the request");
+    assert_eq!(status(newest).await, 200);
 }
 
 #[tokio::test]

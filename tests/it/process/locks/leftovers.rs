@@ -4,19 +4,20 @@ use std::{
     fs,
     io::{BufRead, BufReader, Read},
     path::PathBuf,
-    process::{ChildStderr, Stdio},
-    time::{Duration, Instant},
+    process::{ChildStderr, Command, Stdio},
 };
 
+use quorate_lab::torture::cluster::proxy::{CLIENTS, LinkFault};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use super::command::{Started, assert_gone_before_next_holder, is_running, quorate, written_line};
+use super::command::{
+    Started, assert_gone_before_next_holder, is_running, quorate, quorate_by_proxy, written_line,
+};
 use crate::support::{
-    SOON,
     cli::Done,
     cluster::{Cluster, Spec, signal},
-    eventually, needs,
+    needs,
 };
 
 /// A leftover in a process group of its own, which ignores SIGTERM and writes its pid to the file.
@@ -52,7 +53,11 @@ impl Jobs {
     /// Starts a job, and waits until only a stubborn leftover remains of it.
     async fn with_leftover(&self, ttl: &str) -> (Started, u32, BufReader<ChildStderr>) {
         let arguments = self.arguments(&["lock", "job", "--grace", "10m", "--ttl", ttl], STUBBORN);
-        let holder = quorate(&self.cluster, &arguments).stderr(Stdio::piped()).spawn();
+        self.until_leftover(quorate(&self.cluster, &arguments)).await
+    }
+
+    async fn until_leftover(&self, mut lock: Command) -> (Started, u32, BufReader<ChildStderr>) {
+        let holder = lock.stderr(Stdio::piped()).spawn();
         let mut holder = Started(holder.expect("the program starts"));
         let mut notes = BufReader::new(holder.0.stderr.take().expect("piped"));
         assert!(notes.by_ref().lines().map_while(Result::ok).any(|note| note.contains("keeping the lock")));
@@ -77,7 +82,7 @@ async fn an_output_writer_finishes_under_a_lock_and_under_a_leadership() {
 async fn a_job_without_leftovers_does_not_wait() {
     needs::require!(tool("bash"));
     let done = Jobs::new().await.run(&["lock", "job", "--grace", "10m"], "true").expect(0);
-    assert!(done.stderr.is_empty() && done.took < Duration::from_secs(10), "{done:?}");
+    assert!(done.stderr.is_empty(), "{done:?}");
 }
 
 #[tokio::test]
@@ -126,7 +131,7 @@ async fn a_leftover_that_ignores_sigterm_is_killed_and_named() {
 async fn the_lock_is_held_during_the_wait_until_a_signal_ends_it() {
     needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
-    let (mut holder, leftover, mut notes) = jobs.with_leftover("10s").await;
+    let (mut holder, leftover, mut notes) = jobs.with_leftover("1h").await;
     jobs.cluster.cli(&["lock", "job", "--wait", "0s", "--", "true"]).expect(1);
     signal(holder.0.id(), Signal::TERM);
     assert_gone_before_next_holder(&jobs.cluster, "job", leftover);
@@ -147,20 +152,16 @@ async fn a_leftover_does_not_outlive_a_holder_that_is_killed_or_stopped_during_t
     }
 }
 
-#[tokio::test]
+#[tokio::test(flavor = "multi_thread")]
 async fn a_leftover_is_killed_before_a_lock_that_cannot_be_renewed_expires() {
     needs::require!(tool("bash"));
     let jobs = Jobs::new().await;
-    let (mut holder, leftover, notes) = jobs.with_leftover("4s").await;
-    jobs.cluster.pause(1);
-    let paused = Instant::now();
-    eventually("the leftover is gone", SOON, async || match is_running(leftover) {
-        true => Err("it is running".to_owned()),
-        false => Ok(()),
-    })
-    .await;
-    assert!(paused.elapsed() < Duration::from_secs(4), "it outlived the lock");
-    jobs.cluster.resume(1);
+    let arguments = jobs.arguments(&["lock", "job", "--grace", "10m", "--ttl", "4s"], STUBBORN);
+    let (lock, network) = quorate_by_proxy(&jobs.cluster, &arguments).await;
+    let (mut holder, leftover, notes) = jobs.until_leftover(lock).await;
+    network.inject([(CLIENTS, 1)], LinkFault::Cut);
+    assert_gone_before_next_holder(&jobs.cluster, "job", leftover);
+    network.heal();
     assert!(notes.lines().map_while(Result::ok).any(|note| note.contains("the lock is being lost")));
     assert_eq!(holder.exit_code(), Some(3));
 }

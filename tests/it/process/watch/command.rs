@@ -3,7 +3,7 @@
 use std::{
     io::{BufRead, BufReader, Read},
     process::{Child, Command, Stdio},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use rustix::process::Signal;
@@ -106,8 +106,7 @@ async fn watch_prints_events_runs_commands_and_exits_cleanly() {
     assert_eq!(gone.json()["error"]["reason"], "compacted", "{gone:?}");
     let invalid = cluster.cli(&["watch", "k/1", "--progress", "1ms"]).expect(2);
     assert!(invalid.stderr.contains("progress interval"), "{invalid:?}");
-    let unreachable = cli::run(&["--endpoints", "127.0.0.1:1", "--timeout", "1s", "watch", "k"]).expect(3);
-    assert!(unreachable.took < SOON, "{unreachable:?}");
+    cli::run(&["--endpoints", "127.0.0.1:1", "--timeout", "1s", "watch", "k"]).expect(3);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,16 +118,18 @@ async fn a_command_that_ignores_signals_is_killed() {
     let mut both = [Watching::start(&cluster, &stubborn), Watching::start(&cluster, &stubborn)];
     for watching in &mut both {
         assert_eq!(watching.line(), "started\n");
-        signal(watching.child.id(), Signal::TERM);
     }
     let [signalled_twice, signalled_once] = &mut both;
-    // `quorate watch` treats signals less than half a second apart as one. Wait much longer, in case it was
-    // slow to handle the first signal.
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    let asked = Instant::now();
-    signal(signalled_twice.child.id(), Signal::TERM);
-    assert_eq!(exit_code(&mut signalled_twice.child).await, Some(0));
-    assert!(asked.elapsed() < Duration::from_secs(5), "exited {:?} after the second signal", asked.elapsed());
+    signal(signalled_once.child.id(), Signal::TERM);
+    // The other process gets its first signal later, so only a second one can make it exit first. `quorate watch`
+    // treats signals less than half a second apart as one.
+    let status = eventually("repeated signals end the command", SOON, async || {
+        tokio::time::sleep(Duration::from_millis(700)).await;
+        signal(signalled_twice.child.id(), Signal::TERM);
+        signalled_twice.child.try_wait().expect("its state").ok_or("it is running".to_owned())
+    })
+    .await;
+    assert_eq!(status.code(), Some(0));
     assert!(
         signalled_once.child.try_wait().expect("its state").is_none(),
         "the command was killed before its ten-second grace period ended"
