@@ -46,33 +46,26 @@
 //! `docs/consistency.md` defines each level, and `ARCHITECTURE.md` describes the code.
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 
-// The hidden modules are visible to the integration tests. Only `testing` and the names that are
+// The hidden modules are visible to the integration tests. Only `testing` and the documented names that are
 // re-exported below are the public API.
-#[doc(hidden)]
-pub mod api;
-mod audit;
-#[doc(hidden)]
-pub mod backup;
 #[cfg(feature = "cli")]
 #[allow(clippy::print_stdout, clippy::print_stderr)]
 #[doc(hidden)]
 pub mod cli;
-#[doc(hidden)]
-pub mod config;
-mod discovery;
+mod metrics;
 #[doc(hidden)]
 pub mod node;
-#[doc(hidden)]
-pub mod raft;
 #[doc(hidden)]
 pub mod server;
 #[doc(hidden)]
 pub mod telemetry;
 pub mod testing;
+
 #[doc(hidden)]
-pub mod transport;
-#[doc(hidden)]
-pub mod watch;
+pub use {
+    quorate_api as api, quorate_backup as backup, quorate_config as config, quorate_raft as raft,
+    quorate_transport as transport, quorate_watch as watch,
+};
 
 #[doc(no_inline)]
 pub use bytes::Bytes;
@@ -94,6 +87,8 @@ pub use quorate_client::{
     requests,
 };
 #[doc(inline)]
+pub use quorate_config::{Config, MemberAddr, discover};
+#[doc(inline)]
 pub use quorate_store::log::Kind as LogStoreKind;
 #[doc(inline)]
 pub use quorate_types::{
@@ -108,12 +103,13 @@ pub use quorate_types::{
 
 #[doc(inline)]
 pub use self::{
-    api::Metrics,
-    config::{Config, MemberAddr},
-    discovery::discover,
+    metrics::Metrics,
     node::{Node, ScheduledBackups, Sickness, SicknessCause, StateHash, Status},
     server::{Server, ServerError, run as serve},
 };
+
+/// The commit of this build. Only this crate knows it, so that a new commit recompiles no other.
+const COMMIT: &str = env!("BUILD_COMMIT");
 
 /// Compiles the examples in the manual.
 #[cfg(doctest)]

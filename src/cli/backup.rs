@@ -8,29 +8,25 @@ use std::{
 };
 
 use futures::StreamExt;
+use quorate_backup::{Location, SaveError, Sink, save};
 use quorate_client::{BackupAnswer, BackupStream, env::blocking};
 use quorate_commands::{
     Context, Failure, OutputForm, evidence, output, progress::Progress, signals::Signals,
 };
+use quorate_node::inspect_backup;
 use quorate_store::state::snapshot::backup::{self, BackupSummary};
 use quorate_types::{Consistency, Evidence};
 
 use super::args::BackupCommand;
-use crate::{
-    backup::{Location, SaveError, Sink, save},
-    node::inspect_backup,
-};
 
 /// The interval between progress lines when standard error is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
-impl From<SaveError> for Failure {
-    fn from(error: SaveError) -> Failure {
-        match error {
-            SaveError::Receive(error) => error.into(),
-            SaveError::Unsuitable { .. } => Failure::usage(error),
-            error => Failure::new(3, error),
-        }
+fn failure(error: SaveError) -> Failure {
+    match error {
+        SaveError::Receive(error) => error.into(),
+        SaveError::Unsuitable { .. } => Failure::usage(error),
+        error => Failure::new(3, error),
     }
 }
 
@@ -50,13 +46,13 @@ async fn save_to(context: &mut Context<'_>, location: &Location) -> Result<(), F
     let consistency = context.global.consistency().map_err(Failure::usage)?;
     // Catch signals from here on, so that an interruption leaves no partial file behind.
     let mut signals = Signals::all().map_err(|error| Failure::new(3, error))?;
-    let sink = unless_interrupted(&mut signals, Sink::open(location)).await?;
+    let sink = unless_interrupted(&mut signals, Sink::open(location)).await.map_err(failure)?;
     let takes_output = sink.is_standard_output();
     let (summary, evidence) = match receive(context, consistency, sink, &mut signals).await {
         Ok(saved) => saved,
         // With `-o json`, the failure's object would be appended to the backup.
-        Err(error) if takes_output => return Err(Failure { object: None, ..error.into() }),
-        Err(error) => return Err(error.into()),
+        Err(error) if takes_output => return Err(Failure { object: None, ..failure(error) }),
+        Err(error) => return Err(failure(error)),
     };
     let out: &mut dyn Write = if takes_output { &mut io::stderr() } else { context.out };
     print(out, context.global.output, &summary)?;

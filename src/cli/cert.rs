@@ -11,6 +11,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
+use quorate_backup::private;
 use quorate_client::tls::{files, provider};
 use quorate_commands::Failure;
 use quorate_store::atomic_file;
@@ -26,8 +27,6 @@ use rustls::{
     server::ParsedCertificate,
 };
 use time::{Duration, OffsetDateTime};
-
-use crate::backup::private;
 
 /// File name of the CA, without extension.
 const CA: &str = "ca";

@@ -40,6 +40,7 @@ use quorate_commands::{
     output::{self, FailureObject},
     supervisor,
 };
+use quorate_config::discover;
 use quorate_types::Error;
 use tokio::{
     runtime::{Builder, Runtime},
@@ -51,7 +52,7 @@ use self::{
     args::{BackupCommand, Command},
     mistakes::variables::Variables,
 };
-use crate::{discovery::discover, telemetry::logs};
+use crate::telemetry::logs;
 
 /// Upper bound on a member's default number of threads. More would not help, because Raft runs in a
 /// single task.
@@ -138,7 +139,7 @@ async fn dispatch(cli: Cli, out: &mut dyn Write) -> Result<ExitCode, Failure> {
         global.endpoints = timeout(global.timeout, discover(&global.endpoints)).await.map_err(late)??;
     }
     if matches!(cli.command, Command::Serve(_) | Command::Restore(_) | Command::Recover { .. }) {
-        crate::backup::private::restrict_new_files();
+        quorate_backup::private::restrict_new_files();
     }
     match cli.command {
         Command::Serve(args) => serve::serve(*args, out).await,

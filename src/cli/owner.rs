@@ -10,10 +10,10 @@ use std::{
 };
 
 use quorate_commands::{Failure, note};
+use quorate_node::IDENTITY;
 use rustix::process::getuid;
 
 use super::args::Command;
-use crate::node::IDENTITY;
 
 /// Makes root act as the owner of the directory that `command` writes to. Must precede the start of any thread.
 pub(super) fn adopt(command: &Command) -> Result<(), Failure> {

@@ -8,10 +8,10 @@ use std::{
 
 use quorate_client::env::blocking;
 use quorate_commands::{Failure, OutputForm, note, output};
+use quorate_node::Survivor;
 use quorate_types::Error;
 
 use super::{backup::print, restore::note_deleted_locks};
-use crate::node::Survivor;
 
 /// Creates a new cluster from the data of a surviving member, once the user has confirmed it.
 pub(super) async fn run(

@@ -3,9 +3,8 @@
 use std::{io::Write, path::Path, process::ExitCode};
 
 use quorate_commands::{Failure, OutputForm, note, output};
+use quorate_node::reset_root_password;
 use serde_json::json;
-
-use crate::node::reset_root_password;
 
 /// Resets the password, and prints the new one.
 pub(super) async fn run(data_dir: &Path, form: OutputForm, out: &mut dyn Write) -> Result<ExitCode, Failure> {

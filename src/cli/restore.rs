@@ -8,6 +8,7 @@ use std::{
 
 use quorate_client::env::blocking;
 use quorate_commands::{Failure, OutputForm, note, output};
+use quorate_node::{RestorePoint, RestoredCluster, restore};
 use quorate_store::state::snapshot::ENDED_LEASE_TTL_MS;
 use quorate_types::input::unquote;
 
@@ -15,7 +16,6 @@ use super::{
     args::RestoreArgs,
     backup::{print, time},
 };
-use crate::node::{RestorePoint, RestoredCluster, restore};
 
 /// Prepares a data directory from a backup, and prints the revision, keys and leases of the new cluster.
 pub(super) async fn run(

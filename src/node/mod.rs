@@ -1,112 +1,25 @@
-//! One member of a cluster, embedded in this process.
+//! The public handle to an embedded member.
 //!
-//! | to follow | start at |
-//! |---|---|
-//! | a read | `kv`, then `read` (how each consistency level is proved) |
-//! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
-//! | a transaction that only reads, or a write with a large answer | `txn` |
-//! | startup | `start`, then `data_dir` (a new cluster, a new member, a restart, a wiped disk, a restore) |
-//! | who leads, and a leadership transfer | `leader` |
-//! | membership changes | `members` |
-//! | client leases, and their expiry | `leases` |
-//! | a client that waits for a lock | `lock_calls` |
-//! | users, permissions and tokens | `auth` |
-//! | logins and passwords | `login` |
-//! | backups, and their schedule | `backup` |
-//! | compaction, snapshots and disk space | `maintenance` |
-//! | what the metrics report | `status` and `measures` |
-//! | shutdown | `shutdown` |
+//! `quorate-node` implements the member, and has many methods that only the APIs need. [`Node`] wraps it, so that
+//! applications see only the methods that every later release must keep.
 
-mod admission;
-mod applied;
-mod auth;
-mod backup;
-mod call;
-mod data_dir;
-mod etcd;
-mod health;
-mod kv;
-mod leader;
-mod leases;
-mod lifecycle;
-mod lock_calls;
-pub(crate) mod login;
-mod maintenance;
-mod measures;
-mod members;
-mod peers;
-mod read;
-mod shutdown;
-mod start;
-mod status;
-mod txn;
-mod watches;
-mod write;
+mod cluster;
+mod data;
+mod hooks;
+mod traits;
 
-use std::{
-    future::Future,
-    sync::{Arc, Weak},
-    time::Duration,
-};
+use std::sync::Arc;
 
-use quorate_client::{
-    api::{Api, KvApi, LeaseApi},
-    env::Env,
+use futures::{FutureExt, TryFutureExt, future::BoxFuture};
+use quorate_client::env::Env;
+use quorate_config::Config;
+pub use quorate_node::{
+    Disks, FreeSpace, LOG_FORMAT, Load, Origin, QueueLoad, RestorePoint, RestoredCluster, RevisionLimit,
+    ScheduledBackups, Sickness, SicknessCause, StateHash, Status, Stores, Survivor, WatchOutputs,
+    inspect_backup, reset_root_password, restore,
 };
-use quorate_store::state::{Caller, ReadError, StateReader, View};
-use quorate_types::{
-    CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, WriteAnswer,
-};
+use quorate_types::{Error, Header, Limits, NodeId};
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
-use tracing::error;
-
-pub use self::admission::{Load, Origin, QueueLoad};
-pub use self::auth::root_reset::reset_root_password;
-pub(crate) use self::auth::{Expiry, TokenInUse};
-pub use self::backup::ScheduledBackups;
-pub use self::data_dir::disaster_recovery::Survivor;
-#[cfg(feature = "cli")]
-pub(crate) use self::data_dir::identity::IDENTITY;
-pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
-pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
-pub(crate) use self::leases::Renewal;
-pub(crate) use self::read::pairs::{Fetched, PairReader};
-pub use self::status::{StateHash, Status};
-pub(crate) use self::txn::{only_delete, only_put, only_range};
-pub use self::watches::{RevisionLimit, WatchOutputs};
-use self::{
-    admission::Admission,
-    applied::ApplyProgress,
-    backup::Backups,
-    call::Call,
-    data_dir::{bootstrap::Bootstrap, identity::DataDir},
-    leader::contact::LeaderContact,
-    leases::deadlines::Deadlines,
-    lifecycle::Lifecycle,
-    lock_calls::LockCalls,
-    login::Logins,
-    read::index::ReadIndex,
-};
-pub use crate::raft::format::LOG_FORMAT;
-pub use crate::raft::health::{Sickness, SicknessCause};
-use crate::{
-    audit::{AuditLog, AuditedCall},
-    config::Config,
-    raft::{
-        log_store::LogStore,
-        members::Members,
-        peer_clients::PeerClients,
-        read_lease::ReadLeases,
-        snapshots::SnapshotStore,
-        space::{DiskSpace, FollowerSpace},
-        state_machine::Applier,
-        types::Raft,
-    },
-    telemetry::{measures::Measures, stages::Stages, trace::Tracer},
-    transport::{Acceptor, Connections},
-    watch::Hub,
-};
 
 /// One member of a cluster, running in this process. Cheap to clone; all clones refer to the same member.
 /// It runs until [`Node::shutdown`].
@@ -122,99 +35,49 @@ use crate::{
 /// ```
 #[derive(Clone)]
 pub struct Node {
-    inner: Arc<Inner>,
-    /// The sender of the requests that are made through this handle.
-    origin: Origin,
-    caller: Caller,
-    /// The client's call, if the member has an audit log.
-    audited: Option<Arc<AuditedCall>>,
+    pub(crate) inner: quorate_node::Node,
 }
 
-/// The components of a member. The methods that use a component are in that component's file.
-struct Inner {
-    config: Config,
-    env: Env,
-    cluster_id: ClusterId,
-    dir: Arc<DataDir>,
-    bootstrap: Arc<Bootstrap>,
-    raft: Raft<Applier>,
-    log: LogStore,
-    snapshots: Arc<SnapshotStore>,
-    peer_clients: Arc<PeerClients>,
-    /// Accepts the TLS connections of peers, if they use TLS.
-    peer_tls: Option<Arc<Acceptor>>,
-    peer_connections: Arc<Connections>,
-    members: Arc<Members>,
-    state: StateReader,
-    applied: ApplyProgress,
-    read_index: ReadIndex,
-    read_leases: Arc<ReadLeases>,
-    admission: Admission,
-    logins: Logins,
-    audit_log: Option<Arc<AuditLog>>,
-    /// Client lease deadlines, tracked while this member is the leader.
-    deadlines: Arc<Deadlines>,
-    lock_calls: LockCalls,
-    watches: Hub,
-    backups: Backups,
-    /// This member's free disk space.
-    space: Arc<DiskSpace>,
-    /// The followers' free disk space, tracked while this member is the leader.
-    followers: Arc<FollowerSpace>,
-    defragmenter: maintenance::disk::reclaim::Defragmenter,
-    health: Arc<crate::raft::health::Health>,
-    vitals: health::Vitals,
-    lifecycle: Lifecycle,
-    contact: LeaderContact,
-    stages: Arc<Stages>,
-    measures: Measures,
-    tracer: Tracer,
-}
-
-/// A handle that does not keep a stopped member's files open.
-#[derive(Clone, Debug)]
-pub(crate) struct WeakNode(Weak<Inner>);
-
-impl WeakNode {
-    /// Returns the member, unless it has been shut down.
-    pub fn running(&self) -> Option<Node> {
-        let node = Node::trusted(self.0.upgrade()?);
-        (!node.stopping().is_cancelled()).then_some(node)
-    }
-}
+// The request methods: `get`, `put`, `txn`, `lock`, `watch` and the others.
+quorate_client::request_methods!(Node);
 
 impl Node {
-    /// Returns a handle for the embedding program or the member itself.
-    fn trusted(inner: Arc<Inner>) -> Node {
-        Node { inner, origin: Origin::Program, caller: Caller::Trusted, audited: None }
+    /// Starts a member: recovers its data directory, listens for peers and joins the cluster.
+    ///
+    /// A new cluster forms once all of its members are running, and this call waits for that. If a
+    /// program runs several of them, it must start them concurrently. Founding takes seven heartbeat
+    /// intervals, in which the founder makes sure that no existing cluster counts it as a member.
+    ///
+    /// ```no_run
+    /// # async fn example() -> Result<(), quorate::Error> {
+    /// use quorate::{Config, Node};
+    ///
+    /// let config = Config {
+    ///     data_dir: "data".into(),
+    ///     join: vec!["10.0.0.1:7501".into()],
+    ///     advertise_peer: "10.0.0.4:7501".into(),
+    ///     ..Config::default()
+    /// };
+    /// let node = Node::start(config).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the configuration, the data directory, its disk or an address cannot
+    /// be used. The message gives the reason.
+    pub async fn start(config: Config) -> Result<Node, Error> {
+        Ok(Node { inner: quorate_node::Node::start(config).await? })
     }
 
-    pub(crate) fn downgrade(&self) -> WeakNode {
-        WeakNode(Arc::downgrade(&self.inner))
-    }
-
-    /// Returns a token that is cancelled once a shutdown has drained the requests.
-    pub(crate) fn stopping(&self) -> CancellationToken {
-        self.inner.lifecycle.stopping()
-    }
-
-    /// Returns a handle for the requests of one client, which get its permissions and its fair share.
-    pub(crate) fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
-        Node { inner: self.inner.clone(), origin, caller, audited: None }
-    }
-
-    /// Makes the audit log attribute this handle's requests to a client's call.
-    pub(crate) fn audited_as(mut self, call: Option<&Arc<AuditedCall>>) -> Node {
-        self.audited = call.cloned();
-        self
-    }
-
-    pub(crate) fn audit_log(&self) -> Option<&Arc<AuditLog>> {
-        self.inner.audit_log.as_ref()
-    }
-
-    fn begin(&self, options: CallOptions) -> Call {
-        Call { caller: self.caller.clone(), ..self.inner.begin(options, self.origin) }
+    /// Starts a member with injected storage, clock, network and source of random numbers. Its
+    /// identity and snapshots are always files in the data directory.
+    #[doc(hidden)]
+    pub fn start_on(
+        stores: Arc<dyn Stores>,
+        env: Env,
+        config: Config,
+    ) -> BoxFuture<'static, Result<Node, Error>> {
+        quorate_node::Node::start_on(stores, env, config).map_ok(|inner| Node { inner }).boxed()
     }
 
     /// This member's id.
@@ -226,7 +89,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn id(&self) -> NodeId {
-        self.inner.config.id
+        self.inner.id()
     }
 
     /// The limits on requests.
@@ -239,7 +102,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn limits(&self) -> &Limits {
-        &self.inner.config.limits
+        self.inner.limits()
     }
 
     /// The configuration that this member was started with.
@@ -251,7 +114,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn config(&self) -> &Config {
-        &self.inner.config
+        self.inner.config()
     }
 
     /// Returns a response header with this member's current term, revision and applied index.
@@ -263,7 +126,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn header(&self, request_id: &str) -> Header {
-        self.inner.header(request_id.to_owned(), &self.inner.state.view())
+        self.inner.header(request_id)
     }
 
     /// Subscribes to this member's readiness. The value becomes true once the member has recovered and a
@@ -278,7 +141,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn readiness(&self) -> watch::Receiver<bool> {
-        self.inner.lifecycle.readiness()
+        self.inner.readiness()
     }
 
     /// Whether this member was removed from its cluster. A removed member counts as failed and cannot be
@@ -291,7 +154,7 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn is_removed(&self) -> bool {
-        self.inner.bootstrap.identity().is_some_and(|own| own.removed)
+        self.inner.is_removed()
     }
 
     /// Resolves with the reason if this member fails. From then on it serves nothing and takes no part in
@@ -305,91 +168,23 @@ impl Node {
     /// # Ok(()) }
     /// ```
     pub fn failed(&self) -> impl Future<Output = String> + Send + 'static {
-        let (dir, failure) = (self.inner.dir.clone(), self.inner.lifecycle.failure());
-        async move { dir.explain(failure.await) }
+        self.inner.failed()
+    }
+
+    /// Hands leadership over, completes running requests, syncs the disk, and stops. Takes at most
+    /// [`Config::shutdown_timeout`](quorate_config::Config::shutdown_timeout).
+    ///
+    /// ```no_run
+    /// # async fn example(node: quorate::Node) -> Result<(), quorate::Error> {
+    /// tokio::signal::ctrl_c().await.expect("cannot listen for Ctrl-C");
+    /// node.shutdown().await?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    /// [`Error::Stopped`] if Raft or the log did not close cleanly, or the disk was not synced in time.
+    /// Acknowledged writes are safe, and the member recovers at its next start.
+    pub async fn shutdown(&self) -> Result<(), Error> {
+        self.inner.shutdown().await
     }
 }
-
-// The request methods: `get`, `put`, `txn`, `lock`, `watch` and the others.
-quorate_client::request_methods!(Node);
-
-impl Api for Node {
-    fn env(&self) -> &Env {
-        &self.inner.env
-    }
-
-    fn lock_permits_max(&self) -> u32 {
-        self.inner.config.limits.lock_permits_max
-    }
-
-    fn fails_over(&self) -> bool {
-        false
-    }
-
-    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
-        timeout.unwrap_or(self.inner.config.default_timeout).min(self.inner.config.timeout_max)
-    }
-
-    fn confirm_ready(&self) -> bool {
-        self.inner.lifecycle.is_ready()
-    }
-
-    async fn leased_txn(&self, grant: Grant, txn: Txn) -> Result<WriteAnswer<TxnResult>, Error> {
-        let (grant, txn) =
-            (self.grant(grant, CallOptions::default()), self.txn_with(txn, CallOptions::default()));
-        if self.inner.leads() {
-            return tokio::join!(biased; grant, txn).1;
-        }
-        // Two writes that are forwarded at once can reach the leader in either order.
-        grant.await?;
-        txn.await
-    }
-}
-
-impl Inner {
-    fn begin(&self, options: CallOptions, origin: Origin) -> Call {
-        Call::begin(options, origin, &self.config, &self.env)
-    }
-
-    /// Begins an internal call.
-    fn begin_internal(&self, timeout: Duration) -> Call {
-        self.begin(CallOptions { timeout: Some(timeout), ..CallOptions::default() }, Origin::Program)
-    }
-
-    fn header(&self, request_id: String, view: &View) -> Header {
-        Header {
-            cluster_id: self.cluster_id,
-            member_id: self.config.id,
-            term: self.term(),
-            revision: view.revision,
-            applied_index: view.applied.map_or(0, |at| at.index),
-            request_id,
-        }
-    }
-
-    /// Converts a read error. If the state is damaged, the member fails.
-    fn unreadable(&self, error: ReadError) -> Error {
-        if let ReadError::Broken(corruption) = &error {
-            self.lifecycle.fail(&corruption.to_string());
-        }
-        error.into()
-    }
-
-    /// Permanently stops serving after a failure, and shuts down Raft on this member, so that the other
-    /// members elect a new leader if necessary.
-    fn stop_serving(&self, reason: &str) {
-        self.watches.close(Error::Stopped(reason.to_owned()));
-        self.admission.close();
-        let raft = self.raft.clone();
-        // This runs in its own task, because the caller may be a task that Raft waits for.
-        self.lifecycle.spawn_last("raft shutdown", async move {
-            if let Err(error) = raft.shutdown().await {
-                error!(%error, "raft did not shut down cleanly");
-            }
-            None
-        });
-    }
-}
-
-#[cfg(all(test, feature = "cli"))]
-mod tests;

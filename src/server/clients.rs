@@ -3,16 +3,14 @@
 use std::{future::Future, io, pin::pin, sync::Arc, time::Duration};
 
 use futures::Stream;
+use quorate_api::{Calls, ClientPort};
+use quorate_transport::{Acceptor, Connections};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
 use super::resources;
-use crate::{
-    api::{self, Calls, ClientPort},
-    node::Node,
-    transport::{self, Acceptor, Connections},
-};
+use crate::node::Node;
 
 /// Maximum number of concurrent calls on a connection; HTTP/2 delays further ones. The node's
 /// admission control limits the total over all connections.
@@ -39,17 +37,22 @@ pub async fn serve_clients<IO>(
 
 /// Creates a client port that has no connections yet.
 pub(super) fn new_port(node: &Node, tls: Option<Arc<Acceptor>>) -> ClientPort {
-    let connections = Connections::new(&transport::Limits {
+    let connections = Connections::new(&quorate_transport::Limits {
         connections_max: resources::client_connections_max(),
         bytes_name: "limits.client_bytes_max",
         bytes_max: resources::client_bytes_max(node.limits()),
     });
-    ClientPort { connections, tls, calls: Arc::new(Calls::new(node.tracer().clone())) }
+    ClientPort {
+        connections,
+        tls,
+        calls: Arc::new(Calls::new(node.inner.tracer().clone())),
+        commit: crate::COMMIT,
+    }
 }
 
 /// Returns the settings for the connections of clients.
-pub(super) fn settings(message_bytes_max: usize, tls: Option<Arc<Acceptor>>) -> transport::Settings {
-    transport::Settings {
+pub(super) fn settings(message_bytes_max: usize, tls: Option<Arc<Acceptor>>) -> quorate_transport::Settings {
+    quorate_transport::Settings {
         calls_max: CALLS_PER_CONNECTION_MAX,
         message_bytes_max,
         ping_interval: PING_INTERVAL,
@@ -72,11 +75,12 @@ pub(super) async fn serve_port<IO>(
     IO: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
 {
     let (config, connections) = (node.config(), port.connections.clone());
-    let settings = settings(api::message_bytes_max(&config.limits), port.tls.clone());
-    let (services, health) = api::services(&node, port).await;
-    let follow = health.clone().follow(node.readiness(), node.sickness_changes());
+    let settings = settings(quorate_api::message_bytes_max(&config.limits), port.tls.clone());
+    let (services, health) = quorate_api::services(&node.inner, port).await;
+    let follow = health.clone().follow(node.readiness(), node.inner.sickness_changes());
     let stop = CancellationToken::new();
-    let mut serving = pin!(transport::serve(connections.clone(), settings, services, incoming, stop.clone()));
+    let mut serving =
+        pin!(quorate_transport::serve(connections.clone(), settings, services, incoming, stop.clone()));
     tokio::select! {
         () = &mut serving => return,
         () = follow => {} // The node has stopped.

@@ -2,15 +2,13 @@
 
 use std::{fmt, net::SocketAddr, time::Duration};
 
+use quorate_api::ClientPort;
 use quorate_types::Error;
 use tokio::task::JoinHandle;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::{ServerError, clients::serve_port, listen::Listener, probes::ProbePort};
-use crate::{
-    api::{ClientPort, Metrics},
-    node::Node,
-};
+use crate::{Metrics, Node};
 
 /// The grace period after which an overdue shutdown is abandoned. The node enforces its own
 /// timeout, so this only guards against bugs.
@@ -48,7 +46,7 @@ impl Server {
         probes: Option<ProbePort>,
     ) -> Server {
         let (address, probes_address) = (listener.address, probes.as_ref().map(|probes| probes.address));
-        let stop = node.stopping().child_token();
+        let stop = node.inner.stopping().child_token();
         let serving = tokio::spawn(serve(node.clone(), port.clone(), listener, probes, stop.clone()));
         Server { node, address, probes_address, port, serving, stop: stop.drop_guard() }
     }
@@ -147,7 +145,7 @@ pub(super) async fn wait_for_end(node: &Node, shutdown: impl Future<Output = ()>
 
 /// Shuts down the node. The timeout applies only if the node exceeds its own `shutdown_timeout`.
 pub(super) async fn shut_down(node: &Node) -> Result<(), ServerError> {
-    if node.stopping().is_cancelled() {
+    if node.inner.stopping().is_cancelled() {
         return Ok(()); // The program has shut it down itself.
     }
     let late = |_| Err(Error::deadline("the node to shut down"));

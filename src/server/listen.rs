@@ -5,12 +5,12 @@ use std::{
     net::{SocketAddr, ToSocketAddrs},
 };
 
+use quorate_config::{Config, explain_listening};
 use quorate_types::input::Address;
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 use tonic::transport::server::TcpIncoming;
 
 use super::ServerError;
-use crate::config::{Config, explain_listening};
 
 /// Length of the kernel's accept queue.
 const BACKLOG: u32 = 1024;

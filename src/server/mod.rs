@@ -14,6 +14,9 @@ mod resources;
 
 use std::{future::Future, io, net::SocketAddr, pin::pin, sync::Arc};
 
+use quorate_api::ProbePages;
+use quorate_config::Config;
+use quorate_transport::Acceptor;
 use quorate_types::Error;
 use tokio::net::TcpListener;
 use tokio_util::task::AbortOnDropHandle;
@@ -25,7 +28,7 @@ use self::{
     probes::ProbePort,
 };
 pub use self::{clients::serve_clients, handle::Server, resources::raise_descriptor_limit};
-use crate::{api::ProbePages, config::Config, node::Node, transport::Acceptor};
+use crate::node::Node;
 
 /// Why a member did not start, or why it stopped.
 ///
@@ -125,7 +128,7 @@ async fn run_member(
     };
     on_start(&node);
     let port = new_port(&node, tls);
-    pages.report_on(&node, port.clone());
+    pages.report_on(&node.inner, port.clone());
     let served = match bound.map(BoundPort::listen).transpose() {
         Ok(Some(listener)) => {
             let server = Server::start(node.clone(), listener, port, None);
@@ -202,7 +205,7 @@ impl Node {
     fn start_server(&self, listener: Listener, tls: Option<Arc<Acceptor>>) -> Result<Server, ServerError> {
         let (port, probes) = (new_port(self, tls), ProbePort::open(self.config())?);
         if let Some(probes) = &probes {
-            probes.pages.report_on(self, port.clone());
+            probes.pages.report_on(&self.inner, port.clone());
         }
         Ok(Server::start(self.clone(), listener, port, probes))
     }

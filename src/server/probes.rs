@@ -2,14 +2,12 @@
 
 use std::net::SocketAddr;
 
+use quorate_api::ProbePages;
+use quorate_config::Config;
+use quorate_transport::{Connections, Limits, Settings};
 use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
 
 use super::{ServerError, listen};
-use crate::{
-    api::ProbePages,
-    config::Config,
-    transport::{self, Connections, Limits, Settings},
-};
 
 /// The maximum number of connections. They use the descriptors that the member reserves for itself, so clients
 /// cannot crowd out a probe.
@@ -39,8 +37,13 @@ impl ProbePort {
         };
         let settings = Settings { calls_max: CALLS_PER_CONNECTION_MAX, ..super::clients::settings(0, None) };
         let (address, pages, never) = (listener.address, ProbePages::default(), CancellationToken::new());
-        let serving =
-            transport::serve(Connections::new(&limits), settings, pages.clone(), listener.incoming, never);
+        let serving = quorate_transport::serve(
+            Connections::new(&limits),
+            settings,
+            pages.clone(),
+            listener.incoming,
+            never,
+        );
         tracing::info!(%address, "serving probes and metrics");
         Ok(Some(ProbePort { address, pages, serving: AbortOnDropHandle::new(tokio::spawn(serving)) }))
     }

@@ -1,10 +1,6 @@
-//! Logs, traces and metrics.
-//!
-//! To add a metric, count it in `measures`, or time it in `stages`. Then give it a name in `api/probes/metrics`, which
-//! serves the page for Prometheus.
+//! Prints the log of the `quorate` binary. `quorate-telemetry` has the rest of a member's telemetry.
 
 #[cfg(feature = "cli")]
 pub mod logs;
-pub(crate) mod measures;
-pub mod stages;
-pub mod trace;
+
+pub use quorate_telemetry::{stages, trace};

@@ -8,6 +8,8 @@ use std::{
 };
 
 use quorate_client::env::{Env, blocking};
+use quorate_config::{Config, MemberAddr};
+use quorate_node::Disks;
 use quorate_types::Error;
 
 use super::{
@@ -15,11 +17,7 @@ use super::{
     network::{Link, MemberNet},
     port::Port,
 };
-use crate::{
-    config::{Config, MemberAddr},
-    node::{Disks, Node},
-    server::Server,
-};
+use crate::{node::Node, server::Server};
 
 /// What a member keeps across restarts.
 pub(super) struct MemberSetup {
@@ -113,7 +111,7 @@ impl Member {
     }
 
     pub fn is_running(&self) -> bool {
-        !self.node.stopping().is_cancelled()
+        !self.node.inner.stopping().is_cancelled()
     }
 }
 

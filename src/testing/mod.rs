@@ -21,6 +21,7 @@ use std::{collections::BTreeMap, fmt, io, sync::Arc, time::Duration};
 
 use futures::future::try_join_all;
 use quorate_client::{Client, ClientBuilder, Credentials, api::AuthApi};
+use quorate_config::Config;
 use quorate_types::{AuthChange, CallOptions, Error, MemberRole, NodeId, ROOT, Route};
 use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
@@ -29,7 +30,7 @@ use self::{
     background::Background,
     member::{Member, MemberSetup},
 };
-use crate::{config::Config, node::Node};
+use crate::node::Node;
 
 /// The largest cluster. Each member takes several threads and tens of megabytes.
 const MEMBERS_MAX: usize = 15;
@@ -250,7 +251,7 @@ impl Cluster {
 impl Drop for Cluster {
     fn drop(&mut self) {
         // A handle that the test has kept would otherwise go on serving local reads, and retrying campaigns.
-        self.members.values().for_each(|member| member.node.abandon());
+        self.members.values().for_each(|member| member.node.inner.abandon());
     }
 }
 

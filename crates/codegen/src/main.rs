@@ -34,7 +34,7 @@ const SECRETS: [&str; 3] =
     [".quorate.v1.LoginRequest", ".quorate.v1.LoginResponse", ".quorate.v1.UserPassword"];
 
 const PUBLIC_DIR: &str = "crates/client/src/pb/generated";
-const INTERNAL_DIR: &str = "src/raft/generated";
+const INTERNAL_DIR: &str = "crates/raft/src/generated";
 const ETCD_DIR: &str = "crates/etcd-proto/src/generated";
 
 /// The packages of the etcd API.
@@ -56,7 +56,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         settings.out_dir(&out).compile_fds(descriptors.clone())?;
         Ok(descriptors)
     };
-    generate(INTERNAL, "crate::raft::codec::PeerCodec", true)?;
+    generate(INTERNAL, "crate::codec::PeerCodec", true)?;
     let public = generate("quorate/v1/", "crate::pb::codec::Codec", true)?;
     let etcd = generate("etcd/", "crate::codec::Codec", false)?;
     fs::copy(out.join("quorate.v1.rs"), root.join(PUBLIC_DIR).join("quorate.v1.rs"))?;

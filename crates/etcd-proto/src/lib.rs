@@ -2,7 +2,7 @@
 //!
 //! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
 //!
-//! The services are implemented in `src/api/etcd` of the `quorate` package. The generated code has its own
+//! The services are implemented in `crates/api/src/etcd` of the `quorate` package. The generated code has its own
 //! crate so that it is not recompiled after every edit to that package.
 
 mod codec;

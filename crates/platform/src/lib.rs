@@ -1,5 +1,4 @@
-//! Everything that Quorate does differently on Linux and on macOS. This crate is internal: its API may change
-//! in any release.
+//! What Quorate needs from the operating system, including everything that differs between Linux and macOS.
 //!
 //! This crate is a part of `quorate`, and has no API of its own. Depend on `quorate` instead.
 //!
@@ -16,6 +15,7 @@ pub mod descriptors;
 mod linux;
 #[cfg(target_os = "macos")]
 mod macos;
+pub mod ports;
 mod process;
 
 use std::time::Duration;

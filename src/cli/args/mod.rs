@@ -3,6 +3,7 @@
 use std::{path::PathBuf, time::SystemTime};
 
 use clap::{Args, Parser, Subcommand};
+use quorate_backup::Location;
 use quorate_commands::{
     AccessCommand, ClientCommand, GlobalArgs, GuardLockedArgs, RunHealthCheckArgs, RunLockedArgs,
 };
@@ -19,7 +20,6 @@ use super::{
     help,
     serve::args::{ConfigArgs, ServeArgs, hide_while_offline},
 };
-use crate::backup::Location;
 
 /// The parsed command line.
 #[derive(Debug, Parser)]

@@ -15,13 +15,13 @@ use std::{
 use futures::FutureExt;
 use quorate_client::env;
 use quorate_commands::{Failure, note, signals};
+use quorate_config::{Config, is_wrong_data_dir, is_wrong_setting};
 use quorate_types::Error;
 use tokio::sync::oneshot;
 use tracing::level_filters::LevelFilter;
 
 use self::{args::ServeArgs, watchdog::Watchdog};
 use crate::{
-    config::{Config, is_wrong_data_dir, is_wrong_setting},
     server::{self, ServerError},
     telemetry::logs,
 };
@@ -47,7 +47,7 @@ pub(super) async fn serve(args: ServeArgs, out: &mut dyn Write) -> Result<ExitCo
     logs::init(args.log_format, Some(&args.log_level)).map_err(Failure::usage)?;
     logs::log_panics();
     doubts.iter().for_each(|doubt| tracing::warn!("{doubt}"));
-    let config = config.admit().map_err(Failure::usage)?;
+    let config = quorate_node::admit(config).map_err(Failure::usage)?;
     if let Some(file) = std::env::var_os(env::DISK_VARIABLE) {
         env::follow_disk_file(file.into());
     }

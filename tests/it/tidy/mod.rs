@@ -1,7 +1,6 @@
-//! Checks rules that neither the compiler nor clippy can enforce: the dependencies between the modules of
-//! `src/`, which files may start tasks, and the links and paths in documents.
+//! Checks rules that neither the compiler nor clippy can enforce: which files may start tasks,
+//! and the links and paths in documents.
 
-mod layers;
 mod markdown;
 mod tasks;
 
@@ -9,20 +8,15 @@ use std::{fs, path::PathBuf, process::Command};
 
 use crate::support::repository::{files, report, root};
 
-#[test]
-fn modules_use_only_what_the_architecture_allows() {
-    let sources = files(&root().join("src"), "rs");
-    assert!(sources.len() > 50, "only {} source files were found", sources.len());
-    let findings = sources.iter().flat_map(|path| {
-        let name = path.strip_prefix(root()).expect("a path under the root").to_string_lossy();
-        layers::check(&name, &fs::read_to_string(path).expect("a readable source file"))
-    });
-    report(findings.collect());
-}
+/// The crates that run only inside a member.
+const MEMBER: &[&str] =
+    &["api", "audit", "backup", "config", "node", "raft", "store", "telemetry", "transport", "watch"];
 
 #[test]
 fn no_task_ends_unnoticed() {
-    let sources = [files(&root().join("src"), "rs"), files(&root().join("crates/store/src"), "rs")].concat();
+    let crates = MEMBER.iter().map(|name| format!("crates/{name}/src"));
+    let sources: Vec<_> =
+        crates.chain(["src".into()]).flat_map(|dir| files(&root().join(dir), "rs")).collect();
     let findings = sources.iter().filter_map(|path| {
         let name = path.strip_prefix(root()).expect("a path under the root").to_string_lossy();
         // The CLI is not part of a member.

@@ -6,27 +6,27 @@ const SUPERVISED: &[(&str, &str)] = &[
     ("crates/store/src/log/queue/mod.rs", "the log fails, and the node checks it every second"),
     ("crates/store/src/log/wal/mod.rs", "the writer joins the thread"),
     ("crates/store/src/storage/write_buffer/mod.rs", "the next write or flush fails"),
-    ("src/api/etcd/queue.rs", "the task logs its failure, and the entry expires with its lease"),
-    ("src/api/native/lease.rs", "the call waits for the task"),
-    ("src/api/probes/metrics/mod.rs", "the scrape waits for the task"),
-    ("src/api/context.rs", "the call waits for the task"),
-    ("src/audit/mod.rs", "the thread calls nothing that panics, and a metric counts lost lines"),
-    ("src/node/admission/mod.rs", "the read ends with an error"),
-    ("src/node/backup/mod.rs", "the backup ends with an error"),
-    ("src/node/lifecycle.rs", "the member fails"),
-    ("src/node/shutdown.rs", "the shutdown waits for the task"),
-    ("src/raft/link/mod.rs", "a probe has a timeout, and calls nothing that panics"),
-    ("src/raft/runtime.rs", "the member fails"),
-    ("src/raft/service/snapshot.rs", "the leader waits for the task, and tries again"),
-    ("src/raft/snapshots/mod.rs", "the scope joins the thread"),
+    ("crates/api/src/etcd/queue.rs", "the task logs its failure, and the entry expires with its lease"),
+    ("crates/api/src/native/lease.rs", "the call waits for the task"),
+    ("crates/api/src/probes/metrics/mod.rs", "the scrape waits for the task"),
+    ("crates/api/src/context.rs", "the call waits for the task"),
+    ("crates/audit/src/lib.rs", "the thread calls nothing that panics, and a metric counts lost lines"),
+    ("crates/node/src/admission/mod.rs", "the read ends with an error"),
+    ("crates/node/src/backup/mod.rs", "the backup ends with an error"),
+    ("crates/node/src/lifecycle.rs", "the member fails"),
+    ("crates/node/src/shutdown.rs", "the shutdown waits for the task"),
+    ("crates/raft/src/link/mod.rs", "a probe has a timeout, and calls nothing that panics"),
+    ("crates/raft/src/runtime.rs", "the member fails"),
+    ("crates/raft/src/service/snapshot.rs", "the leader waits for the task, and tries again"),
+    ("crates/raft/src/snapshots/mod.rs", "the scope joins the thread"),
     ("src/server/handle.rs", "the server waits for the listener"),
     ("src/server/mod.rs", "the task only logs"),
     ("src/server/probes.rs", "the probes fail, and the process is restarted"),
     ("src/telemetry/logs/lossy.rs", "the thread calls nothing that panics"),
     ("src/testing/background.rs", "the caller waits for the task or the thread"),
-    ("src/transport/connection.rs", "the client sees the end of the call"),
-    ("src/transport/mod.rs", "the client sees the end of the connection"),
-    ("src/watch/hub.rs", "the watch waits for the task"),
+    ("crates/transport/src/connection.rs", "the client sees the end of the call"),
+    ("crates/transport/src/lib.rs", "the client sees the end of the connection"),
+    ("crates/watch/src/hub.rs", "the watch waits for the task"),
 ];
 
 /// Source patterns that indicate a spawned task or thread.
@@ -61,10 +61,10 @@ pub fn check(path: &str, text: &str) -> Option<String> {
 #[test]
 fn only_listed_files_may_start_tasks() {
     let spawns = "fn f() {\n    tokio::spawn(g());\n}";
-    assert!(check("src/node/new.rs", spawns).is_some());
-    assert!(check("src/node/new/tests.rs", spawns).is_none());
-    assert!(check("src/node/lifecycle.rs", spawns).is_none());
-    assert!(check("src/node/lifecycle.rs", "").is_some(), "an obsolete row must be reported");
-    assert!(check("src/node/new.rs", "runtime.spawn(g());").is_some());
-    assert!(check("src/node/new.rs", "lifecycle.spawn(name, g());").is_none());
+    assert!(check("crates/node/src/new.rs", spawns).is_some());
+    assert!(check("crates/node/src/new/tests.rs", spawns).is_none());
+    assert!(check("crates/node/src/lifecycle.rs", spawns).is_none());
+    assert!(check("crates/node/src/lifecycle.rs", "").is_some(), "an obsolete row must be reported");
+    assert!(check("crates/node/src/new.rs", "runtime.spawn(g());").is_some());
+    assert!(check("crates/node/src/new.rs", "lifecycle.spawn(name, g());").is_none());
 }

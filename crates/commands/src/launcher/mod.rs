@@ -11,10 +11,11 @@ mod certificates;
 mod client;
 mod group;
 mod member_dir;
-pub mod ports;
 mod process;
 pub mod proxy;
 mod ready;
+
+pub use quorate_platform::ports;
 
 pub use self::{
     bootstrap::{Addrs, Bootstrap, ignored_variables},

@@ -3,6 +3,7 @@
 use std::{ops::Range, path::Path};
 
 use quorate_commands::byte_size;
+use quorate_config::Config;
 use quorate_types::input::{self, text};
 use toml::{
     Table, Value,
@@ -10,10 +11,7 @@ use toml::{
 };
 
 use super::{RENAMED, duration, one_line, with_current_names};
-use crate::{
-    cli::mistakes::{etcd, nearest},
-    config::Config,
-};
+use crate::cli::mistakes::{etcd, nearest};
 
 /// Reads and checks the file.
 ///

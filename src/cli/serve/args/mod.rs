@@ -9,6 +9,7 @@ use std::{collections::BTreeSet, fmt::Display, path::PathBuf, sync::OnceLock};
 
 use clap::{Arg, Args, builder::BoolishValueParser};
 use quorate_commands::byte_size::parse as byte_size;
+use quorate_config::{Config, MemberAddr};
 use quorate_store::log;
 use quorate_types::{
     Limits, NodeId,
@@ -19,10 +20,7 @@ use serde::{
     de::{IntoDeserializer, value},
 };
 
-use crate::{
-    config::{Config, MemberAddr},
-    telemetry::logs::{self, LogFormat},
-};
+use crate::telemetry::logs::{self, LogFormat};
 
 /// Data directory if `--id` and `--member` are not given.
 const STANDALONE_DIR: &str = "quorate-data";

@@ -8,7 +8,7 @@ use yaml_rust2::{Yaml, YamlLoader};
 use super::{Answer, member};
 use crate::support::needs;
 
-const TEXT: &str = include_str!("../../../../src/api/rest/openapi.yaml");
+const TEXT: &str = include_str!("../../../../crates/api/src/rest/openapi.yaml");
 
 static FILE: LazyLock<Value> = LazyLock::new(|| to_json(&YamlLoader::load_from_str(TEXT).unwrap()[0]));
 

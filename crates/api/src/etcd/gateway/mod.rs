@@ -1,0 +1,223 @@
+//! The JSON gateway: `POST /v3/…` or `/v3beta/…`, over HTTP/1.1 and HTTP/2.
+//!
+//! The gateway transcodes messages using the protobuf descriptors and calls this member's gRPC services.
+//! Limits and responses are therefore the same as over gRPC, and no route needs its own handler.
+
+mod codec;
+mod headers;
+mod health;
+mod json;
+mod large;
+mod lenient;
+mod routes;
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use bytes::{Bytes, BytesMut};
+use futures::{StreamExt, TryStreamExt, stream};
+use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
+use http_body::Frame;
+use http_body_util::{BodyExt, StreamBody};
+use prost_reflect::{MessageDescriptor, MethodDescriptor};
+use quorate_client::env::blocking;
+use quorate_transport::CallMemory;
+use quorate_types::Error;
+use tokio::time::timeout;
+use tonic::{Code, Extensions, Status, Streaming, body::Body, client::Grpc};
+use tower::Service;
+
+use self::codec::Codec;
+pub use self::{
+    health::page,
+    routes::{ROUTES, is_route},
+};
+use crate::large::Answer;
+
+/// The maximum size of a request. Keys and values are in base64, which takes a third more space.
+const REQUEST_BYTES_MAX: usize = 3 << 20;
+
+/// The timeout for receiving a request body.
+const REQUEST_TIME_MAX: Duration = Duration::from_secs(60);
+
+/// A conversion to or from JSON that needs more memory than this runs on a blocking thread, so that it does
+/// not delay heartbeats.
+const INLINE_BYTES_MAX: usize = 64 << 10;
+
+/// The approximate memory needed to format a response as JSON, as a multiple of its protobuf size.
+const FORMAT_FACTOR: usize = 4;
+
+/// Answers a request by calling `services`.
+pub async fn answer<S>(services: S, request: Request<Body>) -> Response<Body>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+{
+    let (head, body) = request.into_parts();
+    let Some(method) = routes::method(head.uri.path()) else {
+        return failure(&Status::not_found("Not Found"));
+    };
+    if head.method != Method::POST {
+        return failure(&Status::unimplemented("Method Not Allowed: the gateway requires POST"));
+    }
+    let Some(memory) = head.extensions.get::<Arc<CallMemory>>().cloned() else {
+        return failure(&Status::internal("the request has no memory budget"));
+    };
+    let header_bytes = head.headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+    if let Err(error) = memory.try_hold_buffer(header_bytes) {
+        return failure(&refused(error));
+    }
+    let answered = match timeout(REQUEST_TIME_MAX, read(&memory, body)).await {
+        Ok(Ok(body)) => call(services, memory, head, body, method).await,
+        Ok(Err(status)) => Err(status),
+        Err(_) => Err(Status::deadline_exceeded(format!(
+            "the request body did not arrive within {REQUEST_TIME_MAX:?}"
+        ))),
+    };
+    answered.unwrap_or_else(|status| failure(&status))
+}
+
+async fn call<S>(
+    services: S,
+    memory: Arc<CallMemory>,
+    head: Parts,
+    body: Bytes,
+    method: MethodDescriptor,
+) -> Result<Response<Body>, Status>
+where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+{
+    let requests = stream::iter(parse(&memory, method.clone(), body).await?);
+    let mut extensions = Extensions::default();
+    extensions.insert(memory.clone());
+    let request = tonic::Request::from_parts(headers::to_metadata(&head.headers), extensions, requests);
+    // No size limit is needed here, because the services already limit their responses.
+    let mut grpc = Grpc::new(services).max_decoding_message_size(usize::MAX);
+    let called = match grpc.streaming(request, codec::path(&method), Codec).await {
+        Err(status) if method.is_server_streaming() => return Ok(failure_with(&status, error_line(&status))),
+        called => called?,
+    };
+    let headers = headers::from_metadata(called.metadata());
+    let large = called.extensions().get::<Answer>().cloned();
+    let mut messages = called.into_inner();
+    let mut response = if method.is_server_streaming() {
+        respond(StatusCode::OK, lines(memory, method.output(), messages))
+    } else if let Some(answer) = large {
+        respond(StatusCode::OK, large::body(answer, method.output())?)
+    } else {
+        let message = messages.message().await?.ok_or_else(|| Status::unknown("missing response"))?;
+        let text = format(memory, method.output(), message).await?;
+        respond(StatusCode::OK, Body::new(text))
+    };
+    response.headers_mut().extend(headers);
+    Ok(response)
+}
+
+/// Runs `work` inline for a small message, or on a blocking thread for a large one. `bytes` are charged to
+/// the memory budget until the work ends, even if the client has disconnected.
+async fn translate<T: Send + 'static>(
+    memory: Arc<CallMemory>,
+    bytes: usize,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Status> {
+    let charge = memory.charge(bytes)?;
+    let work = move || {
+        let translated = work();
+        drop(charge);
+        translated
+    };
+    if bytes <= INLINE_BYTES_MAX {
+        return Ok(work());
+    }
+    blocking(work).await.map_err(|panic| Status::internal(panic.to_string()))
+}
+
+async fn parse(
+    memory: &Arc<CallMemory>,
+    method: MethodDescriptor,
+    body: Bytes,
+) -> Result<Vec<Bytes>, Status> {
+    let bytes = body.len() + json::parsed_bytes(&body)?;
+    memory.check(bytes).map_err(refused)?;
+    let messages = translate(memory.clone(), bytes, move || json::parse(&body, &method)).await??;
+    // The memory already charged for the request body covers the encoded messages, so charge only for the
+    // vector that holds them.
+    memory.hold(messages.capacity() * size_of::<Bytes>());
+    Ok(messages)
+}
+
+async fn format(
+    memory: Arc<CallMemory>,
+    descriptor: MessageDescriptor,
+    message: Bytes,
+) -> Result<String, Status> {
+    translate(memory, message.len() * FORMAT_FACTOR, move || json::format(descriptor, &message)).await?
+}
+
+fn refused(error: Error) -> Status {
+    Status::resource_exhausted(error.to_string())
+}
+
+/// Reads a request body and charges it to the call's memory budget until the call completes.
+async fn read(memory: &CallMemory, mut body: Body) -> Result<Bytes, Status> {
+    let mut read = BytesMut::new();
+    while let Some(frame) = body.frame().await {
+        let Ok(data) = frame?.into_data() else { continue };
+        if read.len() + data.len() > REQUEST_BYTES_MAX {
+            return Err(Status::invalid_argument("etcdserver: request is too large"));
+        }
+        memory.try_hold_buffer(data.len()).map_err(refused)?;
+        read.extend_from_slice(&data);
+    }
+    Ok(read.freeze())
+}
+
+/// Formats each message of a stream as a line. An error, if any, becomes the last line.
+fn lines(memory: Arc<CallMemory>, descriptor: MessageDescriptor, messages: Streaming<Bytes>) -> Body {
+    let texts = messages.and_then(move |message| format(memory.clone(), descriptor.clone(), message));
+    let lines = texts.map(|message| {
+        let line = match message {
+            Ok(message) => format!("{{\"result\":{message}}}\n"),
+            Err(status) => error_line(&status),
+        };
+        Ok::<_, Status>(Frame::data(Bytes::from(line)))
+    });
+    Body::new(StreamBody::new(lines))
+}
+
+fn error_line(status: &Status) -> String {
+    format!("{{\"error\":{}}}\n", json::stream_error(status, http_status(status.code())))
+}
+
+fn respond(status: StatusCode, body: Body) -> Response<Body> {
+    let mut response = Response::new(body);
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    response
+}
+
+fn failure(status: &Status) -> Response<Body> {
+    failure_with(status, json::error(status))
+}
+
+fn failure_with(status: &Status, text: String) -> Response<Body> {
+    let mut response = respond(http_status(status.code()), Body::new(text));
+    response.headers_mut().extend(headers::from_metadata(status.metadata()));
+    response
+}
+
+/// Maps a gRPC code to an HTTP status, like etcd's gateway.
+fn http_status(code: Code) -> StatusCode {
+    match code {
+        Code::Ok => StatusCode::OK,
+        Code::Cancelled => StatusCode::REQUEST_TIMEOUT,
+        Code::InvalidArgument | Code::FailedPrecondition | Code::OutOfRange => StatusCode::BAD_REQUEST,
+        Code::DeadlineExceeded => StatusCode::GATEWAY_TIMEOUT,
+        Code::NotFound => StatusCode::NOT_FOUND,
+        Code::AlreadyExists | Code::Aborted => StatusCode::CONFLICT,
+        Code::PermissionDenied => StatusCode::FORBIDDEN,
+        Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+        Code::ResourceExhausted => StatusCode::TOO_MANY_REQUESTS,
+        Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
+        Code::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
+        Code::Unknown | Code::Internal | Code::DataLoss => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}

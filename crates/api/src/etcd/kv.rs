@@ -1,0 +1,297 @@
+//! `etcdserverpb.KV`.
+
+use futures::{StreamExt, TryStreamExt, stream};
+use prost::Message;
+use quorate_client::api::{KvApi, LeaseApi};
+use quorate_node::{Fetched, only_delete, only_put, only_range};
+use quorate_store::state::{EtcdOp, EtcdTxn, Operation};
+use quorate_types::{
+    CallOptions, Consistency, DeleteResult, Error, Header, KeyRange, KeyValue, Level, Range, RangeAnswer,
+    RangeResult, Scan, SortBy, TxnResult, WriteAnswer,
+};
+use tonic::{Request, Response};
+
+use super::{
+    super::{Messages, Reply},
+    Etcd,
+    call::{EtcdCall, with_deduplication, with_evidence},
+    convert,
+    error::{COMPACTED, EtcdError, STREAM_FILTERS, STREAM_ORDER, TOO_LARGE},
+    header, mvccpb,
+    pb::{self, range_request::SortOrder},
+    txn,
+};
+use crate::large::{
+    self,
+    memory::{MemoryNeed, admit_written, bytes, check_written, read_in_turn},
+};
+
+/// The maximum size of a write. etcd has the same limit.
+const REQUEST_BYTES_MAX: usize = 1536 << 10;
+
+impl Etcd {
+    async fn read(
+        &self,
+        request: pb::RangeRequest,
+        call: &EtcdCall,
+    ) -> Result<Response<pb::RangeResponse>, EtcdError> {
+        let consistency = call.consistency(request.serializable);
+        let query = convert::range(request)?;
+        if query.range.keys.single().is_some() && !query.range.has_revision_bounds() {
+            return Ok(self.get(query.range, consistency, call).await?);
+        }
+        let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Range(query)));
+        let build = |at: &Header, result| Ok(range_response(at, only_range(result)?));
+        // Boxed so that it does not inflate the future of every get.
+        Ok(Box::pin(self.evaluate(op, consistency, call, build)).await?)
+    }
+
+    /// Reads a single key. This is the most common request, and usually needs no other thread.
+    async fn get(
+        &self,
+        range: Range,
+        consistency: Consistency,
+        call: &EtcdCall,
+    ) -> Result<Response<pb::RangeResponse>, Error> {
+        let node = self.node(call);
+        let read = || async { node.range_with(range.clone(), consistency, call.options()?).await };
+        let need = |answer: &RangeAnswer| MemoryNeed::of_pairs(&answer.result.kvs);
+        let answer = read_in_turn(&call.context, call.context.deadline(), read, need).await?;
+        Ok(with_evidence(range_response(&answer.header, answer.result), &answer.evidence))
+    }
+
+    /// Runs a transaction that only reads. `build` makes the response of its results.
+    async fn evaluate<M: Message + Default>(
+        &self,
+        op: Operation,
+        consistency: Consistency,
+        call: &EtcdCall,
+        build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
+    ) -> Result<Response<M>, Error> {
+        let node = self.node(call);
+        let read = || async { node.transact(op.clone(), consistency, call.context.patient_options()?).await };
+        let need = |(answer, _): &(WriteAnswer<Fetched>, _)| MemoryNeed::of(&answer.result);
+        let (answer, evidence) =
+            read_in_turn(&call.context, call.context.patient_deadline(), read, need).await?;
+        let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
+        if let Some(evidence) = evidence {
+            *response.metadata_mut() = with_evidence((), &evidence).into_parts().0;
+        }
+        Ok(response)
+    }
+
+    /// Runs a delete or a transaction through the log. `build` makes the response of its results.
+    async fn commit<M: Message + Default>(
+        &self,
+        op: Operation,
+        options: CallOptions,
+        call: &EtcdCall,
+        build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
+    ) -> Result<Response<M>, Error> {
+        let (answer, _) = self.node(call).transact(op, Consistency::default(), options).await?;
+        admit_written(&call.context, call.context.patient_deadline(), MemoryNeed::of(&answer.result)).await?;
+        let mut response = respond(answer.result, call, |result| build(&answer.header, result))?;
+        *response.metadata_mut() = with_deduplication((), &answer.write).into_parts().0;
+        Ok(response)
+    }
+
+    /// Streams a range of any size, read at one revision.
+    async fn stream(
+        &self,
+        request: pb::RangeRequest,
+        call: EtcdCall,
+    ) -> Result<Messages<pb::RangeStreamResponse>, EtcdError> {
+        let consistency = call.consistency(request.serializable);
+        let is_ordered = request.sort_order() != SortOrder::None;
+        let range = convert::range(request)?.range;
+        if range.descending || (is_ordered && range.sort_by != SortBy::Key) {
+            return Err(STREAM_ORDER);
+        }
+        if range.has_revision_bounds() {
+            return Err(STREAM_FILTERS);
+        }
+        let (last, revision) = self.last_part(&range, consistency, &call).await?;
+        let wanted = match range.limit {
+            _ if range.count_only => 0,
+            0 => last.count as usize,
+            limit => limit.min(last.count as u64) as usize,
+        };
+        let message = |part| pb::RangeStreamResponse { range_response: Some(part) };
+        if wanted == 0 {
+            return Ok(stream::iter([Ok(message(last))]).boxed());
+        }
+        let scan = Scan { keys: range.keys, revision, keys_only: range.keys_only };
+        let pages = self.node(&call).scan(scan, Level::Eventual.into(), call.options()?).await?.chunks;
+        let parts = stream::try_unfold((pages, call, wanted), |(mut pages, call, wanted)| async move {
+            if wanted == 0 {
+                return Ok(None);
+            }
+            let next = call.context.next_chunk(pages.try_next()).await.flatten();
+            let page = next.map_err(|error| call.status(error))?;
+            Ok(page.map(|mut page| {
+                page.truncate(wanted);
+                let left = wanted - page.len();
+                ((page, left == 0), (pages, call, left))
+            }))
+        });
+        // Send the header with the last pairs, because Kubernetes stops reading once it has all pairs.
+        let parts = parts.map_ok(move |(page, is_last)| {
+            let rest = if is_last { last.clone() } else { pb::RangeResponse::default() };
+            message(pb::RangeResponse { kvs: convert::pairs(page), ..rest })
+        });
+        Ok(parts.boxed())
+    }
+
+    /// Returns the header and the count for the last part of a stream, and the revision to read.
+    async fn last_part(
+        &self,
+        range: &Range,
+        consistency: Consistency,
+        call: &EtcdCall,
+    ) -> Result<(pb::RangeResponse, u64), EtcdError> {
+        let is_empty = range.keys.is_empty();
+        let keys = if is_empty { KeyRange::key("\0") } else { range.keys.clone() };
+        let count = Range { count_only: true, revision: range.revision, ..Range::new(keys) };
+        let counted = self.node(call).range_with(count, consistency, call.options()?).await?;
+        let count = if is_empty { 0 } else { counted.result.count };
+        let more = range.limit > 0 && count > range.limit && !range.count_only;
+        let revision = if range.revision == 0 { counted.header.revision } else { range.revision };
+        let header = Some(header(&counted.header));
+        Ok((pb::RangeResponse { header, more, count: count as i64, kvs: Vec::new() }, revision))
+    }
+
+    async fn write(
+        &self,
+        put: pb::PutRequest,
+        call: &EtcdCall,
+    ) -> Result<Response<pb::PutResponse>, EtcdError> {
+        convert::check_put(&put)?;
+        check_size(&put)?;
+        let WriteAnswer { header: at, result: prev_kv, write } = if put.ignore_value || put.ignore_lease {
+            Box::pin(self.amend(put, call)).await?
+        } else {
+            self.node(call).put_with(convert::put(put), call.write_options()?).await?
+        };
+        check_written(&call.context, bytes(prev_kv.as_slice()))?;
+        let response = pb::PutResponse { header: Some(header(&at)), prev_kv: prev_kv.map(Into::into) };
+        Ok(with_deduplication(response, &write))
+    }
+
+    /// Puts a key, but keeps its value or its lease. If neither the key nor the new lease exists, the missing
+    /// lease is reported, as in etcd.
+    async fn amend(
+        &self,
+        put: pb::PutRequest,
+        call: &EtcdCall,
+    ) -> Result<WriteAnswer<Option<KeyValue>>, Error> {
+        let lease = put.lease as u64;
+        let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Put(txn::etcd_put(put))));
+        let answer = self.node(call).transact_whole(op, call.write_options()?, only_put).await;
+        if lease != 0 && matches!(answer, Err(Error::KeyNotFound(_))) {
+            self.node(call).time_to_live(lease, None, call.options()?).await?;
+        }
+        answer
+    }
+
+    async fn delete(
+        &self,
+        request: pb::DeleteRangeRequest,
+        call: &EtcdCall,
+    ) -> Result<Response<pb::DeleteRangeResponse>, EtcdError> {
+        let delete = convert::delete(request)?;
+        // Only a transaction accepts an empty range.
+        let op = match delete.keys.is_empty() {
+            true => Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Delete(delete))),
+            false => Operation::Delete(delete),
+        };
+        let build = |at: &Header, result| {
+            let DeleteResult { deleted, prev_kvs } = only_delete(result)?;
+            let prev_kvs = convert::pairs(prev_kvs);
+            Ok(pb::DeleteRangeResponse { header: Some(header(at)), deleted: deleted as i64, prev_kvs })
+        };
+        Ok(self.commit(op, call.write_options()?, call, build).await?)
+    }
+
+    async fn transact(
+        &self,
+        request: pb::TxnRequest,
+        call: &EtcdCall,
+    ) -> Result<Response<pb::TxnResponse>, EtcdError> {
+        let (size, consistency) = (check_size(&request), call.consistency(txn::is_serializable(&request)));
+        let op = txn::txn(request, self.node.limits().txn_ops_max).map(Operation::EtcdTxn);
+        let options = call.write_options()?;
+        let build = |at: &Header, result| Ok(txn::response(result, header(at), at.revision));
+        match op {
+            Ok(op) if op.is_read_only() && options.guards.is_empty() && options.session.is_none() => {
+                Ok(self.evaluate(op, consistency, call, build).await?)
+            }
+            op => Ok(self.commit(size.and(op)?, options, call, build).await?),
+        }
+    }
+
+    /// Compacts the history. As in etcd, compacting the same revision twice is an error. To detect that, this
+    /// member first catches up with all acknowledged compactions.
+    async fn compact_to(&self, revision: i64, call: &EtcdCall) -> Result<pb::CompactionResponse, EtcdError> {
+        self.catch_up(call, call.options()?).await?;
+        let revision = u64::try_from(revision).map_err(|_| COMPACTED)?;
+        if revision <= self.node.compact_revision() {
+            return Err(COMPACTED);
+        }
+        let answer = self.node(call).compact(revision, call.write_options()?).await?;
+        Ok(pb::CompactionResponse { header: Some(header(&answer.header)) })
+    }
+}
+
+fn respond<M: Message + Default>(
+    fetched: Fetched,
+    call: &EtcdCall,
+    build: impl FnOnce(TxnResult) -> Result<M, Error>,
+) -> Result<Response<M>, Error> {
+    large::respond::<mvccpb::KeyValue, _, _>(fetched, build, || {
+        let call = call.clone();
+        move |error: Error| call.status(error)
+    })
+}
+
+fn range_response(at: &Header, RangeResult { kvs, count, more }: RangeResult) -> pb::RangeResponse {
+    pb::RangeResponse { header: Some(header(at)), kvs: convert::pairs(kvs), more, count: count as i64 }
+}
+
+fn check_size(request: &impl Message) -> Result<(), EtcdError> {
+    if request.encoded_len() > REQUEST_BYTES_MAX { Err(TOO_LARGE) } else { Ok(()) }
+}
+
+#[tonic::async_trait]
+impl pb::kv_server::Kv for Etcd {
+    type RangeStreamStream = Messages<pb::RangeStreamResponse>;
+
+    async fn range(&self, request: Request<pb::RangeRequest>) -> Reply<pb::RangeResponse> {
+        let (call, request) = EtcdCall::begin(request)?;
+        call.respond(self.read(request, &call).await)
+    }
+
+    async fn range_stream(&self, request: Request<pb::RangeRequest>) -> Reply<Self::RangeStreamStream> {
+        let (call, request) = EtcdCall::begin(request)?;
+        call.reply(self.stream(request, call.clone()).await)
+    }
+
+    async fn put(&self, request: Request<pb::PutRequest>) -> Reply<pb::PutResponse> {
+        let (call, request) = EtcdCall::begin(request)?;
+        call.respond(self.write(request, &call).await)
+    }
+
+    async fn delete_range(&self, request: Request<pb::DeleteRangeRequest>) -> Reply<pb::DeleteRangeResponse> {
+        let (call, request) = EtcdCall::begin(request)?;
+        call.respond(self.delete(request, &call).await)
+    }
+
+    async fn txn(&self, request: Request<pb::TxnRequest>) -> Reply<pb::TxnResponse> {
+        let (call, request) = EtcdCall::begin(request)?;
+        call.respond(self.transact(request, &call).await)
+    }
+
+    async fn compact(&self, request: Request<pb::CompactionRequest>) -> Reply<pb::CompactionResponse> {
+        let (call, request) = EtcdCall::begin(request)?;
+        call.reply(self.compact_to(request.revision, &call).await)
+    }
+}

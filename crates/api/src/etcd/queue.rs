@@ -1,0 +1,389 @@
+//! Wait queues for locks and elections. Keys have the layout that etcd's own clients use: the name,
+//! a slash, and the lease id in hexadecimal. The oldest entry holds the lock, and its create
+//! revision is the fencing token.
+
+use std::{future::Future, mem, time::Duration};
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use quorate_client::{
+    api::{KvApi, LeaseApi, WatchApi},
+    recipes::lock::EntryClaim,
+};
+use quorate_node::Node;
+use quorate_types::{
+    CallOptions, Compare, CompareTarget, Error, Grant, Guard, Header, KeyRange, KeyValue, LeaseId, Level, Op,
+    OpResult, Operator, Put, Range, Revision, SortBy, Txn, TxnResult, Watch, WatchUpdate,
+};
+use tokio::{
+    runtime::Handle,
+    time::{sleep, timeout},
+};
+
+/// The TTL of the lease granted to a client that has no lease of its own.
+const LEASE_TTL: Duration = Duration::from_secs(60);
+
+/// How often a waiter polls the entry ahead of it. A watch alone is not enough, because a partitioned member
+/// does not learn of deletions.
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The delay after a failed attempt. The usual cause is a leader change.
+const RETRY_PAUSE: Duration = Duration::from_millis(200);
+
+/// How many times to try deleting an abandoned entry. The pauses grow, and add up to
+/// about 16 minutes. If all attempts fail, the entry is deleted with its lease.
+const DELETE_ATTEMPTS: u32 = 100;
+
+/// Returns the range of a queue's keys.
+pub fn keys(name: &[u8]) -> KeyRange {
+    KeyRange::prefix([name, b"/"].concat())
+}
+
+/// Reads the oldest entry of a queue, which holds the lock.
+pub async fn first(
+    node: &Node,
+    keys: &KeyRange,
+    options: CallOptions,
+) -> Result<(Header, Option<KeyValue>), Error> {
+    let range = Range { limit: 1, sort_by: SortBy::CreateRevision, ..Range::new(keys.clone()) };
+    let mut answer = node.range_with(range, Level::Linearizable.into(), options).await?;
+    Ok((answer.header, answer.result.kvs.pop()))
+}
+
+/// Returns a compare that is true as long as `key` is the entry that was created at `revision`.
+pub fn is_entry(key: Bytes, revision: Revision) -> Compare {
+    let target = CompareTarget::CreateRevision(revision);
+    Compare { keys: KeyRange::key(key), operator: Operator::Equal, target }
+}
+
+/// A client's entry in a queue. Dropping it before the lock is granted deletes the key in the background,
+/// unless another call relies on it.
+pub struct Entry {
+    node: Node,
+    keys: KeyRange,
+    pub key: Bytes,
+    pub lease: LeaseId,
+    /// The create revision.
+    pub created: Revision,
+    /// The header of the write that enqueued the client.
+    pub header: Header,
+    /// The value of the existing entry, if the lease was already in the queue.
+    pub old_value: Option<Bytes>,
+    /// `None` once the lock is granted, and while the cluster's log format has no claims.
+    claim: Option<Box<dyn EntryClaim>>,
+    /// Whether this call must delete the entry itself if it fails, for lack of a claim.
+    is_waiting: bool,
+    /// Whether a retry would use the same lease, and so find this entry.
+    is_shared: bool,
+    /// Whether the queue was empty. The write that created the entry has then claimed the grant too.
+    found_free: bool,
+    /// The level of the next read of the queue. After this call's own write or a deletion, it needs no quorum: any state
+    /// that includes that change existed at some moment during the call.
+    next_read: Level,
+    runtime: Handle,
+}
+
+impl Entry {
+    /// Joins the queue `name`, or returns the lease's existing entry.
+    pub async fn enter(
+        node: Node,
+        name: &[u8],
+        mut lease: LeaseId,
+        value: Bytes,
+        mut options: CallOptions,
+    ) -> Result<Entry, Error> {
+        let is_shared = lease != 0 || options.session.is_some();
+        if lease == 0 {
+            lease = new_lease(&node, options.clone()).await?;
+            // The grant has used up the session's sequence number. The write below needs no session: a retry
+            // gets the same lease, and therefore finds the same entry.
+            options.session = None;
+        }
+        let key = Bytes::from([name, format!("/{lease:x}").as_bytes()].concat());
+        let put = Put { key: key.clone(), value, lease, prev_kv: false };
+        let join = Txn {
+            compares: vec![is_entry(key.clone(), 0)],
+            then_ops: vec![Op::Put(put.clone())],
+            else_ops: vec![Op::get(key.clone())],
+        };
+        let is_empty = Compare { keys: keys(name), ..is_entry(key.clone(), 0) };
+        let txn =
+            Txn { compares: vec![is_empty], then_ops: vec![Op::Put(put)], else_ops: vec![Op::Txn(join)] };
+        let mut claim = node.claim_entry(key.clone());
+        let answer = match &mut claim {
+            Some(claim) => claim.confirm(txn, options).await?,
+            None => node.txn_with(txn, options).await?,
+        };
+        // A stored response says nothing about the queue as it is now.
+        let found_free = answer.result.succeeded && !answer.write.deduplicated;
+        let next_read = match answer.write.deduplicated {
+            true => Level::Linearizable,
+            false => Level::Session { min_revision: answer.header.revision },
+        };
+        let old = found_pair(answer.result);
+        Ok(Entry {
+            node,
+            keys: keys(name),
+            key,
+            lease,
+            created: old.as_ref().map_or(answer.header.revision, |old| old.create_revision),
+            header: answer.header,
+            is_waiting: old.is_none() && claim.is_none(),
+            claim,
+            is_shared,
+            found_free,
+            next_read,
+            old_value: old.map(|old| old.value),
+            runtime: Handle::current(),
+        })
+    }
+
+    /// Replaces the value of the entry. Returns false if the entry is gone.
+    pub async fn set_value(&mut self, value: Bytes, options: CallOptions) -> Result<bool, Error> {
+        let put = Put { key: self.key.clone(), value, lease: self.lease, prev_kv: false };
+        let compares = vec![is_entry(self.key.clone(), self.created)];
+        let txn = Txn { compares, then_ops: vec![Op::Put(put)], else_ops: Vec::new() };
+        let answer = match &mut self.claim {
+            Some(claim) => claim.enter(txn, options).await?,
+            None => self.node.txn_with(txn, options).await?,
+        };
+        Ok(answer.result.succeeded)
+    }
+
+    /// Waits until this entry is the oldest, across leader changes.
+    ///
+    /// # Errors
+    /// [`Error::LeaseNotFound`] if the lease has ended, and [`Error::LockLost`] if only the entry was deleted.
+    pub async fn wait(&mut self) -> Result<Header, Error> {
+        loop {
+            match self.advance().await {
+                Ok(Some(granted)) => return Ok(granted),
+                Ok(None) => {}
+                Err(lost @ Error::LockLost { .. }) => {
+                    self.is_waiting = false;
+                    let lease = self.node.time_to_live(self.lease, None, CallOptions::default()).await;
+                    return Err(lease
+                        .err()
+                        .filter(|error| matches!(error, Error::LeaseNotFound(_)))
+                        .unwrap_or(lost));
+                }
+                Err(error @ (Error::ShuttingDown | Error::Stopped(_))) => return Err(error),
+                Err(error) if is_temporary(&error) || error.maybe_committed() => sleep(RETRY_PAUSE).await,
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Takes the lock if this entry is the oldest. Otherwise waits until that may have changed.
+    async fn advance(&mut self) -> Result<Option<Header>, Error> {
+        if self.found_free {
+            return Ok(Some(self.granted(self.header.clone())));
+        }
+        let level = mem::replace(&mut self.next_read, Level::Linearizable);
+        let (header, blocker) = self.blocker(level).await?;
+        if let Some(blocker) = blocker {
+            self.next_read = self.wait_for_deletion(blocker, header.revision, POLL_INTERVAL).await?;
+            return Ok(None);
+        }
+        if let Some(claim) = &mut self.claim {
+            let guards = vec![Guard { owner_key: self.key.clone(), fencing_token: self.created }];
+            claim.confirm(Txn::default(), CallOptions { guards, ..CallOptions::default() }).await?;
+        }
+        Ok(Some(self.granted(header)))
+    }
+
+    /// Leaves the entry to the client.
+    fn granted(&mut self, header: Header) -> Header {
+        self.claim.take().into_iter().for_each(EntryClaim::keep);
+        self.is_waiting = false;
+        header
+    }
+
+    /// Returns the entry before this one, or `None` if this one is the oldest.
+    async fn blocker(&self, level: Level) -> Result<(Header, Option<Bytes>), Error> {
+        let range = Range {
+            limit: 2,
+            sort_by: SortBy::CreateRevision,
+            descending: true,
+            keys_only: true,
+            max_create_revision: self.created,
+            ..Range::new(self.keys.clone())
+        };
+        let read = self.node.range_with(range, level.into(), CallOptions::default());
+        let answer = read.await?;
+        let mut newest = answer.result.kvs.into_iter().map(|kv| kv.key);
+        if newest.next().is_none_or(|key| key != self.key) {
+            return Err(Error::LockLost {
+                owner_key: self.key.clone(),
+                token: self.created,
+                current_token: 0,
+            });
+        }
+        Ok((answer.header, newest.next()))
+    }
+
+    /// Waits until `blocker` or this entry is deleted. Each poll reads only `blocker`: if every waiter read
+    /// the whole queue, the total work would be quadratic in the queue's length. Returns the level of the next read.
+    async fn wait_for_deletion(
+        &self,
+        blocker: Bytes,
+        after: Revision,
+        poll_interval: Duration,
+    ) -> Result<Level, Error> {
+        let watch = |key: &Bytes| {
+            let keys = KeyRange::key(key.clone());
+            self.node.watch_with(Watch { start_revision: after + 1, no_put: true, ..Watch::new(keys) })
+        };
+        let mut deletions = stream::select(watch(&blocker).await?, watch(&self.key).await?);
+        loop {
+            match timeout(poll_interval, deletions.next()).await {
+                Ok(Some(Ok(WatchUpdate::Events { header, .. }))) => {
+                    return Ok(Level::Session { min_revision: header.revision });
+                }
+                Ok(None) => return Ok(Level::Linearizable),
+                Ok(Some(Err(error))) => return Err(error),
+                Ok(Some(Ok(_))) => continue,
+                Err(_) => {}
+            }
+            let range = Range { count_only: true, ..Range::new(KeyRange::key(blocker.clone())) };
+            match self.node.range_with(range, Level::Linearizable.into(), CallOptions::default()).await {
+                Ok(answer) if answer.result.count == 0 => return Ok(Level::Linearizable),
+                Err(error) if !is_temporary(&error) => return Err(error),
+                _ => {}
+            }
+        }
+    }
+
+    /// Deletes an entry that has no claim, unless it is at the head of the queue and a retry could be using it.
+    /// The client may have retried on another member and acquired the lock through the same entry; deleting it
+    /// would then give the lock to a second client.
+    fn deletion(&self) -> impl Future<Output = ()> + Send + 'static {
+        let (node, key, lease) = (self.node.clone(), self.key.clone(), self.lease);
+        let compares = vec![is_entry(key.clone(), self.created)];
+        let delete = Txn { compares, then_ops: vec![Op::delete(key)], else_ops: Vec::new() };
+        let target = CompareTarget::CreateRevision(self.created - 1);
+        let is_oldest = Compare { keys: self.keys.clone(), operator: Operator::Greater, target };
+        let txn = match self.is_shared {
+            true => Txn { compares: vec![is_oldest], then_ops: Vec::new(), else_ops: vec![Op::Txn(delete)] },
+            false => delete,
+        };
+        async move {
+            let deleted = retry_deletion(|| node.txn_with(txn.clone(), CallOptions::default())).await;
+            if let Err(error) = deleted {
+                quorate_telemetry::warn!(lease, %error, "an abandoned lock entry may remain until its lease ends");
+            }
+        }
+    }
+}
+
+/// Returns the pair that a transaction has read, at any depth.
+fn found_pair(result: TxnResult) -> Option<KeyValue> {
+    result.results.into_iter().find_map(|result| match result {
+        OpResult::Range(mut found) => found.kvs.pop(),
+        OpResult::Txn(nested) => found_pair(nested),
+        _ => None,
+    })
+}
+
+/// Repeats a deletion until it succeeds, cannot succeed, or has failed [`DELETE_ATTEMPTS`] times.
+async fn retry_deletion<T, F>(mut delete: impl FnMut() -> F) -> Result<(), Error>
+where
+    F: Future<Output = Result<T, Error>>,
+{
+    for attempt in 1..DELETE_ATTEMPTS {
+        let Err(error) = delete().await else { return Ok(()) };
+        let is_stopping = matches!(error, Error::ShuttingDown | Error::Stopped(_));
+        let may_succeed = is_temporary(&error) || error.maybe_committed();
+        if is_stopping || !may_succeed {
+            return Err(error);
+        }
+        sleep(RETRY_PAUSE * attempt).await;
+    }
+    delete().await.map(drop)
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        if self.is_waiting {
+            self.runtime.spawn(self.deletion());
+        }
+    }
+}
+
+/// Returns whether a request that failed with this error can succeed later.
+fn is_temporary(error: &Error) -> bool {
+    error.retryable()
+        || matches!(error, Error::Deadline { .. } | Error::WaitTimeout { .. } | Error::Compacted { .. })
+}
+
+async fn new_lease(node: &Node, options: CallOptions) -> Result<LeaseId, Error> {
+    let grant = Grant { id: 0, ttl: LEASE_TTL, session: false };
+    Ok(node.etcd_grant(grant, options).await?.result.id)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_config::Config;
+    use quorate_platform::ports;
+    use quorate_types::SessionSeq;
+
+    use super::*;
+
+    async fn start() -> (tempfile::TempDir, Node) {
+        let dir = tempfile::tempdir().unwrap();
+        let config = Config { advertise_peer: ports::free_addr().unwrap(), ..Config::standalone(dir.path()) };
+        (dir, Node::start(config).await.unwrap())
+    }
+
+    #[tokio::test]
+    async fn a_deletion_without_a_claim_does_not_release_the_lock_of_a_retry() {
+        let (_dir, node) = start().await;
+        let enter = async |lease| {
+            Entry::enter(node.clone(), b"m", lease, "".into(), CallOptions::default()).await.unwrap()
+        };
+        let lease = async || new_lease(&node, CallOptions::default()).await.unwrap();
+        let (abandoned, other) = (enter(lease().await).await, enter(lease().await).await);
+        enter(abandoned.lease).await.wait().await.expect("the retry gets the lock");
+        abandoned.deletion().await;
+        assert_eq!(other.blocker(Level::Linearizable).await.unwrap().1.as_ref(), Some(&abandoned.key));
+        other.deletion().await;
+        assert!(
+            matches!(other.blocker(Level::Linearizable).await, Err(Error::LockLost { .. })),
+            "the waiter left"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_deletion_is_retried_on_overload_but_not_on_shutdown() {
+        let overloaded = Error::Overloaded { what: "writes".into(), limit: 1, retry_after: RETRY_PAUSE };
+        for last in [Ok(()), Err(Error::ShuttingDown)] {
+            let mut answers = std::iter::repeat_n(Err(overloaded.clone()), 50).chain([last.clone()]);
+            assert_eq!(retry_deletion(|| std::future::ready(answers.next().unwrap())).await, last);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_retry_in_a_session_finds_its_entry_even_if_no_lease_was_given() {
+        let (_dir, node) = start().await;
+        let grant = Grant { id: 0, ttl: LEASE_TTL, session: true };
+        let id = node.etcd_grant(grant, CallOptions::default()).await.unwrap().result.id;
+        let session = Some(SessionSeq { id, seq: 1, ack_below: 0 });
+        let options = CallOptions { session, ..CallOptions::default() };
+        let enter = || Entry::enter(node.clone(), b"m", 0, "".into(), options.clone());
+        let (first, retry) = (enter().await.unwrap(), enter().await.unwrap());
+        assert_eq!((&first.key, first.created), (&retry.key, retry.created));
+        assert!(first.is_shared);
+    }
+
+    #[tokio::test]
+    async fn a_waiter_reads_the_queue_again_only_after_a_deletion() {
+        let (_dir, node) = start().await;
+        let enter = || Entry::enter(node.clone(), b"m", 0, "".into(), CallOptions::default());
+        let (holder, waiter) = (enter().await.unwrap(), enter().await.unwrap());
+        let interval = Duration::from_millis(1);
+        let mut waiting = Box::pin(waiter.wait_for_deletion(holder.key.clone(), waiter.created, interval));
+        timeout(50 * interval, &mut waiting).await.expect_err("the holder is still there");
+        holder.deletion().await;
+        waiting.await.expect("the holder has left");
+    }
+}

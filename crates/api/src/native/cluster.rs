@@ -1,0 +1,121 @@
+//! `quorate.v1.Cluster`.
+
+use std::collections::BTreeMap;
+
+use quorate_client::pb::{
+    convert,
+    metadata::{REQUEST_ID, REQUEST_ID_BYTES_MAX},
+    v1,
+};
+use quorate_node::{ScheduledBackups, Status};
+use quorate_transport::Connections;
+use quorate_types::{Header, Limits};
+use tonic::{Request, Response};
+
+use crate::{Handlers, Reply, context::RpcContext};
+
+fn response(
+    status: Status,
+    limits: &Limits,
+    connections: &Connections,
+    commit: &str,
+    request_id: &str,
+) -> v1::StatusResponse {
+    let header = Header { request_id: request_id.into(), ..status.header };
+    v1::StatusResponse {
+        id: header.member_id,
+        header: Some(header.into()),
+        role: v1::MemberRole::from(status.role).into(),
+        leader_id: status.leader_id.unwrap_or(0),
+        commit_index: status.commit_index,
+        last_log_index: status.last_log_index,
+        first_log_index: status.first_log_index,
+        snapshot_index: status.snapshot_index,
+        compact_revision: status.compact_revision,
+        keys: status.keys,
+        log_bytes: status.log_bytes,
+        state_bytes: status.state_bytes,
+        free_disk_bytes: status.free_disk_bytes,
+        version: env!("CARGO_PKG_VERSION").into(),
+        commit: commit.into(),
+        ready: status.ready,
+        uptime_ms: status.uptime.as_millis() as u64,
+        leader_contact_age_ms: status.leader_contact_age.map(|age| age.as_millis() as u64),
+        lag: status.lag,
+        limits: named(limits, connections),
+        log_store: status.log_store.to_string(),
+        stages: status.stages,
+        client_connections: connections.count() as u64,
+        client_bytes: connections.memory().held() as u64,
+        watch_bytes: status.watch_bytes,
+        session_bytes: status.session_bytes,
+        log_format: status.log_format,
+        sickness: status.sickness.map(|sickness| v1::status_response::Sickness {
+            cause: sickness.cause.name().into(),
+            delay_ms: sickness.delay.as_millis() as u64,
+            description: sickness.to_string(),
+        }),
+        low_space: status.low_space.map_or(String::new(), |why| why.to_string()),
+        backups: Some(backups(status.backups)),
+    }
+}
+
+fn backups(backups: ScheduledBackups) -> v1::status_response::Backups {
+    let ScheduledBackups { completed, failed, completed_at_ms, error } = backups;
+    v1::status_response::Backups { completed, failed, completed_at_ms, error: error.unwrap_or_default() }
+}
+
+/// Returns every limit under the name that errors use for it.
+fn named(limits: &Limits, connections: &Connections) -> BTreeMap<String, u64> {
+    let named = [
+        ("limits.key_bytes_max", limits.key_bytes_max),
+        ("limits.value_bytes_max", limits.value_bytes_max),
+        ("limits.request_bytes_max", limits.request_bytes_max),
+        ("limits.txn_ops_max", limits.txn_ops_max),
+        ("limits.txn_depth_max", limits.txn_depth_max),
+        ("limits.range_pairs_max", limits.range_pairs_max),
+        ("limits.range_bytes_max", limits.range_bytes_max),
+        ("limits.inflight_writes_max", limits.inflight_writes_max),
+        ("limits.inflight_reads_max", limits.inflight_reads_max),
+        ("limits.client_bytes_max", connections.memory().bytes_max()),
+        ("limits.guards_max", limits.guards_max),
+        ("limits.lease_ttl_min_ms", limits.lease_ttl_min.as_millis() as usize),
+        ("limits.lease_ttl_max_ms", limits.lease_ttl_max.as_millis() as usize),
+        ("limits.leases_max", limits.leases_max),
+        ("limits.sessions_max", limits.sessions_max),
+        ("limits.watches_per_stream_max", limits.watches_per_stream_max),
+        ("limits.watches_max", limits.watches_max),
+        ("limits.lock_permits_max", limits.lock_permits_max as usize),
+        ("client connections", connections.max()),
+        (REQUEST_ID, REQUEST_ID_BYTES_MAX),
+    ];
+    named.into_iter().map(|(name, limit)| (name.into(), limit as u64)).collect()
+}
+
+#[tonic::async_trait]
+impl v1::cluster_server::Cluster for Handlers {
+    async fn members(&self, request: Request<v1::MembersRequest>) -> Reply<v1::MembersResponse> {
+        let (call, _) = RpcContext::split(request)?;
+        let header = Some(self.node.header(call.id()).into());
+        call.respond(self.node.known_members().map(|members| v1::MembersResponse { header, members }))
+    }
+
+    async fn change_members(
+        &self,
+        request: Request<v1::ChangeMembersRequest>,
+    ) -> Reply<v1::ChangeMembersResponse> {
+        let (call, request) = RpcContext::split(request)?;
+        let changed = async {
+            let change = convert::member_change(request.change)?;
+            self.node(&call).change_members(change, request.force, call.options()?).await
+        };
+        let header = Some(self.node.header(call.id()).into());
+        call.respond(changed.await.map(|changed| v1::ChangeMembersResponse { header, ..changed }))
+    }
+
+    async fn status(&self, request: Request<v1::StatusRequest>) -> Reply<v1::StatusResponse> {
+        let (call, _) = RpcContext::split(request)?;
+        let status = self.node.status().await;
+        Ok(Response::new(response(status, self.node.limits(), &self.connections, self.commit, call.id())))
+    }
+}

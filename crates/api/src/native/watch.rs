@@ -1,0 +1,239 @@
+//! `quorate.v1.Watch`: many watches on one gRPC stream.
+//!
+//! The client sets the pace: the next response is created when HTTP/2 flow control allows it. While the
+//! client is not reading, the stream accepts no requests and polls none of its watches, so it holds only one
+//! response and the bounded buffers of its watches. A large revision is sent in parts.
+//!
+//! The stream has no deadline. It ends when the client cancels it, when no watch is left and the client has
+//! closed its side of the stream, or when the member stops.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use futures::{
+    FutureExt, StreamExt,
+    future::{self, AbortHandle, BoxFuture, FusedFuture},
+    stream::{self, BoxStream, SelectAll, abortable},
+};
+use quorate_client::pb::{
+    convert,
+    v1::{self, watch_request},
+};
+use quorate_node::{Node, RevisionLimit};
+use quorate_store::state::Need;
+use quorate_types::{Error, Header, Limit, Revision, Watch};
+use quorate_watch::{Output, ProgressRequest};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::{Handlers, Messages, Reply, context::RpcContext};
+
+/// The size limit per revision for a watch without `fragment`, where a revision must fit in one
+/// response. gRPC clients accept 4 MiB per message by default.
+const REVISION_LIMIT: RevisionLimit =
+    RevisionLimit { name: Limit::UnfragmentedRevisionBytes, bytes: 4 << 20 };
+
+#[tonic::async_trait]
+impl v1::watch_server::Watch for Handlers {
+    type WatchStream = Messages<v1::WatchResponse>;
+
+    async fn watch(&self, request: Request<Streaming<v1::WatchRequest>>) -> Reply<Self::WatchStream> {
+        let (call, requests) = RpcContext::split(request)?;
+        let watches = Multiplexer::new(self.node(&call), call, requests);
+        let responses = stream::try_unfold(watches, |mut watches| async {
+            Ok(watches.next().await?.map(|response| (response, watches)))
+        });
+        Ok(Response::new(responses.boxed()))
+    }
+}
+
+/// Serves all watches of one gRPC stream.
+struct Multiplexer {
+    node: Node,
+    call: RpcContext,
+    requests: stream::Fuse<Messages<v1::WatchRequest>>,
+    outputs: SelectAll<BoxStream<'static, (u64, Result<Output, Error>)>>,
+    watches: BTreeMap<u64, OpenWatch>,
+    /// The last watch id that the member generated for the client.
+    last_id: u64,
+    /// Responses waiting to be sent.
+    ready: VecDeque<v1::WatchResponse>,
+    /// Completes when the member closes its watches.
+    watches_closed: future::Fuse<BoxFuture<'static, ()>>,
+}
+
+struct OpenWatch {
+    progress: ProgressRequest,
+    abort: AbortHandle,
+    /// Whether the `created` response has been queued.
+    created: bool,
+}
+
+enum Event {
+    Request(Result<v1::WatchRequest, Status>),
+    RequestsEnded,
+    Output(u64, Result<Output, Error>),
+    Stopping,
+}
+
+impl Multiplexer {
+    fn new(node: Node, call: RpcContext, requests: Streaming<v1::WatchRequest>) -> Multiplexer {
+        Multiplexer {
+            watches_closed: node.watches_closed().boxed().fuse(),
+            node,
+            call,
+            requests: requests.boxed().fuse(),
+            outputs: SelectAll::new(),
+            watches: BTreeMap::new(),
+            last_id: 0,
+            ready: VecDeque::new(),
+        }
+    }
+
+    async fn next(&mut self) -> Result<Option<v1::WatchResponse>, Status> {
+        loop {
+            if let Some(response) = self.ready.pop_front() {
+                return Ok(Some(response));
+            }
+            if self.watches.is_empty() && self.watches_closed.is_terminated() {
+                return Err(self.call.status(&Error::ShuttingDown));
+            }
+            if self.watches.is_empty() && self.requests.is_done() {
+                return Ok(None);
+            }
+            match self.next_event().await {
+                Event::Request(request) => self.handle(request?).await,
+                Event::Output(id, output) => self.respond(id, output),
+                Event::RequestsEnded | Event::Stopping => {}
+            }
+        }
+    }
+
+    async fn next_event(&mut self) -> Event {
+        tokio::select! {
+            request = self.requests.next(), if !self.requests.is_done() => {
+                request.map_or(Event::RequestsEnded, Event::Request)
+            }
+            Some((id, output)) = self.outputs.next() => Event::Output(id, output),
+            () = &mut self.watches_closed, if !self.watches_closed.is_terminated() => Event::Stopping,
+        }
+    }
+
+    async fn handle(&mut self, request: v1::WatchRequest) {
+        match request.request {
+            Some(watch_request::Request::Create(create)) => {
+                let id = if create.watch_id == 0 { self.free_id() } else { create.watch_id };
+                if let Err(error) = self.create(id, create).await {
+                    self.refuse(id, &error, true);
+                }
+            }
+            Some(watch_request::Request::Cancel(cancel)) => self.cancel(cancel.watch_id),
+            Some(watch_request::Request::Progress(progress)) => self.request_progress(progress.watch_id),
+            None => self.refuse(0, &Error::Invalid("the watch request is empty".into()), false),
+        }
+    }
+
+    async fn create(&mut self, id: u64, create: v1::WatchCreate) -> Result<(), Error> {
+        if self.watches.contains_key(&id) {
+            return Err(Error::Invalid(format!(
+                "the stream already has a watch with id {id}: choose another"
+            )));
+        }
+        let limit = self.node.limits().watches_per_stream_max;
+        if self.watches.len() >= limit {
+            let what = "limits.watches_per_stream_max".to_owned();
+            let retry_after = self.node.config().default_timeout;
+            return Err(Error::Overloaded { what, limit: limit as u64, retry_after });
+        }
+        let revision_limit = (!create.fragment).then_some(REVISION_LIMIT);
+        let watch = Watch::try_from(create)?;
+        self.node.authorize(Need::Read(&watch.keys), self.call.part_deadline()).await?;
+        let (outputs, progress) = self.node.open_watch(watch, revision_limit)?;
+        let (outputs, abort) = abortable(outputs);
+        self.outputs.push(outputs.map(move |output| (id, output)).boxed());
+        self.watches.insert(id, OpenWatch { progress, abort, created: false });
+        Ok(())
+    }
+
+    fn free_id(&mut self) -> u64 {
+        loop {
+            self.last_id = self.last_id.wrapping_add(1).max(1);
+            if !self.watches.contains_key(&self.last_id) {
+                return self.last_id;
+            }
+        }
+    }
+
+    fn cancel(&mut self, id: u64) {
+        match self.watches.remove(&id) {
+            Some(watch) => {
+                watch.abort.abort();
+                self.ready.push_back(v1::WatchResponse { canceled: true, ..self.response(id) });
+            }
+            None => self.refuse(id, &unknown(id), false),
+        }
+    }
+
+    fn request_progress(&mut self, id: u64) {
+        match self.watches.get(&id) {
+            Some(watch) => watch.progress.send(),
+            None if id == 0 => self.watches.values().for_each(|watch| watch.progress.send()),
+            None => self.refuse(id, &unknown(id), false),
+        }
+    }
+
+    /// Queues the response for one output of a watch, unless the watch was cancelled.
+    fn respond(&mut self, id: u64, output: Result<Output, Error>) {
+        let Some(watch) = self.watches.get_mut(&id) else { return };
+        let response = match output {
+            Ok(Output::Created(revision)) => {
+                watch.created = true;
+                v1::WatchResponse { created: true, ..self.response_at(id, revision, self.call.id()) }
+            }
+            Ok(Output::Progress(revision)) => {
+                let out_of_touch = self.node.is_out_of_touch();
+                v1::WatchResponse { progress: true, out_of_touch, ..self.response_at(id, revision, "") }
+            }
+            Ok(Output::Events { revision, events, more }) => {
+                let events = events.into_iter().map(Into::into).collect();
+                v1::WatchResponse { events, fragment: more, ..self.response_at(id, revision, "") }
+            }
+            Err(error) => {
+                let created = watch.created;
+                self.watches.remove(&id);
+                let is_deleted = error.refusal().is_some() && self.node.is_caller_deleted();
+                return self.refuse(id, &if is_deleted { Error::user_deleted() } else { error }, !created);
+            }
+        };
+        self.ready.push_back(response);
+    }
+
+    /// Reports the error that ended a watch or refused a request. `first` is true if this is the
+    /// watch's first response.
+    fn refuse(&mut self, id: u64, error: &Error, first: bool) {
+        if error.refusal().is_some() {
+            self.call.log(error);
+        }
+        self.ready.push_back(v1::WatchResponse {
+            created: first,
+            canceled: true,
+            cancel: Some(convert::error::detail(error, self.call.id())),
+            cancel_message: error.to_string(),
+            ..self.response(id)
+        });
+    }
+
+    fn response(&self, id: u64) -> v1::WatchResponse {
+        response(id, self.node.header(self.call.id()))
+    }
+
+    fn response_at(&self, id: u64, revision: Revision, request_id: &str) -> v1::WatchResponse {
+        response(id, Header { revision, ..self.node.header(request_id) })
+    }
+}
+
+fn unknown(id: u64) -> Error {
+    Error::Invalid(format!("the stream has no watch with id {id}"))
+}
+
+fn response(id: u64, header: Header) -> v1::WatchResponse {
+    v1::WatchResponse { header: Some(header.into()), watch_id: id, ..v1::WatchResponse::default() }
+}

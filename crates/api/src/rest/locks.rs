@@ -1,0 +1,102 @@
+//! Renews, releases and inspects locks. An election is a lock whose holder is the leader.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use quorate_client::pb::{convert, v1};
+use quorate_node::Renewal;
+use quorate_types::{
+    Error, Header, KeyRange, KeyValue, Level, LockEntry, Range,
+    json::objects::{AnswerObject, BytesField, HeldObject, LockEntryObject, PairObject},
+};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+use super::{
+    grant::Grant,
+    input::Nothing,
+    reply::{self, Reply},
+    rpc::Rpc,
+};
+
+/// The part of a lease's time that its holder may trust. The rest allows for clocks that run at different rates.
+const TRUSTED_PERCENT: u128 = 95;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct GrantArgs {
+    grant: Grant,
+}
+
+#[derive(Serialize)]
+struct GrantObject {
+    grant: String,
+    valid_ms: u128,
+    #[serde(flatten)]
+    held: HeldObject,
+}
+
+/// Reports a lock whose lease `lasts` at least this long after the arrival of the request.
+pub fn granted(header: Header, grant: Grant, lasts: Duration) -> Reply {
+    let valid_ms = lasts.as_millis() * TRUSTED_PERCENT / 100;
+    let owner_key = BytesField("owner_key", grant.guard.owner_key.clone());
+    let held = HeldObject { owner_key, fencing_token: grant.guard.fencing_token, lease: grant.lease };
+    reply::ok(&AnswerObject::new(header, GrantObject { grant: grant.to_string(), valid_ms, held }))
+}
+
+pub async fn renew(rpc: &Rpc, args: GrantArgs) -> Reply {
+    renew_after(rpc, args.grant, Duration::ZERO).await
+}
+
+/// Renews a lock for a request that has already `waited`.
+pub async fn renew_after(rpc: &Rpc, grant: Grant, waited: Duration) -> Reply {
+    let ttl =
+        rpc.keep_alive(grant.lease, Renewal::CatchUp).await.map_err(|failure| grant.explain(failure))?.ttl;
+    // A live lease is no proof: the entry may have been deleted, or the lease granted again under the same id.
+    // The member has just caught up with the leader, so a local read detects both cases.
+    let entry = Range { keys_only: true, ..Range::new(KeyRange::key(grant.guard.owner_key.clone())) };
+    let found = rpc.range(entry, Level::Eventual).await?;
+    match found.result.kvs.first() {
+        Some(entry) if entry.create_revision == grant.guard.fencing_token => {
+            granted(found.header, grant, waited + ttl)
+        }
+        _ => Err(grant.lost()),
+    }
+}
+
+pub async fn release(rpc: &Rpc, GrantArgs { grant }: GrantArgs) -> Reply {
+    let revoked = rpc.revoke(grant.lease, Some(grant.guard.clone())).await;
+    reply::ok(&AnswerObject::new(revoked.map_err(|failure| grant.explain(failure))?, ()))
+}
+
+#[derive(Serialize)]
+struct QueueObject {
+    entries: Vec<LockEntryObject>,
+    more: bool,
+}
+
+pub async fn inspect(rpc: &Rpc, name: Bytes, _: Nothing) -> Reply {
+    let v1::LockInspectResponse { header, entries, more } =
+        rpc.lock().inspect(v1::LockInspectRequest { name }).await?.into_inner();
+    let entries = entries.into_iter().map(entry_object).collect::<Result<_, _>>()?;
+    reply::ok(&AnswerObject::new(convert::answer::header(header)?, QueueObject { entries, more }))
+}
+
+fn entry_object(entry: v1::lock_inspect_response::Entry) -> Result<LockEntryObject, Error> {
+    let kv = v1::KeyValue {
+        key: entry.owner_key,
+        value: entry.value,
+        create_revision: entry.fencing_token,
+        lease: entry.session_id,
+        ..Default::default()
+    };
+    Ok(LockEntry { kv: kv.into(), mode: entry.mode.unwrap_or_default().try_into()?, holds: entry.holds }
+        .into())
+}
+
+pub async fn leader(rpc: &Rpc, name: Bytes, _: Nothing) -> Reply {
+    let v1::LeaderResponse { header, leader } =
+        rpc.election().leader(v1::LeaderRequest { name }).await?.into_inner();
+    let leader = leader.map(KeyValue::from).map(PairObject::from);
+    reply::ok(&AnswerObject::new(convert::answer::header(header)?, json!({ "leader": leader })))
+}

@@ -1,0 +1,747 @@
+//! The settings of a member.
+//!
+//! An embedding application fills in a [`Config`]. `quorate serve` reads each field from its command-line flag, then
+//! from its `QUORATE_*` variable, then from the TOML file, and falls back to the defaults defined here.
+//!
+//! # Addresses
+//!
+//! A member has a *peer* port for the other members, and usually a *client* port. For each, it *advertises* an address
+//! that the cluster stores and tells to others. It *listens* on the same address, unless a `listen_*` setting names
+//! another, as is needed behind NAT. A new cluster lists its founders in `members`. A later member names any running
+//! one in `join`, or a DNS name that [`discover`] looks up.
+//!
+//! # Validation
+//!
+//! [`Config::validate`] checks each setting, and how they relate: for example, an election timeout must span several
+//! heartbeats. `quorate-node` later compares the settings with the data directory. Errors from either check are marked
+//! ([`blame_setting`], [`blame_data_dir`]), so that `quorate serve` can tell its supervisor that a restart will not help.
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+#![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
+
+mod discovery;
+
+use std::{
+    collections::BTreeMap,
+    fmt::Debug,
+    io::{self, ErrorKind},
+    path::PathBuf,
+    time::Duration,
+};
+
+use quorate_backup::Location;
+use quorate_client::TlsFiles;
+use quorate_store::log;
+use quorate_telemetry::trace;
+use quorate_types::{Error, Limits, NodeId, input::Address};
+use serde::{Deserialize, Serialize};
+
+pub use self::discovery::discover;
+
+/// The addresses of a member.
+///
+/// ```
+/// # use quorate_config as quorate;
+/// use quorate::{Config, MemberAddr};
+///
+/// // This member serves only the program that embeds it.
+/// let addr = MemberAddr { peer: "10.0.0.1:7501".into(), client: String::new() };
+/// let config = Config { members: [(1, addr.clone())].into(), ..Config::standalone("data") };
+/// assert_eq!(config.advertised(), addr);
+/// ```
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct MemberAddr {
+    /// Address for peers, `host:port`.
+    pub peer: String,
+    /// Address for clients, `host:port`. If empty, the member does not listen for clients.
+    #[serde(default)]
+    pub client: String,
+}
+
+/// The configuration of a member.
+///
+/// ```
+/// # use quorate_config as quorate;
+/// use quorate::{Config, MemberAddr};
+///
+/// let addr = |id| MemberAddr { peer: format!("db{id}:7501"), client: format!("db{id}:7401") };
+/// let members = [1, 2, 3].map(|id| (id, addr(id))).into();
+/// let config = Config { id: 2, data_dir: "data".into(), members, ..Config::default() };
+/// assert_eq!(config.validate(), Ok(()));
+/// assert_eq!(config.advertised().client, "db2:7401");
+/// ```
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Id of this member. It must be positive and listed in `members`. Never reuse the id of another member,
+    /// or of a member that has lost its data. Leave this at 0 when joining an existing cluster, which assigns
+    /// the id.
+    pub id: NodeId,
+    /// Directory for the log, state, snapshots and identity. Created if missing.
+    pub data_dir: PathBuf,
+    /// The founding members and their addresses. Must be the same on all of them. Empty for a member
+    /// that joins a cluster.
+    pub members: BTreeMap<NodeId, MemberAddr>,
+    /// Peer addresses of some members of the cluster to join: `host:port`, or `srv:NAME` (see
+    /// [`discover`](crate::discover)). Once this member has joined, it only checks that they do not belong to
+    /// another cluster.
+    pub join: Vec<String>,
+    /// Whether to join as a read replica, which never votes.
+    pub learner: bool,
+    /// The member that this one replaces, or 0 for none. The old member is removed as soon as this one
+    /// has caught up.
+    pub replace: NodeId,
+    /// The address at which peers reach this member, `host:port`. Defaults to the address in `members`.
+    /// If it changes, the member announces the new address at its next startup.
+    pub advertise_peer: String,
+    /// The address at which clients reach this member, `host:port`. Defaults to the address in `members`.
+    pub advertise_client: String,
+    /// Address to listen on for peers. Defaults to the advertised address.
+    pub listen_peer: String,
+    /// Address to listen on for clients. Defaults to the advertised address. If that is empty too, the
+    /// member does not listen for clients.
+    pub listen_client: String,
+    /// Addresses to dial instead of those in `members`, for proxies and address translation.
+    pub peer_dial: BTreeMap<NodeId, String>,
+
+    /// Certificate presented to clients, followed by any intermediate certificates (PEM). If empty,
+    /// clients connect without TLS. All TLS files are reloaded when they change.
+    pub tls_cert: PathBuf,
+    /// Private key of `tls_cert`.
+    pub tls_key: PathBuf,
+    /// CA used to verify client certificates. If empty, client certificates are not required.
+    pub tls_client_ca: PathBuf,
+    /// Certificate that this member presents to its peers, as a server and as a client. It must be valid for
+    /// the address that the peers dial. If empty, members connect without TLS.
+    pub peer_tls_cert: PathBuf,
+    /// Private key of `peer_tls_cert`.
+    pub peer_tls_key: PathBuf,
+    /// CA used to verify the certificates of all members.
+    pub peer_tls_ca: PathBuf,
+
+    /// How long a token that this member issues is valid. Clients log in again by themselves. Default: 5 min.
+    #[serde(with = "humantime_serde")]
+    pub token_ttl: Duration,
+    /// File to which this member appends a line of JSON for each login, refused call and administrative call of
+    /// its clients. If empty, there is none. The file is created again when it has been moved away.
+    pub audit_log: PathBuf,
+    /// Whether `audit_log` also gets a line for each write, with its keys but without its values.
+    pub audit_writes: bool,
+
+    /// Implementation of the Raft log: a write-ahead log, sled (slower; see
+    /// docs/adr/0011-write-ahead-log.md), or memory (for tests). Fixed when the data directory is
+    /// created. Default: `Wal`.
+    pub log_store: log::Kind,
+
+    /// Interval between a leader's heartbeats. Must exceed the round-trip time between members, because
+    /// a heartbeat not answered within this interval counts as lost. Should also be at least twice the
+    /// slowest log sync, because heartbeats wait for syncs. Default: 50 ms.
+    #[serde(with = "humantime_serde")]
+    pub heartbeat: Duration,
+    /// Lower bound of the random election timeout. Before it campaigns, a follower waits for
+    /// `election_timeout_max`, so that its leader's lease has expired, and then for a random time between the
+    /// two bounds. Must be at least three times `heartbeat`. Default: 150 ms.
+    #[serde(with = "humantime_serde")]
+    pub election_timeout_min: Duration,
+    /// Upper bound of the random election timeout. This is also how long this member refuses to vote for
+    /// another candidate after a message from its leader. The leader's lease is bounded by the smallest value
+    /// of this setting among the members (docs/runbook.md, "Change the timeouts"). Default: 350 ms.
+    #[serde(with = "humantime_serde")]
+    pub election_timeout_max: Duration,
+    /// Maximum difference between the clock rates of two members, as a fraction. Lease reads are
+    /// linearizable only while this holds. A larger value shortens the lease. Default: 0.05.
+    pub clock_drift_max: f64,
+    /// Margin subtracted from the lease. It allows for scheduling delays and timer granularity.
+    /// Default: 50 ms.
+    #[serde(with = "humantime_serde")]
+    pub lease_margin: Duration,
+    /// Interval at which this member obtains a new staleness bound, for reads at
+    /// [`Level::Bounded`](quorate_types::Level::Bounded). Default: 100 ms.
+    #[serde(with = "humantime_serde", alias = "certificate_interval")]
+    pub staleness_interval: Duration,
+    /// Whether this member answers reads at [`Level::Lease`](quorate_types::Level::Lease) and
+    /// [`Level::LeaseOrIndex`](quorate_types::Level::LeaseOrIndex) without asking the leader. Every write in the
+    /// cluster then waits until this member has stored it (docs/consistency.md, "Local reads"). Default: false.
+    pub local_reads: bool,
+
+    /// Timeout for requests that do not specify one. Default: 5 s.
+    #[serde(with = "humantime_serde")]
+    pub default_timeout: Duration,
+    /// Maximum request timeout. Longer timeouts are capped at this value. Default: 60 s.
+    #[serde(with = "humantime_serde")]
+    pub timeout_max: Duration,
+    /// Timeout for a graceful shutdown, which hands over leadership and drains requests. Default: 5 s.
+    #[serde(with = "humantime_serde")]
+    pub shutdown_timeout: Duration,
+    /// How long an etcd client's watch with `progress_notify` is idle before it reports its progress.
+    /// Default: 10 min, as in etcd.
+    #[serde(with = "humantime_serde")]
+    pub watch_progress_interval: Duration,
+
+    /// A snapshot is taken once the log has grown by this many bytes since the last one, or by the
+    /// size of the last snapshot if that is larger. Default: 64 MiB.
+    pub snapshot_log_bytes: u64,
+    /// How long earlier versions of keys stay readable. The leader compacts older ones
+    /// automatically, because each takes disk space and memory on every member. 0 disables
+    /// automatic compaction. Default: 1 h.
+    #[serde(with = "humantime_serde")]
+    pub history_kept: Duration,
+    /// Number of log entries to keep after a snapshot, so that a slow follower does not need to
+    /// install the snapshot. Default: 10,000.
+    pub log_entries_kept: u64,
+    /// Size of the cache of decoded recent log entries, in bytes. Default: 4 MiB.
+    pub entry_cache_bytes: usize,
+    /// Bytes that the storage engine reads or writes before it evicts a page from its cache. Random reads
+    /// load whole pages, so they can keep about ten times this amount in memory. The newest values of
+    /// recently used keys have a separate cache of 32 MiB. Raise this setting if the frequently read data
+    /// does not fit in that cache. Default: 8 MiB.
+    pub engine_cache_bytes: u64,
+    /// Disk space to keep free, in bytes. A leader with less free space rejects writes that add data
+    /// with [`Error::NoSpace`]. Deletes and compaction may use part of the reserve (docs/runbook.md,
+    /// "Full disk"). Default: 128 MiB.
+    pub free_bytes_min: u64,
+    /// Memory for the index of keys and their histories, in bytes. A leader whose index is larger rejects
+    /// writes that put keys with [`Error::TooLarge`] (docs/runbook.md, "Full index"). Default: 1 GiB.
+    pub index_bytes_max: u64,
+
+    /// Directory or URL for periodic backups. Leave empty to disable them. Members take turns making the
+    /// backups, so they should share this location. With the `cloud` feature, it can be in S3, Google
+    /// Cloud Storage or Azure.
+    pub backup_to: String,
+    /// Interval between periodic backups. Default: 1 h.
+    #[serde(with = "humantime_serde")]
+    pub backup_every: Duration,
+    /// Number of periodic backups to keep. Older ones are deleted. Default: 24.
+    pub backup_keep: usize,
+
+    /// Address of a further port that serves only the probes and the metrics, without TLS. If empty, there is
+    /// none.
+    pub listen_probes: String,
+    /// Address of an OpenTelemetry collector that takes OTLP over gRPC, such as `http://127.0.0.1:4317`. Needs
+    /// the feature `otlp`. If empty, nothing is traced.
+    pub otlp_endpoint: String,
+    /// The share of calls without a `traceparent` that are traced, from 0 to 1. Default: 0.
+    pub otlp_sample_rate: f64,
+
+    /// Limits on requests.
+    pub limits: Limits,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Config {
+            id: 0,
+            data_dir: PathBuf::new(),
+            members: BTreeMap::new(),
+            join: Vec::new(),
+            learner: false,
+            replace: 0,
+            advertise_peer: String::new(),
+            advertise_client: String::new(),
+            listen_peer: String::new(),
+            listen_client: String::new(),
+            peer_dial: BTreeMap::new(),
+            tls_cert: PathBuf::new(),
+            tls_key: PathBuf::new(),
+            tls_client_ca: PathBuf::new(),
+            peer_tls_cert: PathBuf::new(),
+            peer_tls_key: PathBuf::new(),
+            peer_tls_ca: PathBuf::new(),
+            token_ttl: Duration::from_secs(300),
+            audit_log: PathBuf::new(),
+            audit_writes: false,
+            log_store: log::Kind::Wal,
+            heartbeat: Duration::from_millis(50),
+            election_timeout_min: Duration::from_millis(150),
+            election_timeout_max: Duration::from_millis(350),
+            clock_drift_max: 0.05,
+            lease_margin: Duration::from_millis(50),
+            staleness_interval: Duration::from_millis(100),
+            local_reads: false,
+            default_timeout: Duration::from_secs(5),
+            timeout_max: Duration::from_secs(60),
+            shutdown_timeout: Duration::from_secs(5),
+            watch_progress_interval: Duration::from_secs(600),
+            snapshot_log_bytes: 64 << 20,
+            history_kept: Duration::from_secs(3600),
+            log_entries_kept: 10_000,
+            entry_cache_bytes: 4 << 20,
+            engine_cache_bytes: 8 << 20,
+            free_bytes_min: 128 << 20,
+            index_bytes_max: 1 << 30,
+            backup_to: String::new(),
+            backup_every: Duration::from_secs(3600),
+            backup_keep: 24,
+            listen_probes: String::new(),
+            otlp_endpoint: String::new(),
+            otlp_sample_rate: 0.0,
+            limits: Limits::default(),
+        }
+    }
+}
+
+impl Config {
+    /// Returns the configuration of a single-member cluster that listens on 127.0.0.1 only, for
+    /// development.
+    ///
+    /// ```
+    /// # use quorate_config as quorate;
+    /// let config = quorate::Config::standalone("data");
+    /// assert_eq!(config.members.len(), 1);
+    /// ```
+    pub fn standalone(data_dir: impl Into<PathBuf>) -> Config {
+        let addr = MemberAddr { peer: "127.0.0.1:7501".into(), client: "127.0.0.1:7401".into() };
+        Config { id: 1, data_dir: data_dir.into(), members: [(1, addr)].into(), ..Config::default() }
+    }
+
+    /// Checks the configuration without touching the disk or the network.
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// # use quorate_config as quorate;
+    /// use quorate::Config;
+    ///
+    /// // A slower heartbeat needs longer election timeouts too.
+    /// let config = Config { heartbeat: Duration::from_secs(1), ..Config::standalone("data") };
+    /// assert!(config.validate().is_err());
+    /// ```
+    ///
+    /// # Errors
+    /// Returns [`Error::Invalid`], which names the field, its value and the bound.
+    pub fn validate(&self) -> Result<(), Error> {
+        if !self.join.is_empty() && self.join.iter().all(|list| Address::split_list(list).next().is_none()) {
+            return Err(blame_setting("join is set, but names no address"));
+        }
+        self.check_tls()
+            .and_then(|()| self.check_addresses(|role| role != Role::Other))
+            .and_then(|()| self.clone().with_plain_addresses().check_members())
+            .and_then(|()| self.check_minimums())
+            .and_then(|()| self.check_maximums())
+            .and_then(|()| self.check_relations())
+            .and_then(|()| self.check_audit())
+            .and_then(|()| self.check_backups())
+            .and_then(|()| self.check_probes())
+            .and_then(|()| self.check_traces())
+            .and_then(|()| self.limits.validate())
+            .map_err(blame_setting)
+    }
+
+    fn check_members(&self) -> Result<(), String> {
+        if self.data_dir.as_os_str().is_empty() {
+            return Err("data_dir is empty".into());
+        }
+        if !self.join.is_empty() {
+            return self.check_join();
+        }
+        if self.id == 0 {
+            return Err("id is 0: give each member a positive id, or list existing members in join".into());
+        }
+        if !self.members.contains_key(&self.id) {
+            let ids: Vec<_> = self.members.keys().collect();
+            return Err(format!("this member's id {} is not listed in members {ids:?}", self.id));
+        }
+        if self.members.contains_key(&0) {
+            return Err("members lists a member with id 0: ids start at 1".into());
+        }
+        if self.learner || self.replace != 0 {
+            return Err(
+                "the learner and replace settings apply only to a joining member: set join too".into()
+            );
+        }
+        let mut taken = BTreeMap::new();
+        for (id, addr) in &self.members {
+            if !addr.peer.contains(':') {
+                return Err(format!("member {id} has no peer address of the form host:port"));
+            }
+            for address in [&addr.peer, &addr.client].into_iter().filter(|address| !address.is_empty()) {
+                if let Some(other) = taken.insert(address, id) {
+                    return Err(match other == id {
+                        true => {
+                            format!("member {id} has {address} for both peers and clients: use two ports")
+                        }
+                        false => format!("address {address} is used by both member {other} and member {id}"),
+                    });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn check_join(&self) -> Result<(), String> {
+        if self.id != 0 || !self.members.is_empty() {
+            return Err("the cluster assigns the id of a joining member: omit id and members".into());
+        }
+        if self.advertise_peer.is_empty() {
+            return Err("a member that joins a cluster needs advertise_peer, of the form host:port".into());
+        }
+        let mut needed = self.join.iter().chain([&self.advertise_peer]);
+        match needed.any(|address| !address.contains(':')) {
+            true => self.check_addresses(|_| true),
+            false => Ok(()),
+        }
+    }
+
+    /// The addresses at which others reach this member.
+    pub fn advertised(&self) -> MemberAddr {
+        let founding = self.members.get(&self.id).cloned().unwrap_or_default();
+        let or = |own: &String, founding: String| if own.is_empty() { founding } else { own.clone() };
+        MemberAddr {
+            peer: or(&self.advertise_peer, founding.peer),
+            client: or(&self.advertise_client, founding.client),
+        }
+    }
+
+    /// Rejects incomplete TLS settings, so that an omitted file cannot silently disable TLS.
+    fn check_tls(&self) -> Result<(), String> {
+        let clients =
+            [&self.tls_cert, &self.tls_key, &self.tls_client_ca].map(|path| path.as_os_str().is_empty());
+        let peers = [&self.peer_tls_cert, &self.peer_tls_key, &self.peer_tls_ca]
+            .map(|path| path.as_os_str().is_empty());
+        if !matches!(clients, [false, false, _] | [true, true, true]) {
+            return Err("TLS for clients needs both tls_cert and tls_key".into());
+        }
+        if !matches!(peers, [false, false, false] | [true, true, true]) {
+            return Err("TLS for peers needs all of peer_tls_cert, peer_tls_key and peer_tls_ca".into());
+        }
+        Ok(())
+    }
+
+    /// Returns the TLS files for the client port, or `None` if TLS is disabled.
+    #[doc(hidden)]
+    pub fn client_tls(&self) -> Option<TlsFiles> {
+        let [ca, cert, key] = [&self.tls_client_ca, &self.tls_cert, &self.tls_key].map(PathBuf::clone);
+        TlsFiles { ca, cert, key }.if_any()
+    }
+
+    /// Returns the TLS files for the peer port, or `None` if TLS is disabled.
+    #[doc(hidden)]
+    pub fn peer_tls(&self) -> Option<TlsFiles> {
+        let [ca, cert, key] =
+            [&self.peer_tls_ca, &self.peer_tls_cert, &self.peer_tls_key].map(PathBuf::clone);
+        TlsFiles { ca, cert, key }.if_any()
+    }
+
+    fn check_audit(&self) -> Result<(), String> {
+        if self.audit_writes && self.audit_log.as_os_str().is_empty() {
+            return Err("audit_writes has no effect without audit_log: set that too".into());
+        }
+        Ok(())
+    }
+
+    fn check_backups(&self) -> Result<(), String> {
+        at_least("backup_every", self.backup_every, Duration::from_secs(1))?;
+        at_least("backup_keep", self.backup_keep, 1)?;
+        if self.backup_to.is_empty() {
+            return Ok(());
+        }
+        let location = Location::parse(&self.backup_to);
+        location.map(drop).map_err(|why| format!("backup_to is {:?}: {why}", self.backup_to))
+    }
+
+    fn check_probes(&self) -> Result<(), String> {
+        if self.listen_probes.is_empty() {
+            return Ok(());
+        }
+        let probes =
+            Address::parse_listener(&self.listen_probes).map_err(|why| format!("listen_probes: {why}"))?;
+        if probes.wants_tls() == Some(true) {
+            return Err(format!("listen_probes: this port has no TLS: write {probes}"));
+        }
+        let advertised = self.advertised();
+        for (callers, own, default) in [
+            ("clients", &self.listen_client, &advertised.client),
+            ("peers", &self.listen_peer, &advertised.peer),
+        ] {
+            let other = Address::parse_listener(if own.is_empty() { default } else { own });
+            let is_same = |other: Address| {
+                let shares_host =
+                    other.host() == probes.host() || other.is_unspecified() || probes.is_unspecified();
+                shares_host && other.port() == probes.port() && probes.port() != 0
+            };
+            if other.is_ok_and(is_same) {
+                return Err(format!("listen_probes: {probes} is the port for {callers}: choose another"));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_traces(&self) -> Result<(), String> {
+        let rate = self.otlp_sample_rate;
+        if !(0.0..=1.0).contains(&rate) {
+            return Err(format!("otlp_sample_rate is {rate}: it must be from 0 to 1, such as 0.01 for 1 %"));
+        }
+        match &*self.otlp_endpoint {
+            "" if rate > 0.0 => {
+                Err("otlp_sample_rate has no effect without otlp_endpoint: set that too".into())
+            }
+            "" => Ok(()),
+            endpoint => trace::collector(endpoint).map(drop).map_err(|why| format!("otlp_endpoint: {why}")),
+        }
+    }
+
+    /// Returns where periodic backups are stored, or `None` if they are disabled.
+    #[doc(hidden)]
+    pub fn backup_location(&self) -> Option<Location> {
+        // `validate` reports an invalid location.
+        Some(&self.backup_to).filter(|to| !to.is_empty()).and_then(|to| Location::parse(to).ok())
+    }
+
+    /// Checks lower bounds. Below them, a timer would fire constantly, or the engine's cache would thrash.
+    fn check_minimums(&self) -> Result<(), String> {
+        let ms = Duration::from_millis;
+        at_least("heartbeat", self.heartbeat, ms(10))?;
+        at_least("staleness_interval", self.staleness_interval, ms(10))?;
+        at_least("default_timeout", self.default_timeout, ms(1))?;
+        at_least("timeout_max", self.timeout_max, ms(1))?;
+        at_least("shutdown_timeout", self.shutdown_timeout, ms(100))?;
+        at_least("watch_progress_interval", self.watch_progress_interval, ms(100))?;
+        at_least("token_ttl", self.token_ttl, ms(1000))?;
+        if !self.history_kept.is_zero() {
+            at_least("history_kept", self.history_kept, ms(1000))?;
+        }
+        at_least("snapshot_log_bytes", self.snapshot_log_bytes, 1 << 10)?;
+        at_least("index_bytes_max", self.index_bytes_max, 1 << 10)?;
+        at_least("engine_cache_bytes", self.engine_cache_bytes, 1 << 20)
+    }
+
+    /// Rejects durations that could overflow when they are added to the current time.
+    fn check_maximums(&self) -> Result<(), String> {
+        const DURATION_MAX: Duration = Duration::from_secs(100 * 365 * 24 * 3600);
+        let durations = [
+            ("heartbeat", self.heartbeat),
+            ("election_timeout_max", self.election_timeout_max),
+            ("staleness_interval", self.staleness_interval),
+            ("default_timeout", self.default_timeout),
+            ("timeout_max", self.timeout_max),
+            ("shutdown_timeout", self.shutdown_timeout),
+            ("watch_progress_interval", self.watch_progress_interval),
+            ("token_ttl", self.token_ttl),
+            ("history_kept", self.history_kept),
+            ("backup_every", self.backup_every),
+        ];
+        match durations.into_iter().find(|(_, duration)| *duration > DURATION_MAX) {
+            Some((field, duration)) => Err(format!("{field} is {duration:?}: it must be at most 100 years")),
+            None => Ok(()),
+        }
+    }
+
+    fn check_relations(&self) -> Result<(), String> {
+        if self.election_timeout_min < self.heartbeat * 3 {
+            return Err(format!(
+                "election_timeout_min is {:?}: it must be at least three times the heartbeat of {:?}",
+                self.election_timeout_min, self.heartbeat
+            ));
+        }
+        if self.election_timeout_max <= self.election_timeout_min {
+            return Err(format!(
+                "election_timeout_max is {:?}: it must exceed election_timeout_min ({:?})",
+                self.election_timeout_max, self.election_timeout_min
+            ));
+        }
+        if !(0.0..0.5).contains(&self.clock_drift_max) {
+            return Err(format!(
+                "clock_drift_max is {}: it must be at least 0 and below 0.5",
+                self.clock_drift_max
+            ));
+        }
+        if self.lease(self.promise()).is_zero() {
+            return Err(format!(
+                "lease_margin is {:?}: it must be shorter than the lease",
+                self.lease_margin
+            ));
+        }
+        let largest = self.limits.request_bytes_min();
+        if self.limits.request_bytes_max < largest {
+            return Err(format!(
+                "limits.request_bytes_max is {}: it must cover the largest key and value ({largest} bytes)",
+                self.limits.request_bytes_max
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns how long this member refuses to vote for another candidate after a message from its
+    /// leader.
+    ///
+    /// ```
+    /// # use quorate_config as quorate;
+    /// use quorate::Config;
+    ///
+    /// let config = Config::standalone("data");
+    /// assert_eq!(config.promise(), config.election_timeout_max);
+    /// ```
+    pub fn promise(&self) -> Duration {
+        self.election_timeout_max
+    }
+
+    /// Returns how long a leader may serve reads from its lease after sending a message that a
+    /// quorum acknowledged. `promise` is the shortest [`Config::promise`] among the members of that quorum.
+    ///
+    /// ```
+    /// # use quorate_config as quorate;
+    /// use quorate::Config;
+    ///
+    /// // The lease ends before a follower can vote for another leader.
+    /// let config = Config::standalone("data");
+    /// assert!(config.lease(config.promise()) < config.promise());
+    /// ```
+    pub fn lease(&self, promise: Duration) -> Duration {
+        promise.mul_f64(1.0 - self.clock_drift_max).saturating_sub(self.lease_margin)
+    }
+
+    /// Returns how long a restarted member must not vote, because it has forgotten when it made its
+    /// last promise. `promise` is the longest promise that it may have made.
+    ///
+    /// ```
+    /// # use quorate_config as quorate;
+    /// use quorate::Config;
+    ///
+    /// let config = Config::standalone("data");
+    /// assert!(config.vote_guard(config.promise()) > config.promise());
+    /// ```
+    pub fn vote_guard(&self, promise: Duration) -> Duration {
+        promise.mul_f64(1.0 + self.clock_drift_max) + self.lease_margin
+    }
+}
+
+/// What a member does with a configured address.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Role {
+    Listens,
+    /// It dials the address, and cannot run without it.
+    Dials,
+    /// It tells others the address, or needs it only to join.
+    Other,
+}
+
+/// The port of a member that an address leads to.
+#[derive(Clone, Copy)]
+pub enum Port {
+    Peer,
+    Client,
+}
+
+impl Config {
+    /// Checks the form and the scheme of each address whose role is `selected`.
+    #[doc(hidden)]
+    pub fn check_addresses(&self, selected: impl Fn(Role) -> bool) -> Result<(), String> {
+        let mut addresses = self.addresses().into_iter().filter(|(_, text, ..)| !text.is_empty());
+        addresses.try_for_each(|(setting, text, port, role)| {
+            let parse = if setting.starts_with("listen_") { Address::parse_listener } else { Address::parse };
+            let checked = parse(text).and_then(|address| self.check_scheme(&address, port));
+            checked.or_else(|why| if selected(role) { Err(format!("{setting}: {why}")) } else { Ok(()) })
+        })
+    }
+
+    /// Fails if the scheme of an address contradicts the TLS settings of its port.
+    #[doc(hidden)]
+    pub fn check_scheme(&self, address: &Address, port: Port) -> Result<(), String> {
+        match port {
+            Port::Peer => {
+                address.check_scheme(self.peer_tls().is_some(), "peer_tls_cert, peer_tls_key and peer_tls_ca")
+            }
+            Port::Client => address.check_scheme(self.client_tls().is_some(), "tls_cert and tls_key"),
+        }
+    }
+
+    /// Lists the addresses, each with the name of its setting.
+    fn addresses(&self) -> Vec<(String, &str, Port, Role)> {
+        // A member listens on the first of these that is set: `listen_*`, `advertise_*`, its entry in `members`.
+        let own = |overrides: &[&String]| match overrides.iter().all(|address| address.is_empty()) {
+            true => Role::Listens,
+            false => Role::Other,
+        };
+        let (peer, client) =
+            ([&self.listen_peer, &self.advertise_peer], [&self.listen_client, &self.advertise_client]);
+        let mut all = vec![
+            ("listen_peer".to_owned(), &*self.listen_peer, Port::Peer, Role::Listens),
+            ("listen_client".to_owned(), &self.listen_client, Port::Client, Role::Listens),
+            ("advertise_peer".to_owned(), &self.advertise_peer, Port::Peer, own(&peer[..1])),
+            ("advertise_client".to_owned(), &self.advertise_client, Port::Client, own(&client[..1])),
+        ];
+        for (id, addr) in &self.members {
+            let roles = match *id == self.id {
+                true => (own(&peer), own(&client)),
+                false if self.peer_dial.contains_key(id) => (Role::Other, Role::Other),
+                false => (Role::Dials, Role::Other),
+            };
+            all.push((format!("members.{id}.peer"), &addr.peer, Port::Peer, roles.0));
+            all.push((format!("members.{id}.client"), &addr.client, Port::Client, roles.1));
+        }
+        for (id, address) in &self.peer_dial {
+            all.push((format!("peer_dial.{id}"), address, Port::Peer, Role::Dials));
+        }
+        let join = self.join.iter().flat_map(|list| Address::split_list(list));
+        let join = join.filter(|address| !address.starts_with("srv:"));
+        all.extend(join.map(|address| ("join".to_owned(), address, Port::Peer, Role::Other)));
+        all
+    }
+
+    /// Rewrites each address as `host:port`, the form that is stored and compared.
+    #[doc(hidden)]
+    pub fn with_plain_addresses(mut self) -> Config {
+        let join = self.join.iter().flat_map(|list| Address::split_list(list));
+        self.join = join.map(Address::tidy).collect();
+        let members = self.members.values_mut().flat_map(|addr| [&mut addr.peer, &mut addr.client]);
+        let advertised = [&mut self.advertise_peer, &mut self.advertise_client];
+        for address in members.chain(advertised).chain(self.peer_dial.values_mut()) {
+            *address = Address::tidy(address);
+        }
+        for address in [&mut self.listen_peer, &mut self.listen_client] {
+            if let Ok(parsed) = Address::parse_listener(address) {
+                *address = parsed.to_string();
+            }
+        }
+        self
+    }
+}
+
+/// Begins the message of an error that only a change of the settings can remove.
+const WRONG_SETTING: &str = "configuration: ";
+
+/// Returns the error for a start that has failed because of a setting.
+pub fn blame_setting(why: impl std::fmt::Display) -> Error {
+    Error::Invalid(format!("{WRONG_SETTING}{why}"))
+}
+
+/// Whether a setting has caused an error, so that another attempt to start would fail too.
+pub fn is_wrong_setting(error: &Error) -> bool {
+    matches!(error, Error::Invalid(why) if why.starts_with(WRONG_SETTING))
+}
+
+/// Begins the message of an error that lasts until the operator changes the settings or the data directory.
+const WRONG_DATA_DIR: &str = "data_dir: ";
+
+/// Returns the error for a data directory that does not fit the settings, or that the member may not write.
+pub fn blame_data_dir(why: impl std::fmt::Display) -> Error {
+    Error::Invalid(format!("{WRONG_DATA_DIR}{why}"))
+}
+
+pub fn is_wrong_data_dir(error: &Error) -> bool {
+    matches!(error, Error::Invalid(why) if why.starts_with(WRONG_DATA_DIR))
+}
+
+/// Adds the remedy to an error from listening on an address. `setting` names the one that overrides it.
+pub fn explain_listening(error: io::Error, setting: &str) -> io::Error {
+    let why = match error.kind() {
+        ErrorKind::AddrInUse => {
+            "the address is in use: stop the program that has it, or choose another port".into()
+        }
+        ErrorKind::AddrNotAvailable => {
+            format!("it is not an address of this machine: set {setting} to one that is, or to 0.0.0.0:PORT")
+        }
+        ErrorKind::PermissionDenied => "permission denied: choose a port above 1023".into(),
+        _ if error.raw_os_error().is_none() => {
+            format!("its host name is unknown here: correct it, or set {setting} to 0.0.0.0:PORT ({error})")
+        }
+        _ => return error,
+    };
+    io::Error::new::<String>(error.kind(), why)
+}
+
+fn at_least<T: PartialOrd + Debug>(field: &str, value: T, least: T) -> Result<(), String> {
+    if value < least {
+        return Err(format!("{field} is {value:?}: it must be at least {least:?}"));
+    }
+    Ok(())
+}

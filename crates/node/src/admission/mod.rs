@@ -1,0 +1,508 @@
+//! Admission control: decides which requests run and rejects the rest before any work is done for them.
+//!
+//! - The concurrency limit adapts to request latency ([`limit`]).
+//! - A client with less than its fair share of in-flight requests is always admitted, regardless of other
+//!   clients ([`shares`]). Lease keep-alives are always admitted too.
+//! - Large reads run a few at a time, and their clients take turns ([`turns`]).
+//! - No single connection can use up the limit on leases or sessions ([`grants`]).
+//!
+//! A request holds its permit until its work is done, even if the client has stopped waiting.
+
+mod lease_shares;
+mod limit;
+mod shares;
+mod turns;
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering},
+    },
+    time::Duration,
+};
+
+use futures::FutureExt;
+use parking_lot::Mutex;
+use quorate_client::env::blocking;
+use quorate_platform::usable_memory;
+use quorate_raft::types::Retained;
+use quorate_telemetry::stages::{Buckets, Histogram};
+use quorate_types::{Error, Limits, NodeId};
+use tokio::{
+    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+    task::yield_now,
+    time::{Instant, sleep, timeout_at},
+};
+use tokio_util::task::AbortOnDropHandle;
+
+pub use self::turns::{Queued, Turns};
+use self::{
+    lease_shares::LeaseShares,
+    limit::AdaptiveLimit,
+    shares::{Sender, Shares},
+    turns::Turn,
+};
+use super::call::Call;
+
+/// Maximum number of large reads (ranges, pages of scans, hashes) that run at once.
+///
+/// Each occupies a thread and competes for CPU with the threads that serve small requests. Additional reads
+/// queue until their deadline. The queue is bounded because each read already holds a permit.
+const LARGE_READS_MAX: usize = 2;
+
+/// The shortest and the longest pause after a large read. The shortest is the resolution of the timer.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_millis(20);
+
+/// Maximum number of slow reads of a single key that run at once. Each can load a page of many megabytes.
+const POINT_READS_MAX: usize = 2;
+
+/// Maximum number of slow writes that a leader proposes at once. Applying one delays all other writes and
+/// lease renewals. A write is slow if it has ranges, copies values, or may
+/// read a value slowly.
+const SLOW_WRITES_MAX: usize = 32;
+
+/// Maximum number of slow writes that a leader proposes at once for one origin.
+const SLOW_WRITES_PER_ORIGIN_MAX: usize = 8;
+
+/// The maximum memory for the pages of large answers that are kept from measuring them until they are sent. A
+/// member uses at most a sixteenth of its memory for them. Further pages are read twice.
+const KEPT_PAGES_BYTES_MAX: usize = 256 << 20;
+
+/// The sender of a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub enum Origin {
+    /// The program that embeds the node, or the member itself.
+    #[default]
+    Program,
+    /// The client on the connection with this number.
+    Client(u64),
+    /// The etcd client on the connection with this number. Its writes return only once this member has
+    /// applied them: etcd clients expect to read their own writes from the same member.
+    EtcdClient(u64),
+    /// A client whose requests are forwarded by another member. `client` is 0 for that member's own requests.
+    Peer { member: NodeId, client: u64 },
+}
+
+impl Origin {
+    /// The number of the client's connection to this member, or 0 if there is none.
+    pub fn client(self) -> u64 {
+        if let Origin::Client(number) | Origin::EtcdClient(number) = self { number } else { 0 }
+    }
+}
+
+/// Admission control for one member. If too many requests are in flight, new ones fail with
+/// [`Error::Overloaded`].
+pub struct Admission {
+    reads: Arc<Gate>,
+    writes: Arc<Gate>,
+    large_reads: Arc<Turns>,
+    point_reads: Arc<Turns>,
+    hashes: Arc<Turns>,
+    slow_writes: Arc<Turns>,
+    compactions: Arc<Turns>,
+    /// One permit for each of `kept_pages_bytes_max` bytes.
+    kept_pages: Arc<Semaphore>,
+    kept_pages_bytes_max: usize,
+    pub lease_shares: LeaseShares,
+}
+
+/// The queue in which a slow read waits for a blocking thread.
+#[derive(Clone, Copy)]
+pub enum ReadQueue {
+    /// The queue for ranges, pages of scans, backups and hashes.
+    Large,
+    /// The queue for single keys. It is separate so that these reads do not wait for ranges and hashes.
+    Point,
+}
+
+impl ReadQueue {
+    /// Pauses after a read has finished, before the next read gets its turn. After a large read, the pause is
+    /// as long as the read `took` (at most `PAUSE_MAX`), which leaves CPU time for small requests.
+    ///
+    /// The pause lasts at least until the runtime has polled its sockets. A busy runtime polls them only
+    /// after running dozens of tasks, each of which might encode a large response.
+    async fn pause_after(self, took: Duration) {
+        match self {
+            ReadQueue::Large if took >= PAUSE_MIN => sleep(took.min(PAUSE_MAX)).await,
+            _ => yield_now().await,
+        }
+    }
+}
+
+/// Admits requests of one kind.
+struct Gate {
+    limit_name: &'static str,
+    requests: Mutex<Requests>,
+    refused: AtomicU64,
+    times: Histogram,
+}
+
+/// Load statistics for one kind of request since the member started.
+#[derive(Debug)]
+pub struct Load {
+    /// Requests in progress.
+    pub in_progress: usize,
+    /// The current limit on requests in progress.
+    pub limit: usize,
+    /// Requests that were refused because of the limit.
+    pub refused: u64,
+    /// The latencies of admitted requests.
+    pub times: Buckets,
+}
+
+/// The use of a queue or a budget.
+#[derive(Debug)]
+pub struct QueueLoad {
+    pub name: &'static str,
+    /// The turns or bytes that are held.
+    pub used: usize,
+    pub max: usize,
+    /// The requests that are queued.
+    pub waiting: usize,
+}
+
+/// The requests in progress.
+struct Requests {
+    limit: AdaptiveLimit,
+    count: usize,
+    shares: Shares,
+    is_closed: bool,
+}
+
+/// Permission to run a request. Dropping the last clone releases it.
+#[derive(Clone)]
+pub struct Permit(Arc<Admitted>);
+
+impl Permit {
+    /// Returns a guard that holds the permit until it is dropped.
+    pub fn held(&self) -> Retained {
+        self.0.clone()
+    }
+}
+
+struct Admitted {
+    gate: Arc<Gate>,
+    sender: Sender,
+    began: Instant,
+    /// How long the caller is willing to wait.
+    budget: Duration,
+    /// Large requests do not affect the limit, because their latency reflects their size rather than the
+    /// load.
+    is_large: AtomicBool,
+}
+
+impl Admission {
+    /// Creates admission control with `inflight_reads_max` and `inflight_writes_max` as its upper limits.
+    pub fn new(limits: &Limits) -> Admission {
+        let sixteenth = usable_memory().map_or(usize::MAX, |bytes| (bytes / 16) as usize);
+        let kept_pages_bytes_max = KEPT_PAGES_BYTES_MAX.min(sixteenth);
+        Admission {
+            reads: Gate::new("limits.inflight_reads_max", limits.inflight_reads_max),
+            writes: Gate::new("limits.inflight_writes_max", limits.inflight_writes_max),
+            large_reads: Turns::new(LARGE_READS_MAX),
+            point_reads: Turns::new(POINT_READS_MAX),
+            hashes: Turns::new(1),
+            slow_writes: Turns::with_origin_limit(SLOW_WRITES_MAX, SLOW_WRITES_PER_ORIGIN_MAX),
+            compactions: Turns::new(1),
+            kept_pages: Arc::new(Semaphore::new(kept_pages_bytes_max)),
+            kept_pages_bytes_max,
+            lease_shares: LeaseShares::default(),
+        }
+    }
+
+    pub fn read(&self, call: &Call) -> Result<Permit, Error> {
+        self.reads.admit(call, false)
+    }
+
+    /// Admits the next part of a stream. If the member is overloaded, the stream waits until the
+    /// deadline instead of failing.
+    pub async fn next_read(&self, call: &Call) -> Result<Permit, Error> {
+        loop {
+            match self.read(call) {
+                Err(Error::Overloaded { retry_after, .. }) if retry_after < call.left() => {
+                    sleep(retry_after).await;
+                }
+                admitted => return admitted,
+            }
+        }
+    }
+
+    pub fn write(&self, call: &Call) -> Result<Permit, Error> {
+        self.writes.admit(call, false)
+    }
+
+    /// Admits a lease renewal regardless of the limit. Otherwise, load from other clients could cost this
+    /// client its locks.
+    pub fn keep_alive(&self, call: &Call) -> Result<Permit, Error> {
+        self.reads.admit(call, true)
+    }
+
+    /// Waits for the client's turn to run a slow write. Hold the returned turn until the write is applied.
+    ///
+    /// # Errors
+    /// `Deadline` if the call times out in the queue. Nothing was written.
+    pub async fn slow_write(&self, call: &Call) -> Result<Turn, Error> {
+        call.within("other slow writes to finish", self.slow_writes.next(Sender::of(call))).await
+    }
+
+    /// Waits for the client's turn to compact. Hold the returned turn until the compaction is applied, so
+    /// that the leader can tell whether the next compaction would free any space.
+    ///
+    /// # Errors
+    /// `Deadline` if the call times out in the queue. Nothing was written.
+    pub async fn compaction(&self, call: &Call) -> Result<Turn, Error> {
+        call.within("other compactions to finish", self.compactions.next(Sender::of(call))).await
+    }
+
+    /// Starts `work`, the blocking part of an admitted read, when it is the client's turn. `permit` is held
+    /// until the work finishes.
+    ///
+    /// The wait runs in its own task. The caller may be a stream that is not polled while its client is not
+    /// reading. At the head of the queue, such a stream would block every read behind it.
+    pub async fn start_read<T: Send + 'static>(
+        &self,
+        queue: ReadQueue,
+        permit: Permit,
+        deadline: Instant,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<impl Future<Output = Result<T, Error>>, Error> {
+        let turns = match queue {
+            ReadQueue::Large => self.large_reads.clone(),
+            ReadQueue::Point => self.point_reads.clone(),
+        };
+        permit.0.is_large.store(true, Ordering::Relaxed);
+        let starting = AbortOnDropHandle::new(tokio::spawn(async move {
+            let turn = timeout_at(deadline, turns.next(permit.0.sender)).await;
+            let turn = turn.map_err(|_| Error::deadline("other large reads to finish"))?;
+            let began = Instant::now();
+            let reading = blocking(move || {
+                let _permit = permit;
+                work()
+            });
+            let (done, result) = oneshot::channel();
+            tokio::spawn(async move {
+                // This fails if the caller is gone.
+                let _ = done.send(reading.await.map_err(|panic| Error::Stopped(panic.to_string())));
+                queue.pause_after(began.elapsed()).await;
+                drop(turn);
+            });
+            Ok(result)
+        }));
+        let result = starting.await.map_err(|panic| Error::Stopped(panic.to_string())).flatten()?;
+        Ok(result.map(|result| result.unwrap_or(Err(Error::ShuttingDown))))
+    }
+
+    /// Waits until no other state hash is being computed. Hashing reads the whole state and cannot be
+    /// cancelled, so hashes must not occupy every large-read slot. Hold the returned turn until the work
+    /// finishes.
+    pub async fn hash(&self, permit: &Permit, call: &Call) -> Result<Turn, Error> {
+        permit.0.is_large.store(true, Ordering::Relaxed);
+        call.within("other state hashes to finish", self.hashes.next(Sender::of(call))).await
+    }
+
+    /// Reserves memory to keep a page of a large answer, if there is any.
+    pub fn keep_page(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        self.kept_pages.clone().try_acquire_many_owned(u32::try_from(bytes).ok()?).ok()
+    }
+
+    pub fn queues(&self) -> Vec<QueueLoad> {
+        let max = self.kept_pages_bytes_max;
+        vec![
+            self.large_reads.load("large_reads"),
+            self.point_reads.load("point_reads"),
+            self.hashes.load("hashes"),
+            self.slow_writes.load("slow_writes"),
+            self.compactions.load("compactions"),
+            QueueLoad {
+                name: "kept_pages",
+                used: max - self.kept_pages.available_permits(),
+                max,
+                waiting: 0,
+            },
+        ]
+    }
+
+    /// Refuses new requests. Running ones may finish.
+    pub fn close(&self) {
+        self.reads.requests.lock().is_closed = true;
+        self.writes.requests.lock().is_closed = true;
+    }
+
+    /// Returns the read load and the write load, in that order.
+    pub fn load(&self) -> [Load; 2] {
+        [&self.reads, &self.writes].map(|gate| gate.load())
+    }
+
+    /// Whether no request is running.
+    pub fn is_idle(&self) -> bool {
+        [&self.reads, &self.writes].iter().all(|gate| gate.requests.lock().count == 0)
+    }
+}
+
+impl Gate {
+    fn new(limit_name: &'static str, max: usize) -> Arc<Gate> {
+        let limit = AdaptiveLimit::new(max);
+        let requests = Requests { limit, count: 0, shares: Shares::default(), is_closed: false };
+        let (requests, refused) = (Mutex::new(requests), AtomicU64::new(0));
+        Arc::new(Gate { limit_name, requests, refused, times: Histogram::default() })
+    }
+
+    fn load(&self) -> Load {
+        let (refused, times) = (self.refused.load(Ordering::Relaxed), self.times.buckets());
+        let requests = self.requests.lock();
+        Load { in_progress: requests.count, limit: requests.limit.current(), refused, times }
+    }
+
+    fn admit(self: &Arc<Self>, call: &Call, is_urgent: bool) -> Result<Permit, Error> {
+        let sender = Sender::of(call);
+        let mut requests = self.requests.lock();
+        if requests.is_closed {
+            return Err(Error::ShuttingDown);
+        }
+        if !is_urgent && !requests.has_room_for(sender) {
+            let retry_after = requests.limit.record_refused();
+            self.refused.fetch_add(1, Ordering::Relaxed);
+            let (what, limit) = (self.limit_name.to_owned(), requests.limit.current() as u64);
+            return Err(Error::Overloaded { what, limit, retry_after });
+        }
+        requests.begin(sender);
+        let (began, budget) = (Instant::now(), call.left());
+        let is_large = AtomicBool::new(false);
+        Ok(Permit(Arc::new(Admitted { gate: self.clone(), sender, began, budget, is_large })))
+    }
+}
+
+impl Requests {
+    /// Whether a request can be admitted: either the limit has not been reached, or its sender is using less than
+    /// its fair share. The number of requests in flight can therefore exceed the limit.
+    fn has_room_for(&self, sender: Sender) -> bool {
+        self.count < self.limit.current() || self.shares.is_below_share(sender, self.limit.current())
+    }
+
+    fn begin(&mut self, sender: Sender) {
+        self.count += 1;
+        self.shares.begin(sender);
+        self.limit.record_admitted(self.count);
+    }
+
+    fn end(&mut self, sender: Sender) {
+        self.count -= 1;
+        self.shares.end(sender);
+    }
+}
+
+impl Drop for Admitted {
+    fn drop(&mut self) {
+        let now = Instant::now();
+        self.gate.times.record((now - self.began).as_micros() as u64);
+        let mut requests = self.gate.requests.lock();
+        requests.end(self.sender);
+        if !*self.is_large.get_mut() {
+            requests.limit.record_completed(self.began, now, self.budget);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::env::Moment;
+
+    use super::*;
+
+    fn call(client: u64) -> Call {
+        Call {
+            request_id: "id".to_owned(),
+            began: Moment::from_origin(Duration::ZERO),
+            deadline: Instant::now() + Duration::from_secs(60),
+            origin: Origin::Client(client),
+            caller: quorate_store::state::Caller::Trusted,
+            permit: None,
+        }
+    }
+
+    fn admission(writes_max: usize) -> Admission {
+        Admission::new(&Limits { inflight_writes_max: writes_max, ..Limits::default() })
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_that_is_not_polled_does_not_block_others() {
+        let admission = admission(1);
+        let release = Arc::new(AtomicBool::new(false));
+        let read = || {
+            let (permit, release) = (admission.read(&call(1)).expect("a permit"), release.clone());
+            let work = move || {
+                while !release.load(Ordering::Relaxed) {
+                    std::thread::sleep(Duration::from_millis(1));
+                }
+            };
+            Box::pin(admission.start_read(
+                ReadQueue::Large,
+                permit,
+                Instant::now() + Duration::from_secs(60),
+                work,
+            ))
+        };
+        let mut unpolled: Vec<_> = (0..LARGE_READS_MAX * 2).map(|_| read()).collect();
+        for read in &mut unpolled {
+            let _ = futures::poll!(read);
+        }
+        release.store(true, Ordering::Relaxed);
+        read().await.map(drop).expect("a permit, once the earlier reads are done");
+    }
+
+    /// Regression: a few dozen scans used all CPU time, and raised the p99 of small requests to 100 ms.
+    #[tokio::test]
+    async fn large_reads_pause_for_as_long_as_they_ran() {
+        const WORK: Duration = Duration::from_millis(10);
+        const ROUNDS: u32 = 5;
+        let (admission, call, began) = (admission(1), call(1), Instant::now());
+        let read = async |_| {
+            let permit = admission.read(&call)?;
+            let work = || std::thread::sleep(WORK);
+            admission.start_read(ReadQueue::Large, permit, call.deadline, work).await?.await
+        };
+        let reads = (0..ROUNDS * LARGE_READS_MAX as u32).map(read);
+        futures::future::try_join_all(reads).await.expect("all reads");
+        assert!(began.elapsed() >= (2 * ROUNDS - 1) * WORK, "{:?}", began.elapsed());
+    }
+
+    #[tokio::test]
+    async fn a_refusal_names_the_limit_and_a_closed_gate_reports_shutdown() {
+        let admission = admission(1);
+        let held = admission.write(&call(1)).expect("the first request is admitted");
+        assert!(!admission.is_idle());
+        let refused = admission.write(&call(1)).err().map(|error| error.to_string());
+        assert_eq!(refused.as_deref(), Some("overloaded: limits.inflight_writes_max is at its limit of 1"));
+        assert!(admission.read(&call(1)).is_ok(), "reads have their own limit");
+        drop(held);
+        assert!(admission.is_idle());
+        admission.close();
+        assert!(matches!(admission.write(&call(1)), Err(Error::ShuttingDown)));
+    }
+
+    /// A client that issued thousands of writes must not starve all others.
+    #[tokio::test]
+    async fn a_greedy_client_cannot_starve_other_clients() {
+        let admission = admission(100);
+        let admit = |client, count| -> Vec<_> {
+            (0..count).map_while(|_| admission.write(&call(client)).ok()).collect()
+        };
+        let mut greedy = admit(1, 20_000);
+        assert_eq!(greedy.len(), 100, "a client may use all spare capacity");
+        let polite = [admit(2, 10), admit(3, 10)];
+        assert!(polite.iter().all(|admitted| admitted.len() == 10));
+        greedy.truncate(90);
+        assert!(admit(1, 1).is_empty(), "client 1 already exceeds its fair share");
+        assert_eq!(admit(4, 1000).len(), 25, "the fourth client gets a quarter of the limit");
+    }
+
+    #[tokio::test]
+    async fn keep_alives_are_admitted_beyond_the_limit() {
+        let limits = Limits { inflight_reads_max: 1, ..Limits::default() };
+        let admission = Admission::new(&limits);
+        let _read = admission.read(&call(1)).expect("the first request is admitted");
+        assert!(admission.read(&call(1)).is_err());
+        assert!(admission.keep_alive(&call(1)).is_ok());
+    }
+}

@@ -1,0 +1,136 @@
+//! Tracks this member's applied position and publishes the applied changes.
+
+use std::sync::Arc;
+
+use quorate_client::env::Env;
+use quorate_raft::state_machine::CommitSink;
+use quorate_store::state::{Committed, View};
+use quorate_telemetry::stages::{Stage, Stages};
+use quorate_types::{Error, Revision, mutant::Mutant};
+use quorate_watch::Hub;
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, timeout_at},
+};
+
+use super::{Inner, admission::Origin, call::Call, leases::deadlines::Deadlines};
+
+/// Publishes the changes made by applied entries. It runs on the apply path, so it must be fast.
+pub struct Publisher {
+    pub env: Env,
+    pub deadlines: Arc<Deadlines>,
+    pub watches: Hub,
+    /// Notified when the users or roles may have changed.
+    pub auth_changed: Arc<Notify>,
+    pub stages: Arc<Stages>,
+}
+
+impl CommitSink for Publisher {
+    fn committed(&self, committed: Committed, view: &View, began: Instant) {
+        self.deadlines.update(&committed.leases, self.deadlines.clock.read(self.env.now()));
+        if committed.has_auth_changes {
+            self.auth_changed.notify_one();
+        }
+        self.watches.publish(committed.events, view.revision);
+        self.stages.record(Stage::Apply, began.elapsed());
+    }
+
+    fn replaced(&self, view: &View) {
+        self.deadlines.forget_last_reading();
+        self.auth_changed.notify_one();
+        if !Mutant::SnapshotWithoutWatchEvent.is_on() {
+            self.watches.reset(view.revision);
+        }
+    }
+}
+
+/// This member's progress in applying the log.
+pub struct ApplyProgress {
+    /// The state's position after the last applied entry.
+    pub progress: watch::Receiver<View>,
+    /// The last index in the log when the member started. Clients may have seen every entry up to this index
+    /// before the restart.
+    pub recovered_to: Option<u64>,
+    /// Whether the member had never caught up with its cluster when it started.
+    pub is_new: bool,
+}
+
+impl ApplyProgress {
+    /// Whether everything that was in the log at startup has been replayed.
+    pub fn is_recovered(&self) -> bool {
+        self.progress.borrow().applied.map(|at| at.index) >= self.recovered_to
+    }
+
+    /// Whether the entry at `index` is applied.
+    pub fn has(&self, index: u64) -> bool {
+        has_applied(&self.progress.borrow(), index)
+    }
+
+    /// Waits without a deadline until the entry at `index` is applied. Returns false if the member
+    /// stops first.
+    pub async fn reaches(&self, index: u64) -> bool {
+        let mut progress = self.progress.clone();
+        progress.wait_for(|view| has_applied(view, index)).await.is_ok()
+    }
+
+    /// Waits until the entry at `index` is applied.
+    pub async fn wait_for(&self, index: u64, call: &Call) -> Result<(), Error> {
+        match call.within("this member to apply the log", self.reaches(index)).await? {
+            true => Ok(()),
+            false => Err(Error::ShuttingDown),
+        }
+    }
+
+    /// Waits until this member has reached `revision`.
+    pub async fn wait_for_revision(&self, revision: Revision, call: &Call) -> Result<(), Error> {
+        let mut progress = self.progress.clone();
+        match timeout_at(call.deadline, progress.wait_for(|view| view.revision >= revision)).await {
+            Ok(Ok(_)) => Ok(()),
+            Ok(Err(_)) => Err(Error::ShuttingDown),
+            Err(_) => Err(Error::WaitTimeout { have: self.progress.borrow().revision, want: revision }),
+        }
+    }
+}
+
+impl Inner {
+    /// Whether this member may answer from its own state without asking the leader.
+    ///
+    /// The state must be at least as new as anything that the member served before it restarted (hazard H9
+    /// in docs/adr/0002-openraft-alpha.md). This holds once the log has been replayed or a quorum has
+    /// confirmed a position. The second condition is needed because part of the old log may never commit.
+    pub fn is_recovered(&self) -> bool {
+        let has_replayed = || self.applied.is_recovered() || Mutant::CommittedPositionForgotten.is_on();
+        self.lifecycle.is_ready() || (has_replayed() && !self.awaits_first_catch_up())
+    }
+
+    /// Whether this member is new and has not yet applied a position that a quorum confirmed. Until then, it
+    /// lacks keys that clients may have read from the member that it replaces.
+    pub fn awaits_first_catch_up(&self) -> bool {
+        self.applied.is_new
+            && !self.lifecycle.is_ready()
+            && self.staleness(&self.state.view()).is_none()
+            && !Mutant::ReadBeforeCatchUp.is_on()
+    }
+
+    /// Fails unless this member has caught up once, or [does so in time](Inner::await_first_catch_up).
+    pub async fn require_first_catch_up(&self, call: &Call) -> Result<(), Error> {
+        self.await_first_catch_up(call).await;
+        match self.awaits_first_catch_up() {
+            true => Err(Error::NotReady("it is new, and has not caught up with its cluster yet".to_owned())),
+            false => Ok(()),
+        }
+    }
+
+    /// Holds a call of the embedding program back until this member has caught up once, or the deadline
+    /// has passed. Other clients are not held back, because they can ask another member.
+    pub async fn await_first_catch_up(&self, call: &Call) {
+        if call.origin == Origin::Program && self.awaits_first_catch_up() {
+            let mut readiness = self.lifecycle.readiness();
+            let _ = timeout_at(call.deadline, readiness.wait_for(|ready| *ready)).await;
+        }
+    }
+}
+
+fn has_applied(view: &View, index: u64) -> bool {
+    view.applied.is_some_and(|at| at.index >= index)
+}

@@ -1,0 +1,40 @@
+//! What a member does when the users or roles change.
+
+use std::{convert::Infallible, sync::Arc};
+
+use quorate_raft::format::ROTATION_FORMAT;
+use quorate_telemetry::warn;
+use quorate_types::{CallOptions, Error};
+use tokio::sync::Notify;
+
+use crate::{Inner, Node};
+
+/// Makes idle watches check their permission after each change, and warns once about an open peer port.
+pub async fn follow_changes(node: Arc<Inner>, changed: Arc<Notify>) -> Infallible {
+    let mut must_warn = node.peer_tls.is_none();
+    loop {
+        if node.state.is_auth_enabled() {
+            node.watches.wake_all();
+            if must_warn {
+                must_warn = false;
+                warn!(
+                    "authentication is enabled, but the peer port has no TLS: whoever can reach that port can \
+                     bypass all permissions. Give the members certificates, or keep clients away from the port"
+                );
+            }
+        }
+        changed.notified().await;
+    }
+}
+
+/// Creates a signing key if the removal of a member has discarded it. This cannot wait for the next login, because
+/// operators must be able to log in after the quorum is lost.
+pub async fn replace_discarded_key(node: &Arc<Inner>) -> Result<(), Error> {
+    let (auth, ids) = (node.state.auth(), node.members.ids());
+    let has_lost_member = node.members.highest_id() > ids.len() as u64;
+    let is_discarded = auth.is_enabled() && auth.signing_key().is_none() && has_lost_member;
+    if is_discarded && node.members.log_format() >= ROTATION_FORMAT && ids.contains(&node.config.id) {
+        Node::trusted(node.clone()).create_signing_key(CallOptions::default()).await?;
+    }
+    Ok(())
+}

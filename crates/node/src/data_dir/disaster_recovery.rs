@@ -1,0 +1,132 @@
+//! Disaster recovery: founds a new cluster from a single member's data, offline.
+//!
+//! The surviving member may not know whether a quorum has stored the last entries of its log. All of them are
+//! applied: some may have been acknowledged, and the others are writes whose outcome is unknown to their
+//! clients.
+
+use std::{
+    fs::{self, File},
+    io::{self, BufWriter, Write},
+    path::Path,
+    sync::Arc,
+};
+
+use quorate_backup::Location;
+use quorate_config::{Config, MemberAddr};
+use quorate_raft::{codec::decode_membership, log_store::LogStore, rewrite::Rewrite};
+use quorate_store::state::snapshot::backup;
+use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
+
+use super::{
+    crash_recovery::{RecoveredState, recover},
+    identity::{DataDir, Identity, RECOVERY, remove_dir},
+    restore_backup::{RestorePoint, RestoredCluster, restore},
+    stores::{Disks, Stores},
+};
+
+/// The file that holds the survivor's state, in [`RECOVERY`].
+const BACKUP: &str = "backup";
+
+/// The data of a stopped member.
+pub struct Survivor {
+    config: Config,
+    identity: Identity,
+    recovered: RecoveredState,
+    dir: DataDir,
+}
+
+impl Survivor {
+    /// Opens a data directory and runs the same checks as a normal startup. This call blocks.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the directory is in use, damaged, or belongs to no member.
+    pub fn open(data_dir: &Path) -> Result<Survivor, Error> {
+        if data_dir.try_exists().is_ok_and(|exists| !exists) {
+            return Err(Error::Invalid(format!(
+                "{} does not exist, so it contains no member data",
+                data_dir.display()
+            )));
+        }
+        let config = Config { data_dir: data_dir.into(), ..Config::default() };
+        let dir = DataDir::open(&config, Arc::new(Disks))?;
+        // An earlier recovery may have been interrupted.
+        dir.roll_back_replace()?;
+        dir.refuse_former_data()?;
+        let identity = dir.stored_identity()?;
+        let identity = identity
+            .ok_or_else(|| Error::Invalid(format!("{} contains no member data", data_dir.display())))?;
+        let config = Config { id: identity.node_id, log_store: identity.log_store, ..config };
+        let recovered = recover(&Disks, &config, &dir, &identity).map_err(|error| error.explain(&dir))?;
+        Ok(Survivor { config, identity, recovered, dir })
+    }
+
+    /// Returns the member's id.
+    pub fn id(&self) -> NodeId {
+        self.identity.node_id
+    }
+
+    /// Returns the id of the member's cluster.
+    pub fn cluster_id(&self) -> ClusterId {
+        self.identity.cluster_id
+    }
+
+    /// Returns the last entry of the member's log. Any later entries are lost.
+    pub fn last_entry(&self) -> Option<LogId> {
+        self.recovered.log.state().last
+    }
+
+    /// Founds a new cluster that consists of this member alone, with the same id and addresses. The old data
+    /// is kept in the `before-recovery` directory. Returns the new cluster and the member's addresses. This
+    /// call blocks.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`] if the data cannot be read or written. The member is left unchanged.
+    pub fn found_cluster(self) -> Result<(RestoredCluster, MemberAddr), Error> {
+        let Survivor { config, identity, recovered, dir } = self;
+        let work = dir.join(RECOVERY);
+        let own = save(recovered, &config, &identity, &work)
+            .map_err(|error| Error::Invalid(dir.explain(format!("cannot copy the data: {error}"))));
+        let founded = own.and_then(|own| {
+            let members = [(config.id, own.clone())].into();
+            let new = Config { data_dir: work.join("new"), members, ..config };
+            let backup = Location::parse(&work.join(BACKUP).to_string_lossy())?;
+            let restored = restore(&new, &backup, RestorePoint::Newest)?;
+            dir.replace(&new.data_dir)?;
+            Ok((restored, own))
+        });
+        dir.roll_back_replace()?;
+        // Ignore errors: leftover files waste space but are otherwise harmless.
+        let _ = remove_dir(&work);
+        founded
+    }
+}
+
+/// Applies the whole log to a copy of the state and writes the result as a backup. Returns the member's
+/// addresses.
+///
+/// Entries that might be uncommitted are never applied to the member's own state: if the recovery fails, the
+/// member may return to its old cluster.
+fn save(
+    recovered: RecoveredState,
+    config: &Config,
+    identity: &Identity,
+    work: &Path,
+) -> io::Result<MemberAddr> {
+    remove_dir(work)?;
+    fs::create_dir(work)?;
+    let copies = Disks.generations(config, &work.join("state"));
+    let (log, fresh) = (LogStore::new(recovered.log, 0), copies.create_fresh().map_err(io::Error::other)?);
+    let machine = Rewrite::copy(&recovered.machine.pin(), fresh, log.clone())?.adopt(log.last(), &*copies)?;
+    log.close()?;
+    let mut file = BufWriter::new(File::create(work.join(BACKUP))?);
+    file.write_all(&backup::head(identity.cluster_id))?;
+    machine.pin().write(&mut file).map_err(io::Error::other)?;
+    file.into_inner()?.sync_all()?;
+    let (_, encoded) =
+        machine.membership().ok_or_else(|| io::Error::other("it contains no cluster membership"))?;
+    let (membership, _) = decode_membership(encoded).map_err(io::Error::other)?;
+    let own = membership.get_node(&identity.node_id).cloned().unwrap_or_default();
+    // Earlier releases stored addresses as they were typed. The member announces its own when it starts.
+    let client = Address::parse(&own.client_addr).map(|address| address.to_string()).unwrap_or_default();
+    Ok(MemberAddr { peer: Address::tidy(&own.peer_addr), client })
+}

@@ -1,0 +1,438 @@
+//! The data directory and its identity file, which records the cluster, the member and the storage formats.
+//!
+//! A process locks the directory while using it, so another member cannot open it. A voter that has lost its
+//! directory must not come back under its old id, because it has forgotten votes and entries that the other
+//! members rely on.
+
+use std::{
+    collections::BTreeSet,
+    fmt::Display,
+    fs::{self, File},
+    io,
+    num::ParseIntError,
+    ops,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use quorate_client::env::Env;
+use quorate_config::{Config, blame_data_dir};
+use quorate_store::{
+    atomic_file::{self, ignore_not_found},
+    log,
+};
+use quorate_types::{ClusterId, Error, LogId, NodeId};
+use rustix::fs::{FlockOperation, flock};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    permissions,
+    stores::{FreeSpace, Stores},
+};
+
+/// The newest format of the data directory that this version reads. Format 2 has the layout of format 1, and a
+/// log format above 2. It keeps out the versions that would not notice such a log format.
+const FORMAT: u32 = 2;
+/// The format of a data directory until its cluster has reached [`FENCED_FORMAT`](quorate_raft::format::FENCED_FORMAT).
+const FIRST_FORMAT: u32 = 1;
+/// The file that makes a directory a member's.
+pub const IDENTITY: &str = "identity.toml";
+const LOCK: &str = "LOCK";
+/// The subdirectories that hold a member's data.
+const DATA: [&str; 3] = ["log", "state", "snapshots"];
+/// The file that holds the join key, which identifies a joining member until it has an id.
+const JOIN_KEY: &str = "join.key";
+/// The file that exists while a backup is being restored.
+const RESTORING: &str = "restoring";
+/// The files that an unused directory may contain: leftovers from an interrupted startup or recovery, and the
+/// file system's `lost+found`.
+const HARMLESS: [&str; 10] = [
+    LOCK,
+    RESTORING,
+    JOIN_KEY,
+    "join.tmp",
+    "identity.tmp",
+    FORMER_CLUSTER,
+    "former-cluster.tmp",
+    "lost+found",
+    SET_ASIDE,
+    RECOVERY,
+];
+/// The file that records that this directory has replaced the lost data of a member (see `wiped`).
+pub const FORMER_CLUSTER: &str = "former-cluster";
+/// The subdirectory for the data that a member had before a disaster recovery.
+const SET_ASIDE: &str = "before-recovery";
+/// The subdirectory for the temporary files of a disaster recovery.
+pub const RECOVERY: &str = "recovery";
+/// The operating system's messages for a full disk and an exhausted quota. Errors are matched by text because
+/// they have already been converted to strings.
+pub const NO_SPACE: [&str; 2] = ["No space left on device", "Disk quota exceeded"];
+/// The operating system's message for a missing permission.
+const DENIED: &str = "Permission denied";
+
+/// The contents of `identity.toml`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identity {
+    format: u32,
+    pub cluster_id: ClusterId,
+    pub node_id: NodeId,
+    pub log_store: log::Kind,
+    /// Whether Raft has started here. From then on, an empty log means that the log was lost.
+    pub initialized: bool,
+    /// The longest time for which this member may have promised a leader not to vote for another candidate,
+    /// in milliseconds. It is stored because an earlier run may have used longer timeouts.
+    #[serde(default)]
+    pub promise_ms: u64,
+    /// An entry that this member has acknowledged and then lost. The member does not start until
+    /// its log has the entry again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lost_entry: Option<LogId>,
+    /// Whether the member was removed from its cluster. It never starts again.
+    #[serde(default, skip_serializing_if = "ops::Not::not")]
+    pub removed: bool,
+    /// Whether this member founded its cluster alone and without data. It may have lost the data of another
+    /// cluster.
+    #[serde(default, skip_serializing_if = "ops::Not::not")]
+    pub founded_alone: bool,
+    /// Whether this member has yet to receive its cluster's data for the first time.
+    #[serde(default, skip_serializing_if = "ops::Not::not")]
+    pub awaits_data: bool,
+    /// The ids of the founding members. Empty if they are not known.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub founders: BTreeSet<NodeId>,
+    /// The addresses from the settings `members` and `join` that are known to have belonged to this cluster.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub addresses: BTreeSet<String>,
+}
+
+/// The one field that `identity.toml` has in every format.
+#[derive(Deserialize)]
+struct Version {
+    format: u32,
+}
+
+impl Identity {
+    /// Creates the identity of a member that has not started Raft yet.
+    pub fn new(config: &Config, cluster_id: ClusterId) -> Identity {
+        let listed = config.members.values().map(|addr| &addr.peer);
+        Identity {
+            format: FIRST_FORMAT,
+            cluster_id,
+            node_id: config.id,
+            log_store: config.log_store,
+            initialized: false,
+            promise_ms: config.promise().as_millis() as u64,
+            lost_entry: None,
+            removed: false,
+            founded_alone: false,
+            awaits_data: !super::bootstrap::is_founder(config),
+            founders: config.members.keys().copied().filter(|_| config.join.is_empty()).collect(),
+            addresses: listed.chain(&config.join).cloned().collect(),
+        }
+    }
+
+    /// Makes older versions refuse the data directory.
+    pub fn fence(&mut self) {
+        self.format = FORMAT;
+    }
+
+    fn check(&self, config: &Config, path: &Path) -> Result<(), Error> {
+        let refuse = |why: String| Err(blame_data_dir(format!("data directory {}: {why}", path.display())));
+        if self.removed {
+            return Err(Error::Removed(self.node_id));
+        }
+        // A member that joined a cluster has no configured id.
+        if self.node_id != config.id && config.id != 0 {
+            return refuse(format!("it belongs to member {}, not to member {}", self.node_id, config.id));
+        }
+        if self.log_store != config.log_store {
+            return refuse(format!("its log store is {}, not {}", self.log_store, config.log_store));
+        }
+        Ok(())
+    }
+}
+
+/// A data directory. It is locked for this process until this value is dropped.
+pub struct DataDir {
+    path: PathBuf,
+    stores: Arc<dyn Stores>,
+    _lock: File,
+}
+
+impl DataDir {
+    /// Creates the directory if it does not exist, locks it, and makes it private to its owner.
+    pub fn open(config: &Config, stores: Arc<dyn Stores>) -> Result<DataDir, Error> {
+        let path = config.data_dir.clone();
+        super::settings::warn_about_unspecified_address(config);
+        let fail = |what: &str, error: io::Error| {
+            use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+            let why = format!("{what} {}: {}", path.display(), unusable(&path, &error));
+            match error.kind() {
+                AlreadyExists | NotADirectory | PermissionDenied | ReadOnlyFilesystem => blame_data_dir(why),
+                _ => Error::Invalid(why),
+            }
+        };
+        fs::create_dir_all(&path).map_err(|e| fail("cannot create data directory", e))?;
+        refuse_foreign(&path).map_err(blame_data_dir)?;
+        let lock = File::options()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .open(path.join(LOCK))
+            .map_err(|e| fail("cannot write to data directory", e))?;
+        flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+            Error::Invalid(format!("data directory {} is in use by another process", path.display()))
+        })?;
+        permissions::make_private(&path);
+        Ok(DataDir { path, stores, _lock: lock })
+    }
+
+    pub fn join(&self, name: &str) -> PathBuf {
+        self.path.join(name)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads the identity. Returns `None` if no member has used the directory, and an error if it
+    /// belongs to another member.
+    pub fn identity(&self, config: &Config) -> Result<Option<Identity>, Error> {
+        let identity = self.stored_identity()?;
+        identity.as_ref().map_or(Ok(()), |own| own.check(config, &self.path))?;
+        Ok(identity)
+    }
+
+    /// Reads the identity without checking which member it belongs to.
+    pub fn stored_identity(&self) -> Result<Option<Identity>, Error> {
+        let path = self.join(IDENTITY);
+        let text = match fs::read_to_string(&path) {
+            Ok(text) => text,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return self.refuse_data().map(|()| None);
+            }
+            Err(error) => {
+                return Err(Error::Invalid(format!(
+                    "cannot read {}: {}",
+                    path.display(),
+                    unusable(&self.path, &error)
+                )));
+            }
+        };
+        let damaged = |error: toml::de::Error| {
+            Error::Invalid(format!("{} is damaged: {}", path.display(), error.message()))
+        };
+        // A newer version may have changed every other field.
+        let Version { format } = toml::from_str(&text).map_err(damaged)?;
+        if format > FORMAT {
+            return Err(Error::Invalid(format!(
+                "{} has format {format}, which was written by a newer version of Quorate: run that version \
+                 (docs/upgrade.md)",
+                path.display()
+            )));
+        }
+        toml::from_str(&text).map(Some).map_err(damaged)
+    }
+
+    /// Replaces the member's data with the data in the directory `new`. The old data is moved to the
+    /// subdirectory [`SET_ASIDE`]. The identity file is absent during the swap, so a member cannot start with
+    /// incomplete data.
+    pub fn replace(&self, new: &Path) -> Result<(), Error> {
+        let former = self.join(SET_ASIDE);
+        let moved = fs::create_dir_all(&former)
+            .and_then(|()| move_all([IDENTITY].into_iter().chain(DATA), &self.path, &former))
+            .and_then(|()| move_all(DATA.into_iter().chain([IDENTITY]), new, &self.path));
+        moved.map_err(|error| {
+            Error::Invalid(
+                self.explain(format!("cannot replace the data in {}: {error}", self.path.display())),
+            )
+        })
+    }
+
+    /// Undoes [`DataDir::replace`] if it was interrupted.
+    pub fn roll_back_replace(&self) -> Result<(), Error> {
+        let former = self.join(SET_ASIDE);
+        if !self.is_recovering() {
+            return Ok(());
+        }
+        let moved = move_all(DATA.into_iter().chain([IDENTITY]), &former, &self.path);
+        moved.and_then(|()| remove_dir(&former)).map_err(|error| {
+            Error::Invalid(format!("cannot move the old data back from {}: {error}", former.display()))
+        })
+    }
+
+    /// Whether a disaster recovery started replacing the data but did not finish.
+    fn is_recovering(&self) -> bool {
+        self.join(RECOVERY).exists() && !self.join(IDENTITY).exists()
+    }
+
+    /// Fails if the directory still contains data from before an earlier recovery.
+    pub fn refuse_former_data(&self) -> Result<(), Error> {
+        match self.join(SET_ASIDE) {
+            former if former.join(IDENTITY).exists() => Err(Error::Invalid(format!(
+                "{} contains data from before an earlier recovery: move or delete it",
+                former.display()
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Removes the data of a member that has never run, starting with the identity file.
+    pub fn remove_incomplete(&self) -> io::Result<()> {
+        ignore_not_found(fs::remove_file(self.join(IDENTITY)))?;
+        DATA.iter().try_for_each(|name| remove_dir(&self.join(name)))
+    }
+
+    /// Removes what an interrupted restore has left.
+    pub fn undo_restore(&self) -> io::Result<()> {
+        if self.is_restoring() { self.abandon_restore() } else { Ok(()) }
+    }
+
+    /// Marks the data that is written from now on as incomplete, until the identity is saved.
+    pub fn begin_restore(&self) -> io::Result<()> {
+        File::create(self.join(RESTORING))?;
+        File::open(&self.path)?.sync_all()
+    }
+
+    /// Removes the data and the mark of a restore that has failed.
+    pub fn abandon_restore(&self) -> io::Result<()> {
+        self.remove_incomplete()?;
+        ignore_not_found(fs::remove_file(self.join(RESTORING)))
+    }
+
+    fn is_restoring(&self) -> bool {
+        self.join(RESTORING).exists() && !has_identity(&self.path)
+    }
+
+    /// Fails if the directory has data but no identity file, which means that the file was lost.
+    fn refuse_data(&self) -> Result<(), Error> {
+        if self.is_restoring() {
+            return Err(Error::Invalid(format!(
+                "the restore into data directory {} was interrupted: run `quorate restore` again, or empty the \
+                 directory",
+                self.path.display()
+            )));
+        }
+        if self.is_recovering() {
+            return Err(Error::Invalid(format!(
+                "the recovery of data directory {} was interrupted: run `quorate recover` again",
+                self.path.display()
+            )));
+        }
+        match DATA.iter().find(|name| self.join(name).exists()) {
+            None => Ok(()),
+            Some(name) => Err(Error::Invalid(format!(
+                "data directory {} contains {name}/ but no {IDENTITY}: restore the file, or leave this member out \
+                 (docs/runbook.md, \"Wiped voter\")",
+                self.path.display()
+            ))),
+        }
+    }
+
+    /// Whether this member has asked to join a cluster, and has not started Raft since.
+    pub fn is_joining(&self) -> bool {
+        self.join(JOIN_KEY).exists()
+    }
+
+    /// Returns the key that identifies this member while it joins. The first call creates it.
+    pub fn join_key(&self, env: &Env) -> Result<u64, Error> {
+        let path = self.join(JOIN_KEY);
+        let fail = |error: &dyn Display| {
+            Error::Invalid(self.explain(format!("cannot use {}: {error}", path.display())))
+        };
+        match fs::read_to_string(&path) {
+            Ok(text) => return text.trim().parse().map_err(|error: ParseIntError| fail(&error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(fail(&error)),
+        }
+        let key = env.random().max(1);
+        atomic_file::write(&path, key.to_string().as_bytes()).map_err(|error| fail(&error))?;
+        Ok(key)
+    }
+
+    /// Writes the identity durably.
+    pub fn save_identity(&self, identity: &Identity) -> Result<(), Error> {
+        let path = self.join(IDENTITY);
+        let text = toml::to_string(identity)
+            .map_err(|e| Error::Invalid(format!("cannot encode {IDENTITY}: {e}")))?;
+        atomic_file::write(&path, text.as_bytes()).map_err(|error| {
+            Error::Invalid(self.explain(format!("cannot write {}: {error}", path.display())))
+        })?;
+        // A mark that is left behind has no effect beside an identity, and goes with the next change.
+        let _ = fs::remove_file(self.join(RESTORING));
+        if identity.initialized {
+            // If the key were kept, a member that loses its data would get its old id again.
+            let _ = fs::remove_file(self.join(JOIN_KEY));
+        }
+        Ok(())
+    }
+
+    /// Adds recovery advice to an error caused by a full disk or a missing permission.
+    pub fn explain(&self, why: String) -> String {
+        match NO_SPACE.iter().any(|text| why.contains(text)) {
+            true => format!("disk full under {}: free up space and restart ({why})", self.path.display()),
+            false if why.contains(DENIED) => {
+                format!("data directory {}: {why}: {}", self.path.display(), permissions::remedy(&self.path))
+            }
+            false => why,
+        }
+    }
+
+    /// Returns the free space on the directory's disk.
+    pub fn free_space(&self) -> io::Result<FreeSpace> {
+        self.stores.free_space(&self.path)
+    }
+}
+
+/// Whether a directory belongs to a member.
+pub fn has_identity(path: &Path) -> bool {
+    path.join(IDENTITY).exists()
+}
+
+/// Says why the data directory cannot be used, and what to do about it.
+fn unusable(dir: &Path, error: &io::Error) -> String {
+    use io::ErrorKind::{AlreadyExists, NotADirectory, PermissionDenied, ReadOnlyFilesystem};
+    match error.kind() {
+        AlreadyExists | NotADirectory => "a file is in the way: set data_dir to a directory".to_owned(),
+        PermissionDenied => format!("permission denied: {}, or set data_dir", permissions::remedy(dir)),
+        ReadOnlyFilesystem => "the file system is read-only: mount it writable, or set data_dir".to_owned(),
+        _ => error.to_string(),
+    }
+}
+
+/// Moves the named files and directories, skipping missing ones and overwriting existing targets.
+fn move_all(mut names: impl Iterator<Item = &'static str>, from: &Path, to: &Path) -> io::Result<()> {
+    names.try_for_each(|name| {
+        if !from.join(name).exists() {
+            return Ok(());
+        }
+        remove_dir(&to.join(name))?;
+        fs::rename(from.join(name), to.join(name))
+    })
+}
+
+/// Removes a directory and its contents, if it exists.
+pub fn remove_dir(path: &Path) -> io::Result<()> {
+    ignore_not_found(fs::remove_dir_all(path))
+}
+
+/// Fails if the directory contains files but no member data, because it may belong to another program.
+fn refuse_foreign(path: &Path) -> Result<(), Error> {
+    if DATA.iter().chain(&[IDENTITY]).any(|name| path.join(name).exists()) {
+        return Ok(());
+    }
+    let fail = |error: io::Error| {
+        Error::Invalid(format!("cannot read data directory {}: {}", path.display(), unusable(path, &error)))
+    };
+    for entry in fs::read_dir(path).map_err(fail)? {
+        let name = entry.map_err(fail)?.file_name();
+        if !HARMLESS.iter().any(|known| name == **known) {
+            return Err(Error::Invalid(format!(
+                "data directory {} is not empty and not a quorate data directory: it holds {}",
+                path.display(),
+                name.display()
+            )));
+        }
+    }
+    Ok(())
+}

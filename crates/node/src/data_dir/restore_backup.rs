@@ -1,0 +1,237 @@
+//! Founds a new cluster from a backup, offline.
+//!
+//! Only the member that founds the cluster, the one with the lowest id, gets the data. Its data
+//! directory then looks as if it had chosen a cluster id and stopped before its peers answered, so
+//! `bootstrap` continues as for any new cluster: all other members must be reachable, and none may have
+//! started Raft. They start empty, and receive the data as a snapshot. `docs/adr/0016-restore.md`
+//! explains why.
+
+use std::{
+    collections::BTreeMap,
+    error::Error as StdError,
+    sync::Arc,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
+
+use quorate_backup::{BackupReader, Location, unpack};
+use quorate_client::env::random;
+use quorate_config::Config;
+use quorate_raft::{
+    codec::encode_membership,
+    format::LOG_FORMAT,
+    snapshots::SnapshotStore,
+    types::{Membership, Peer},
+};
+use quorate_store::{
+    log::Owner,
+    state::{
+        StateMachine,
+        snapshot::{
+            Restored, SnapshotHeader,
+            backup::{self, BackupSummary, VerifiedBackup},
+        },
+    },
+};
+use quorate_types::{ClusterId, Error, LogId, Revision};
+use serde::Serialize;
+
+use super::{
+    bootstrap::founding_members,
+    identity::{DataDir, Identity},
+    stores::{Disks, Stores},
+};
+
+/// The minimum gap between the backup's newest revision or log index and the new cluster's first one. It
+/// keeps the old and new numbers from overlapping even if the clock is wrong.
+const JUMP: u64 = 1_000_000_000;
+
+/// The point in a backup's history to restore.
+#[derive(Clone, Copy, Debug)]
+pub enum RestorePoint {
+    Newest,
+    Revision(Revision),
+    /// The newest revision whose recorded time is at or before the given time, in milliseconds since the Unix
+    /// epoch.
+    Time(u64),
+}
+
+/// The initial state of a restored cluster. The field names are part of the CLI output.
+#[derive(Clone, Debug, Serialize)]
+pub struct RestoredCluster {
+    #[serde(flatten)]
+    pub begins_with: BackupSummary,
+    /// The revision of the old cluster whose state was restored.
+    pub restored_revision: Revision,
+    /// The recorded time of that revision, if [`RestorePoint::Time`] selected it.
+    pub restored_time_ms: Option<u64>,
+    /// The number of expired or revoked leases that were granted again because keys at the restored
+    /// revision belong to them.
+    pub leases_granted_again: u64,
+    /// The number of holders and waiters that were taken out of the queues of locks and elections.
+    pub lock_entries_deleted: u64,
+    /// Their keys, with bytes that are not printable ASCII escaped.
+    pub deleted_keys: Vec<String>,
+}
+
+/// Restores the backup at `source` into the empty data directory of `config`. This call blocks.
+///
+/// # Errors
+/// [`Error::Invalid`] if the backup, the configuration or the data directory cannot be used. Nothing
+/// is written unless the whole backup is intact.
+pub fn restore(config: &Config, source: &Location, point: RestorePoint) -> Result<RestoredCluster, Error> {
+    if !config.join.is_empty() {
+        return Err(Error::Invalid(
+            "the configuration has `join`, but a backup founds a new cluster: replace `join` with `id` and \
+             `members`, here and for `quorate serve`. To get this member back into a running cluster, start it \
+             with an empty data directory and no backup"
+                .to_owned(),
+        ));
+    }
+    let config = &super::settings::admit(config.clone())?;
+    if let Some(founder) = config.members.keys().next().filter(|founder| **founder != config.id) {
+        return Err(Error::Invalid(format!(
+            "member {founder} founds the cluster: restore the backup there, and start member {} with an \
+             empty data directory. It will receive the data",
+            config.id
+        )));
+    }
+    let mut file = open(source)?.rewindable().map_err(|error| Error::Invalid(error.to_string()))?;
+    let backup = inspect(&mut file, source)?;
+    file.rewind().map_err(|error| Error::Invalid(error.to_string()))?;
+    let (revision, time) = select(&backup, point)?;
+    let dir = DataDir::open(config, Arc::new(Disks))?;
+    let shown = dir.path().display();
+    dir.undo_restore().map_err(|error| Error::Invalid(format!("cannot empty {shown}: {error}")))?;
+    if dir.stored_identity()?.is_some() {
+        return Err(Error::Invalid(format!(
+            "data directory {shown} is not empty: it belongs to a member. Move it aside, or choose another"
+        )));
+    }
+    let written = write(config, file, revision, &dir).map_err(|why| {
+        let why = dir.explain(why.to_string());
+        Error::Invalid(match dir.abandon_restore() {
+            Ok(()) => format!("cannot restore: {why}"),
+            Err(error) => format!("cannot restore: {why}. Remove the incomplete data in {shown}: {error}"),
+        })
+    })?;
+    let Written { cluster_id, at, restored } = written;
+    let Restored { machine, leases_granted_again, lock_entries_deleted, deleted_keys } = restored;
+    let state = machine.reader();
+    let begins_with = BackupSummary {
+        cluster_id,
+        revision: at.index,
+        compact_revision: at.index,
+        first_time_ms: None,
+        last_time_ms: None,
+        keys: state.view().keys,
+        leases: state.leases(0, usize::MAX).0.len() as u64,
+        bytes: backup.summary.bytes,
+    };
+    Ok(RestoredCluster {
+        begins_with,
+        restored_revision: revision,
+        restored_time_ms: time,
+        leases_granted_again,
+        lock_entries_deleted,
+        deleted_keys: deleted_keys.iter().map(|key| key.escape_ascii().to_string()).collect(),
+    })
+}
+
+/// Verifies a backup and returns a summary of its contents. This call blocks.
+///
+/// # Errors
+/// [`Error::Invalid`] if the backup is damaged or cannot be read.
+pub fn inspect_backup(source: &Location) -> Result<VerifiedBackup, Error> {
+    inspect(&mut open(source)?, source)
+}
+
+fn inspect(file: &mut BackupReader, source: &Location) -> Result<VerifiedBackup, Error> {
+    let content = unpack(file).map_err(|error| Error::Invalid(format!("{source}: {error}")))?;
+    backup::inspect(content).map_err(|error| Error::Invalid(format!("{source}: {error}")))
+}
+
+fn open(source: &Location) -> Result<BackupReader, Error> {
+    BackupReader::open(source).map_err(|error| Error::Invalid(error.to_string()))
+}
+
+/// Returns the revision to restore, and its recorded time if it was selected by time.
+fn select(backup: &VerifiedBackup, point: RestorePoint) -> Result<(Revision, Option<u64>), Error> {
+    let BackupSummary { compact_revision: first, revision: last, .. } = backup.summary;
+    match point {
+        RestorePoint::Newest => Ok((last, None)),
+        RestorePoint::Revision(revision) if (first..=last).contains(&revision) => Ok((revision, None)),
+        RestorePoint::Revision(revision) => Err(Error::Invalid(format!(
+            "revision {revision} cannot be restored: the backup covers revisions {first} to {last}"
+        ))),
+        RestorePoint::Time(unix_ms) => {
+            let found = backup.times.at(unix_ms).map(|found| (found.revision, Some(found.unix_ms)));
+            found.ok_or_else(|| Error::Invalid(no_revision_at(unix_ms, backup.summary.first_time_ms)))
+        }
+    }
+}
+
+fn no_revision_at(unix_ms: u64, first_time_ms: Option<u64>) -> String {
+    let shown = |unix_ms| humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(unix_ms));
+    match first_time_ms {
+        Some(first) => format!(
+            "the state at {} cannot be restored: the backup's recorded times begin at {}",
+            shown(unix_ms),
+            shown(first)
+        ),
+        None => "the backup has no recorded times: select a revision instead".to_owned(),
+    }
+}
+
+/// A data directory that is ready for the first member.
+struct Written {
+    cluster_id: ClusterId,
+    at: LogId,
+    restored: Restored,
+}
+
+/// Writes the state, a snapshot of it, a log that begins after the snapshot, and finally the identity. A
+/// member does not start without an identity, so it cannot use an incomplete directory.
+fn write(
+    config: &Config,
+    file: BackupReader,
+    revision: Revision,
+    dir: &DataDir,
+) -> Result<Written, Box<dyn StdError>> {
+    let nodes: BTreeMap<_, _> = founding_members(config)
+        .into_iter()
+        .map(|(id, peer)| (id, Peer { format: LOG_FORMAT, ..peer }))
+        .collect();
+    let highest_id = nodes.keys().next_back().copied().unwrap_or(0);
+    let members = Membership::new(vec![nodes.keys().copied().collect()], nodes)?;
+    dir.begin_restore()?;
+    let mut source = unpack(file)?;
+    backup::read_head(&mut source)?;
+    let engine = Disks.generations(config, &dir.join("state")).open_current()?;
+    let mut at = LogId::default();
+    let restored = StateMachine::restore(engine, source, revision, |old| {
+        at = first_position(&old);
+        let membership = Some((at, encode_membership(&members, highest_id)));
+        SnapshotHeader { applied: Some(at), membership, revision: at.index, compact_revision: at.index }
+    })?;
+    SnapshotStore::open(dir.join("snapshots"))?.write(&restored.machine.pin(), at)?;
+    let identity = Identity::new(config, random().max(1));
+    let owner = Owner { cluster_id: identity.cluster_id, node_id: identity.node_id };
+    let log = Disks.log(config, &dir.join("log"), owner)?;
+    log.purge(at)?;
+    log.close()?;
+    dir.save_identity(&identity)?;
+    Ok(Written { cluster_id: identity.cluster_id, at, restored })
+}
+
+/// Returns the first log position of a cluster restored from `old`. Its index is also the first revision.
+///
+/// The index is the current Unix time in microseconds. No cluster writes as fast as one entry per
+/// microsecond, so neither the old cluster nor an earlier restore of the same backup can have reached it.
+/// Revisions, fencing tokens and generated lease ids are therefore never reused, and a client that remembers
+/// an old revision gets `Compacted`.
+fn first_position(old: &SnapshotHeader) -> LogId {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |time| time.as_micros() as u64);
+    let newest = old.revision.max(old.applied.map_or(0, |at| at.index));
+    // Every new cluster starts in term 0.
+    LogId { term: 0, index: now.max(newest.saturating_add(JUMP)) }
+}

@@ -1,0 +1,160 @@
+//! Examines this member, and keeps it out of the way while it is sick (`raft/health`).
+//!
+//! A sick member hands over leadership (`give_way`), does not campaign, borrows no read lease, and refuses reads
+//! that would wait for it. It still forwards writes and renewals, which do not need its disk.
+
+mod give_way;
+
+use std::{
+    convert::Infallible,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use quorate_client::env::is_simulated;
+use quorate_raft::health::{Delays, Diagnosis, Sickness, Stopwatch};
+use quorate_telemetry::{info, warn};
+use quorate_types::Error;
+use tokio::{
+    sync::watch,
+    time::{Instant, sleep},
+};
+
+pub use self::give_way::give_way_when_sick;
+use super::{Inner, Node, Origin, call::Call};
+
+/// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used
+/// meanwhile. A leader that is merely busy would be just as busy on another machine.
+const BUSY_FACTOR: u32 = 4;
+
+/// After a slow sync, an idle disk is tested again after this long.
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// `/livez` fails once a part has been stuck for this long.
+const FATAL_AFTER: Duration = Duration::from_secs(20);
+
+/// What the examination needs besides the log.
+pub struct Vitals {
+    /// Times the batches that are applied.
+    applying: Stopwatch,
+    /// Whether the promises from before the restart have expired (hazard H2 in ADR 0002).
+    is_past_vote_guard: AtomicBool,
+    simulated_lateness_us: AtomicU64,
+}
+
+impl Vitals {
+    pub fn new(applying: Stopwatch) -> Vitals {
+        Vitals { applying, is_past_vote_guard: false.into(), simulated_lateness_us: 0.into() }
+    }
+}
+
+impl Node {
+    /// Makes this member's timers seem late. The simulator cannot starve a host of processor time.
+    pub fn simulate_starvation(&self, lateness: Duration) {
+        self.inner.vitals.simulated_lateness_us.store(lateness.as_micros() as u64, Relaxed);
+    }
+
+    /// Subscribes to this member falling sick and recovering.
+    pub fn sickness_changes(&self) -> watch::Receiver<Option<Sickness>> {
+        self.inner.health.changes()
+    }
+
+    /// Awaits a client's long wait, such as one for a lock. Fails once this member is stuck and another one leads.
+    pub async fn unless_stuck<T>(&self, wait: impl Future<Output = Result<T, Error>>) -> Result<T, Error> {
+        self.inner.health.unless_stuck(wait).await.unwrap_or_else(|| Err(self.inner.sick_error()))
+    }
+
+    /// Returns the member's sickness, if it has been stuck for so long that a restart may help.
+    pub fn lasting_hang(&self) -> Option<Sickness> {
+        self.inner.health.sickness().filter(|sickness| sickness.is_stuck && sickness.delay >= FATAL_AFTER)
+    }
+}
+
+/// Measures this member's delays, and publishes whether it is sick.
+pub async fn examine(node: Arc<Inner>) -> Infallible {
+    let (health, interval) = (&node.health, node.health.patience.interval());
+    let mut diagnosis = Diagnosis::new(health.patience);
+    let (mut examined, mut used) = (Instant::now(), processor_time());
+    loop {
+        sleep(interval).await;
+        let (passed, worked) = (examined.elapsed(), processor_time().saturating_sub(used));
+        (examined, used) = (examined + passed, used + worked);
+        let delays = node.delays(passed.saturating_sub(interval + worked * BUSY_FACTOR));
+        let led = if node.leads() { node.voters() } else { Vec::new() };
+        health.hearing.examine(node.config.id, &led, &health.patience);
+        if !led.is_empty() {
+            health.compare(node.config.id, &led);
+        }
+        let sickness = diagnosis.update(delays, health.majority_delay(), passed);
+        // A member that is done with a large command keeps reporting it, for the sake of those that are not.
+        if health.record_own(delays.longest().max(node.vitals.applying.recent_peak()), sickness) {
+            match sickness {
+                Some(why) => warn!(%why, "this member is sick (docs/runbook.md#sick-member)"),
+                None => info!("this member is healthy again"),
+            }
+        }
+        node.update_campaigning();
+        if sickness.is_some_and(|sickness| sickness.is_stuck) && !node.leads() {
+            health.give_up();
+        }
+        node.probe_slow_disk();
+    }
+}
+
+fn processor_time() -> Duration {
+    if is_simulated() { Duration::ZERO } else { quorate_platform::own_cpu_time() }
+}
+
+impl Inner {
+    fn delays(&self, lateness: Duration) -> Delays {
+        let syncs = self.log.syncs();
+        Delays {
+            syncing: syncs.running().unwrap_or_default(),
+            synced: syncs.last().map_or(Duration::ZERO, |last| last.delay),
+            applying: self.vitals.applying.running().unwrap_or_default(),
+            processor: lateness + Duration::from_micros(self.vitals.simulated_lateness_us.load(Relaxed)),
+        }
+    }
+
+    /// Without this, one slow sync would count until the next write, however late that comes.
+    fn probe_slow_disk(&self) {
+        let (syncs, delay_min) = (self.log.syncs(), self.health.patience.delay_min);
+        let is_due =
+            syncs.last().is_some_and(|last| last.delay >= delay_min && last.at.elapsed() >= PROBE_INTERVAL);
+        if is_due && syncs.running().is_none() {
+            self.log.probe();
+        }
+    }
+
+    pub fn end_vote_guard(&self) {
+        self.vitals.is_past_vote_guard.store(true, Relaxed);
+        self.update_campaigning();
+    }
+
+    /// A member that hears of no healthy majority soon stops being sick, so it campaigns if nobody else wins.
+    fn update_campaigning(&self) {
+        self.raft
+            .runtime_config()
+            .elect(self.vitals.is_past_vote_guard.load(Relaxed) && !self.health.is_sick());
+    }
+
+    /// Returns the member's sickness, if its clients are better off elsewhere.
+    pub fn sickness_to_avoid(&self) -> Option<Sickness> {
+        self.health.sickness().filter(|_| !self.leads())
+    }
+
+    /// Refuses a read that would wait for this member's state, unless the caller has no other member to ask.
+    pub fn check_is_fit_to_read(&self, call: &Call) -> Result<(), Error> {
+        match self.sickness_to_avoid() {
+            Some(_) if call.origin != Origin::Program => Err(self.sick_error()),
+            _ => Ok(()),
+        }
+    }
+
+    pub fn sick_error(&self) -> Error {
+        Error::NotReady(self.health.sickness().map_or("it is sick".to_owned(), |why| why.to_string()))
+    }
+}

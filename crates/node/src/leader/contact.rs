@@ -1,0 +1,74 @@
+//! Tracks when this member last heard from its leader or, as the leader, from a quorum.
+
+use std::{
+    sync::atomic::{AtomicU64, Ordering},
+    time::Duration,
+};
+
+use openraft::async_runtime::{Instant as _, WatchReceiver};
+use quorate_client::env::Moment;
+
+use crate::Inner;
+
+/// The time of the last message from a leader.
+pub struct LeaderContact {
+    /// When Raft was started.
+    pub started: Moment,
+    /// Milliseconds from `started` to the last message, plus one. Zero means that none has arrived yet.
+    last: AtomicU64,
+}
+
+impl LeaderContact {
+    pub fn new(started: Moment) -> LeaderContact {
+        LeaderContact { started, last: AtomicU64::new(0) }
+    }
+
+    /// Records that a leader has sent a message.
+    pub fn record(&self, now: Moment) {
+        self.last.store(now.since(self.started).as_millis() as u64 + 1, Ordering::Relaxed);
+    }
+
+    fn last(&self) -> Option<Moment> {
+        let since_start_ms = self.last.load(Ordering::Relaxed).checked_sub(1)?;
+        Some(self.started + Duration::from_millis(since_start_ms))
+    }
+}
+
+impl Inner {
+    /// Whether the log is known to have all entries that this member acknowledged before it
+    /// started.
+    ///
+    /// Each append names the last entry that this member acknowledged (ADR 0013), so accepting an append
+    /// proves that the log is complete. An append does not count if the leader could have sent it before this
+    /// member stopped. A leader needs no such proof, because winning the election shows that it has every
+    /// committed entry.
+    pub fn has_complete_log(&self) -> bool {
+        let since_start = self.contact.last().map(|at| at.since(self.contact.started));
+        since_start.is_some_and(|time| time >= self.config.election_timeout_max) || self.leads()
+    }
+
+    /// Time since this member heard from its leader. On the leader, this is the time since a quorum
+    /// acknowledged a message.
+    pub fn leader_contact_age(&self) -> Option<Duration> {
+        if self.leads() {
+            return self.quorum_contact_age();
+        }
+        self.contact.last().map(|at| self.env.now().since(at))
+    }
+
+    /// Time since a quorum acknowledged a message from this leader. Zero if it is the only voter, because
+    /// openraft records only acknowledgements from other members.
+    pub fn quorum_contact_age(&self) -> Option<Duration> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        match metrics.membership_config.membership().voter_ids().count() {
+            1 => Some(Duration::ZERO),
+            _ => metrics.last_quorum_acked.map(|at| at.elapsed()),
+        }
+    }
+
+    /// Whether this member is the leader, but no quorum has answered for longer than `duration`.
+    pub fn is_cut_off_for(&self, duration: Duration) -> bool {
+        self.leads() && self.quorum_contact_age().is_some_and(|age| age > duration)
+    }
+}

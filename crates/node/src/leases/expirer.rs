@@ -1,0 +1,208 @@
+//! Expires client leases whose TTL has elapsed, and records how far the others have run out. Only the leader
+//! does this.
+//!
+//! Both kinds of proposal carry the leader's term and are never forwarded. The state machine ignores them if
+//! another leader was elected in the meantime, because that leader may have renewed the leases.
+
+use std::{convert::Infallible, sync::Arc, time::Duration};
+
+use quorate_client::env::{Moment, blocking};
+use quorate_raft::{format::CLAIMS_FORMAT, space::Purpose};
+use quorate_store::state::{Applied, Expire, ExpiredLease, LeaseProgress, Operation};
+use quorate_telemetry::{debug, info};
+use quorate_types::{Error, mutant::Mutant};
+use tokio::time::{Instant, sleep};
+
+use crate::{Inner, write::Attempt};
+
+/// How often to check for expired leases and for a leader change.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The delay between proposals while many leases are due. It lets other writes through.
+const PROPOSAL_DELAY: Duration = Duration::from_millis(5);
+
+/// Maximum number of leases per expiry proposal. A larger log entry would delay the writes after it.
+const LEASES_MAX: usize = 64;
+
+/// Maximum total number of keys attached to the leases in one proposal. A lease that exceeds this limit on
+/// its own is proposed alone. If it has too many keys to delete in one log entry, it remains due until its
+/// last keys are deleted.
+const KEYS_MAX: usize = 128;
+
+/// The timeout for committing a proposal, and for applying the log after an election.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Tracks lease deadlines and expires overdue leases while this member is the leader. Runs until
+/// the member stops.
+pub async fn run(node: Arc<Inner>) -> Infallible {
+    let mut changes = node.leadership_changes();
+    loop {
+        if let Some(term) = node.leading_term()
+            && node.start_deadlines(term).await
+        {
+            // An expiry waits until it is applied, which must not hold up the renewals of idle leases.
+            tokio::join!(biased; node.record_progress(term), node.expire_due(term));
+            let table = node.deadlines.stop();
+            drop(blocking(move || drop(table)));
+            continue;
+        }
+        changes.next(Instant::now() + POLL_INTERVAL).await;
+    }
+}
+
+/// Keeps the clock of leases running, except while this member leads and cannot renew them.
+pub async fn count_time(node: Arc<Inner>) -> Infallible {
+    loop {
+        let unserved_for = node.unserved_for().filter(|_| !Mutant::OutageCounted.is_on());
+        node.deadlines.clock.tick(node.env.now(), unserved_for);
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+impl Inner {
+    pub(crate) fn leading_term(&self) -> Option<u64> {
+        self.leads().then(|| self.term())
+    }
+
+    /// The reading of the clock on which leases run out.
+    pub(super) fn lease_now(&self) -> Moment {
+        self.deadlines.clock.read(self.env.now())
+    }
+
+    /// If this member leads but refuses renewals, returns how long it may have failed to notice.
+    fn unserved_for(&self) -> Option<Duration> {
+        let (term, silence_max) = (self.leading_term()?, self.config.election_timeout_max * 2);
+        match self.deadlines.term() == Some(term) {
+            true => self.is_cut_off_for(silence_max).then_some(silence_max),
+            false => Some(Duration::ZERO),
+        }
+    }
+
+    /// Starts tracking deadlines once this member has applied everything that was committed before its term.
+    /// All renewals by earlier leaders precede this moment. Returns whether it has started.
+    async fn start_deadlines(&self, term: u64) -> bool {
+        let Ok(confirmed) = self.confirm_by_quorum().await else { return false };
+        let call = self.begin_internal(TIMEOUT);
+        if self.applied.wait_for(confirmed.index, &call).await.is_err() || confirmed.term != term {
+            return false;
+        }
+        let (deadlines, state, now) = (self.deadlines.clone(), self.state.clone(), self.lease_now());
+        let starting = blocking(move || deadlines.start(term, now, || state.lease_times()));
+        let has_started = starting.await.is_ok();
+        info!(term, "tracking lease deadlines");
+        has_started
+    }
+
+    /// Records the progress of leases in the log, for as long as this member is the leader in `term`.
+    async fn record_progress(&self, term: u64) {
+        let mut changes = self.leadership_changes();
+        while self.leading_term() == Some(term) {
+            if let Some(progress) = self.take_progress() {
+                self.commit_progress(&progress).await;
+                sleep(PROPOSAL_DELAY).await;
+                continue;
+            }
+            tokio::select! {
+                biased;
+                () = self.deadlines.resumption_requested() => {}
+                () = changes.next(Instant::now() + POLL_INTERVAL) => {}
+            }
+        }
+    }
+
+    fn take_progress(&self) -> Option<LeaseProgress> {
+        if self.members.log_format() < CLAIMS_FORMAT || Mutant::LeaseRestartsWithLeader.is_on() {
+            return None;
+        }
+        // A mark makes the next renewal need a log entry. That entry is never refused, so marks stop early.
+        let has_space = self.space.check(Purpose::Keep).is_ok()
+            && self.followers.check(Purpose::Keep, || self.voters()).is_ok();
+        let may_mark = has_space || Mutant::RenewalNeedsSpace.is_on();
+        // Read the index first: the deadlines then include every lease that was granted up to it.
+        let applied_index = self.applied.progress.borrow().applied?.index;
+        Some(LeaseProgress { applied_index, ..self.deadlines.take_progress(self.lease_now(), may_mark)? })
+    }
+
+    /// Proposes the progress until it is committed or this member is no longer the leader in its term. No other
+    /// progress is proposed in the meantime, so a lease is never resumed before it is marked as idle.
+    async fn commit_progress(&self, progress: &LeaseProgress) {
+        while self.leading_term() == Some(progress.term) {
+            let call = self.begin_internal(TIMEOUT);
+            let command = call.command(Operation::LeaseProgress(progress.clone()));
+            match self.while_leading(self.commit_internal(command, &call)).await {
+                Ok(term) if term == progress.term => return self.deadlines.resume(&progress.resumed),
+                Ok(_) => {}
+                Err(attempt) => debug!(error = %Error::from(attempt), "cannot record the progress of leases"),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Expires the leases that are due, for as long as this member is the leader in `term`.
+    async fn expire_due(&self, term: u64) {
+        let mut changes = self.leadership_changes();
+        while self.leading_term() == Some(term) {
+            let expired = self.take_expired();
+            if expired.is_empty() {
+                changes.next(Instant::now() + POLL_INTERVAL).await;
+            } else {
+                self.expire_leases(expired, term).await;
+                sleep(PROPOSAL_DELAY).await;
+            }
+        }
+    }
+
+    fn take_expired(&self) -> Vec<ExpiredLease> {
+        let (mut leases, mut keys) = (0, 0);
+        self.deadlines.take_expired(self.lease_now(), |lease| {
+            keys += self.state.lease_key_count(lease);
+            leases += 1;
+            leases == 1 || (leases <= LEASES_MAX && keys <= KEYS_MAX)
+        })
+    }
+
+    /// Proposes the expiry of `leases`, retrying until it commits or this member is no longer the
+    /// leader in `term`.
+    ///
+    /// A proposal with an unknown outcome may still be committed at any time. Until the outcome is
+    /// known, the leases cannot be renewed and the proposal is retried.
+    async fn expire_leases(&self, leases: Vec<ExpiredLease>, term: u64) {
+        while self.leading_term() == Some(term) {
+            match self.propose_expiry(leases.clone(), term).await {
+                Ok(applied) => return debug!(outcome = ?applied.outcome, term, "leases expired"),
+                Err(Attempt::NotAppended(error)) => {
+                    debug!(%error, term, "cannot propose lease expiry");
+                    self.deadlines.put_back(&leases);
+                    return sleep(POLL_INTERVAL).await;
+                }
+                Err(Attempt::Final(_)) if Mutant::ExpiryOutcomeIgnored.is_on() => {
+                    return self.deadlines.put_back(&leases);
+                }
+                Err(Attempt::Final(error)) => debug!(%error, term, "the outcome of lease expiry is unknown"),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    /// Proposes the expiry of `leases` once.
+    async fn propose_expiry(&self, leases: Vec<ExpiredLease>, term: u64) -> Result<Applied, Attempt> {
+        let expire = Operation::Expire(Expire { leases, term });
+        let call = self.begin_internal(TIMEOUT);
+        if Mutant::ExpiredByOldLeader.is_on() {
+            return self.propose(call.command(expire), &call).await.map_err(Attempt::Final);
+        }
+        self.while_leading(self.propose_internal(call.command(expire), &call)).await
+    }
+
+    /// Awaits a proposal. Returns early, with an unknown outcome, if another member becomes the leader.
+    async fn while_leading<T>(
+        &self,
+        proposing: impl Future<Output = Result<T, Attempt>>,
+    ) -> Result<T, Attempt> {
+        tokio::select! {
+            biased;
+            done = proposing => done,
+            () = self.not_led_by(self.config.id) => Err(Attempt::Final(Error::NoLeader)),
+        }
+    }
+}

@@ -1,0 +1,366 @@
+//! One member of a cluster: it turns requests into log entries and proven reads.
+//!
+//! A [`Node`] connects Raft (`quorate-raft`), the data (`quorate-store`) and the watches (`quorate-watch`). It knows
+//! nothing of the clients' protocols. `quorate-api` and an embedding application call the same methods, so both get
+//! the same guarantees.
+//!
+//! # Writes
+//!
+//! A write is validated, and then takes a *permit*. Permits bound the work in flight, so that an overloaded member
+//! refuses a request at once instead of letting all requests time out. The leader *proposes* the write as a log entry,
+//! and a follower forwards it to the leader. The response is the result of applying that entry.
+//!
+//! A write can fail in two ways, and this crate never confuses them. If the write certainly did not reach a log, it is
+//! safe to send again. Otherwise its outcome is *unknown*, because a later leader may still commit it.
+//!
+//! # Reads
+//!
+//! Every member reads from its own state, which may be behind. The *consistency level* says what the member must
+//! prove first. For a linearizable read, the member obtains a *read index*: the commit position of a leader that a
+//! quorum has confirmed since the read began. Once the member has applied that position, its state includes every
+//! write that was acknowledged before the read. Other levels rely on a read lease, or accept a bounded age. The
+//! response carries the proof as its *evidence*. A member that has no proof returns an error.
+//!
+//! # Time
+//!
+//! The state has no clock, because all members must reach the same result. So the leader alone tracks the deadlines
+//! of client *leases*, and proposes an entry when one expires. A lock is a key with a lease, which is how a dead
+//! holder loses it.
+//!
+//! # Starting and stopping
+//!
+//! Raft is safe only if a voter remembers its votes and its log. Before Raft starts, the member therefore checks that
+//! its data directory is its own, and that nothing acknowledged is missing. A damaged state is rebuilt from the
+//! snapshot and the log, but a member with a damaged log refuses to run.
+//!
+//! Background tasks are supervised. If one ends unexpectedly, or the disk fails, the member stops serving and the
+//! others continue without it.
+//!
+//! # Where to look
+//!
+//! | to follow | start at |
+//! |---|---|
+//! | a read | `kv`, then `read` (how each consistency level is proved) |
+//! | a write | `write` (validation, admission, and the proposal, here or at the leader) |
+//! | a transaction that only reads, or a write with a large answer | `txn` |
+//! | startup | `start`, then `data_dir` (a new cluster, a new member, a restart, a wiped disk, a restore) |
+//! | who leads, and a leadership transfer | `leader` |
+//! | membership changes | `members` |
+//! | client leases, and their expiry | `leases` |
+//! | a client that waits for a lock | `lock_calls` |
+//! | users, permissions and tokens | `auth` |
+//! | logins and passwords | `login` |
+//! | backups, and their schedule | `backup` |
+//! | compaction, snapshots and disk space | `maintenance` |
+//! | what the metrics report | `status` and `measures` |
+//! | shutdown | `shutdown` |
+#![warn(clippy::print_stdout, clippy::print_stderr)]
+#![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
+
+mod admission;
+mod applied;
+mod auth;
+mod backup;
+mod call;
+mod data_dir;
+mod etcd;
+mod health;
+mod kv;
+mod leader;
+mod leases;
+mod lifecycle;
+mod lock_calls;
+pub mod login;
+mod maintenance;
+mod measures;
+mod members;
+mod peers;
+mod read;
+mod shutdown;
+mod start;
+mod status;
+mod txn;
+mod watches;
+mod write;
+
+use std::{
+    future::Future,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use quorate_audit::{AuditLog, AuditedCall};
+use quorate_client::{
+    api::{Api, KvApi, LeaseApi},
+    env::Env,
+};
+use quorate_config::Config;
+use quorate_raft::{
+    log_store::LogStore,
+    members::Members,
+    peer_clients::PeerClients,
+    read_lease::ReadLeases,
+    snapshots::SnapshotStore,
+    space::{DiskSpace, FollowerSpace},
+    state_machine::Applier,
+    types::Raft,
+};
+use quorate_store::state::{Caller, ReadError, StateReader, View};
+use quorate_telemetry::{error, measures::Measures, stages::Stages, trace::Tracer};
+use quorate_transport::{Acceptor, Connections};
+use quorate_types::{
+    CallOptions, ClusterId, Error, Grant, Header, Limits, NodeId, Txn, TxnResult, WriteAnswer,
+};
+use quorate_watch::Hub;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub use self::admission::{Load, Origin, QueueLoad};
+pub use self::auth::root_reset::reset_root_password;
+pub use self::auth::{Expiry, TokenInUse};
+pub use self::backup::ScheduledBackups;
+pub use self::data_dir::disaster_recovery::Survivor;
+pub use self::data_dir::identity::IDENTITY;
+pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
+pub use self::data_dir::settings::admit;
+pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
+pub use self::leases::Renewal;
+pub use self::read::pairs::{Fetched, PairReader};
+pub use self::status::{StateHash, Status};
+pub use self::txn::{only_delete, only_put, only_range};
+pub use self::watches::{RevisionLimit, WatchOutputs};
+use self::{
+    admission::Admission,
+    applied::ApplyProgress,
+    backup::Backups,
+    call::Call,
+    data_dir::{bootstrap::Bootstrap, identity::DataDir},
+    leader::contact::LeaderContact,
+    leases::deadlines::Deadlines,
+    lifecycle::Lifecycle,
+    lock_calls::LockCalls,
+    login::Logins,
+    read::index::ReadIndex,
+};
+pub use quorate_raft::format::LOG_FORMAT;
+pub use quorate_raft::health::{Sickness, SicknessCause};
+
+/// A handle to a member, with the identity of the caller whose requests it carries. Cheap to clone. Applications
+/// use `quorate::Node`, which wraps it and documents the public methods.
+#[derive(Clone)]
+pub struct Node {
+    inner: Arc<Inner>,
+    /// The sender of the requests that are made through this handle.
+    origin: Origin,
+    caller: Caller,
+    /// The client's call, if the member has an audit log.
+    audited: Option<Arc<AuditedCall>>,
+}
+
+/// The components of a member. The methods that use a component are in that component's file.
+struct Inner {
+    config: Config,
+    env: Env,
+    cluster_id: ClusterId,
+    dir: Arc<DataDir>,
+    bootstrap: Arc<Bootstrap>,
+    raft: Raft<Applier>,
+    log: LogStore,
+    snapshots: Arc<SnapshotStore>,
+    peer_clients: Arc<PeerClients>,
+    /// Accepts the TLS connections of peers, if they use TLS.
+    peer_tls: Option<Arc<Acceptor>>,
+    peer_connections: Arc<Connections>,
+    members: Arc<Members>,
+    state: StateReader,
+    applied: ApplyProgress,
+    read_index: ReadIndex,
+    read_leases: Arc<ReadLeases>,
+    admission: Admission,
+    logins: Logins,
+    audit_log: Option<Arc<AuditLog>>,
+    /// Client lease deadlines, tracked while this member is the leader.
+    deadlines: Arc<Deadlines>,
+    lock_calls: LockCalls,
+    watches: Hub,
+    backups: Backups,
+    /// This member's free disk space.
+    space: Arc<DiskSpace>,
+    /// The followers' free disk space, tracked while this member is the leader.
+    followers: Arc<FollowerSpace>,
+    defragmenter: maintenance::disk::reclaim::Defragmenter,
+    health: Arc<quorate_raft::health::Health>,
+    vitals: health::Vitals,
+    lifecycle: Lifecycle,
+    contact: LeaderContact,
+    stages: Arc<Stages>,
+    measures: Measures,
+    tracer: Tracer,
+}
+
+/// A handle that does not keep a stopped member's files open.
+#[derive(Clone, Debug)]
+pub struct WeakNode(Weak<Inner>);
+
+impl WeakNode {
+    /// Returns the member, unless it has been shut down.
+    pub fn running(&self) -> Option<Node> {
+        let node = Node::trusted(self.0.upgrade()?);
+        (!node.stopping().is_cancelled()).then_some(node)
+    }
+}
+
+impl Node {
+    /// Returns a handle for the embedding program or the member itself.
+    fn trusted(inner: Arc<Inner>) -> Node {
+        Node { inner, origin: Origin::Program, caller: Caller::Trusted, audited: None }
+    }
+
+    pub fn downgrade(&self) -> WeakNode {
+        WeakNode(Arc::downgrade(&self.inner))
+    }
+
+    /// Returns a token that is cancelled once a shutdown has drained the requests.
+    pub fn stopping(&self) -> CancellationToken {
+        self.inner.lifecycle.stopping()
+    }
+
+    /// Returns a handle for the requests of one client, which get its permissions and its fair share.
+    pub fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
+        Node { inner: self.inner.clone(), origin, caller, audited: None }
+    }
+
+    /// Makes the audit log attribute this handle's requests to a client's call.
+    pub fn audited_as(mut self, call: Option<&Arc<AuditedCall>>) -> Node {
+        self.audited = call.cloned();
+        self
+    }
+
+    pub fn audit_log(&self) -> Option<&Arc<AuditLog>> {
+        self.inner.audit_log.as_ref()
+    }
+
+    fn begin(&self, options: CallOptions) -> Call {
+        Call { caller: self.caller.clone(), ..self.inner.begin(options, self.origin) }
+    }
+
+    /// This member's id.
+    pub fn id(&self) -> NodeId {
+        self.inner.config.id
+    }
+
+    /// The limits on requests.
+    pub fn limits(&self) -> &Limits {
+        &self.inner.config.limits
+    }
+
+    /// The configuration that this member was started with.
+    pub fn config(&self) -> &Config {
+        &self.inner.config
+    }
+
+    /// Returns a response header with this member's current term, revision and applied index.
+    pub fn header(&self, request_id: &str) -> Header {
+        self.inner.header(request_id.to_owned(), &self.inner.state.view())
+    }
+
+    /// Subscribes to this member's readiness.
+    pub fn readiness(&self) -> watch::Receiver<bool> {
+        self.inner.lifecycle.readiness()
+    }
+
+    /// Whether this member was removed from its cluster.
+    pub fn is_removed(&self) -> bool {
+        self.inner.bootstrap.identity().is_some_and(|own| own.removed)
+    }
+
+    /// Resolves with the reason if this member fails.
+    pub fn failed(&self) -> impl Future<Output = String> + Send + 'static {
+        let (dir, failure) = (self.inner.dir.clone(), self.inner.lifecycle.failure());
+        async move { dir.explain(failure.await) }
+    }
+}
+
+// The request methods: `get`, `put`, `txn`, `lock`, `watch` and the others.
+quorate_client::request_methods!(Node);
+
+impl Api for Node {
+    fn env(&self) -> &Env {
+        &self.inner.env
+    }
+
+    fn lock_permits_max(&self) -> u32 {
+        self.inner.config.limits.lock_permits_max
+    }
+
+    fn fails_over(&self) -> bool {
+        false
+    }
+
+    fn effective_timeout(&self, timeout: Option<Duration>) -> Duration {
+        timeout.unwrap_or(self.inner.config.default_timeout).min(self.inner.config.timeout_max)
+    }
+
+    fn confirm_ready(&self) -> bool {
+        self.inner.lifecycle.is_ready()
+    }
+
+    async fn leased_txn(&self, grant: Grant, txn: Txn) -> Result<WriteAnswer<TxnResult>, Error> {
+        let (grant, txn) =
+            (self.grant(grant, CallOptions::default()), self.txn_with(txn, CallOptions::default()));
+        if self.inner.leads() {
+            return tokio::join!(biased; grant, txn).1;
+        }
+        // Two writes that are forwarded at once can reach the leader in either order.
+        grant.await?;
+        txn.await
+    }
+}
+
+impl Inner {
+    fn begin(&self, options: CallOptions, origin: Origin) -> Call {
+        Call::begin(options, origin, &self.config, &self.env)
+    }
+
+    /// Begins an internal call.
+    fn begin_internal(&self, timeout: Duration) -> Call {
+        self.begin(CallOptions { timeout: Some(timeout), ..CallOptions::default() }, Origin::Program)
+    }
+
+    fn header(&self, request_id: String, view: &View) -> Header {
+        Header {
+            cluster_id: self.cluster_id,
+            member_id: self.config.id,
+            term: self.term(),
+            revision: view.revision,
+            applied_index: view.applied.map_or(0, |at| at.index),
+            request_id,
+        }
+    }
+
+    /// Converts a read error. If the state is damaged, the member fails.
+    fn unreadable(&self, error: ReadError) -> Error {
+        if let ReadError::Broken(corruption) = &error {
+            self.lifecycle.fail(&corruption.to_string());
+        }
+        error.into()
+    }
+
+    /// Permanently stops serving after a failure, and shuts down Raft on this member, so that the other
+    /// members elect a new leader if necessary.
+    fn stop_serving(&self, reason: &str) {
+        self.watches.close(Error::Stopped(reason.to_owned()));
+        self.admission.close();
+        let raft = self.raft.clone();
+        // This runs in its own task, because the caller may be a task that Raft waits for.
+        self.lifecycle.spawn_last("raft shutdown", async move {
+            if let Err(error) = raft.shutdown().await {
+                error!(%error, "raft did not shut down cleanly");
+            }
+            None
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests;

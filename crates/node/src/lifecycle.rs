@@ -1,0 +1,200 @@
+//! The lifecycle of a member: whether it is ready, has failed or is stopping, and its background
+//! tasks.
+//!
+//! A background task never exits unnoticed. If one panics, or exits while the member still needs it,
+//! the member fails with the task's name and the reason.
+
+use std::{
+    fmt::Display,
+    future::{Future, pending},
+    panic::AssertUnwindSafe,
+    sync::{Arc, OnceLock},
+};
+
+use futures::{FutureExt, future::BoxFuture};
+use quorate_telemetry::error;
+use quorate_types::error::panic_text;
+use tokio::sync::watch;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+
+/// A member's lifecycle state, tracked from the moment its peer listener starts. All clones share it.
+#[derive(Clone, Default)]
+pub struct Lifecycle {
+    ready: watch::Sender<bool>,
+    failed: watch::Sender<Option<String>>,
+    on_failure: Arc<OnceLock<OnFailure>>,
+    stop: CancellationToken,
+    tasks: TaskTracker,
+}
+
+type OnFailure = Box<dyn Fn(&str) + Send + Sync>;
+
+impl Lifecycle {
+    /// Whether a quorum has confirmed this member's position, and it has neither failed nor begun
+    /// to stop.
+    pub fn is_ready(&self) -> bool {
+        *self.ready.borrow()
+    }
+
+    /// Declares the member ready, unless it has failed.
+    pub fn set_ready(&self) {
+        self.ready.send_modify(|ready| *ready = self.failed.borrow().is_none());
+    }
+
+    pub fn set_unready(&self) {
+        self.ready.send_replace(false);
+    }
+
+    pub fn readiness(&self) -> watch::Receiver<bool> {
+        self.ready.subscribe()
+    }
+
+    /// Sets a callback for the first failure. It runs before [`Lifecycle::failure`] resolves.
+    pub fn on_failure(&self, react: impl Fn(&str) + Send + Sync + 'static) {
+        let react = self.on_failure.get_or_init(|| Box::new(react));
+        if let Some(reason) = self.failed.borrow().as_deref() {
+            react(reason);
+        }
+    }
+
+    /// Records the first failure. Later failures and failures during shutdown are ignored.
+    pub fn fail(&self, reason: &str) {
+        if self.stop.is_cancelled() {
+            return;
+        }
+        let is_first = self.failed.send_if_modified(|failed| {
+            if failed.is_some() {
+                return false;
+            }
+            if let Some(react) = self.on_failure.get() {
+                react(reason);
+            }
+            *failed = Some(reason.to_owned());
+            true
+        });
+        self.set_unready();
+        if is_first {
+            error!(reason, "member has failed");
+        }
+    }
+
+    /// Resolves with the reason when the member fails.
+    pub fn failure(&self) -> impl Future<Output = String> + Send + 'static {
+        let mut failed = self.failed.subscribe();
+        async move {
+            let reason = failed.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone());
+            let Some(reason) = reason else { return pending().await };
+            reason
+        }
+    }
+
+    /// Runs a task until the member stops. If the task exits earlier, the member fails, and the task's
+    /// output is the reason.
+    pub fn spawn(&self, name: &'static str, task: impl Future<Output: Display> + Send + 'static) {
+        self.spawn_until_stop(name, task.map(|reason| Some(reason.to_string())).boxed());
+    }
+
+    /// Runs a task that may finish before the member stops.
+    pub fn spawn_finite(&self, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+        self.spawn_until_stop(name, task.map(|()| None).boxed());
+    }
+
+    /// Takes a boxed task, so that tokio's machinery is compiled once for all of them.
+    fn spawn_until_stop(&self, name: &'static str, task: BoxFuture<'static, Option<String>>) {
+        let stop = self.stop.clone();
+        self.spawn_last(name, async move {
+            tokio::select! {
+                biased;
+                () = stop.cancelled() => None,
+                reason = task => reason,
+            }
+        });
+    }
+
+    /// Runs a task that [`Lifecycle::stop`] does not cancel. If it returns a reason while the member
+    /// is running, the member fails.
+    pub fn spawn_last(
+        &self,
+        name: &'static str,
+        task: impl Future<Output = Option<String>> + Send + 'static,
+    ) {
+        let lifecycle = self.clone();
+        self.tasks.spawn(async move {
+            let ended = AssertUnwindSafe(task).catch_unwind().await;
+            let reason = ended.unwrap_or_else(|panic| Some(format!("panicked: {}", panic_text(&*panic))));
+            if let Some(reason) = reason {
+                lifecycle.fail(&format!("background task {name}: {reason}"));
+            }
+        });
+    }
+
+    /// Returns a token that is cancelled when the member stops.
+    pub fn stopping(&self) -> CancellationToken {
+        self.stop.clone()
+    }
+
+    /// Cancels the background tasks and the peer listener.
+    pub fn stop(&self) {
+        self.stop.cancel();
+        self.tasks.close();
+    }
+
+    /// Waits for all tasks to exit after [`Lifecycle::stop`].
+    pub async fn stopped(&self) {
+        self.tasks.wait().await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_task_that_panics_or_exits_fails_the_member() {
+        let panicking = Lifecycle::default();
+        panicking.set_ready();
+        panicking.spawn_finite("leases", async { panic!("no {}", "stderr") });
+        assert_eq!(panicking.failure().await, "background task leases: panicked: no stderr");
+        panicking.set_ready();
+        assert!(!panicking.is_ready(), "a failure is final");
+
+        let ending = Lifecycle::default();
+        ending.spawn("flushes", async { "disk full" });
+        assert_eq!(ending.failure().await, "background task flushes: disk full");
+    }
+
+    #[tokio::test]
+    async fn a_task_that_is_done_or_stopped_does_not_fail_the_member() {
+        let lifecycle = Lifecycle::default();
+        lifecycle.spawn_finite("done", async {});
+        lifecycle.spawn("endless", pending::<String>());
+        let stop = lifecycle.stopping();
+        lifecycle.spawn_last("last", async move {
+            stop.cancelled().await;
+            Some("the end".to_owned())
+        });
+        tokio::task::yield_now().await;
+        lifecycle.stop();
+        lifecycle.stopped().await;
+        assert_eq!(lifecycle.failure().now_or_never(), None);
+    }
+
+    #[test]
+    fn a_failure_is_handled_once_even_if_it_precedes_the_handler() {
+        let handled = Arc::new(AtomicUsize::new(0));
+        for comes_first in [false, true] {
+            let (lifecycle, count) = (Lifecycle::default(), handled.clone());
+            if comes_first {
+                lifecycle.fail("early");
+            }
+            lifecycle.on_failure(move |_| {
+                count.fetch_add(1, Ordering::Relaxed);
+            });
+            lifecycle.fail("late");
+            lifecycle.fail("later");
+        }
+        assert_eq!(handled.load(Ordering::Relaxed), 2);
+    }
+}

@@ -1,0 +1,221 @@
+//! The calls in which this member waits for a lock on behalf of a client.
+//!
+//! Each call claims its entry in the replicated state ([`quorate_store::state::Claim`]), and a failed call's
+//! claim is withdrawn. That does not depend on the call, or on this process:
+//!
+//! | the claim of | is withdrawn by |
+//! |---|---|
+//! | a call that has failed | its member, at once, and again until that succeeds |
+//! | a call that is waiting when its member shuts down | its member, before it stops |
+//! | a waiting call that its member does not know, for example after a restart | its member |
+//! | a waiting call whose member is silent | the leader |
+
+use std::{collections::BTreeSet, convert::Infallible, mem, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use futures::future::{BoxFuture, join_all};
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use quorate_client::recipes::lock::EntryClaim;
+use quorate_raft::format::CLAIMS_FORMAT;
+use quorate_store::state::{Claim, Claimant, LockCall, Operation, Outcome};
+use quorate_telemetry::debug;
+use quorate_types::{CallOptions, Error, NodeId, Txn, TxnResult, WriteAnswer};
+use tokio::{
+    sync::Notify,
+    time::{Instant, sleep, timeout, timeout_at},
+};
+
+use super::{Inner, Node, members::has_answered, write::result_of};
+
+/// How often to look for claims that no call needs, and to repeat a failed withdrawal.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// After this many election timeouts without an answer, the leader gives up a member's waiting calls.
+const SILENT_TIMEOUTS: u32 = 8;
+
+/// The maximum number of failed calls to remember while they cannot be withdrawn. Further ones are found in the
+/// state instead, unless they failed just as they were granted.
+const FAILED_MAX: usize = 10_000;
+
+/// The maximum number of calls that one log entry withdraws.
+const WITHDRAWALS_MAX: usize = 64;
+
+/// The timeout for committing a withdrawal.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a shutdown waits for its withdrawals.
+const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
+
+#[derive(Default)]
+pub struct LockCalls {
+    /// The numbers of the calls that are running.
+    running: Mutex<BTreeSet<u64>>,
+    failed: Mutex<Vec<LockCall>>,
+    has_failed: Notify,
+}
+
+impl LockCalls {
+    fn add_failed(&self, calls: &[LockCall]) {
+        let mut failed = self.failed.lock();
+        let room = FAILED_MAX - failed.len();
+        failed.extend(calls.iter().take(room).cloned());
+    }
+}
+
+/// A running call. Dropping it withdraws its claim in the background.
+struct RunningCall {
+    node: Node,
+    call: LockCall,
+    /// Whether the state may hold a claim that must be withdrawn if the call ends now.
+    has_claim: bool,
+}
+
+impl Node {
+    /// Begins a call that relies on the queue entry `key`. Returns `None` while the cluster's log format has no
+    /// claims.
+    pub fn claim_entry(&self, key: Bytes) -> Option<Box<dyn EntryClaim>> {
+        if self.inner.members.log_format() < CLAIMS_FORMAT {
+            return None;
+        }
+        let claimant = Claimant { member: self.id(), number: self.inner.env.random(), is_granted: false };
+        self.inner.lock_calls.running.lock().insert(claimant.number);
+        Some(Box::new(RunningCall { node: self.clone(), call: LockCall { key, claimant }, has_claim: false }))
+    }
+}
+
+impl RunningCall {
+    async fn claim(
+        &mut self,
+        is_granted: bool,
+        txn: Txn,
+        options: CallOptions,
+    ) -> Result<WriteAnswer<TxnResult>, Error> {
+        let answer = self.write(is_granted, txn, options).await?;
+        // A stored response belongs to an earlier call, and has not claimed the entry for this one.
+        if answer.write.deduplicated {
+            self.write(false, Txn::default(), CallOptions::default()).await?;
+        }
+        Ok(answer)
+    }
+
+    async fn write(
+        &mut self,
+        is_granted: bool,
+        txn: Txn,
+        options: CallOptions,
+    ) -> Result<WriteAnswer<TxnResult>, Error> {
+        let had_claim = mem::replace(&mut self.has_claim, true);
+        self.call.claimant.is_granted |= is_granted;
+        let call =
+            LockCall { key: self.call.key.clone(), claimant: Claimant { is_granted, ..self.call.claimant } };
+        let claim = Operation::Claim(Box::new(Claim { call, txn }));
+        let answer = self.node.write(claim, options, result_of!(Txn)).await;
+        self.has_claim = had_claim || answer.as_ref().err().is_none_or(Error::maybe_committed);
+        answer
+    }
+}
+
+impl EntryClaim for RunningCall {
+    fn enter(
+        &mut self,
+        txn: Txn,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
+        Box::pin(self.claim(false, txn, options))
+    }
+
+    fn confirm(
+        &mut self,
+        txn: Txn,
+        options: CallOptions,
+    ) -> BoxFuture<'_, Result<WriteAnswer<TxnResult>, Error>> {
+        Box::pin(self.claim(true, txn, options))
+    }
+
+    fn keep(mut self: Box<Self>) {
+        self.has_claim = false;
+    }
+
+    fn withdraw(mut self: Box<Self>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.has_claim = self.node.inner.withdraw(vec![self.call.clone()]).await.is_err();
+        })
+    }
+}
+
+impl Drop for RunningCall {
+    fn drop(&mut self) {
+        let calls = &self.node.inner.lock_calls;
+        calls.running.lock().remove(&self.call.claimant.number);
+        if self.has_claim {
+            calls.add_failed(std::slice::from_ref(&self.call));
+            calls.has_failed.notify_one();
+        }
+    }
+}
+
+/// Withdraws the claims that no call needs. Runs until the member stops.
+pub async fn withdraw_unneeded(node: Arc<Inner>) -> Infallible {
+    let (mut led_term, mut led_since, mut searched) = (None, Instant::now(), Instant::now());
+    loop {
+        let _ = timeout(POLL_INTERVAL, node.lock_calls.has_failed.notified()).await;
+        let term = node.leading_term();
+        if term != led_term {
+            (led_term, led_since) = (term, Instant::now());
+        }
+        let mut failed = mem::take(&mut *node.lock_calls.failed.lock());
+        // Searching the state takes longer, so a stream of failed calls does not trigger it each time.
+        if searched.elapsed() >= POLL_INTERVAL {
+            searched = Instant::now();
+            failed.extend(node.orphaned_calls(term.map(|_| led_since.elapsed())));
+        }
+        for (index, calls) in failed.chunks(WITHDRAWALS_MAX).enumerate() {
+            if let Err(error) = node.withdraw(calls.to_vec()).await {
+                debug!(%error, "cannot take failed calls out of the queues of their locks");
+                // The waiting calls are found again in the state.
+                let rest = failed.split_off(index * WITHDRAWALS_MAX);
+                let granted: Vec<_> = rest.into_iter().filter(|call| call.claimant.is_granted).collect();
+                node.lock_calls.add_failed(&granted);
+                sleep(POLL_INTERVAL).await;
+                break;
+            }
+        }
+    }
+}
+
+impl Inner {
+    /// Withdraws the claims of all calls on this member that have not succeeded. Call this when the member admits
+    /// no more writes. If it fails, the leader withdraws them later.
+    pub async fn withdraw_all_calls(&self, until: Instant) {
+        let mut calls = self.state.waiting_calls();
+        calls.retain(|call| call.claimant.member == self.config.id);
+        calls.append(&mut self.lock_calls.failed.lock());
+        let withdrawals = calls.chunks(WITHDRAWALS_MAX).map(|calls| self.withdraw(calls.to_vec()));
+        let _ = timeout_at(until.min(Instant::now() + SHUTDOWN_WAIT), join_all(withdrawals)).await;
+    }
+
+    /// Returns the waiting calls that have ended on this member. A member that has been the leader for `led_for`
+    /// also returns those of silent members.
+    fn orphaned_calls(&self, led_for: Option<Duration>) -> Vec<LockCall> {
+        let mut calls = self.state.waiting_calls();
+        let silence_max = self.config.election_timeout_max * SILENT_TIMEOUTS;
+        let is_silent = |member: NodeId| {
+            led_for.is_some_and(|led_for| led_for >= silence_max)
+                && !has_answered(&self.raft.metrics().borrow_watched(), member, silence_max)
+        };
+        calls.retain(|LockCall { claimant, .. }| match claimant.member == self.config.id {
+            true => !self.lock_calls.running.lock().contains(&claimant.number),
+            false => is_silent(claimant.member),
+        });
+        calls
+    }
+
+    async fn withdraw(&self, calls: Vec<LockCall>) -> Result<(), Error> {
+        let call = self.begin_internal(TIMEOUT);
+        match self.propose(call.command(Operation::Withdraw(calls)), &call).await?.outcome {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            _ => Ok(()),
+        }
+    }
+}

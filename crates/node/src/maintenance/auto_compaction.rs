@@ -1,0 +1,103 @@
+//! Automatic compaction: keeps history for `history_kept`, one hour by default.
+//!
+//! Every member periodically records its revision and the time on its own clock. Only the leader
+//! compacts, up to the newest revision that it recorded at least `history_kept` ago. A new leader
+//! uses its own records; if it started recently, it waits until they are old enough. Leader
+//! changes, delays and restarts therefore never discard history early.
+
+use std::{collections::VecDeque, convert::Infallible, sync::Arc, time::Duration};
+
+use quorate_client::env::Moment;
+use quorate_store::state::{Operation, Outcome};
+use quorate_telemetry::{info, warn};
+use quorate_types::{Error, Revision};
+use tokio::time::sleep;
+
+use crate::Inner;
+
+/// The number of compactions per `history_kept`. Compactions should be rare, because each one scans the whole
+/// state. As a result, history is kept up to a quarter longer than configured.
+const COMPACTIONS: u32 = 4;
+
+/// Maximum number of records. It is reached only if the clock stops.
+const RECORDS_MAX: usize = 2 * COMPACTIONS as usize;
+
+/// The timeout for committing a compaction.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Compacts periodically while this member is the leader. Runs until the member stops.
+pub async fn compact_periodically(node: Arc<Inner>) -> Infallible {
+    let kept = node.config.history_kept;
+    let mut records = Records { kept, reached: VecDeque::new() };
+    loop {
+        let view = node.state.view();
+        if let Some(revision) = records.add(node.env.now(), view.revision)
+            && revision > view.compact_revision
+            && node.leads()
+        {
+            match node.propose_compaction(revision).await {
+                Ok(()) => info!(revision, ?kept, "compacted the history"),
+                Err(error) => warn!(%error, revision, "the history was not compacted"),
+            }
+        }
+        sleep(kept / COMPACTIONS).await;
+    }
+}
+
+impl Inner {
+    async fn propose_compaction(&self, revision: Revision) -> Result<(), Error> {
+        let call = self.begin_internal(TIMEOUT);
+        match self.propose_internal(call.command(Operation::Compact(revision)), &call).await?.outcome {
+            Outcome::Refused(refusal) => Err(refusal.into()),
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Timestamped samples of this member's revision.
+struct Records {
+    kept: Duration,
+    reached: VecDeque<(Moment, Revision)>,
+}
+
+impl Records {
+    /// Adds the current revision. Returns the newest one that was reached at least `kept` ago.
+    fn add(&mut self, now: Moment, revision: Revision) -> Option<Revision> {
+        if self.reached.len() < RECORDS_MAX {
+            self.reached.push_back((now, revision));
+        }
+        let is_old = |(at, _): &(Moment, Revision)| now.since(*at) >= self.kept;
+        while self.reached.get(1).is_some_and(is_old) {
+            self.reached.pop_front();
+        }
+        self.reached.front().filter(|record| is_old(record)).map(|(_, revision)| *revision)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_history_older_than_the_retention_period_is_compacted() {
+        let at = |minutes: u64| Moment::from_origin(Duration::from_secs(minutes * 60));
+        let mut records = Records { kept: Duration::from_secs(3600), reached: VecDeque::new() };
+        for (minute, revision) in [(0, 10), (15, 20), (30, 30), (45, 40), (59, 50)] {
+            assert_eq!(records.add(at(minute), revision), None, "after {minute} minutes");
+        }
+        assert_eq!(records.add(at(60), 60), Some(10));
+        assert_eq!(records.add(at(74), 70), Some(10));
+        // Time jumps ahead, as it does when the machine is suspended.
+        assert_eq!(records.add(at(119), 80), Some(50));
+        assert_eq!(records.add(at(500), 80), Some(80));
+    }
+
+    #[test]
+    fn records_stay_bounded_if_the_clock_stops() {
+        let mut records = Records { kept: Duration::from_secs(3600), reached: VecDeque::new() };
+        for revision in 1..1000 {
+            assert_eq!(records.add(Moment::from_origin(Duration::ZERO), revision), None);
+        }
+        assert_eq!(records.reached.len(), RECORDS_MAX);
+    }
+}

@@ -1,0 +1,44 @@
+//! Stops a member whose data directory has been deleted, moved or replaced. Its open files would go on taking
+//! writes, which the next start would not find.
+
+use std::{
+    fs, io,
+    os::unix::fs::MetadataExt,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use quorate_client::env::blocking;
+use tokio::time::sleep;
+
+use super::CHECK_INTERVAL;
+use crate::Inner;
+
+/// Returns the reason once the data directory, or one of the folders that the member writes to, is gone.
+pub async fn watch_directory(node: Arc<Inner>) -> String {
+    let folders = [node.dir.path().to_owned(), node.dir.join("log"), node.dir.join("state")];
+    // An embedding program may change its working directory.
+    let folders = folders.into_iter().filter_map(|path| std::path::absolute(path).ok());
+    let known: Arc<[(PathBuf, Inode)]> =
+        folders.filter_map(|path| Some((path.clone(), inode(&path).ok()?))).collect();
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        let known = known.clone();
+        let gone = blocking(move || known.iter().find(|(path, was)| is_gone(path, *was)).cloned());
+        if let Ok(Some((path, _))) = gone.await {
+            return format!("{} was deleted, moved or replaced while the member was running", path.display());
+        }
+    }
+}
+
+/// The device and the number of a file.
+type Inode = (u64, u64);
+
+fn inode(path: &Path) -> io::Result<Inode> {
+    fs::metadata(path).map(|found| (found.dev(), found.ino()))
+}
+
+/// Other errors may be temporary, and stop the member anyway if they reach a write.
+fn is_gone(path: &Path, was: Inode) -> bool {
+    inode(path).map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |found| found != was)
+}

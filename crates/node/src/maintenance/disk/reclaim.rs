@@ -1,0 +1,214 @@
+//! Returns the space of deleted and compacted data to the file system.
+//!
+//! Such data stays in the log, in the newest snapshot, and as holes in the state's files that only the engine can
+//! reuse. A member reclaims it when its files are mostly waste, earlier if its disk is nearly full, and on request.
+
+use std::{cmp::Ordering, convert::Infallible, io, sync::Arc, time::Duration};
+
+use quorate_client::env::blocking;
+use quorate_raft::{runtime::on_disk, space::Purpose};
+use quorate_store::state::{Compactor, Need, Step};
+use quorate_telemetry::{info, warn};
+use quorate_types::{CallOptions, Error, LogId, Revision};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::{Instant, sleep, timeout},
+};
+
+use super::{SNAPSHOT_POLL_INTERVAL, with_margin};
+use crate::{Inner, Node};
+
+/// How often to check whether files are mostly waste.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause after a check, as a multiple of its duration. A check reads the whole state.
+const PAUSE_FACTOR: u32 = 10;
+
+/// On a disk that is nearly full, files are rewritten if they have at least this size.
+pub const REWRITE_BYTES_MIN: u64 = 16 << 20;
+/// On other disks, they must have this size.
+const ROOMY_REWRITE_BYTES_MIN: u64 = 64 << 20;
+
+/// The maximum size of a rewritten state, as a multiple of the size of its snapshot.
+const REWRITTEN_SIZE_MAX: u64 = 2;
+
+/// Further callers wait until the task has taken these requests.
+const REQUESTS_MAX: usize = 16;
+
+/// How long a request waits for the log to be purged. A leader keeps entries that it is sending to a follower.
+const PURGE_WAIT: Duration = Duration::from_secs(1);
+
+/// How many bytes a compaction step reads while a request waits for it.
+const COMPACTION_BYTES: usize = 1 << 20;
+
+type Request = oneshot::Sender<Result<(), Error>>;
+
+/// Passes requests for defragmentation to [`reclaim_space`].
+pub struct Defragmenter(mpsc::Sender<Request>);
+
+pub struct Requests(mpsc::Receiver<Request>);
+
+impl Defragmenter {
+    pub fn new() -> (Defragmenter, Requests) {
+        let (sender, receiver) = mpsc::channel(REQUESTS_MAX);
+        (Defragmenter(sender), Requests(receiver))
+    }
+}
+
+impl Node {
+    /// Returns the space of deleted and compacted data to the file system, on this member only.
+    pub async fn defragment(&self, options: CallOptions) -> Result<(), Error> {
+        let call = self.enter(options).await?;
+        self.check(Need::Root)?;
+        let (request, done) = oneshot::channel();
+        let asked = async {
+            self.inner.defragmenter.0.send(request).await.map_err(|_| Error::ShuttingDown)?;
+            done.await.map_err(|_| Error::ShuttingDown)?
+        };
+        call.within("the defragmentation, which continues", asked).await?
+    }
+}
+
+pub async fn reclaim_space(
+    node: Arc<Inner>,
+    compactor: Compactor,
+    Requests(mut requests): Requests,
+) -> Infallible {
+    let (mut pause, mut checked_at_revision) = (CHECK_INTERVAL, None);
+    loop {
+        let mut waiting = Vec::new();
+        if timeout(pause, requests.recv_many(&mut waiting, REQUESTS_MAX)).await.is_ok() {
+            let done = node.defragment(&compactor).await;
+            waiting.into_iter().for_each(|request| _ = request.send(done.clone()));
+            continue;
+        }
+        // Only a finished compaction makes the data smaller.
+        let (began, compacted) = (Instant::now(), node.state.view().compact_revision);
+        let is_smaller = checked_at_revision != Some(compacted) && has_finished(&compactor, compacted).await;
+        if is_smaller || node.space.is_tight() {
+            match node.reclaim_if_sparse().await {
+                Ok(()) if is_smaller => checked_at_revision = Some(compacted),
+                Ok(()) => {}
+                Err(why) => warn!(%why, "cannot rewrite files to free disk space"),
+            }
+        }
+        pause = CHECK_INTERVAL.max(began.elapsed() * PAUSE_FACTOR);
+    }
+}
+
+async fn has_finished(compactor: &Compactor, revision: Revision) -> bool {
+    let compactor = compactor.clone();
+    blocking(move || compactor.has_finished(revision)).await.unwrap_or(false)
+}
+
+struct Measured {
+    /// The last entry that was applied when the measurement began.
+    applied: Option<LogId>,
+    /// The size that a snapshot of the state would have.
+    size: u64,
+}
+
+impl Inner {
+    async fn defragment(&self, compactor: &Compactor) -> Result<(), Error> {
+        info!("defragmenting on request");
+        self.finish_compaction(compactor).await?;
+        let Measured { applied, size } = self.measure_data().await?;
+        // The snapshot comes first, because the space that it frees may be needed for the copy of the state.
+        self.replace_log(applied, size).await?;
+        self.rewrite_state(size).await
+    }
+
+    /// Removes the compacted records without the usual pauses, as far as space and running scans allow.
+    async fn finish_compaction(&self, compactor: &Compactor) -> Result<(), Error> {
+        let revision = self.state.view().compact_revision;
+        while !has_finished(compactor, revision).await && self.space.check(Purpose::Reclaim).is_ok() {
+            let compactor = compactor.clone();
+            match blocking(move || compactor.step(COMPACTION_BYTES)).await.map_err(failed)?.map_err(failed)? {
+                Step::More | Step::Lagging => {}
+                Step::Paused => sleep(SNAPSHOT_POLL_INTERVAL).await,
+                Step::Idle | Step::Held => break,
+            }
+        }
+        Ok(())
+    }
+
+    async fn reclaim_if_sparse(&self) -> Result<(), Error> {
+        let is_tight = self.space.is_tight();
+        let (factor, state_min) =
+            if is_tight { (2, REWRITE_BYTES_MIN) } else { (4, ROOMY_REWRITE_BYTES_MIN) };
+        // The log of a busy member regularly grows beyond `snapshot_log_bytes`.
+        let log_min = if is_tight {
+            state_min
+        } else {
+            state_min.max(self.config.snapshot_log_bytes.saturating_mul(2))
+        };
+        let (log_files, state_files) = (self.snapshot_bytes() + self.log.size(), self.state.size());
+        if log_files < log_min && state_files < state_min {
+            return Ok(());
+        }
+        let Measured { applied, size } = self.measure_data().await?;
+        let is_sparse = |files: u64, files_min| files >= files_min && size <= files / factor;
+        let fits = |bytes| self.space.check_snapshot(bytes).is_ok();
+        if is_sparse(log_files, log_min) && fits(with_margin(size)) {
+            self.replace_log(applied, size).await?;
+        }
+        if is_sparse(state_files, state_min) && fits(size * REWRITTEN_SIZE_MAX) {
+            self.rewrite_state(size).await?;
+        }
+        Ok(())
+    }
+
+    async fn measure_data(&self) -> Result<Measured, Error> {
+        let (applied, state) = (self.state.view().applied, self.state.clone());
+        let size = on_disk(move || state.snapshot_size().map_err(io::Error::other)).await.map_err(failed)?;
+        Ok(Measured { applied, size })
+    }
+
+    fn require_space(&self, bytes: u64) -> Result<(), Error> {
+        self.space.measure().map_err(failed)?;
+        self.space.check_snapshot(bytes).map_err(|shortage| shortage.on(self.config.id))
+    }
+
+    /// Replaces the log and the old snapshot with a new snapshot.
+    async fn replace_log(&self, applied: Option<LogId>, size: u64) -> Result<(), Error> {
+        let Some(applied) = applied else { return Ok(()) };
+        info!(log_bytes = self.log.size(), size, "taking a snapshot to free disk space");
+        let is_outdated = || match self.snapshot_and_purged().0.cmp(&Some(applied.index)) {
+            Ordering::Less => true,
+            // A snapshot that was taken during a compaction has the records that were not yet removed.
+            Ordering::Equal => self.snapshot_bytes() > with_margin(size),
+            Ordering::Greater => false,
+        };
+        while is_outdated() {
+            // Raft ignores the trigger while it takes a snapshot, and that one may be too old.
+            if !self.snapshots.is_writing() {
+                self.require_space(with_margin(size))?;
+                self.raft.trigger().snapshot().await.map_err(failed)?;
+            }
+            sleep(SNAPSHOT_POLL_INTERVAL).await;
+            self.snapshots.pacing().speed_up();
+        }
+        self.purge_log().await;
+        let until = Instant::now() + PURGE_WAIT;
+        while self.snapshot_and_purged().1 < Some(applied.index) && Instant::now() < until {
+            sleep(SNAPSHOT_POLL_INTERVAL).await;
+        }
+        self.log.barrier().await.map_err(failed)
+    }
+
+    async fn rewrite_state(&self, size: u64) -> Result<(), Error> {
+        self.require_space(size * REWRITTEN_SIZE_MAX)?;
+        info!(files = self.state.size(), size, "rewriting the state to free disk space");
+        // The first and the last step run on the task that applies entries, and so never during the installation
+        // of a snapshot.
+        let copy = self.raft.with_state_machine(|applier| Box::pin(applier.begin_rewrite())).await;
+        let (copy, state) = (copy.map_err(failed)?.map_err(failed)?, self.state.clone());
+        let rewrite = on_disk(move || copy()?.catch_up(&state)).await.map_err(failed)?;
+        let former = self.raft.with_state_machine(|applier| Box::pin(applier.finish_rewrite(rewrite))).await;
+        let former = former.map_err(failed)?.map_err(failed)?;
+        blocking(move || drop(former)).await.map_err(failed)
+    }
+}
+
+fn failed(error: impl ToString) -> Error {
+    Error::NotReady(format!("it cannot rewrite its files: {}", error.to_string()))
+}

@@ -1,0 +1,58 @@
+//! Syncs the log and flushes the state periodically, outside the path of requests.
+
+use std::{io, sync::Arc, time::Duration};
+
+use quorate_client::env::blocking;
+use tokio::time::sleep;
+
+use crate::Inner;
+
+/// How often to sync the commit index.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The maximum time between flushes of the state. A flush also happens after [`FLUSH_ENTRIES`] entries.
+/// Flushing is not needed for durability, but unflushed data occupies memory and is slow to write in one go:
+/// a backlog of 100,000 puts takes 300 MB, and 7 s to flush.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(5);
+/// The number of applied entries after which the state is flushed.
+const FLUSH_ENTRIES: u64 = 10_000;
+/// How often to check whether a flush is due.
+const FLUSH_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Syncs the log every second to make the commit index durable. Otherwise the index would reach the disk only
+/// with the next append.
+///
+/// A restarted member must not serve an older state than before (hazard H9 in ADR 0002). The stored index
+/// lets it replay its log without contacting a quorum, unless writes were still in flight when it stopped.
+///
+/// An idle member has nothing to write, so the sync only detects whether the log has already failed.
+pub async fn sync_log(node: Arc<Inner>) -> io::Error {
+    loop {
+        sleep(SYNC_INTERVAL).await;
+        if let Err(error) = node.log.barrier().await {
+            return error;
+        }
+    }
+}
+
+/// Flushes the engine's buffers to the operating system, outside the apply path. This bounds the
+/// memory that they use, and the part of the log that is replayed after a crash.
+pub async fn flush_state(node: Arc<Inner>) -> String {
+    let applied = || node.state.view().applied.map_or(0, |at| at.index);
+    let (mut flushed_to, mut flushed_at) = (applied(), node.env.now());
+    loop {
+        sleep(FLUSH_CHECK_INTERVAL).await;
+        let unflushed = applied().saturating_sub(flushed_to);
+        let is_due = unflushed >= FLUSH_ENTRIES || node.env.now().since(flushed_at) >= FLUSH_INTERVAL;
+        if unflushed == 0 || !is_due {
+            continue;
+        }
+        (flushed_to, flushed_at) = (applied(), node.env.now());
+        let state = node.state.clone();
+        match blocking(move || state.flush()).await {
+            Ok(Ok(())) => node.measures.state_flushes.record_time(node.env.now().since(flushed_at)),
+            Ok(Err(error)) => return error.to_string(),
+            Err(panic) => return panic.to_string(),
+        }
+    }
+}

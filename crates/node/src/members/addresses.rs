@@ -1,0 +1,75 @@
+//! Checks the addresses that a member announces or that an operator assigns to it.
+
+use quorate_config::Port;
+use quorate_raft::peer_clients::PeerClients;
+use quorate_types::{Error, MemberChange, NewMember, NodeId, input::Address, mutant::Mutant};
+
+use super::Plan;
+use crate::{Inner, data_dir::bootstrap::identify};
+
+impl Inner {
+    /// Checks the addresses in a change, and rewrites them as `host:port`.
+    pub(super) fn with_plain_addresses(&self, mut change: MemberChange) -> Result<MemberChange, Error> {
+        if let MemberChange::Add(NewMember { peer_addr, client_addr, .. })
+        | MemberChange::Update { peer_addr, client_addr, .. } = &mut change
+        {
+            for (text, port) in [(peer_addr, Port::Peer), (client_addr, Port::Client)] {
+                if !text.is_empty() {
+                    let address = Address::parse(text).map_err(Error::Invalid)?;
+                    self.config.check_scheme(&address, port).map_err(Error::Invalid)?;
+                    *text = address.to_string();
+                }
+            }
+        }
+        Ok(change)
+    }
+
+    /// Checks that a member answers at the address that it announces.
+    pub(super) async fn check_reachable(&self, id: NodeId, addr: &str) -> Result<(), Error> {
+        match id == self.config.id || self.answers_at(id, addr).await? {
+            true => Ok(()),
+            false => Err(Error::ChangeRefused(format!("member {id} is unreachable at {addr}"))),
+        }
+    }
+
+    /// Checks that moving a member to the peer address `addr` neither cuts it off nor costs the quorum.
+    /// A stopped member may be moved before it starts at its new address.
+    pub(super) async fn check_new_address(&self, plan: &Plan, addr: &str) -> Result<(), Error> {
+        let id = plan.id;
+        let Some(former) = self.membership().get_node(&id).map(|peer| peer.peer_addr.clone()) else {
+            return Ok(());
+        };
+        if former == addr || Mutant::WrongAddressAccepted.is_on() || self.answers_at(id, addr).await? {
+            return Ok(());
+        }
+        if id == self.config.id || self.answers_at(id, &former).await == Ok(true) {
+            return Err(Error::ChangeRefused(format!(
+                "member {id} is running at {former}, and does not answer at {addr}. Restart it with the new \
+                 address, which it then announces, or use --force and risk an outage"
+            )));
+        }
+        self.check_votes(plan, false).await
+    }
+
+    /// Whether the membership lists this member with other addresses than it advertises.
+    pub(super) fn is_listed_wrongly(&self) -> bool {
+        let (membership, own) = (self.membership(), self.config.advertised());
+        let listed = membership.get_node(&self.config.id);
+        listed.is_some_and(|listed| listed.peer_addr != own.peer || listed.client_addr != own.client)
+    }
+
+    /// Returns whether member `id` of this cluster answers at `addr`. Fails if a member of another cluster does.
+    async fn answers_at(&self, id: NodeId, addr: &str) -> Result<bool, Error> {
+        // The existing peer clients would dial the old address. These name no cluster, because a member of
+        // another cluster could conclude from the call that it has lost its data.
+        let peers = PeerClients::new(0, 0, self.env.net(), self.config.peer_dial.clone());
+        match identify(&peers, id, addr).await.map(|member| member.cluster_id) {
+            None | Some(0) => Ok(false),
+            Some(cluster_id) if cluster_id == self.cluster_id => Ok(true),
+            Some(other) => Err(Error::ChangeRefused(format!(
+                "{addr} is the address of a member of cluster {other}, but this is cluster {}",
+                self.cluster_id
+            ))),
+        }
+    }
+}

@@ -1,0 +1,356 @@
+//! Membership changes.
+//!
+//! The leader makes one change at a time. `plan` decides which step Raft has to take. Voters change by joint
+//! consensus, which takes two log entries. Between the two, every decision needs a majority of the old voters
+//! and a majority of the new ones.
+//!
+//! A new member starts as a learner. The leader promotes it once it has caught up, and completes any change
+//! that a previous leader started (`upkeep`). The remaining steps are recorded in the membership itself, so
+//! they survive a leader change.
+
+mod addresses;
+mod plan;
+mod upkeep;
+mod warnings;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use openraft::{
+    RaftMetrics,
+    async_runtime::{Instant as _, WatchReceiver},
+    errors::{ChangeMembershipError, ClientWriteError, RaftError},
+    raft::Precondition,
+};
+use quorate_audit::AuditedCall;
+use quorate_client::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
+use quorate_raft::{
+    format::LOG_FORMAT,
+    peer_clients::PeerClient,
+    space::Purpose,
+    types::{Membership, StoredMembership, TypeConfig},
+    wire::{JoinReply, JoinRequest},
+};
+use quorate_telemetry::info;
+use quorate_types::{CallOptions, Error, MemberChange, NewMember, NodeId, input::Address};
+use tokio::time::{Instant, sleep};
+
+use self::plan::{Current, Plan, check_syntax};
+pub use self::upkeep::{announce, complete_changes, stop_when_removed};
+use super::{Inner, Node, call::Call, data_dir::bootstrap::identify, leader::Leader, write};
+
+/// A member has caught up if it is at most this many log entries behind. The leader can send that many in a
+/// fraction of a second.
+const LAG_MAX: u64 = 1000;
+
+/// The first log format whose members understand membership changes.
+const MEMBERSHIP_FORMAT: u32 = 2;
+
+/// How often to check whether members have answered a heartbeat.
+const HEARTBEAT_POLL: Duration = Duration::from_millis(10);
+
+/// The timeout for committing the entry that adds a new member.
+const JOIN_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Node {
+    /// Changes the cluster's membership or leader.
+    pub async fn change_members(
+        &self,
+        change: MemberChange,
+        force: bool,
+        options: CallOptions,
+    ) -> Result<ChangedMembers, Error> {
+        let (node, call) = (&self.inner, &self.enter(options).await?);
+        let change = node.with_plain_addresses(change)?;
+        if change == MemberChange::Upgrade && !node.leads() {
+            // A leader of an older version would report success, because it knows of no newer format.
+            node.check_versions(true).await?;
+        }
+        let request = ChangeMembersRequest { change: Some(change.clone().into()), force };
+        let there = |_, mut client: PeerClient| {
+            let request = request.clone();
+            async move { client.change_members(request, &call.caller, &call.request_id, call.left()).await }
+        };
+        let here = || node.change_members_here(&change, force, call);
+        let audit =
+            |audited| AuditedCall::member_change(audited, &change, self.caller.name(), &call.request_id);
+        let mut line = self.audited.as_ref().map(audit);
+        // Wait for the answer even if the leader changes, because only the answer shows whether the change
+        // took effect.
+        let changed =
+            call.outcome("the membership change", node.call_leader(call, here, there)).await.flatten();
+        line.iter_mut().for_each(|line| line.ended(&changed));
+        changed
+    }
+}
+
+impl Inner {
+    /// Performs a membership change. Fails unless this member is the leader. If the change would demote or
+    /// remove this member, it hands over leadership first, and the next leader makes the change.
+    pub async fn change_members_here(
+        &self,
+        change: &MemberChange,
+        force: bool,
+        call: &Call,
+    ) -> Result<ChangedMembers, Error> {
+        self.check_is_leader()?;
+        self.require_root(call).await?;
+        let _changing = self.members.begin_change().ok_or_else(in_progress)?;
+        let plan = self.current(|current| current.plan(change))?;
+        if let MemberChange::Lead(to) = change {
+            return self.hand_over_to(*to, call).await;
+        }
+        if plan.change.is_some() {
+            self.check_space(purpose(change))?;
+        }
+        self.check_versions(*change == MemberChange::Upgrade).await?;
+        let voters: BTreeSet<_> = self.membership().voter_ids().collect();
+        if !force && plan.voters != voters {
+            self.check_votes(&plan, *change == MemberChange::Promote(plan.id)).await?;
+        }
+        if !force && let MemberChange::Update { peer_addr, .. } = change {
+            self.check_new_address(&plan, peer_addr).await?;
+        }
+        if !plan.voters.contains(&self.config.id) && voters.len() > 1 {
+            self.hand_over(None, call.deadline).await?;
+            return Err(self.not_leader());
+        }
+        info!(?change, force, "changing the membership");
+        self.execute_plan(plan, call).await
+    }
+
+    /// Hands leadership to the voter `to`, or to the best successor if `to` is 0.
+    pub async fn hand_over_to(&self, to: NodeId, call: &Call) -> Result<ChangedMembers, Error> {
+        if to == self.config.id {
+            // A partitioned leader may have been replaced without knowing it.
+            self.catch_up_with_leader(call).await?;
+        } else {
+            self.hand_over(Some(to).filter(|id| *id != 0), call.deadline).await?;
+        }
+        match self.leader() {
+            Leader::Other(id, _) if to == 0 || to == id => Ok(self.changed(id)),
+            Leader::Me if to == self.config.id => Ok(self.changed(to)),
+            // A third member was elected. The transfer can be retried there.
+            Leader::Other(..) => Err(self.not_leader()),
+            Leader::Me | Leader::Unknown => Err(Error::NoLeader),
+        }
+    }
+
+    /// Assigns an id to a new member, or records the new addresses of an existing one. If another member
+    /// is the leader, returns only the leader's address.
+    pub async fn join_member(&self, request: JoinRequest) -> Result<JoinReply, Error> {
+        let JoinRequest { peer_addr, client_addr, is_replica, replaces, key, format, member_id } = request;
+        // A member of an earlier release sends its addresses as they were typed.
+        let (peer_addr, client_addr) = (Address::tidy(&peer_addr), Address::tidy(&client_addr));
+        let known = self.members.peer_addr(member_id).or_else(|| self.peer_addrs().remove(&member_id));
+        if known.is_some_and(|known| known != peer_addr) {
+            check_syntax(&peer_addr, &client_addr)?;
+            self.check_reachable(member_id, &peer_addr).await?;
+            self.members.use_announced(member_id, peer_addr.clone());
+        }
+        let redirect = |leader_addr| {
+            let peer_addrs = if member_id == 0 { BTreeMap::new() } else { self.peer_addrs() };
+            Ok(JoinReply { leader_addr, peer_addrs, ..JoinReply::default() })
+        };
+        match self.leader() {
+            Leader::Me => {}
+            Leader::Other(_, peer) => return redirect(peer.peer_addr),
+            Leader::Unknown => return redirect(String::new()),
+        }
+        let member = NewMember { peer_addr, client_addr, is_replica, replaces };
+        let _changing = self.members.begin_change().ok_or_else(in_progress)?;
+        let plan = self.current(|current| match member_id {
+            0 => current.join(&member, key, format),
+            id => current.announce(id, [&member.peer_addr, &member.client_addr]),
+        })?;
+        let id = plan.id;
+        if plan.change.is_some() {
+            self.check_space(Purpose::Follow)?;
+            if member_id == 0 {
+                self.check_versions(false).await?;
+            }
+            info!(id, change = ?plan.change, "a member is joining or announcing its addresses");
+            let call = self.begin_internal(JOIN_TIMEOUT);
+            let audit = |log| AuditedCall::join(log, id, &member, member_id == 0, &call.request_id);
+            let mut line = self.audit_log.as_ref().map(audit);
+            let changed = self.execute_plan(plan, &call).await;
+            line.iter_mut().for_each(|line| line.ended(&changed));
+            changed?;
+        }
+        Ok(JoinReply { cluster_id: self.cluster_id, member_id: id, ..JoinReply::default() })
+    }
+
+    /// Returns the address that this member uses for each member of the last membership in the log.
+    pub fn peer_addrs(&self) -> BTreeMap<NodeId, String> {
+        let newest = |id, logged: &String| self.members.peer_addr(id).unwrap_or_else(|| logged.clone());
+        self.membership().nodes().map(|(id, peer)| (*id, newest(*id, &peer.peer_addr))).collect()
+    }
+
+    /// Returns the last membership in the log. Fails if that membership has not been applied yet, because the
+    /// highest assigned member id is updated only on apply.
+    fn applied_membership(&self) -> Result<Arc<StoredMembership>, Error> {
+        let stored = self.raft.server_metrics().borrow_watched().membership_config.clone();
+        match stored.log_id().is_none_or(|at| self.applied.has(at.index())) {
+            true => Ok(stored),
+            false => Err(in_progress()),
+        }
+    }
+
+    /// Calls `plan` with the current members. Fails while the voters are changing.
+    fn current<T>(&self, plan: impl FnOnce(Current) -> Result<T, Error>) -> Result<T, Error> {
+        let stored = self.applied_membership()?;
+        let (membership, log_id) = (stored.membership(), *stored.log_id());
+        if membership.get_joint_config().len() > 1 {
+            return Err(in_progress());
+        }
+        // A leader that has committed its own removal remains the leader briefly. Another membership change
+        // during that time would trip an assertion in openraft.
+        if membership.get_node(&self.config.id).is_none() {
+            return Err(Error::NoLeader);
+        }
+        plan(Current { membership, log_id, highest_id: self.members.highest_id() })
+    }
+
+    /// Returns the last membership in the log, which may not be applied yet.
+    pub fn membership(&self) -> Membership {
+        let metrics = self.raft.server_metrics();
+        metrics.borrow_watched().membership_config.membership().clone()
+    }
+
+    /// Submits the planned step to Raft and waits until it is committed.
+    async fn execute_plan(&self, plan: Plan, call: &Call) -> Result<ChangedMembers, Error> {
+        let Some(change) = plan.change else { return Ok(self.changed(plan.id)) };
+        // The plan is stale if another leader has since changed the membership.
+        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: plan.based_on };
+        let changing = self.raft.change_membership_if(change, plan.keeps_demoted, [unchanged]);
+        let is_stale = || {
+            let metrics = self.raft.server_metrics();
+            *metrics.borrow_watched().membership_config.log_id() != plan.based_on
+        };
+        match call.outcome("the membership change", changing).await? {
+            Ok(_) => Ok(self.changed(plan.id)),
+            // The joint membership may already be in the log, in which case the next leader completes the
+            // change.
+            Err(RaftError::APIError(error)) if is_stale() => Err(Error::UnknownOutcome(error.to_string())),
+            Err(RaftError::APIError(error)) => Err(refused(error)),
+            Err(RaftError::Fatal(fatal)) => Err(Error::UnknownOutcome(fatal.to_string())),
+        }
+    }
+
+    fn changed(&self, id: NodeId) -> ChangedMembers {
+        ChangedMembers { header: None, id, members: self.list_members() }
+    }
+
+    /// Checks that this leader and a quorum have disk space for a membership entry.
+    fn check_space(&self, purpose: Purpose) -> Result<(), Error> {
+        self.followers.check(purpose, || self.voters())?;
+        self.space.check(purpose).map_err(|shortage| shortage.on(self.config.id))
+    }
+
+    /// Checks that no member runs a version too old to understand the change. Only an upgrade needs the
+    /// newest log format and an answer from every member. It must remain possible to remove an unreachable one.
+    async fn check_versions(&self, is_upgrade: bool) -> Result<(), Error> {
+        let membership = self.membership();
+        let needed = if is_upgrade { LOG_FORMAT } else { MEMBERSHIP_FORMAT };
+        if !is_upgrade && membership.nodes().all(|(_, peer)| peer.format >= needed) {
+            return Ok(());
+        }
+        let others = membership.nodes().filter(|(id, _)| **id != self.config.id);
+        let outdated = others.map(|(id, peer)| async move {
+            let member = identify(&self.peer_clients, *id, &peer.peer_addr).await;
+            member.map_or(is_upgrade, |member| member.format < needed).then_some(*id)
+        });
+        let outdated: BTreeSet<_> = join_all(outdated).await.into_iter().flatten().collect();
+        let problem =
+            if is_upgrade { "are unreachable or run an older version" } else { "run an older version" };
+        match outdated.is_empty() {
+            true => Ok(()),
+            false => Err(Error::ChangeRefused(format!("these members {problem}: {}", listed(&outdated)))),
+        }
+    }
+
+    /// Checks that a majority of the resulting voters is reachable and caught up. A member being promoted
+    /// must also be caught up.
+    ///
+    /// Only responses received after the check starts count. If the majority included a member that has just
+    /// died, the cluster could neither complete the change nor undo it.
+    async fn check_votes(&self, plan: &Plan, promotes: bool) -> Result<(), Error> {
+        let began = Instant::now();
+        let mut lagging = plan.voters.clone();
+        while !lagging.is_empty() && began.elapsed() < self.config.election_timeout_max {
+            // This fails only if Raft has stopped.
+            let _ = self.raft.trigger().heartbeat().await;
+            sleep(HEARTBEAT_POLL).await;
+            let metrics = self.raft.metrics().borrow_watched().clone();
+            lagging.retain(|id| !self.is_caught_up(&metrics, *id, began.elapsed()));
+        }
+        if promotes && lagging.contains(&plan.id) {
+            return Err(lagging_error(plan.id));
+        }
+        if (plan.voters.len() - lagging.len()) * 2 > plan.voters.len() {
+            return Ok(());
+        }
+        Err(Error::ChangeRefused(format!(
+            "the voters would be {}, without a working majority. Unreachable or lagging \
+             members: {}. Start these members first, or use --force and risk an outage",
+            listed(&plan.voters),
+            listed(&lagging)
+        )))
+    }
+
+    /// Returns whether a member has answered this leader within `silence_max` and is at most [`LAG_MAX`] log
+    /// entries behind.
+    pub fn is_caught_up(&self, metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: Duration) -> bool {
+        if id == self.config.id {
+            return true;
+        }
+        let matched = metrics.replication.as_ref().and_then(|matched| matched.get(&id).cloned().flatten());
+        let lag = matched.map(|at| metrics.last_log_index.unwrap_or(0).saturating_sub(at.index()));
+        has_answered(metrics, id, silence_max) && lag.is_some_and(|lag| lag <= LAG_MAX)
+    }
+}
+
+/// Decides how much of the disk reserve a change may use.
+fn purpose(change: &MemberChange) -> Purpose {
+    match change {
+        // These changes may use the whole reserve because their number is bounded: further removals or
+        // promotions require adding or demoting a member, which needs free space.
+        MemberChange::Remove(_) | MemberChange::Promote(_) | MemberChange::Lead(_) => Purpose::Lead,
+        // Adding a member may use most of the reserve, because a member with a larger disk can resolve the
+        // shortage.
+        MemberChange::Add(_) => Purpose::Follow,
+        MemberChange::Update { .. } | MemberChange::Demote(_) | MemberChange::Upgrade => Purpose::Keep,
+    }
+}
+
+/// Whether a member has answered this leader within `silence_max`.
+pub fn has_answered(metrics: &RaftMetrics<TypeConfig>, id: NodeId, silence_max: Duration) -> bool {
+    let answered = metrics.heartbeat.as_ref().and_then(|answered| answered.get(&id).copied().flatten());
+    answered.is_some_and(|at| at.elapsed() < silence_max)
+}
+
+/// The error for a member that is unreachable or has not caught up.
+pub fn lagging_error(id: NodeId) -> Error {
+    Error::ChangeRefused(format!("member {id} is unreachable or has not caught up yet"))
+}
+
+fn listed(ids: &BTreeSet<NodeId>) -> String {
+    ids.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", ")
+}
+
+fn in_progress() -> Error {
+    Error::ChangeRefused("another change is in progress: try again when it is done".to_owned())
+}
+
+fn refused(error: ClientWriteError<TypeConfig>) -> Error {
+    match error {
+        ClientWriteError::PreconditionFailed(_)
+        | ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => in_progress(),
+        ClientWriteError::ChangeMembershipError(error) => Error::ChangeRefused(error.to_string()),
+        error => write::refused(error).into(),
+    }
+}

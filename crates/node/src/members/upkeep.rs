@@ -1,0 +1,199 @@
+//! Background tasks that complete membership changes, announce this member's addresses and detect its
+//! removal.
+
+use std::{collections::BTreeSet, convert::Infallible, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use openraft::{ChangeMembers, async_runtime::WatchReceiver};
+use parking_lot::Mutex;
+use quorate_config::discover;
+use quorate_raft::{members::MemberStatus, types::StoredMembership, wire::JoinRequest};
+use quorate_telemetry::{debug, info, warn};
+use quorate_types::{Error, MemberChange, NodeId, mutant::Mutant};
+use tokio::time::{sleep, timeout};
+
+use super::{Plan, in_progress, warnings::Warnings};
+use crate::{
+    Inner,
+    auth::upkeep::replace_discarded_key,
+    data_dir::join::{ask, follow_redirect},
+};
+
+/// How often the leader looks for a change to complete.
+const COMPLETION_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The timeout for one step of a change, and for one request to another member.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The delay between attempts to announce this member's addresses.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
+
+/// A member announces itself again after this long without confirmation from a quorum.
+const SILENCE_MAX: Duration = Duration::from_secs(5);
+
+/// The number of failed announcements between warnings.
+const ATTEMPTS_PER_REPORT: u32 = 20;
+
+/// Completes changes that a previous leader started, and promotes new members. Does nothing while another
+/// member is the leader, except that every member warns about what needs an operator.
+pub async fn complete_changes(node: Arc<Inner>) -> Infallible {
+    let mut warnings = Warnings::default();
+    loop {
+        warnings.update(&node);
+        let committed = node.state.view().applied.map(|at| at.index);
+        sleep(COMPLETION_INTERVAL).await;
+        if node.leads()
+            && let Err(error) = node.complete_next(committed).await.and(replace_discarded_key(&node).await)
+        {
+            debug!(%error, "cannot complete a membership change yet");
+        }
+    }
+}
+
+impl Inner {
+    /// Takes the next step that is due, if there is one.
+    ///
+    /// A learner is promoted only if it has the entry `committed`, which was committed a moment ago. On a slow
+    /// link, even a few missing entries can take minutes, and writes might have to wait for the new voter.
+    async fn complete_next(&self, committed: Option<u64>) -> Result<(), Error> {
+        let stored = self.applied_membership()?;
+        let (membership, call) = (stored.membership(), self.begin_internal(STEP_TIMEOUT));
+        if membership.get_joint_config().len() > 1 {
+            let _changing = self.members.begin_change().ok_or_else(in_progress)?;
+            return self.execute_plan(completion(&stored), &call).await.map(drop);
+        }
+        // A member that is elected during its own demotion completes the demotion, and openraft lets it remain
+        // the leader. As a learner it cannot serve lease reads, so it hands over.
+        if membership.learner_ids().any(|id| id == self.config.id) {
+            return self.hand_over(None, call.deadline).await;
+        }
+        let metrics = self.raft.metrics().borrow_watched().clone();
+        let is_promotable = |id: &NodeId| {
+            let is_replica = membership.get_node(id).is_none_or(|peer| peer.is_replica);
+            let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?);
+            !is_replica
+                && matched.map(|at| at.index()) >= committed
+                && self.is_caught_up(&metrics, *id, self.config.election_timeout_max)
+        };
+        let mut refused = Ok(());
+        for id in membership.learner_ids().filter(is_promotable) {
+            match self.change_members_here(&MemberChange::Promote(id), false, &call).await {
+                Ok(_) => {
+                    info!(id, "a new member has caught up and is now a voter");
+                    return Ok(());
+                }
+                Err(error) => refused = Err(error),
+            }
+        }
+        refused
+    }
+}
+
+/// Plans the second step of joint consensus, after which only the new voters count toward a quorum. A voter
+/// that loses its vote stays in the cluster only if it was demoted to a read replica.
+fn completion(stored: &StoredMembership) -> Plan {
+    let membership = stored.membership();
+    let voters = membership.get_joint_config().last().cloned().unwrap_or_default();
+    let mut leaving = membership.voter_ids().filter(|id| !voters.contains(id));
+    let keeps_demoted = leaving.all(|id| membership.get_node(&id).is_some_and(|peer| peer.is_replica));
+    let change = Some(ChangeMembers::AddVoterIds([].into()));
+    Plan { id: 0, change, voters, keeps_demoted, based_on: *stored.log_id() }
+}
+
+/// Announces this member's addresses to the cluster at every startup, in case they have changed or were
+/// registered incorrectly.
+///
+/// The leader may be unable to reach this member at its old address. This member then does not know who
+/// the leader is, so it sends the announcement to all of its peers. Their replies also reveal whether this
+/// member has been removed. Raft does not notify a removed member, so the announcement is repeated whenever
+/// contact is lost. It is also repeated whenever the membership has other addresses for this member.
+pub async fn announce(node: Arc<Inner>) -> Infallible {
+    loop {
+        announce_until_accepted(&node).await;
+        let accepted = node.env.now();
+        let is_silent = || {
+            let is_stale = node.staleness(&node.state.view()).is_none_or(|age| age >= SILENCE_MAX);
+            is_stale && node.env.now().since(accepted) >= SILENCE_MAX
+        };
+        sleep(ANNOUNCE_INTERVAL).await;
+        while !is_silent() && (!node.is_listed_wrongly() || Mutant::WrongAddressAccepted.is_on()) {
+            sleep(ANNOUNCE_INTERVAL).await;
+        }
+    }
+}
+
+async fn announce_until_accepted(node: &Inner) {
+    let (member_id, own) = (node.config.id, node.config.advertised());
+    let request =
+        JoinRequest { peer_addr: own.peer, client_addr: own.client, member_id, ..JoinRequest::default() };
+    let hints = Mutex::default();
+    for attempt in 1.. {
+        match node.announce_once(&request, &hints).await {
+            Ok(()) => return,
+            Err(error) if attempt % ATTEMPTS_PER_REPORT == 0 => {
+                warn!(%error, "the cluster has not confirmed this member's addresses yet");
+            }
+            Err(error) => debug!(%error, "the announcement was not accepted"),
+        }
+        // Also try the join addresses: this member may know no peers yet, or all of them may have been
+        // replaced.
+        match discover(&node.config.join).await {
+            Ok(addresses) => hints.lock().extend(addresses),
+            Err(error) => debug!(%error, "cannot look up the join addresses"),
+        }
+        sleep(ANNOUNCE_INTERVAL).await;
+    }
+}
+
+impl Inner {
+    /// Announces this member to the leader, by way of all known peers and the addresses in `hints`.
+    ///
+    /// The replies list more addresses, which are added to `hints` for the next attempt. A voter that joined or
+    /// moved while this member was down may need this member's new address to get elected.
+    async fn announce_once(
+        &self,
+        request: &JoinRequest,
+        hints: &Mutex<BTreeSet<String>>,
+    ) -> Result<(), Error> {
+        if self.leads() {
+            let reply = self.join_member(request.clone()).await?;
+            return follow_redirect(&self.peer_clients, reply, request).await.map(drop);
+        }
+        let mut others: Vec<_> =
+            self.peer_addrs().into_iter().filter(|(id, _)| *id != self.config.id).collect();
+        for hint in hints.lock().iter().filter(|hint| **hint != request.peer_addr) {
+            if others.iter().all(|(_, address)| address != hint) {
+                others.push((0, hint.clone()));
+            }
+        }
+        let answers = others.iter().map(|(id, address)| async move {
+            let reply = ask(&self.peer_clients, *id, address, request).await?;
+            // Hints are dialled without an id, so `peer_dial` must be applied here.
+            for (id, address) in &reply.peer_addrs {
+                hints.lock().insert(self.config.peer_dial.get(id).unwrap_or(address).clone());
+            }
+            follow_redirect(&self.peer_clients, reply, request).await
+        });
+        let mut refused = Err(Error::NoLeader);
+        for answer in join_all(answers).await {
+            match answer {
+                Ok(_) => return Ok(()),
+                Err(error) => refused = Err(error),
+            }
+        }
+        refused
+    }
+}
+
+/// Permanently stops this member once it has been removed from the cluster. The member learns of its
+/// removal from a peer or by applying the change itself.
+pub async fn stop_when_removed(node: Arc<Inner>) {
+    let mut removal = node.peer_clients.removal();
+    while !*removal.borrow_and_update() && node.members.status(node.config.id) != MemberStatus::Removed {
+        let _ = timeout(COMPLETION_INTERVAL, removal.changed()).await;
+    }
+    if let Err(error) = node.bootstrap.record_removed() {
+        warn!(%error, "cannot record that this member was removed");
+    }
+    node.lifecycle.fail(&Error::Removed(node.config.id).to_string());
+}

@@ -1,0 +1,95 @@
+//! Logs what is wrong with the membership, and will stay so until an operator acts.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use openraft::async_runtime::WatchReceiver;
+use quorate_raft::types::Joined;
+use quorate_telemetry::warn;
+use quorate_types::NodeId;
+use tokio::time::Instant;
+
+use super::has_answered;
+use crate::Inner;
+
+/// How long a problem lasts before it is logged. A member that starts or joins needs less.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// How often a member that cannot be reached is logged again.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
+
+/// How often two voters are logged again.
+const TWO_VOTERS_INTERVAL: Duration = Duration::from_secs(24 * 3600);
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
+enum Problem {
+    /// This leader gets no answer from a learner at this peer address.
+    Unreachable(NodeId, String),
+    /// This member has joined with this peer address, but has never heard from a leader.
+    NotCalled(String),
+    TwoVoters,
+}
+
+/// The current problems, each with the time at which it is logged next.
+#[derive(Default)]
+pub struct Warnings(BTreeMap<Problem, Instant>);
+
+impl Warnings {
+    pub fn update(&mut self, node: &Inner) {
+        let (problems, now) = (problems(node), Instant::now());
+        self.0.retain(|problem, _| problems.contains(problem));
+        for problem in problems {
+            let patience = if problem == Problem::TwoVoters { Duration::ZERO } else { PATIENCE };
+            let due = self.0.entry(problem.clone()).or_insert(now + patience);
+            if *due <= now {
+                *due =
+                    now + if problem == Problem::TwoVoters { TWO_VOTERS_INTERVAL } else { REMINDER_INTERVAL };
+                problem.log();
+            }
+        }
+    }
+}
+
+fn problems(node: &Inner) -> Vec<Problem> {
+    let metrics = node.raft.metrics().borrow_watched().clone();
+    let membership = metrics.membership_config.membership();
+    let mut problems = Vec::new();
+    if node.leads() {
+        let learners = membership.learner_ids().filter_map(|id| Some((id, membership.get_node(&id)?)));
+        let started = learners.filter(|(id, peer)| peer.joined != Joined::Expected && *id != node.config.id);
+        let silent = started.filter(|(id, _)| !has_answered(&metrics, *id, PATIENCE));
+        problems.extend(silent.map(|(id, peer)| Problem::Unreachable(id, peer.peer_addr.clone())));
+    } else if membership.nodes().next().is_none()
+        && !node.config.join.is_empty()
+        && node.leader_id().is_none()
+    {
+        problems.push(Problem::NotCalled(node.config.advertised().peer));
+    }
+    let is_growing =
+        membership.learner_ids().any(|id| membership.get_node(&id).is_some_and(|it| !it.is_replica));
+    if membership.voter_ids().count() == 2 && !is_growing {
+        problems.push(Problem::TwoVoters);
+    }
+    problems
+}
+
+impl Problem {
+    fn log(&self) {
+        match self {
+            Problem::Unreachable(id, address) => warn!(
+                id,
+                address,
+                "the leader cannot reach a member that has no vote: check that it runs, its advertise_peer, \
+                 the firewall and TLS, or remove it"
+            ),
+            Problem::NotCalled(address) => warn!(
+                address,
+                "this member has joined, but the leader cannot reach it: check that advertise_peer leads to \
+                 listen_peer, the firewall and TLS"
+            ),
+            Problem::TwoVoters => warn!(
+                "the cluster has two voters, so it stops if either does: add a third, or demote one to a read \
+                 replica"
+            ),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! Handles calls from followers to the leader. Read index requests are handled in `read::index`.
+
+use std::sync::{Arc, Weak};
+
+use quorate_client::pb::{
+    convert::member_change,
+    v1::{ChangeMembersRequest, ChangeMembersResponse},
+};
+use quorate_raft::{
+    codec::log_id,
+    peer_clients::LeaseTime,
+    service::LeaderHandler,
+    types::RaftLogId,
+    wire::{JoinReply, JoinRequest, LeaseRequest, ProposeRequest},
+};
+use quorate_store::state::{Applied, Caller};
+use quorate_telemetry::{debug, warn};
+use quorate_types::{CallOptions, Error, NodeId};
+
+use super::{
+    Inner,
+    admission::Origin,
+    call::Call,
+    data_dir::crash_recovery::{RecoverError, end_of_log},
+};
+
+/// A handle to the node for serving peer calls. The reference is weak because the listener may
+/// outlive the node.
+pub struct NodeHandler(pub Weak<Inner>);
+
+impl NodeHandler {
+    pub fn node(&self) -> Result<Arc<Inner>, Error> {
+        self.0.upgrade().ok_or(Error::ShuttingDown)
+    }
+
+    /// Begins a call forwarded by another member. If the call has no timeout, the other member
+    /// cancels it when the client's deadline passes.
+    fn begin(&self, origin: Origin, options: CallOptions) -> Result<(Arc<Inner>, Call), Error> {
+        let node = self.node()?;
+        let timeout = options.timeout.or(Some(node.config.timeout_max));
+        let call = node.begin(CallOptions { timeout, ..options }, origin);
+        Ok((node, call))
+    }
+}
+
+impl LeaderHandler for NodeHandler {
+    fn has_forgotten(&self, acknowledged: RaftLogId) -> Error {
+        let node = match self.node() {
+            Ok(node) => node,
+            Err(error) => return error,
+        };
+        let (entry, last) = (log_id(acknowledged), node.log.last());
+        if node.has_complete_log() {
+            return Error::Invalid(format!("member {} never acknowledged {entry}", node.config.id));
+        }
+        let why = format!("the leader reports that it had reached {entry}, but {}", end_of_log(last));
+        if let Err(error) = node.bootstrap.record_lost_entry(Some(entry)) {
+            warn!(%error, "cannot record that the log has lost entries");
+        }
+        let error = RecoverError::LostEntries { why, entry: Some(entry) };
+        node.lifecycle.fail(&error.to_string());
+        Error::Stopped("it has lost entries that it had acknowledged".to_owned())
+    }
+
+    async fn propose(
+        &self,
+        from: NodeId,
+        request: ProposeRequest,
+        options: CallOptions,
+    ) -> Result<Applied, Error> {
+        let origin = Origin::Peer { member: from, client: request.client };
+        let (node, call) = self.begin(origin, options)?;
+        debug!(request_id = %call.request_id, "received a forwarded write");
+        node.propose_forwarded(request.command, call).await
+    }
+
+    async fn join(&self, request: JoinRequest) -> Result<JoinReply, Error> {
+        self.node()?.join_member(request).await
+    }
+
+    async fn change_members(
+        &self,
+        from: NodeId,
+        caller: Caller,
+        request: ChangeMembersRequest,
+        options: CallOptions,
+    ) -> Result<ChangeMembersResponse, Error> {
+        let (node, call) = self.begin(Origin::Peer { member: from, client: 0 }, options)?;
+        node.change_members_here(&member_change(request.change)?, request.force, &Call { caller, ..call })
+            .await
+    }
+
+    async fn lease(
+        &self,
+        from: NodeId,
+        caller: Caller,
+        request: LeaseRequest,
+        options: CallOptions,
+    ) -> Result<LeaseTime, Error> {
+        let (node, call) = self.begin(Origin::Peer { member: from, client: 0 }, options)?;
+        debug!(request_id = %call.request_id, ?request, "received a lease request");
+        node.check_is_leader()?;
+        node.lease_time_here(request, &Call { caller, ..call }).await
+    }
+}

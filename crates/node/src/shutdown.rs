@@ -1,0 +1,106 @@
+//! Graceful shutdown: closes the watches, hands over leadership, waits for running requests, syncs
+//! the disk, and stops.
+
+use std::time::Duration;
+
+use quorate_client::env::blocking;
+use quorate_telemetry::{info, warn};
+use quorate_types::Error;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use super::{Inner, Node};
+
+/// The last `1 / RESERVED_FRACTION` of `shutdown_timeout` is reserved for stopping Raft and syncing the disk.
+/// The shutdown stops waiting for Raft halfway through that period.
+const RESERVED_FRACTION: u32 = 4;
+/// How often to check whether requests or snapshots are still running.
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
+/// How long to wait for the audit log, whose disk may be full.
+const AUDIT_FLUSH_TIME_MAX: Duration = Duration::from_secs(1);
+
+impl Node {
+    /// Hands leadership over, completes running requests, syncs the disk, and stops.
+    pub async fn shutdown(&self) -> Result<(), Error> {
+        let (node, timeout) = (&self.inner, self.inner.config.shutdown_timeout);
+        let deadline = Instant::now() + timeout;
+        let drained_by = deadline - timeout / RESERVED_FRACTION;
+        let stopped_by = deadline - timeout / RESERVED_FRACTION / 2;
+        node.lifecycle.set_unready();
+        node.snapshots.pacing().speed_up();
+        node.watches.close(Error::ShuttingDown);
+        if let Err(error) = node.hand_over(None, drained_by).await {
+            info!(%error, "leadership was not handed over");
+        }
+        node.admission.close();
+        while !node.admission.is_idle() && Instant::now() < drained_by {
+            sleep(POLL_INTERVAL).await;
+        }
+        if !node.admission.is_idle() {
+            warn!("some requests are still running: their callers will not learn the outcome");
+        }
+        node.withdraw_all_calls(drained_by).await;
+        node.flush_audit_log(drained_by).await;
+        node.outlast_grant(drained_by).await;
+        node.lifecycle.stop();
+        let stopped = node.stop_raft(stopped_by).await;
+        node.snapshots.pacing().cancel();
+        stopped?;
+        let _ = timeout_at(stopped_by, node.lifecycle.stopped()).await;
+        let synced = timeout_at(deadline, node.sync()).await;
+        synced
+            .map_err(|_| Error::Stopped("the disk was not synced within shutdown_timeout".to_owned()))??;
+        // A cancelled snapshot keeps the state's files open until its next write fails.
+        while node.snapshots.is_writing() && Instant::now() < deadline {
+            sleep(POLL_INTERVAL).await;
+        }
+        info!("member has stopped");
+        Ok(())
+    }
+
+    /// Refuses all further requests at once, without a handover or a sync. For a member whose runtime is about to
+    /// end.
+    pub fn abandon(&self) {
+        self.inner.lifecycle.set_unready();
+        self.inner.watches.close(Error::ShuttingDown);
+        self.inner.admission.close();
+        self.inner.lifecycle.stop();
+    }
+}
+
+impl Inner {
+    async fn flush_audit_log(&self, deadline: Instant) {
+        let Some(log) = self.audit_log.clone() else { return };
+        let limit = deadline.saturating_duration_since(Instant::now()).min(AUDIT_FLUSH_TIME_MAX);
+        if !blocking(move || log.flush_within(limit)).await.unwrap_or(false) {
+            warn!("the audit log may lack its last lines");
+        }
+    }
+
+    /// Stops Raft, giving up at the deadline. openraft's shutdown runs in its own task: if its future were
+    /// dropped halfway, all running calls to openraft would panic.
+    async fn stop_raft(&self, deadline: Instant) -> Result<(), Error> {
+        let raft = self.raft.clone();
+        let stopping = tokio::spawn(async move { raft.shutdown().await.map_err(|error| error.to_string()) });
+        match timeout_at(deadline, stopping).await {
+            Ok(stopped) => stopped.map_err(|panic| panic.to_string()).flatten().map_err(Error::Stopped),
+            Err(_) => {
+                warn!("raft did not stop in time: continuing the shutdown");
+                Ok(())
+            }
+        }
+    }
+
+    /// Flushes the state, and syncs and closes the log. A failed flush is harmless, because the
+    /// state can be rebuilt from the log.
+    async fn sync(&self) -> Result<(), Error> {
+        let (log, state) = (self.log.clone(), self.state.clone());
+        let synced = blocking(move || {
+            if let Err(error) = state.flush() {
+                warn!(%error, "cannot flush the state");
+            }
+            log.close()
+        });
+        let synced = synced.await.map_err(|panic| Error::Stopped(panic.to_string()))?;
+        synced.map_err(|error| Error::Stopped(format!("cannot close the log: {error}")))
+    }
+}

@@ -1,0 +1,269 @@
+//! The status that a member reports about itself and its cluster.
+
+use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
+
+use openraft::{RaftMetrics, async_runtime::WatchReceiver};
+use quorate_client::pb::v1::{
+    Member,
+    status_response::{Lag, Stage},
+};
+use quorate_raft::{
+    health::Sickness,
+    types::{Joined, Peer, TypeConfig},
+};
+use quorate_store::{
+    log,
+    state::{Need, RevisionHash},
+};
+use quorate_telemetry::stages::Stages;
+use quorate_transport::Acceptor;
+use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision, input::Address};
+
+use super::{
+    Inner, Node, ScheduledBackups,
+    admission::{Load, ReadQueue},
+    call::cooperate,
+};
+
+/// The status of one member.
+///
+/// ```
+/// # use quorate_node as quorate;
+/// use quorate::Status;
+///
+/// fn is_healthy(status: &Status) -> bool {
+///     status.ready && status.leader_id.is_some() && status.low_space.is_none()
+/// }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Status {
+    /// The member's identity and position.
+    pub header: Header,
+    /// The member's role in Raft.
+    pub role: MemberRole,
+    /// The leader, if the member knows one.
+    pub leader_id: Option<NodeId>,
+    /// The highest log index that the member knows to be committed.
+    pub commit_index: u64,
+    /// The index of the first entry in the log.
+    pub first_log_index: u64,
+    /// The index of the last entry in the log.
+    pub last_log_index: u64,
+    /// The index of the last entry that the newest snapshot covers, or 0 if there is no snapshot.
+    pub snapshot_index: u64,
+    /// The oldest revision that can be read.
+    pub compact_revision: Revision,
+    /// The number of keys at the newest revision.
+    pub keys: u64,
+    /// The size of the Raft log on disk, in bytes.
+    pub log_bytes: u64,
+    /// The size of the state on disk, in bytes.
+    pub state_bytes: u64,
+    /// The free space on the disk that holds the data directory, in bytes.
+    pub free_disk_bytes: u64,
+    /// The log format that the cluster writes. Members can be downgraded to any version that supports it.
+    pub log_format: u32,
+    /// The number of leases, sessions included.
+    pub leases: usize,
+    /// The number of open watches on this member.
+    pub watches: usize,
+    /// The memory used by events that watches have not sent yet, in bytes.
+    pub watch_bytes: u64,
+    /// The memory used by the responses that sessions store for retries, in bytes.
+    pub session_bytes: u64,
+    /// The error for writes that add data, if disk space is low. On a follower, this reflects only its
+    /// own disk.
+    pub low_space: Option<Error>,
+    /// Whether the member has recovered, and a quorum has confirmed its position. A member is not ready
+    /// while it is sick, or has lost contact with a quorum.
+    pub ready: bool,
+    /// Set while the member is stuck, or much slower than a majority of the voters.
+    pub sickness: Option<Sickness>,
+    /// The time since the member started.
+    pub uptime: Duration,
+    /// The time since the last message from the leader. On the leader, this is the time since a quorum
+    /// last answered.
+    pub leader_contact_age: Option<Duration>,
+    /// The lag of each follower. Empty unless the member is the leader.
+    pub lag: Vec<Lag>,
+    /// The implementation of the log.
+    pub log_store: log::Kind,
+    /// The latencies of each stage of processing since the member started.
+    pub stages: Vec<Stage>,
+    /// The results of this member's periodic backups.
+    pub backups: ScheduledBackups,
+}
+
+/// A hash of all keys and values that are visible at a revision.
+///
+/// ```
+/// # use quorate_node as quorate;
+/// use quorate::StateHash;
+///
+/// fn have_diverged(a: &StateHash, b: &StateHash) -> bool {
+///     a.revision == b.revision && a.hash != b.hash
+/// }
+/// ```
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StateHash {
+    /// The member's identity and position.
+    pub header: Header,
+    /// The hash of the keys and values.
+    pub hash: u128,
+    /// The revision that was hashed.
+    pub revision: Revision,
+    /// The number of keys at this revision.
+    pub keys: u64,
+    /// A hash of all leases and sessions at the header's applied index. Leases have no history.
+    pub leases_hash: u128,
+}
+
+impl Node {
+    /// This member's role, position and disk usage.
+    pub async fn status(&self) -> Status {
+        cooperate().await;
+        self.status_now()
+    }
+
+    /// Like [`Node::status`], for callers that are not async.
+    pub fn status_now(&self) -> Status {
+        let node = &self.inner;
+        let metrics = node.raft.metrics().borrow_watched().clone();
+        let view = node.state.view();
+        let committed = metrics.cluster_committed.map_or(0, |at| at.index());
+        let first = metrics.purged.map_or(0, |at| at.index() + 1);
+        let sickness = node.health.sickness();
+        let is_in_contact = node.leads() || !self.lacks_leader();
+        Status {
+            header: node.header(String::new(), &view),
+            role: node.role(),
+            leader_id: node.leader_id(),
+            commit_index: node
+                .measures
+                .highest_commit_index
+                .fetch_max(committed, Ordering::Relaxed)
+                .max(committed),
+            first_log_index: first,
+            last_log_index: metrics.last_log_index.unwrap_or(0),
+            snapshot_index: metrics.snapshot.map_or(0, |at| at.index()),
+            compact_revision: view.compact_revision,
+            keys: view.keys,
+            log_bytes: node.log.size(),
+            state_bytes: node.state.size(),
+            free_disk_bytes: node.space.free_bytes(),
+            log_format: node.members.log_format(),
+            leases: node.state.lease_count(),
+            watches: node.watches.count(),
+            watch_bytes: node.watches.buffered_bytes() as u64,
+            session_bytes: node.state.session_bytes(),
+            low_space: node.low_space(),
+            ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
+            sickness,
+            uptime: node.env.now().since(node.contact.started),
+            leader_contact_age: node.leader_contact_age(),
+            lag: lag(&metrics),
+            log_store: node.config.log_store,
+            stages: node.stages.times(),
+            backups: node.backups.scheduled(),
+        }
+    }
+
+    /// Whether the member has recovered and, if it is the leader, still reaches a quorum.
+    pub fn has_recovered_and_a_quorum(&self) -> bool {
+        let node = &self.inner;
+        node.lifecycle.is_ready() && !node.is_cut_off_for(node.config.election_timeout_max)
+    }
+
+    /// Returns the estimated memory use of the key index, in bytes.
+    pub fn index_bytes(&self) -> u64 {
+        self.inner.state.index_bytes()
+    }
+
+    /// Returns the acceptor of the peer port, if that port uses TLS.
+    pub fn peer_tls(&self) -> Option<&Acceptor> {
+        self.inner.peer_tls.as_deref()
+    }
+
+    /// Returns the read load and the write load, in that order.
+    pub fn load(&self) -> [Load; 2] {
+        self.inner.admission.load()
+    }
+
+    /// The latencies of each stage of processing.
+    pub fn latencies(&self) -> &Stages {
+        &self.inner.stages
+    }
+
+    /// The members of the cluster, as seen by this member.
+    pub fn members(&self) -> Vec<Member> {
+        self.inner.list_members()
+    }
+
+    /// Returns the members for a client. A new member may know none yet, and a client that takes its endpoints
+    /// from the answer would be left without any.
+    pub fn known_members(&self) -> Result<Vec<Member>, Error> {
+        let members = self.members();
+        if members.is_empty() {
+            return Err(Error::NotReady("it does not know the members of its cluster yet".to_owned()));
+        }
+        Ok(members)
+    }
+
+    /// Whether the voters are changing, as far as this member knows.
+    pub fn is_in_joint_consensus(&self) -> bool {
+        self.inner.voters().len() > 1
+    }
+
+    /// Hashes all data that is visible at a revision.
+    pub async fn state_hash(&self, revision: Revision) -> Result<StateHash, Error> {
+        let node = &self.inner;
+        let call = self.enter(CallOptions::default()).await?;
+        node.require_first_catch_up(&call).await?;
+        self.check(Need::Root)?;
+        let permit = node.admission.read(&call)?;
+        let state = node.state.clone();
+        let turn = node.admission.hash(&permit, &call).await?;
+        let hash = move || {
+            let _turn = turn;
+            (state.hash(revision), state.leases_hash())
+        };
+        let hashing = node.admission.start_read(ReadQueue::Large, permit, call.deadline, hash).await?;
+        let (hashed, (leases_hash, view)) = hashing.await?;
+        self.check(Need::Root)?;
+        let RevisionHash { hash, revision, keys } = hashed.map_err(|e| node.unreadable(e))?;
+        let header = node.header(String::new(), &view);
+        Ok(StateHash { header, hash, revision, keys, leases_hash })
+    }
+}
+
+impl Inner {
+    pub fn list_members(&self) -> Vec<Member> {
+        let metrics = self.raft.server_metrics().borrow_watched().clone();
+        let membership = metrics.membership_config.membership();
+        let voters: BTreeSet<NodeId> = membership.voter_ids().collect();
+        let member = |(id, peer): (&NodeId, &Peer)| Member {
+            id: *id,
+            peer_addr: Address::tidy(&peer.peer_addr),
+            client_addr: Address::tidy(&peer.client_addr),
+            voter: voters.contains(id),
+            is_leader: self.leader_in(&metrics) == Some(*id),
+            is_replica: peer.is_replica,
+            replaces: peer.replaces,
+            is_expected: peer.joined == Joined::Expected,
+        };
+        membership.nodes().map(member).collect()
+    }
+}
+
+/// The lag of each follower, as seen by the leader.
+fn lag(metrics: &RaftMetrics<TypeConfig>) -> Vec<Lag> {
+    let last = metrics.last_log_index.map_or(0, |index| index + 1);
+    let peers = metrics.replication.iter().flatten().filter(|(id, _)| **id != metrics.id);
+    peers
+        .map(|(id, matched)| {
+            let matched_index = matched.as_ref().map(|at| at.index());
+            let entries = last.saturating_sub(matched_index.map_or(0, |index| index + 1));
+            Lag { id: *id, matched_index, entries }
+        })
+        .collect()
+}

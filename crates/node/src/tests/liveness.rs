@@ -1,0 +1,82 @@
+//! Tests that members do not wait forever for a peer that has moved or is gone.
+
+use openraft::ChangeMembers;
+use quorate_types::MemberChange;
+
+use super::*;
+use crate::data_dir::join::join_if_needed;
+
+fn free_addr() -> String {
+    ports::free_addr().expect("a port")
+}
+
+/// The configuration of a new member that joins through `peer`.
+fn joining(cluster: &Cluster, name: &str, peer: &Node) -> Config {
+    let (data_dir, join) = (cluster.dir.path().join(name), vec![peer.config().advertised().peer]);
+    Config { data_dir, join, advertise_peer: free_addr(), ..Config::default() }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_steps_down_if_its_successor_cannot_reach_it() {
+    let (_listener, silent) = silent_peer().await;
+    let cluster = Cluster::start(3, |_| ()).await;
+    let (leader, others) = cluster.roles().await;
+    let term = leader.inner.term();
+    for other in &others {
+        for node in &cluster.nodes {
+            other.inner.members.use_announced(node.id(), silent.peer_addr.clone());
+        }
+    }
+    leader.transfer_leadership().await.expect_err("the successor cannot collect any votes");
+    let is_reelected = || leader.inner.leads() && leader.inner.term() > term;
+    eventually("the old leader wins an election", || is_reelected().then_some(())).await;
+    fill(&leader, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_completed_its_own_demotion_hands_over() {
+    let cluster = Cluster::start(3, |_| ()).await;
+    let (leader, others) = cluster.roles().await;
+    let peer = Peer { peer_addr: leader.config().advertised().peer, is_replica: true, ..Peer::default() };
+    let demotion = ChangeMembers::Batch(vec![
+        ChangeMembers::SetNodes([(leader.id(), peer)].into()),
+        ChangeMembers::RemoveVoters([leader.id()].into()),
+    ]);
+    leader.inner.raft.change_membership(demotion, true).await.expect("a demotion");
+    eventually("a voter is the leader", || others.iter().find(|node| node.inner.leads())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_member_that_has_an_id_starts_although_its_join_addresses_are_gone() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let config = joining(&cluster, "new", &cluster.nodes[0]);
+    // The first run stops right after it has stored its id.
+    let dir = DataDir::open(&config, Arc::new(Disks)).expect("a data directory");
+    let id = join_if_needed(config.clone(), &dir, &Env::real()).await.expect("an id").id;
+    drop(dir);
+
+    let node = start_when_unlocked(Arc::new(Disks), Config { join: vec![free_addr()], ..config }).await;
+    assert_eq!(node.id(), id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_moved_member_whose_peers_were_all_replaced_uses_its_join_addresses() {
+    let cluster = Cluster::start(1, |_| ()).await;
+    let founder = &cluster.nodes[0];
+    let replica = |peer| Config { learner: true, ..joining(&cluster, "replica", peer) };
+    start_when_unlocked(Arc::new(Disks), replica(founder)).await.shutdown().await.expect("a shutdown");
+
+    let successor = start_when_unlocked(Arc::new(Disks), joining(&cluster, "successor", founder)).await;
+    let removing = async {
+        // The removal is refused until the successor has been promoted.
+        while successor.inner.voters() != [[successor.id()].into()] {
+            let _ = successor.change_members(MemberChange::Remove(founder.id()), false, within(SOON)).await;
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    tokio::time::timeout(SOON, removing).await.expect("the founder is removed");
+    founder.inner.lifecycle.stop();
+
+    let moved = start_when_unlocked(Arc::new(Disks), replica(&successor)).await;
+    assert_eq!(moved.inner.leader_id(), Some(successor.id()));
+}

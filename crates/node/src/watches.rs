@@ -1,0 +1,246 @@
+//! The node's watch API, which adds response headers to the events from the `watch` module. A member serves
+//! watches from its applied state, so they do not require a leader.
+
+use std::{
+    future::Future,
+    pin::Pin,
+    task::{Poll, ready},
+    time::Duration,
+};
+
+use futures::{Stream, StreamExt, TryStreamExt, stream};
+use quorate_client::api::{WatchApi, WatchStream, started_watch};
+use quorate_store::state::{self, Need};
+use quorate_types::{CallOptions, Error, Header, Limit, Range, Watch, WatchUpdate};
+use quorate_watch::{Output, ProgressRequest, wire_bytes};
+use tokio::{
+    task::{coop::poll_proceed, yield_now},
+    time::sleep,
+};
+
+use super::{Node, Origin, call::cooperate};
+
+/// A member counts as out of touch after this many election timeouts (or staleness intervals, if those are
+/// longer) without confirmation by a quorum. This leaves enough time for an election, even one that needs a
+/// second round.
+const OUT_OF_TOUCH_ELECTIONS: u32 = 4;
+
+/// A member does not lack a leader sooner than this, however short its election timeout. etcd's clients expect no
+/// less patience than etcd has by default.
+const LEADERLESS_TIME_MIN: Duration = Duration::from_secs(1);
+
+/// The maximum size of one revision's events for an in-process watch with `prev_kv`. The previous key-value
+/// pairs are loaded separately for each such watch. Other watches need no limit, because their events are no
+/// larger than the revision itself.
+const PREV_KV_REVISION_BYTES_MAX: usize = 1 << 30;
+
+/// The output of a watch. The stream ends after an error.
+pub type WatchOutputs = Pin<Box<dyn Stream<Item = Result<Output, Error>> + Send>>;
+
+/// Limits the size of a revision that is sent in one piece.
+#[derive(Clone, Copy, Debug)]
+pub struct RevisionLimit {
+    /// The limit that the error reports.
+    pub name: Limit,
+    /// Bytes of keys and values, plus a small overhead per event.
+    pub bytes: usize,
+}
+
+impl WatchApi for Node {
+    /// A watch with [`Watch::prev_kv`] ends with [`Error::TooLarge`] when a revision exceeds 1
+    /// GiB, previous pairs included.
+    async fn watch_with(&self, mut watch: Watch) -> Result<WatchStream, Error> {
+        cooperate().await;
+        let call = self.begin(CallOptions::default());
+        self.inner.await_first_catch_up(&call).await;
+        self.authorize(Need::Read(&watch.keys), call.deadline).await?;
+        watch.progress_interval.take_if(|interval| interval.is_zero());
+        let bytes = if watch.prev_kv { PREV_KV_REVISION_BYTES_MAX } else { usize::MAX };
+        let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes };
+        let (outputs, _) = self.open_watch_in_parts(watch, None)?;
+        let node = self.clone();
+        let mut updates = limit.join_parts(outputs).map_ok(move |output| node.watch_update(output));
+        let first = updates.next().await.unwrap_or(Err(Error::ShuttingDown));
+        started_watch(first, updates.boxed()).map(cooperative)
+    }
+}
+
+/// Counts each update against the reader's cooperative budget. A watch with a backlog is always ready, so its
+/// reader would otherwise never yield to the member's tasks.
+fn cooperative(mut updates: WatchStream) -> WatchStream {
+    Box::pin(stream::poll_fn(move |cx| {
+        let budget = ready!(poll_proceed(cx));
+        let update = ready!(updates.poll_next_unpin(cx));
+        budget.made_progress();
+        Poll::Ready(update)
+    }))
+}
+
+impl RevisionLimit {
+    /// Fails with `TooLarge` if the events of `output` exceed the limit, or are only a part of their revision.
+    fn check(self, output: &Output) -> Result<(), Error> {
+        let Output::Events { events, more, .. } = output else { return Ok(()) };
+        let bytes: usize = events.iter().map(wire_bytes).sum();
+        if bytes > self.bytes || *more {
+            return Err(Error::too_large(self.name, self.bytes, bytes.max(self.bytes.saturating_add(1))));
+        }
+        Ok(())
+    }
+
+    /// Joins the parts of each revision. Other tasks run between the parts.
+    fn join_parts(self, parts: WatchOutputs) -> WatchOutputs {
+        let joined = stream::try_unfold(parts, move |mut parts| async move {
+            let (mut all, mut bytes) = (Vec::new(), 0);
+            loop {
+                let (revision, mut events, more) = match parts.try_next().await? {
+                    Some(Output::Events { revision, events, more }) => (revision, events, more),
+                    other => return Ok(other.map(|output| (output, parts))),
+                };
+                bytes += events.iter().map(wire_bytes).sum::<usize>();
+                if bytes > self.bytes {
+                    return Err(Error::too_large(self.name, self.bytes, bytes));
+                }
+                all.append(&mut events);
+                if !more {
+                    return Ok(Some((Output::Events { revision, events: all, more }, parts)));
+                }
+                yield_now().await;
+            }
+        });
+        joined.boxed()
+    }
+}
+
+impl Node {
+    /// Starts a watch. Unlike [`WatchApi::watch_with`] it adds no headers. Use the returned handle to request
+    /// progress reports. Without a `limit`, large revisions are sent in parts. With a `limit`, each revision
+    /// is sent whole, and a revision that exceeds the limit ends the stream with `TooLarge`.
+    ///
+    /// Dropping the stream ends the watch. A stream that is not read holds a bounded amount of
+    /// memory and delays neither writers nor other watches.
+    ///
+    /// # Errors
+    /// `Invalid` or `TooLarge` for a bad request; `Overloaded` if this member has too many watches;
+    /// `NotReady` until it has recovered its state after a restart; `ShuttingDown`; `Stopped`.
+    pub fn open_watch(
+        &self,
+        watch: Watch,
+        limit: Option<RevisionLimit>,
+    ) -> Result<(WatchOutputs, ProgressRequest), Error> {
+        let (outputs, progress) = self.open_watch_in_parts(watch, limit.map(|limit| limit.bytes))?;
+        let Some(limit) = limit else { return Ok((outputs, progress)) };
+        let checked = stream::try_unfold(outputs, move |mut outputs| async move {
+            let Some(output) = outputs.try_next().await? else { return Ok(None) };
+            limit.check(&output)?;
+            Ok(Some((output, outputs)))
+        });
+        Ok((checked.boxed(), progress))
+    }
+
+    /// Starts a watch that sends large revisions in parts: those above `whole_bytes_max`, if that is given.
+    pub fn open_watch_in_parts(
+        &self,
+        watch: Watch,
+        whole_bytes_max: Option<usize>,
+    ) -> Result<(WatchOutputs, ProgressRequest), Error> {
+        let node = &self.inner;
+        state::validate_range(&Range::new(watch.keys.clone()), &node.config.limits)?;
+        if !node.is_recovered() {
+            return Err(Error::NotReady("it has not applied its log yet".to_owned()));
+        }
+        self.check(Need::Read(&watch.keys))?;
+        let connection = (self.origin != Origin::Program).then_some(self.origin.client());
+        let mut watcher = node.watches.watch(watch, connection)?;
+        watcher.restrict_to(self.caller.clone());
+        if let Some(bytes) = whole_bytes_max {
+            watcher.split_only_above(bytes);
+        }
+        let progress = watcher.progress_request();
+        let outputs = stream::try_unfold((watcher, node.clone()), move |(mut watcher, node)| async move {
+            let output = watcher.next().await.inspect_err(|error| {
+                if let Error::Stopped(reason) = error {
+                    node.lifecycle.fail(reason);
+                }
+            })?;
+            Ok(Some((output, (watcher, node))))
+        });
+        Ok((outputs.boxed(), progress))
+    }
+
+    fn watch_update(&self, output: Output) -> WatchUpdate {
+        let header = |revision| Header { revision, ..self.header("") };
+        match output {
+            Output::Created(revision) => WatchUpdate::Created(header(revision)),
+            Output::Progress(revision) => WatchUpdate::Progress(header(revision)),
+            Output::Events { revision, events, .. } => {
+                WatchUpdate::Events { header: header(revision), events }
+            }
+        }
+    }
+
+    /// Returns whether this member has gone several election timeouts without confirmation from a
+    /// quorum.
+    pub fn is_out_of_touch(&self) -> bool {
+        self.inner.staleness(&self.inner.state.view()).is_none_or(|age| age > self.unconfirmed_time_max())
+            || self.inner.sickness_to_avoid().is_some()
+    }
+
+    /// Returns whether no leader with a quorum has answered this member for several election timeouts. Unlike
+    /// [`Node::is_out_of_touch`], it is false for a member that is merely slow to apply its log, or is starting.
+    pub fn lacks_leader(&self) -> bool {
+        let node = &self.inner;
+        let confirmed = node.read_index.staleness.newest().unwrap_or(node.contact.started);
+        let is_unconfirmed =
+            node.env.now().since(confirmed) > self.unconfirmed_time_max().max(LEADERLESS_TIME_MIN);
+        // A member that is stuck can follow no leader.
+        node.is_recovered() && is_unconfirmed
+            || node.sickness_to_avoid().is_some_and(|sickness| sickness.is_stuck)
+    }
+
+    fn unconfirmed_time_max(&self) -> Duration {
+        let config = &self.inner.config;
+        config.election_timeout_max.max(config.staleness_interval) * OUT_OF_TOUCH_ELECTIONS
+    }
+
+    /// Completes when this member is [out of touch](Node::is_out_of_touch).
+    pub async fn wait_until_out_of_touch(&self) {
+        loop {
+            sleep(self.inner.config.election_timeout_max).await;
+            if self.is_out_of_touch() {
+                return;
+            }
+        }
+    }
+
+    /// Completes when the member closes all its watches because it is shutting down or has failed.
+    pub fn watches_closed(&self) -> impl Future<Output = ()> + Send + 'static {
+        self.inner.watches.closed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use quorate_types::{KeyValue, WatchEvent};
+
+    fn events(sizes: &[usize]) -> Output {
+        let event = |bytes: &usize| {
+            let (key, value) = (bytes.to_string().into(), vec![0; *bytes].into());
+            let kv = KeyValue { key, value, create_revision: 7, mod_revision: 7, version: 1, lease: 0 };
+            WatchEvent { deleted: false, kv, prev_kv: None }
+        };
+        Output::Events { revision: 7, events: sizes.iter().map(event).collect(), more: false }
+    }
+
+    #[test]
+    fn a_revision_above_the_limit_is_too_large() {
+        let limit = RevisionLimit { name: Limit::PrevKvRevisionBytes, bytes: 2000 };
+        assert_eq!(limit.check(&events(&[1000])), Ok(()));
+        let error = Error::TooLarge {
+            what: Limit::PrevKvRevisionBytes.into(),
+            limit: 2000,
+            actual: 1000 + 900 + 2 * 64 + 4 + 3,
+        };
+        assert_eq!(limit.check(&events(&[1000, 900])), Err(error));
+    }
+}

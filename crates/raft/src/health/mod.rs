@@ -1,0 +1,202 @@
+//! Tells whether a member is sick: stuck on its disk, its state or its processor, or much slower than the others
+//! (docs/adr/0029-sick-members.md).
+//!
+//! Each member measures its own *delay* with a [`Stopwatch`] for each part, and reports it with every
+//! acknowledgement. The leader sends back the delay that a majority of the voters stays within. Each member's
+//! [`Diagnosis`] compares the two. `node/health` drives this, and acts on the result.
+
+mod diagnosis;
+mod hearing;
+mod sickness;
+mod stopwatch;
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicBool, Ordering::Relaxed},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use quorate_config::Config;
+use quorate_types::NodeId;
+use tokio::{
+    sync::{Notify, watch},
+    time::Instant,
+};
+
+use self::hearing::Hearing;
+pub use self::{
+    diagnosis::{Delays, Diagnosis, Patience},
+    sickness::{Sickness, SicknessCause},
+    stopwatch::Stopwatch,
+};
+use super::{space::VoterSets, wire::HealthReport};
+
+/// A member lags if its delay is this many times that of the majority.
+const SLOWER_BY: u32 = 4;
+
+/// What a member knows about its own health, and about that of the others.
+pub struct Health {
+    pub patience: Patience,
+    pub hearing: Hearing,
+    sickness: watch::Sender<Option<Sickness>>,
+    /// Spares each request the lock of `sickness`.
+    is_sick: AtomicBool,
+    gave_up: Notify,
+    known: Mutex<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    own_delay: Duration,
+    majority_delay: Option<(Duration, Instant)>,
+    /// The term and the id of the newest leader that has sent an append.
+    leader: (u64, NodeId),
+    /// Bounded by the members to which this one has sent entries.
+    followers: BTreeMap<NodeId, (HealthReport, Instant)>,
+}
+
+impl Health {
+    pub fn new(config: &Config) -> Health {
+        Health {
+            patience: Patience::new(config),
+            hearing: Hearing::default(),
+            sickness: watch::Sender::new(None),
+            is_sick: AtomicBool::new(false),
+            gave_up: Notify::new(),
+            known: Mutex::default(),
+        }
+    }
+
+    pub fn is_sick(&self) -> bool {
+        self.is_sick.load(Relaxed)
+    }
+
+    pub fn sickness(&self) -> Option<Sickness> {
+        self.is_sick().then(|| *self.sickness.borrow())?
+    }
+
+    /// Subscribes to this member falling sick and recovering.
+    pub fn changes(&self) -> watch::Receiver<Option<Sickness>> {
+        self.sickness.subscribe()
+    }
+
+    /// Records the result of an examination. Returns whether the member has fallen sick or has recovered.
+    pub fn record_own(&self, delay: Duration, sickness: Option<Sickness>) -> bool {
+        self.known.lock().own_delay = delay;
+        self.is_sick.store(sickness.is_some(), Relaxed);
+        self.sickness.send_if_modified(|old| std::mem::replace(old, sickness).is_some() != sickness.is_some())
+    }
+
+    /// Ends the current waits of [`Health::unless_stuck`].
+    pub fn give_up(&self) {
+        self.gave_up.notify_waiters();
+    }
+
+    /// Awaits work that needs this member's disk. Returns `None` if the member is stuck, and another one leads.
+    pub async fn unless_stuck<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            biased;
+            done = work => Some(done),
+            () = self.gave_up.notified() => None,
+        }
+    }
+}
+
+/// A follower's side.
+impl Health {
+    /// Records an append before Raft sees it, because Raft may be waiting for the disk.
+    pub fn record_append(&self, term: u64, leader: NodeId, majority_delay_us: Option<u64>) {
+        let mut known = self.known.lock();
+        if term >= known.leader.0 {
+            known.leader = (term, leader);
+            known.majority_delay = majority_delay_us.map(|us| (Duration::from_micros(us), Instant::now()));
+        }
+    }
+
+    pub fn report(&self) -> HealthReport {
+        HealthReport { delay_us: self.known.lock().own_delay.as_micros() as u64, is_sick: self.is_sick() }
+    }
+
+    /// The delay that a majority of the voters stays within, unless that is unknown or out of date.
+    pub fn majority_delay(&self) -> Option<Duration> {
+        let (delay, at) = self.known.lock().majority_delay?;
+        (at.elapsed() <= self.patience.report_age_max).then_some(delay)
+    }
+
+    /// On a sick member, returns the leader of `term` or of a later one. Raft learns of a new leader only once it
+    /// has stored its vote, which a disk that hangs prevents.
+    pub fn leader_since(&self, term: u64) -> Option<NodeId> {
+        let (heard_in, leader) = self.is_sick().then(|| self.known.lock().leader)?;
+        (heard_in >= term && leader != 0).then_some(leader)
+    }
+}
+
+/// The leader's side.
+impl Health {
+    pub fn record_report(&self, member: NodeId, report: Option<HealthReport>) {
+        self.hearing.record(member);
+        if let Some(report) = report {
+            self.known.lock().followers.insert(member, (report, Instant::now()));
+        }
+    }
+
+    /// Works out the majority's delay from the reports. A voter without a recent one counts as the slowest.
+    pub fn compare(&self, me: NodeId, voters: &VoterSets) {
+        let mut known = self.known.lock();
+        let delay_of = |id: &NodeId| match *id == me {
+            true => Some(known.own_delay),
+            false => self.recent(&known, *id).map(|report| Duration::from_micros(report.delay_us)),
+        };
+        known.majority_delay = longest_in_quorum(voters, delay_of).map(|delay| (delay, Instant::now()));
+    }
+
+    /// Whether a follower has recently said that it is sick.
+    pub fn is_known_sick(&self, member: NodeId) -> bool {
+        self.recent(&self.known.lock(), member).is_some_and(|report| report.is_sick)
+    }
+
+    /// Whether a follower is healthy, and would lead much better than this member.
+    pub fn is_much_faster(&self, member: NodeId) -> bool {
+        let known = self.known.lock();
+        let is_faster = |delay_us| Duration::from_micros(delay_us) * SLOWER_BY <= known.own_delay;
+        self.recent(&known, member).is_some_and(|report| !report.is_sick && is_faster(report.delay_us))
+    }
+
+    fn recent(&self, known: &Known, member: NodeId) -> Option<HealthReport> {
+        let (report, at) = known.followers.get(&member)?;
+        (at.elapsed() <= self.patience.report_age_max).then_some(*report)
+    }
+}
+
+/// The shortest time that a majority of each voter set stays within. `None` if too few voters have a time.
+fn longest_in_quorum(voters: &VoterSets, time_of: impl Fn(&NodeId) -> Option<Duration>) -> Option<Duration> {
+    let of_majority = voters.iter().map(|voters| {
+        let mut times: Vec<_> = voters.iter().filter_map(&time_of).collect();
+        times.sort();
+        times.get(voters.len() / 2).copied()
+    });
+    of_majority.collect::<Option<Vec<_>>>()?.into_iter().max()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_majority_includes_the_leader_unless_enough_followers_are_faster() {
+        let health = Health::new(&Config::default());
+        let majority = |voters: &[&[NodeId]]| {
+            health.compare(1, &voters.iter().map(|set| set.iter().copied().collect()).collect());
+            health.majority_delay().map(|delay| delay.as_micros())
+        };
+        health.record_own(Duration::from_micros(900), None);
+        assert_eq!((majority(&[&[1]]), majority(&[&[1, 2, 3]])), (Some(900), None));
+        health.record_report(2, Some(HealthReport { delay_us: 5, is_sick: false }));
+        assert_eq!(majority(&[&[1, 2, 3]]), Some(900), "the third member is down");
+        health.record_report(3, Some(HealthReport { delay_us: 7, is_sick: false }));
+        assert_eq!((majority(&[&[1, 2, 3]]), majority(&[&[1, 2, 3], &[1, 2]])), (Some(7), Some(900)));
+        tokio::time::advance(Duration::from_secs(1)).await;
+        assert_eq!(majority(&[&[1, 2, 3]]), None, "the reports are too old");
+    }
+}

@@ -1,0 +1,383 @@
+//! Peer clients. There is one HTTP/2 connection to each peer, shared by all calls.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use quorate_client::{
+    env::Net,
+    pb::{
+        convert::{RequestKind, from_status},
+        v1,
+    },
+};
+use quorate_store::state::{Applied, Caller};
+use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
+use tokio::{
+    sync::{mpsc, watch},
+    time::Instant,
+};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use crate::{
+    codec,
+    envelope::{Envelope, with_client, with_request_id, with_timeout, with_trace},
+    link::{Link, PacedChannel, Pacing},
+    members::Members,
+    traffic::{PeerChannel, PeerTraffic, Traffic},
+    types::{Peer, RaftLogId},
+    wire::{self as pb, peer_client::PeerClient as GrpcClient},
+};
+
+/// The maximum size of a peer message. It is far above the batch size limit, so that an entry holding
+/// the largest request always fits.
+pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
+
+/// The heartbeat interval that clients assume unless they are given one.
+const HEARTBEAT: Duration = Duration::from_millis(50);
+
+/// A member's clients for all of its peers.
+pub struct PeerClients {
+    me: NodeId,
+    cluster_id: ClusterId,
+    net: Arc<dyn Net>,
+    /// Addresses that replace the published ones, for members behind a proxy or address
+    /// translation.
+    dial_overrides: BTreeMap<NodeId, String>,
+    members: Arc<Members>,
+    /// The address of each member, and the connection to it.
+    links: Mutex<BTreeMap<NodeId, (String, Arc<Link>)>>,
+    pacing: Pacing,
+    /// The last entry that each peer acknowledged to this leader, and the term in which it did so.
+    acknowledged: Mutex<BTreeMap<NodeId, (u64, RaftLogId)>>,
+    removed: watch::Sender<bool>,
+    traffic: Traffic,
+}
+
+#[derive(Clone)]
+pub struct PeerClient {
+    /// The client for small messages. See [`PeerClient::paced`] for large ones.
+    pub grpc: GrpcClient<PeerChannel>,
+    pub link: Arc<Link>,
+    removed: watch::Sender<bool>,
+}
+
+impl PeerClients {
+    /// Creates the clients. They connect when they are first used.
+    pub fn new(
+        me: NodeId,
+        cluster_id: ClusterId,
+        net: Arc<dyn Net>,
+        dial_overrides: BTreeMap<NodeId, String>,
+    ) -> PeerClients {
+        let pacing = Pacing { heartbeat: HEARTBEAT, origin: Instant::now() };
+        let (links, acknowledged) = (Mutex::default(), Mutex::default());
+        let (members, removed, traffic) = (Arc::default(), watch::Sender::default(), Traffic::default());
+        PeerClients {
+            me,
+            cluster_id,
+            net,
+            dial_overrides,
+            members,
+            links,
+            pacing,
+            acknowledged,
+            removed,
+            traffic,
+        }
+    }
+
+    /// Makes the clients pace large messages so that heartbeats are answered within `heartbeat`.
+    pub fn with_heartbeat(self, heartbeat: Duration) -> PeerClients {
+        PeerClients { pacing: Pacing { heartbeat, ..self.pacing }, ..self }
+    }
+
+    /// Makes the clients look up current addresses in `members`. The address that openraft passes can be
+    /// stale, because it dates from when replication to that member started.
+    pub fn with_members(self, members: Arc<Members>) -> PeerClients {
+        PeerClients { members, ..self }
+    }
+
+    /// Returns the client for the member `target`. `addr` is the fallback if no newer address is known.
+    /// The error says why the address cannot be used.
+    pub fn to(&self, target: NodeId, addr: &str) -> Result<PeerClient, String> {
+        let newest = self.members.peer_addr(target);
+        let addr = newest.as_deref().unwrap_or(addr);
+        let addr = self.dial_overrides.get(&target).map_or(addr, String::as_str);
+        let link = self.link(target, addr)?;
+        let grpc = GrpcClient::new(link.channel.clone())
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        Ok(PeerClient { grpc, link, removed: self.removed.clone() })
+    }
+
+    /// Returns the link to a member, if this member has called it before.
+    pub fn existing_link(&self, target: NodeId) -> Option<Arc<Link>> {
+        self.links.lock().get(&target).map(|(_, link)| link.clone())
+    }
+
+    /// Returns the traffic with each other member.
+    pub fn traffic(&self) -> Vec<(NodeId, Arc<PeerTraffic>)> {
+        self.traffic.all(&self.members, self.me)
+    }
+
+    /// Returns the traffic with the sender of a call.
+    pub fn traffic_from(&self, sender: NodeId) -> Option<Arc<PeerTraffic>> {
+        self.traffic.with_caller(sender)
+    }
+
+    /// Becomes true when a peer reports that this member was removed from the cluster.
+    pub fn removal(&self) -> watch::Receiver<bool> {
+        self.removed.subscribe()
+    }
+
+    /// Records that a member has acknowledged `entry`, and everything before it, to this member as
+    /// the leader of `term`.
+    pub fn record_acknowledged(&self, member: NodeId, term: u64, entry: RaftLogId) {
+        let mut known = self.acknowledged.lock();
+        let known = known.entry(member).or_insert((term, entry));
+        *known = (*known).max((term, entry));
+    }
+
+    /// The last entry that a member has acknowledged to this member as the leader of `term`.
+    pub fn last_acknowledged(&self, member: NodeId, term: u64) -> Option<RaftLogId> {
+        let known = self.acknowledged.lock();
+        known.get(&member).filter(|(in_term, _)| *in_term == term).map(|(_, entry)| *entry)
+    }
+
+    fn link(&self, target: NodeId, addr: &str) -> Result<Arc<Link>, String> {
+        let mut links = self.links.lock();
+        if let Some((_, link)) = links.get(&target).filter(|(known, _)| known == addr) {
+            return Ok(link.clone());
+        }
+        let envelope = Envelope { cluster_id: self.cluster_id, from: self.me, to: target };
+        let channel = self.net.clone().channel(&Address::tidy(addr))?;
+        let link = Link::new(PeerChannel::new(channel, self.traffic.with(target)), envelope, self.pacing);
+        links.insert(target, (addr.to_owned(), link.clone()));
+        Ok(link)
+    }
+}
+
+impl PeerClient {
+    /// Creates a request addressed to this peer from a message or a stream of messages.
+    pub fn request<T>(&self, message: T) -> Request<T> {
+        self.link.envelope.wrap(message)
+    }
+
+    /// Returns a client for messages that may be large enough to delay heartbeats.
+    pub fn paced(&self) -> GrpcClient<PacedChannel> {
+        GrpcClient::new(PacedChannel::new(self.link.clone()))
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    pub async fn read_index(
+        &self,
+        stream: &mut ReadIndexStream,
+        request: pb::ReadIndexRequest,
+    ) -> Result<LogId, Error> {
+        let open = async |requests| self.grpc.clone().read_index(self.request(requests)).await;
+        let reply = stream.send(request, open).await;
+        let reply = self.answered(reply, RequestKind::Read)?;
+        self.required("read_index", reply.read_index)
+    }
+
+    /// Asks the leader for the rest of its lease.
+    pub async fn borrow_lease(&mut self, request: pb::BorrowRequest) -> Result<pb::BorrowReply, Error> {
+        let request = self.request(request);
+        let reply = self.grpc.borrow_lease(request).await;
+        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+    }
+
+    /// Makes the peer give up the lease that it has borrowed.
+    pub async fn recall_lease(&mut self) -> Result<(), Error> {
+        let request = self.request(pb::RecallRequest {});
+        let reply = self.grpc.recall_lease(request).await;
+        self.answered(reply, RequestKind::Read).map(drop)
+    }
+
+    /// Forwards an encoded command to the leader, which proposes it unless the timeout `left` has
+    /// already expired.
+    pub async fn propose(
+        &mut self,
+        request: pb::ProposeRequest,
+        request_id: &str,
+        left: Duration,
+    ) -> Result<Applied, Error> {
+        let request = with_trace(with_request_id(self.request(request), request_id));
+        // The leader gets a slightly shorter timeout, so that its answer arrives in time.
+        let request = with_timeout(request, left.mul_f64(0.9));
+        let reply = self.paced().propose(request).await;
+        let pb::ProposeReply { applied, deduplicated } =
+            self.answered(reply, RequestKind::Write)?.into_inner();
+        let applied = Applied::decode(&applied).map_err(|error| Error::UnknownOutcome(error.to_string()))?;
+        Ok(Applied { deduplicated, ..applied })
+    }
+
+    /// Asks the leader for the remaining time of a client's lease, or renews it.
+    pub async fn lease(
+        &mut self,
+        request: pb::LeaseRequest,
+        client: &Caller,
+        request_id: &str,
+    ) -> Result<LeaseTime, Error> {
+        let request = with_request_id(self.request(request), request_id);
+        let reply = self.grpc.lease(with_client(request, client)).await;
+        let reply = self.answered(reply, RequestKind::Read)?.into_inner();
+        let read_index = self.required("read_index", reply.read_index)?;
+        Ok(LeaseTime { read_index, remaining: Duration::from_millis(reply.remaining_ms) })
+    }
+
+    pub async fn identify(&mut self) -> Result<pb::IdentifyReply, Error> {
+        let request = self.request(pb::IdentifyRequest {});
+        let reply = self.grpc.identify(request).await;
+        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+    }
+
+    /// Makes the peer a founding member of `cluster_id`.
+    pub async fn found(
+        &mut self,
+        cluster_id: ClusterId,
+        members: &BTreeMap<NodeId, Peer>,
+    ) -> Result<(), Error> {
+        let message = pb::FoundRequest { cluster_id, members: codec::nodes_to_pb(members) };
+        let request = self.request(message);
+        let reply = self.grpc.found(request).await;
+        self.answered(reply, RequestKind::Read).map(drop)
+    }
+
+    /// Asks to join the cluster, or announces the addresses of an existing member.
+    pub async fn join(&mut self, request: pb::JoinRequest) -> Result<pb::JoinReply, Error> {
+        let request = self.request(request);
+        let reply = self.grpc.join(request).await;
+        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+    }
+
+    /// Requests a membership change. The peer must be the leader.
+    pub async fn change_members(
+        &mut self,
+        request: v1::ChangeMembersRequest,
+        client: &Caller,
+        request_id: &str,
+        left: Duration,
+    ) -> Result<v1::ChangeMembersResponse, Error> {
+        let request = with_timeout(with_request_id(self.request(request), request_id), left.mul_f64(0.9));
+        let reply = self.grpc.change_members(with_client(request, client)).await;
+        self.answered(reply, RequestKind::Write).map(Response::into_inner)
+    }
+
+    fn answered<T>(&self, reply: Result<T, Status>, kind: RequestKind) -> Result<T, Error> {
+        reply.map_err(|status| self.failed(&status, kind))
+    }
+
+    /// Converts the status of a failed call. Also detects whether this member has been removed from
+    /// the cluster. It then stops, and the error says so: the request that it was serving can go to another member.
+    pub fn failed(&self, status: &Status, kind: RequestKind) -> Error {
+        let error = from_status(status, &format!("member {}", self.link.envelope.to), kind);
+        if error == Error::Removed(self.link.envelope.from) {
+            self.removed.send_replace(true);
+            return Error::Stopped(error.to_string());
+        }
+        error
+    }
+
+    fn required(&self, field: &str, id: Option<pb::LogId>) -> Result<LogId, Error> {
+        let missing = || Error::Protocol(format!("member {}'s reply has no {field}", self.link.envelope.to));
+        id.map(LogId::from).ok_or_else(missing)
+    }
+}
+
+/// The remaining time of a client lease, according to the leader.
+#[derive(Clone, Copy, Debug)]
+pub struct LeaseTime {
+    /// The leader's term, and the last entry that it has applied. A member must apply that entry before it
+    /// reads the lease's other fields or its keys.
+    pub read_index: LogId,
+    /// The remaining time. After a renewal, this is the full time to live, counted from the start
+    /// of the call.
+    pub remaining: Duration,
+}
+
+/// A stream of read index requests to one leader.
+pub type ReadIndexStream = RequestStream<pb::ReadIndexRequest, pb::ReadIndexReply>;
+
+/// A stream of requests to one peer, with at most one request in flight.
+///
+/// A separate call per request would add headers and double the number of messages and wake-ups on both
+/// sides. That overhead would dominate the cost of a heartbeat. The stream opens with the first request, and
+/// reopens after a failure.
+pub struct RequestStream<Q, A> {
+    open: Option<Open<Q, A>>,
+}
+
+struct Open<Q, A> {
+    requests: mpsc::Sender<Q>,
+    answers: Streaming<A>,
+}
+
+impl<Q, A> Default for RequestStream<Q, A> {
+    fn default() -> Self {
+        RequestStream { open: None }
+    }
+}
+
+impl<Q: Clone, A> RequestStream<Q, A> {
+    /// Sends a request and waits for its answer. `open` opens the stream if there is none. Dropping
+    /// this future drops the stream, so no later request can receive the answer.
+    ///
+    /// An idle stream can break unnoticed, for example when the peer restarts. A request that fails on an
+    /// existing stream is therefore retried once on a new one, and must be idempotent. `InvalidArgument` and
+    /// errors with details come from the peer itself and are not retried.
+    ///
+    /// # Errors
+    /// Fails if the member cannot be reached, or refuses the request. Either failure closes the stream.
+    pub async fn send(
+        &mut self,
+        request: Q,
+        open: impl AsyncFnOnce(ReceiverStream<Q>) -> Result<Response<Streaming<A>>, Status>,
+    ) -> Result<A, Status> {
+        if let Some(open) = self.open.take() {
+            match self.send_through(open, request.clone()).await {
+                Err(status) if status.code() != Code::InvalidArgument && status.details().is_empty() => {}
+                answered => return answered,
+            }
+        }
+        let (requests, stream) = mpsc::channel(1);
+        // The server does not respond to a new stream until it receives the first request.
+        requests.try_send(request).map_err(|_| broken())?;
+        let opened = open(ReceiverStream::new(stream)).await?;
+        self.receive(Open { requests, answers: opened.into_inner() }).await
+    }
+
+    async fn send_through(&mut self, open: Open<Q, A>, request: Q) -> Result<A, Status> {
+        open.requests.send(request).await.map_err(|_| broken())?;
+        self.receive(open).await
+    }
+
+    /// Waits for the answer. The stream is kept for reuse only on success.
+    async fn receive(&mut self, mut open: Open<Q, A>) -> Result<A, Status> {
+        let answer = open.answers.message().await?.ok_or_else(broken)?;
+        self.open = Some(open);
+        Ok(answer)
+    }
+}
+
+fn broken() -> Status {
+    Status::unavailable("the stream has ended")
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::{env::Env, pb::convert::to_status};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_that_learns_of_its_removal_from_a_forwarded_call_lets_the_client_retry() {
+        let clients = PeerClients::new(3, 7, Env::real().net(), BTreeMap::new());
+        let leader = clients.to(1, "127.0.0.1:1").unwrap();
+        let error = leader.failed(&to_status(&Error::Removed(3), ""), RequestKind::Write);
+        assert!(error.retryable() && !error.maybe_committed(), "{error:?}");
+        assert!(*clients.removal().borrow());
+    }
+}

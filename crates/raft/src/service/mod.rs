@@ -1,0 +1,522 @@
+//! The gRPC service for peers.
+//!
+//! It listens before Raft starts, because members also talk to each other to bootstrap a cluster. Until Raft
+//! is running, it answers Raft calls with `UNAVAILABLE`. Calls from another cluster, or for another member,
+//! never reach Raft. `validate` also rejects messages that a correct member would never send.
+
+mod counted;
+mod non_members;
+mod refusals;
+mod snapshot;
+mod validate;
+
+use std::{
+    collections::BTreeMap,
+    future::Future,
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
+
+use futures::{StreamExt, TryStreamExt, stream::BoxStream};
+use openraft::async_runtime::WatchReceiver;
+use quorate_client::{
+    env::{Env, Incoming, Moment},
+    pb::{convert::to_status, v1},
+};
+use quorate_store::state::{Applied, Caller};
+use quorate_telemetry::trace;
+use quorate_transport::{Acceptor, Connections, Limits, Settings};
+use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId};
+use tokio_util::sync::CancellationToken;
+use tonic::{Code, Request, Response, Status, Streaming};
+use tower::ServiceExt;
+
+pub use self::refusals::Refusals;
+use self::{counted::Counted, validate::Validator};
+use super::{
+    codec,
+    envelope::{self, Envelope, request_id, timeout, trace_context},
+    health::Health,
+    link::pace_response,
+    log_store::LogStore,
+    members::{MemberStatus, Members},
+    peer_clients::{LeaseTime, MESSAGE_BYTES_MAX, PeerClients},
+    read_lease::{Cause, Position, ReadLeases},
+    snapshots::SnapshotStore,
+    space::{DiskSpace, Purpose},
+    state_machine::Applier,
+    types::{AppendEntriesResponse, Peer, Raft, RaftLogId, VoteRequest},
+    wire::{self as pb, peer_server},
+};
+
+/// Limits for the peer port. Each member needs one connection to each of the others. Additional connections
+/// come from non-members or from members that have just restarted.
+pub const LIMITS: Limits =
+    Limits { connections_max: 64, bytes_name: "the memory for peers", bytes_max: 4 * MESSAGE_BYTES_MAX };
+
+/// Maximum number of concurrent calls per peer. It is high, because a follower forwards each write in a
+/// separate call.
+const CALLS_PER_PEER_MAX: u32 = 16 << 10;
+
+/// The answer to a forwarded write is paced if it is larger than this, for example because of previous values.
+const UNPACED_ANSWER_BYTES_MAX: usize = 4 << 10;
+
+/// Answers the calls that are allowed before Raft runs.
+pub trait BootstrapHandler: Send + Sync + 'static {
+    /// This member's identity.
+    fn identify(&self) -> pb::IdentifyReply;
+
+    /// Durably records that this member is a founding member of a cluster.
+    fn found(&self, cluster_id: ClusterId, members: BTreeMap<NodeId, Peer>) -> Result<(), Error>;
+
+    /// Notes that a cluster to which this member does not belong expects one of its members at this address.
+    fn called_by_stranger(&self, call: Envelope);
+
+    /// Notes that such a call came from that cluster's leader.
+    fn called_by_other_leader(&self, call: Envelope);
+}
+
+/// Answers read index requests from followers.
+pub trait ReadIndexHandler: Send + Sync + 'static {
+    /// Confirms that this member is the leader, and returns a read index for the member `from`.
+    fn confirm_read_index(
+        &self,
+        from: NodeId,
+        request: pb::ReadIndexRequest,
+    ) -> impl Future<Output = Result<LogId, Error>> + Send;
+}
+
+/// Handles the remaining calls that followers make to the leader, and a leader's report that this member has
+/// lost entries.
+pub trait LeaderHandler: ReadIndexHandler {
+    /// Handles a leader's claim that this member had acknowledged the entry `acknowledged`, which
+    /// its log does not have. Permanently stops the member if it may have lost the entry. Returns
+    /// the answer for the leader.
+    fn has_forgotten(&self, acknowledged: RaftLogId) -> Error;
+
+    /// Proposes an encoded command for the member `from`. Never forwards it again.
+    fn propose(
+        &self,
+        from: NodeId,
+        request: pb::ProposeRequest,
+        options: CallOptions,
+    ) -> impl Future<Output = Result<Applied, Error>> + Send;
+
+    /// Assigns an id to a new member, or returns the leader's address.
+    fn join(&self, request: pb::JoinRequest) -> impl Future<Output = Result<pb::JoinReply, Error>> + Send;
+
+    /// Changes the membership. Never forwards the request.
+    fn change_members(
+        &self,
+        from: NodeId,
+        client: Caller,
+        request: v1::ChangeMembersRequest,
+        options: CallOptions,
+    ) -> impl Future<Output = Result<v1::ChangeMembersResponse, Error>> + Send;
+
+    /// Queries or renews a client lease on behalf of the member `from`.
+    fn lease(
+        &self,
+        from: NodeId,
+        client: Caller,
+        request: pb::LeaseRequest,
+        options: CallOptions,
+    ) -> impl Future<Output = Result<LeaseTime, Error>> + Send;
+}
+
+/// The parts of a running member needed to serve peer calls.
+pub struct PeerContext<L> {
+    pub raft: Raft<Applier>,
+    /// The log, which must be synced before a snapshot is acknowledged (hazard S1 in ADR 0002).
+    pub log: LogStore,
+    /// The store for received snapshots.
+    pub snapshots: Arc<SnapshotStore>,
+    pub space: Arc<DiskSpace>,
+    pub members: Arc<Members>,
+    /// This member's own connections, which pace large answers.
+    pub peer_clients: Arc<PeerClients>,
+    pub read_leases: Arc<ReadLeases>,
+    pub health: Arc<Health>,
+    /// How long this member refuses to vote for another candidate after hearing from its leader.
+    pub promise: Duration,
+    /// Before this moment the member must not vote, because a promise that it made to a leader before
+    /// restarting may still be in effect.
+    pub vote_guard_until: Moment,
+    /// Called for each message from a leader.
+    pub leader_contact: Box<dyn Fn() + Send + Sync>,
+    pub leader: L,
+}
+
+impl<L> PeerContext<L> {
+    fn promise_ms(&self) -> u64 {
+        self.promise.as_millis() as u64
+    }
+
+    /// Fails if a member was removed from the cluster. Unknown ids are allowed, because a lagging member must
+    /// accept a leader that it does not know yet (Raft thesis, section 4.1).
+    fn check_not_removed(&self, id: NodeId) -> Result<(), Error> {
+        match self.members.status(id) {
+            MemberStatus::Removed => Err(Error::Removed(id)),
+            MemberStatus::Member | MemberStatus::Unknown => Ok(()),
+        }
+    }
+
+    /// Rejects a candidate that cannot be a member, to keep it from raising the term. An unknown candidate is
+    /// legitimate only if it was added by an entry that this member has not applied yet. The candidate's log
+    /// would contain that entry, so it cannot end before this member's last applied entry.
+    fn check_candidate(&self, id: NodeId, request: &VoteRequest) -> Result<(), Error> {
+        let applied = self.raft.metrics().borrow_watched().last_applied;
+        match self.members.status(id) == MemberStatus::Unknown && request.last_log_id < applied {
+            true => Err(Error::WrongCluster(format!("{id} is not a member of this cluster"))),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns a validator for messages sent by member `from`.
+    fn validator(&self, from: NodeId) -> Validator {
+        Validator { from, own_term: self.log.term() }
+    }
+}
+
+/// A member's peer service.
+pub struct PeerService<F, L> {
+    pub me: NodeId,
+    /// The cluster id. Unset until this member has joined a cluster.
+    pub cluster_id: Arc<OnceLock<ClusterId>>,
+    pub env: Env,
+    /// Handles the calls that do not need Raft.
+    pub bootstrap: Arc<F>,
+    /// Set once Raft is running.
+    pub context: Arc<OnceLock<PeerContext<L>>>,
+    pub refusals: Refusals,
+    /// Accepts only members with a certificate. If `None`, peers are not authenticated.
+    pub tls: Option<Arc<Acceptor>>,
+    /// Stops the service and closes its streams.
+    pub stop: CancellationToken,
+}
+
+impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
+    /// Answers calls until `stop` is cancelled.
+    pub async fn serve(self, connections: Arc<Connections>, incoming: Incoming) {
+        let (keepalive, stop) = (self.env.net().keepalive(), self.stop.clone());
+        let settings = Settings {
+            calls_max: CALLS_PER_PEER_MAX,
+            message_bytes_max: MESSAGE_BYTES_MAX,
+            ping_interval: keepalive,
+            ping_timeout: keepalive,
+            http1: false,
+            tls: self.tls.clone(),
+        };
+        let (cluster_id, context) = (self.cluster_id.clone(), self.context.clone());
+        let members = peer_server::PeerServer::new(self)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let limited = members.clone().max_decoding_message_size(non_members::MESSAGE_BYTES_MAX);
+        let members = Counted { service: members, context };
+        let service = non_members::Router { cluster_id, members, non_members: limited };
+        let service = service.map_response(pace_response);
+        quorate_transport::serve(connections, settings, service, incoming, stop).await;
+    }
+
+    /// Reads the envelope of a call, and reports it if it is meant for a member of another cluster.
+    fn envelope<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
+        let envelope = Envelope::open(request.metadata());
+        let envelope = envelope.map_err(|why| self.refusals.refuse(None, Error::Invalid(why)))?;
+        if self.is_from_stranger(&envelope) {
+            self.bootstrap.called_by_stranger(envelope);
+        }
+        Ok(envelope)
+    }
+
+    fn is_from_stranger(&self, Envelope { cluster_id, to, .. }: &Envelope) -> bool {
+        *cluster_id != 0 && *to != 0 && self.cluster_id.get() != Some(cluster_id)
+    }
+
+    /// Checks that a call is addressed to this member and comes from another one.
+    fn addressed<T>(&self, request: &Request<T>) -> Result<Envelope, Status> {
+        let envelope = self.envelope(request)?;
+        if envelope.to == self.me && envelope.from != self.me {
+            return Ok(envelope);
+        }
+        let Envelope { from, to, .. } = envelope;
+        let why = format!("this is member {}, but the call is from member {from} to member {to}", self.me);
+        Err(self.refusals.refuse(Some(envelope), Error::WrongCluster(why)))
+    }
+
+    /// Checks that a call comes from a member of this cluster. Returns the context and the
+    /// envelope.
+    fn admit<T>(&self, request: &Request<T>) -> Result<(&PeerContext<L>, Envelope), Status> {
+        let (context, envelope) = self.admit_caller(self.addressed(request)?)?;
+        // Only the first release sets this header, and it would misread the answers.
+        if request.metadata().contains_key("grpc-timeout") && context.members.log_format() == 1 {
+            let why = format!(
+                "member {} runs the first release, which cannot work with later ones: stop it and upgrade it \
+                 (docs/upgrade.md)",
+                envelope.from
+            );
+            return Err(self.refusals.refuse(Some(envelope), Error::Invalid(why)));
+        }
+        Ok((context, envelope))
+    }
+
+    fn admit_caller(&self, envelope: Envelope) -> Result<(&PeerContext<L>, Envelope), Status> {
+        let own = self.cluster_id.get();
+        let own = own.ok_or_else(|| refuse(Error::NotReady("it has not joined a cluster yet".to_owned())))?;
+        if *own != envelope.cluster_id {
+            let error = Error::WrongCluster(format!(
+                "member {} belongs to cluster {own}, but the caller, member {}, belongs to cluster {}",
+                self.me, envelope.from, envelope.cluster_id
+            ));
+            return Err(self.refusals.refuse(Some(envelope), error));
+        }
+        let context = running(&self.context)?;
+        let admitted = context.check_not_removed(envelope.from);
+        admitted.map_err(|error| self.refusals.refuse(Some(envelope), error))?;
+        Ok((context, envelope))
+    }
+
+    /// Decodes a request for a vote or a pre-vote.
+    ///
+    /// Refuses to vote for one lease period after a restart, because this member may have promised its leader
+    /// not to vote just before it stopped (hazard H2 in docs/adr/0002-openraft-alpha.md). Leadership
+    /// transfers are exempt, because the old leader has given up its lease.
+    fn vote_request(
+        &self,
+        request: Request<pb::VoteRequest>,
+    ) -> Result<(&PeerContext<L>, VoteRequest), Status> {
+        let (context, caller) = self.admit(&request)?;
+        let request = context.validator(caller.from).vote_request(request.into_inner());
+        let request = request.map_err(|why| self.refusals.refuse(Some(caller), Error::Invalid(why)))?;
+        context
+            .check_candidate(caller.from, &request)
+            .map_err(|why| self.refusals.refuse(Some(caller), why))?;
+        context.health.hearing.record(caller.from);
+        if !request.leadership_transfer && self.env.now() < context.vote_guard_until {
+            return Err(Status::unavailable(format!(
+                "member {} restarted less than one lease period ago and cannot vote yet",
+                self.me
+            )));
+        }
+        Ok((context, request))
+    }
+}
+
+/// Returns the context, or an error if Raft has not started yet.
+fn running<L>(context: &OnceLock<PeerContext<L>>) -> Result<&PeerContext<L>, Status> {
+    context.get().ok_or_else(|| refuse(Error::NotReady("it is starting".to_owned())))
+}
+
+/// Passes an append to Raft, unless it shows that this member has lost entries. openraft itself
+/// checks this only on the leader, and only in debug builds (hazard H5 in ADR 0002).
+///
+/// Entries that do not fit on the disk are refused before Raft sees them, because a failed write would stop
+/// this member. The leader resends them. Heartbeats have no entries and always pass.
+async fn append<L: LeaderHandler>(
+    context: Arc<OnceLock<PeerContext<L>>>,
+    me: NodeId,
+    from: NodeId,
+    request: pb::AppendRequest,
+) -> Result<pb::AppendReply, Status> {
+    let context = running(&context)?;
+    let acknowledged = request.acknowledged.map(RaftLogId::from);
+    let majority_delay_us = request.majority_delay_us;
+    let append = context.validator(from).append(request).map_err(Status::invalid_argument)?;
+    context.health.record_append(append.vote.leader_id.term, from, majority_delay_us);
+    if let Some(acknowledged) = acknowledged.filter(|entry| context.log.has_forgotten(*entry, &append.vote)) {
+        return Err(refuse(context.leader.has_forgotten(acknowledged)));
+    }
+    let (purpose, bytes) = Purpose::of_append(&append);
+    let _writing = context.space.accept(purpose, bytes).map_err(|shortage| refuse(shortage.on(me)))?;
+    let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
+    let last = Position { term: append.vote.leader_id.term, index: last.map_or(0, |id| id.index()) };
+    let response = context.raft.append_entries(append).await.map_err(fatal)?;
+    if matches!(response, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
+        context.read_leases.acknowledge(last);
+    }
+    if response.is_success() {
+        (context.leader_contact)();
+    }
+    let (low_space, health) = (context.space.report().map(Into::into), Some(context.health.report()));
+    Ok(pb::AppendReply { promise_ms: context.promise_ms(), low_space, health, ..response.into() })
+}
+
+/// Returns the client's request id, and call options with this id and the remaining time.
+fn request_options<T>(request: &Request<T>) -> (String, CallOptions) {
+    let (id, timeout) = (request_id(request.metadata()), timeout(request.metadata()));
+    (id.clone(), CallOptions { request_id: Some(id), timeout, ..CallOptions::default() })
+}
+
+/// Converts an error into a status with the reason in its details, which tells the caller that
+/// nothing was done.
+fn refuse(error: Error) -> Status {
+    to_status(&error, "")
+}
+
+/// The status returned after Raft has stopped.
+fn fatal(error: impl std::fmt::Display) -> Status {
+    Status::unavailable(format!("raft: {error}"))
+}
+
+type Answer<T> = Result<Response<T>, Status>;
+
+#[tonic::async_trait]
+impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F, L> {
+    type AppendStream = BoxStream<'static, Result<pb::AppendReply, Status>>;
+    type ReadIndexStream = BoxStream<'static, Result<pb::ReadIndexReply, Status>>;
+
+    /// Handles appends one at a time. The first failure closes the stream.
+    async fn append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
+        if let Some(call) = Envelope::open(request.metadata()).ok().filter(|call| self.is_from_stranger(call))
+        {
+            self.bootstrap.called_by_other_leader(call);
+        }
+        let (_, caller) = self.admit(&request)?;
+        let (me, context, refusals) = (self.me, self.context.clone(), self.refusals.clone());
+        let answers = request.into_inner();
+        let answers = answers.and_then(move |request| append(context.clone(), me, caller.from, request));
+        let answers = answers.inspect_err(move |status| {
+            if status.code() == Code::InvalidArgument {
+                refusals.log(Some(caller), status.message());
+            }
+        });
+        Ok(Response::new(answers.take_until(self.stop.clone().cancelled_owned()).boxed()))
+    }
+
+    async fn vote(&self, request: Request<pb::VoteRequest>) -> Answer<pb::VoteReply> {
+        let (context, request) = self.vote_request(request)?;
+        let response = context.raft.vote(request).await.map_err(fatal)?;
+        // A check before Raft's decision could miss a grant that is made in between.
+        if response.vote_granted {
+            context.read_leases.outwait_grants(Cause::Vote).await;
+        }
+        Ok(Response::new(response.into()))
+    }
+
+    async fn pre_vote(&self, request: Request<pb::VoteRequest>) -> Answer<pb::VoteReply> {
+        let (context, request) = self.vote_request(request)?;
+        Ok(Response::new(context.raft.pre_vote(request).await.map_err(fatal)?.into()))
+    }
+
+    async fn snapshot(&self, request: Request<Streaming<pb::SnapshotChunk>>) -> Answer<pb::SnapshotReply> {
+        let (context, caller) = self.admit(&request)?;
+        let validator = context.validator(caller.from);
+        let reply = snapshot::receive(context, self.me, validator, request.into_inner()).await?;
+        Ok(Response::new(pb::SnapshotReply { promise_ms: context.promise_ms(), ..reply }))
+    }
+
+    async fn transfer_leader(&self, request: Request<pb::TransferRequest>) -> Answer<pb::TransferReply> {
+        let (context, caller) = self.admit(&request)?;
+        let transfer = context.validator(caller.from).transfer(request.into_inner());
+        let transfer = transfer.map_err(|why| self.refusals.refuse(Some(caller), Error::Invalid(why)))?;
+        let response = context.raft.handle_transfer_leader(transfer).await.map_err(fatal)?;
+        Ok(Response::new(codec::transfer_reply_to_pb(response)))
+    }
+
+    async fn read_index(
+        &self,
+        request: Request<Streaming<pb::ReadIndexRequest>>,
+    ) -> Answer<Self::ReadIndexStream> {
+        let (_, Envelope { from, .. }) = self.admit(&request)?;
+        let context = self.context.clone();
+        let answers = request.into_inner().and_then(move |request| {
+            let context = context.clone();
+            async move {
+                let (context, id) = (running(&context)?, request.request_id.clone());
+                // The member may have been removed since it opened the stream. This error notifies it.
+                context.check_not_removed(from).map_err(refuse)?;
+                let answer = context.leader.confirm_read_index(from, request).await;
+                let read_index = answer.map_err(|error| to_status(&error, &id))?;
+                Ok(pb::ReadIndexReply { read_index: Some(read_index.into()) })
+            }
+        });
+        Ok(Response::new(answers.take_until(self.stop.clone().cancelled_owned()).boxed()))
+    }
+
+    async fn borrow_lease(&self, request: Request<pb::BorrowRequest>) -> Answer<pb::BorrowReply> {
+        let (context, caller) = self.admit(&request)?;
+        let grant = context.read_leases.lend(caller.from, request.get_ref().term).await;
+        Ok(Response::new(grant.map_or_else(pb::BorrowReply::default, |grant| pb::BorrowReply {
+            duration_us: grant.duration.as_micros() as u64,
+            floor: grant.floor.index,
+        })))
+    }
+
+    async fn recall_lease(&self, request: Request<pb::RecallRequest>) -> Answer<pb::RecallReply> {
+        self.admit(&request)?.0.read_leases.void(Cause::Recall);
+        Ok(Response::new(pb::RecallReply {}))
+    }
+
+    async fn propose(&self, request: Request<pb::ProposeRequest>) -> Answer<pb::ProposeReply> {
+        let (context, caller) = self.admit(&request)?;
+        let (id, options) = request_options(&request);
+        let span = trace_context(request.metadata());
+        let applied =
+            trace::within(span, context.leader.propose(caller.from, request.into_inner(), options)).await;
+        let applied = applied.map_err(|error| to_status(&error, &id))?;
+        let reply = pb::ProposeReply { applied: applied.encode(), deduplicated: applied.deduplicated };
+        let mut response = Response::new(reply);
+        if response.get_ref().applied.len() > UNPACED_ANSWER_BYTES_MAX
+            && let Some(link) = context.peer_clients.existing_link(caller.from)
+        {
+            response.extensions_mut().insert(link);
+        }
+        Ok(response)
+    }
+
+    async fn lease(&self, request: Request<pb::LeaseRequest>) -> Answer<pb::LeaseReply> {
+        let (context, caller) = self.admit(&request)?;
+        let (id, options) = request_options(&request);
+        let answer = context
+            .leader
+            .lease(caller.from, envelope::client(request.metadata()), request.into_inner(), options)
+            .await;
+        let LeaseTime { read_index, remaining } = answer.map_err(|error| to_status(&error, &id))?;
+        let remaining_ms = remaining.as_millis() as u64;
+        Ok(Response::new(pb::LeaseReply { read_index: Some(read_index.into()), remaining_ms }))
+    }
+
+    async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinReply> {
+        if request.get_ref().member_id != 0 {
+            // The caller may know only the address of this member, not its id.
+            self.admit_caller(self.envelope(&request)?)?;
+        }
+        let joined = running(&self.context)?.leader.join(request.into_inner()).await;
+        joined.map(Response::new).map_err(|error| self.refusals.refuse(None, error))
+    }
+
+    async fn change_members(
+        &self,
+        request: Request<v1::ChangeMembersRequest>,
+    ) -> Answer<v1::ChangeMembersResponse> {
+        let (context, caller) = self.admit(&request)?;
+        let (id, options) = request_options(&request);
+        let changed = context
+            .leader
+            .change_members(caller.from, envelope::client(request.metadata()), request.into_inner(), options)
+            .await;
+        changed.map(Response::new).map_err(|error| to_status(&error, &id))
+    }
+
+    async fn identify(&self, request: Request<pb::IdentifyRequest>) -> Answer<pb::IdentifyReply> {
+        // The caller may know only the address of this member, not its id.
+        if self.envelope(&request)?.to != 0 {
+            self.addressed(&request)?;
+        }
+        Ok(Response::new(self.bootstrap.identify()))
+    }
+
+    async fn found(&self, request: Request<pb::FoundRequest>) -> Answer<pb::FoundReply> {
+        let caller = self.addressed(&request)?;
+        let request = request.into_inner();
+        let refused = |error| self.refusals.refuse(Some(caller), error);
+        let members = codec::nodes_from_pb(request.members);
+        let members = members.map_err(|error| refused(error.into()))?;
+        if members.keys().next() != Some(&caller.from) {
+            let why =
+                format!("member {} cannot found the cluster: it does not have the lowest id", caller.from);
+            return Err(refused(Error::WrongCluster(why)));
+        }
+        self.bootstrap.found(request.cluster_id, members).map_err(refused)?;
+        Ok(Response::new(pb::FoundReply {}))
+    }
+}

@@ -1,0 +1,293 @@
+//! Serves one connection.
+
+use std::{
+    convert::Infallible,
+    future::poll_fn,
+    io::{self, IoSlice},
+    pin::{Pin, pin},
+    sync::Arc,
+    task::{Context, Poll, ready},
+    time::Duration,
+};
+
+use h2::{Ping, PingPong, RecvStream, server::SendResponse};
+use http::{Request, Response};
+use quorate_client::env::BoxIo;
+use tokio::{
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
+    task::yield_now,
+    time::{sleep, timeout},
+};
+use tokio_util::{either::Either, sync::CancellationToken};
+use tonic::body::Body;
+use tower::Service;
+
+use super::{
+    Settings,
+    answer::{Piece, answer},
+    authority::WithoutAuthority,
+    connections::{Admitted, Connection},
+    http1,
+    memory::CallMemory,
+    request::RequestBody,
+};
+
+/// The start of the HTTP/2 connection preface. No HTTP/1.1 request starts with these bytes.
+pub const HTTP2_PREFIX: &[u8] = b"PRI ";
+
+/// The timeout for each of the TLS and HTTP/2 handshakes. After those, pings detect dead clients.
+const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The grace period before an evicted connection is closed.
+const EVICTION_GRACE: Duration = Duration::from_secs(1);
+
+/// The flow-control windows for a stream and for the whole connection. A single stream cannot
+/// exhaust the connection's window.
+const STREAM_WINDOW_BYTES: u32 = 512 << 10;
+const CONNECTION_WINDOW_BYTES: u32 = 1 << 20;
+
+/// The limit on the overhead of small unread frames in the HTTP/2 library, which counts up to 256 bytes per
+/// frame. It is high enough for a client to fill its window with two-byte messages. The overhead is
+/// short-lived, because [`super::inbox`] coalesces such frames.
+const SMALL_FRAMES_BYTES_MAX: usize = 40 << 20;
+
+/// The number of calls that a client can cancel before the member accepts them. The library reads up to 1 MiB
+/// of frames at once, and a well-behaved client may have cancelled every call in that batch.
+const CANCELLED_CALLS_MAX: usize = 16 << 10;
+
+/// How many locally reset streams to remember, and for how long. Data that the client still sends on these
+/// streams is ignored.
+const REFUSED_CALLS_MAX: usize = 1 << 10;
+const REFUSED_CALLS_TIME: Duration = Duration::from_secs(30);
+
+/// The number of calls that a connection starts before yielding. Otherwise thousands of calls would
+/// be queued ahead of the next heartbeat, and a burst would cause an election.
+const CALLS_PER_TURN: usize = 16;
+
+/// The maximum size of a request's headers.
+const HEADER_BYTES_MAX: u32 = 16 << 10;
+
+/// Unread request frames are coalesced each time this many bytes have arrived.
+const JOIN_INTERVAL_BYTES: u64 = 256 << 10;
+
+fn http2(settings: &Settings) -> h2::server::Builder {
+    let mut http2 = h2::server::Builder::new();
+    http2
+        .initial_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_concurrent_streams(settings.calls_max)
+        .max_header_list_size(HEADER_BYTES_MAX)
+        .data_frame_budget(SMALL_FRAMES_BYTES_MAX)
+        .max_pending_accept_reset_streams(CANCELLED_CALLS_MAX)
+        .max_concurrent_reset_streams(REFUSED_CALLS_MAX)
+        .reset_stream_duration(REFUSED_CALLS_TIME)
+        // This limit counts resets over the connection's whole lifetime, so it could eventually close a
+        // healthy connection.
+        .max_local_error_reset_streams(None);
+    http2
+}
+
+/// Serves a connection until the client closes it or is silent for too long. After `stop` it drains
+/// the calls in flight. Dropping the future closes the connection at once.
+pub async fn serve<S>(
+    io: BoxIo,
+    mut service: S,
+    admitted: Admitted,
+    settings: Settings,
+    stop: CancellationToken,
+) where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S::Future: Send + 'static,
+{
+    let connection = &admitted.connection;
+    let io = Counted::new(io, connection.clone());
+    let opened = tokio::select! {
+        opened = timeout(HANDSHAKE_TIME_MAX, open(io, &settings)) => opened,
+        () = connection.evicted() => return,
+    };
+    let io = match opened {
+        Ok(Ok((io, true))) => io,
+        Ok(Ok((io, false))) => return http1::serve(io, service, &admitted, stop).await,
+        Ok(Err(_)) | Err(_) => return quorate_telemetry::debug!("closed a connection that sent no request"),
+    };
+    let handshake = timeout(HANDSHAKE_TIME_MAX, http2(&settings).handshake(WithoutAuthority::new(io)));
+    let opened = tokio::select! {
+        opened = handshake => opened,
+        () = connection.evicted() => return,
+    };
+    let Ok(Ok(mut http)) = opened else {
+        return quorate_telemetry::debug!("closed a connection that did not speak HTTP/2");
+    };
+    let mut silent = pin!(silence(http.ping_pong(), connection, &settings));
+    let mut ending = pin!(async {
+        tokio::select! { () = stop.cancelled() => {}, () = connection.evicted() => {} }
+    });
+    let mut expired = pin!(async {
+        connection.evicted().await;
+        sleep(EVICTION_GRACE).await;
+    });
+    let (mut is_draining, mut joined_at, mut calls) = (false, 0, 0);
+    loop {
+        if calls > CALLS_PER_TURN {
+            calls = 0;
+            yield_now().await;
+        }
+        let accepted = tokio::select! {
+            biased;
+            accepted = poll_fn(|cx| {
+                let accepted = http.poll_accept(cx);
+                calls = if accepted.is_ready() { calls + 1 } else { 0 };
+                if accepted.is_pending() && connection.received() - joined_at >= JOIN_INTERVAL_BYTES {
+                    joined_at = connection.received();
+                    connection.inboxes.join(cx);
+                }
+                accepted
+            }) => accepted,
+            () = &mut ending, if !is_draining => {
+                is_draining = true;
+                http.graceful_shutdown();
+                continue;
+            }
+            () = &mut silent => return,
+            () = &mut expired => return,
+        };
+        match accepted {
+            Some(Ok((request, reply))) => begin(&mut service, request, reply, &admitted, &settings),
+            Some(Err(error)) => return quorate_telemetry::debug!(%error, "connection failed"),
+            None => return,
+        }
+    }
+}
+
+/// Performs the TLS handshake, if enabled. Returns the stream and whether the client speaks HTTP/2.
+async fn open(
+    mut io: Counted<BoxIo>,
+    settings: &Settings,
+) -> io::Result<(Either<Counted<BoxIo>, BoxIo>, bool)> {
+    let (io, is_http2) = match &settings.tls {
+        Some(tls) => {
+            let (io, is_http2) = tls.accept(io).await?;
+            (Either::Right(io), is_http2)
+        }
+        None => {
+            let is_http2 = !settings.http1 || io.begins_with(HTTP2_PREFIX).await?;
+            (Either::Left(io), is_http2)
+        }
+    };
+    Ok((io, is_http2 || !settings.http1))
+}
+
+/// Starts a call in its own task.
+fn begin<S>(
+    service: &mut S,
+    request: Request<RecvStream>,
+    reply: SendResponse<Piece>,
+    admitted: &Admitted,
+    settings: &Settings,
+) where
+    S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
+    S::Future: Send + 'static,
+{
+    admitted.record_use();
+    let memory = CallMemory::new(admitted.connection.clone());
+    let bytes_max = settings.message_bytes_max;
+    let mut request = request.map(|stream| Body::new(RequestBody::new(stream, memory.clone(), bytes_max)));
+    request.extensions_mut().insert(memory.clone());
+    tokio::spawn(answer(service.call(request), reply, memory));
+}
+
+/// Resolves when the client has been silent for too long and does not respond to a ping.
+async fn silence(pings: Option<PingPong>, connection: &Connection, settings: &Settings) {
+    let Some(mut pings) = pings else { return std::future::pending().await };
+    loop {
+        let received = connection.received();
+        sleep(settings.ping_interval).await;
+        if connection.received() == received && !is_alive(&mut pings, connection, settings).await {
+            return;
+        }
+    }
+}
+
+/// Pings the client. The timeout is extended for as long as other data keeps arriving.
+async fn is_alive(pings: &mut PingPong, connection: &Connection, settings: &Settings) -> bool {
+    let mut response = pin!(pings.ping(Ping::opaque()));
+    loop {
+        let received = connection.received();
+        match timeout(settings.ping_timeout, &mut response).await {
+            Ok(response) => return response.is_ok(),
+            Err(_) if connection.received() == received => return false,
+            Err(_) => {}
+        }
+    }
+}
+
+/// Counts the bytes that are received and sent.
+///
+/// Like [`quorate_client::env::BoxIo`], it does not advertise support for vectored writes.
+pub struct Counted<IO> {
+    io: IO,
+    pub connection: Arc<Connection>,
+    /// Bytes peeked from the start of the connection, to be replayed to the reader.
+    peeked: Vec<u8>,
+}
+
+impl<IO> Counted<IO> {
+    pub fn new(io: IO, connection: Arc<Connection>) -> Counted<IO> {
+        Counted { io, connection, peeked: Vec::new() }
+    }
+}
+
+impl<IO: AsyncRead + Unpin> Counted<IO> {
+    /// Peeks at the first bytes of the connection and returns whether they match `expected`.
+    pub async fn begins_with(&mut self, expected: &[u8]) -> io::Result<bool> {
+        while self.peeked.len() < expected.len() && expected.starts_with(&self.peeked) {
+            let mut byte = [0];
+            self.io.read_exact(&mut byte).await?;
+            self.peeked.extend(byte);
+        }
+        Ok(self.peeked == expected)
+    }
+}
+
+impl<IO: AsyncRead + Unpin> AsyncRead for Counted<IO> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if !self.peeked.is_empty() {
+            let read = self.peeked.len().min(buf.remaining());
+            buf.put_slice(&self.peeked[..read]);
+            self.peeked.drain(..read);
+            return Poll::Ready(Ok(()));
+        }
+        let before = buf.filled().len();
+        let read = Pin::new(&mut self.io).poll_read(cx, buf);
+        self.connection.record_received(buf.filled().len() - before);
+        read
+    }
+}
+
+impl<IO: AsyncWrite + Unpin> AsyncWrite for Counted<IO> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.io).poll_write(cx, buf));
+        Poll::Ready(written.inspect(|bytes| self.connection.record_sent(*bytes)))
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let written = ready!(Pin::new(&mut self.io).poll_write_vectored(cx, bufs));
+        Poll::Ready(written.inspect(|bytes| self.connection.record_sent(*bytes)))
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
+    }
+}

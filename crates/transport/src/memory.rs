@@ -1,0 +1,379 @@
+//! Accounts for the memory held by calls: requests being received or processed, and unsent answers.
+//!
+//! The limit applies to all connections on a port together. Three quarters of it form a shared pool, but no
+//! single connection may hold more than half of the limit. The last quarter is divided evenly among the
+//! connections, so a client with small requests is served even if others hold all the rest.
+//!
+//! A response that has already been produced may exceed these shares, but is dropped if the whole limit is used.
+
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicBool, AtomicIsize, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use quorate_types::Error;
+use tokio::time::Instant;
+use tonic::Status;
+
+use super::{buffers::Buffers, connections::Connection, stall};
+
+/// The fixed charge for each open call, covering its task, buffers and headers. Messages up to this
+/// size are not charged separately.
+pub const CALL_BYTES: usize = 8 << 10;
+
+/// A connection updates the total in units of this size. Otherwise all threads would contend on one
+/// counter for every call.
+const BLOCK_BYTES: usize = 16 << 10;
+
+/// Suggested delay before a client retries a refused request. Most calls have released their memory by
+/// then, but aborting stalled ones takes longer.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// Remembers how much memory recently refused calls needed, so that it can be freed before they retry.
+#[derive(Debug, Default)]
+struct Demand(Mutex<Option<(Instant, usize)>>);
+
+impl Demand {
+    fn record(&self, bytes: usize) {
+        if bytes >= self.bytes() {
+            *self.0.lock() = Some((Instant::now(), bytes));
+        }
+    }
+
+    /// Returns the largest recent demand. A demand expires after two stall intervals, so that every waiting
+    /// call is checked over at least one full interval.
+    fn bytes(&self) -> usize {
+        self.0.lock().filter(|(at, _)| at.elapsed() <= 2 * stall::INTERVAL).map_or(0, |(_, bytes)| bytes)
+    }
+}
+
+/// The memory budget for the calls on one port.
+#[derive(Debug)]
+pub struct Memory {
+    /// The name of the limit, for errors.
+    limit_name: &'static str,
+    bytes_max: usize,
+    /// The total that the connections have reported. Reports from different threads may arrive in
+    /// any order, so the total can briefly be negative.
+    blocks: AtomicIsize,
+    connections: AtomicUsize,
+    /// Demand from calls that were refused because they did not fit in the shared pool.
+    demand: Demand,
+}
+
+impl Memory {
+    pub fn new(limit_name: &'static str, bytes_max: usize) -> Memory {
+        Memory {
+            limit_name,
+            bytes_max,
+            blocks: AtomicIsize::new(0),
+            connections: AtomicUsize::new(0),
+            demand: Demand::default(),
+        }
+    }
+
+    pub fn bytes_max(&self) -> usize {
+        self.bytes_max
+    }
+
+    /// Returns the bytes held by all calls, rounded down to whole blocks for each connection.
+    pub fn held(&self) -> usize {
+        self.blocks.load(Relaxed).max(0) as usize * BLOCK_BYTES
+    }
+
+    /// Whether the shared pool is used up, or still has no room for a call that it refused.
+    fn is_short(&self) -> bool {
+        self.held() + self.demand.bytes() > self.shared_bytes_max()
+    }
+
+    fn shared_bytes_max(&self) -> usize {
+        self.bytes_max / 4 * 3
+    }
+
+    fn connections(&self) -> usize {
+        self.connections.load(Relaxed).max(1)
+    }
+
+    /// Records that a connection held `before` bytes and now holds `after`.
+    fn record(&self, before: usize, after: usize) {
+        let blocks = (after / BLOCK_BYTES) as isize - (before / BLOCK_BYTES) as isize;
+        if blocks != 0 {
+            self.blocks.fetch_add(blocks, Relaxed);
+        }
+    }
+}
+
+/// The memory that the calls of one connection hold.
+#[derive(Debug)]
+pub struct Share {
+    memory: Arc<Memory>,
+    held: AtomicUsize,
+    /// Demand from calls that were refused because they exceeded this connection's own limit.
+    demand: Demand,
+}
+
+impl Share {
+    pub fn new(memory: Arc<Memory>) -> Share {
+        memory.connections.fetch_add(1, Relaxed);
+        Share { memory, held: AtomicUsize::new(0), demand: Demand::default() }
+    }
+
+    /// The bytes that the connection's calls hold. 0 means that no call is open.
+    pub fn held(&self) -> usize {
+        self.held.load(Relaxed)
+    }
+
+    fn hold(&self, bytes: usize) {
+        let before = self.held.fetch_add(bytes, Relaxed);
+        self.memory.record(before, before + bytes);
+    }
+
+    fn release(&self, bytes: usize) {
+        let before = self.held.fetch_sub(bytes, Relaxed);
+        self.memory.record(before, before - bytes);
+    }
+
+    /// Returns whether another `bytes` fit, and records the demand if they do not.
+    fn admits(&self, bytes: usize) -> bool {
+        let memory = &*self.memory;
+        let fits_pool = memory.held() + bytes <= memory.shared_bytes_max();
+        if (fits_pool && self.held() + bytes <= memory.bytes_max / 2) || self.fits_reserve(bytes) {
+            return true;
+        }
+        // Record no demand for a call that would not fit even if all other calls freed their memory.
+        if bytes + CALL_BYTES <= memory.bytes_max / 2 {
+            let demand = if fits_pool { &self.demand } else { &memory.demand };
+            demand.record(bytes);
+        }
+        false
+    }
+
+    /// Whether another `bytes` fit in the part of the budget that is reserved for this connection.
+    fn fits_reserve(&self, bytes: usize) -> bool {
+        self.held() + bytes <= self.memory.bytes_max / 4 / self.memory.connections()
+    }
+
+    /// Whether memory is short, and this connection holds at least an average share.
+    pub fn is_greedy(&self) -> bool {
+        let is_short =
+            self.memory.is_short() || self.held() + self.demand.bytes() > self.memory.bytes_max / 2;
+        is_short && self.held() >= self.memory.held() / self.memory.connections()
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        self.memory.connections.fetch_sub(1, Relaxed);
+    }
+}
+
+/// The memory held by one call. It is released once the call has completed and its answer has been sent.
+#[derive(Debug)]
+pub struct CallMemory {
+    connection: Arc<Connection>,
+    held: AtomicUsize,
+    pub(super) buffers: Buffers,
+    is_paged: AtomicBool,
+}
+
+impl CallMemory {
+    /// Charges a new call to the budget, even if the budget is exhausted. It is up to the service to check
+    /// the budget and refuse the call.
+    pub fn new(connection: Arc<Connection>) -> Arc<CallMemory> {
+        let (held, is_paged) = (AtomicUsize::new(0), AtomicBool::new(false));
+        let memory = CallMemory { connection, held, buffers: Buffers::default(), is_paged };
+        memory.hold(CALL_BYTES);
+        Arc::new(memory)
+    }
+
+    /// Creates a call on its own connection, with no memory limit. For tests.
+    pub fn unlimited() -> Arc<CallMemory> {
+        CallMemory::limited(usize::MAX)
+    }
+
+    /// Creates a call on the only connection of a port whose budget is `bytes_max`. For tests.
+    pub fn limited(bytes_max: usize) -> Arc<CallMemory> {
+        let memory = Arc::new(Memory::new("limits.test", bytes_max));
+        CallMemory::new(Arc::new(Connection::new(memory, None)))
+    }
+
+    /// Returns the bytes that are charged to the call.
+    pub fn charged_bytes(&self) -> usize {
+        self.held.load(Relaxed)
+    }
+
+    /// Returns the call's connection.
+    pub fn connection(&self) -> &Connection {
+        &self.connection
+    }
+
+    /// Returns the size of the largest answer that a call should build: a quarter of the budget. A much larger
+    /// one would be refused even on an idle member.
+    pub fn answer_bytes_max(&self) -> usize {
+        self.connection.share.memory.bytes_max / 4
+    }
+
+    /// Checks that another `bytes` would fit in the budget.
+    ///
+    /// # Errors
+    /// `Overloaded`, with the name and the value of the limit.
+    pub fn check(&self, bytes: usize) -> Result<(), Error> {
+        match self.connection.share.admits(bytes) {
+            true => Ok(()),
+            false => Err(self.exhausted()),
+        }
+    }
+
+    /// Reserves `bytes` if they fit in the budget.
+    ///
+    /// # Errors
+    /// `Overloaded`, with the name and the value of the limit.
+    pub fn try_hold(&self, bytes: usize) -> Result<(), Error> {
+        self.check(bytes)?;
+        self.hold(bytes);
+        Ok(())
+    }
+
+    /// Reserves `bytes` for a buffer that the call keeps until it ends.
+    ///
+    /// # Errors
+    /// `Overloaded`, with the name and the value of the limit.
+    pub fn try_hold_buffer(&self, bytes: usize) -> Result<(), Error> {
+        self.try_hold(bytes)?;
+        self.buffers.grow(bytes);
+        Ok(())
+    }
+
+    /// Charges a response until the returned guard is dropped. A small response is covered by the call's
+    /// fixed charge. The last response that is admitted may overshoot the limit, so size alone never keeps a
+    /// response from being sent.
+    ///
+    /// # Errors
+    /// [`CallMemory::aborted`] if the whole budget is used.
+    pub fn charge(self: &Arc<Self>, bytes: usize) -> Result<Charge, Status> {
+        if bytes <= CALL_BYTES {
+            return Ok(Charge { memory: self.clone(), bytes: 0 });
+        }
+        let share = &self.connection.share;
+        if share.memory.held() >= share.memory.bytes_max && !share.fits_reserve(bytes) {
+            return Err(self.aborted());
+        }
+        self.hold(bytes);
+        Ok(Charge { memory: self.clone(), bytes })
+    }
+
+    /// Returns the status for a call that is aborted to free memory. Clients treat it like a lost connection:
+    /// they resume watches, and the outcome of a write is unknown.
+    pub fn aborted(&self) -> Status {
+        Status::unavailable(format!("the call was aborted: {}", self.exhausted()))
+    }
+
+    /// Charges `bytes` unconditionally, for data that is already in memory.
+    pub fn hold(&self, bytes: usize) {
+        self.held.fetch_add(bytes, Relaxed);
+        self.connection.share.hold(bytes);
+    }
+
+    /// Charges `bytes` for an answer that is sent page by page. While the client waits for the next page, the call
+    /// does not count as stalled or idle.
+    pub fn hold_for_pages(&self, bytes: usize) {
+        self.is_paged.store(true, Relaxed);
+        self.hold(bytes);
+    }
+
+    pub(super) fn is_paged(&self) -> bool {
+        self.is_paged.load(Relaxed)
+    }
+
+    /// Returns `bytes` to the budget.
+    pub fn release(&self, bytes: usize) {
+        self.held.fetch_sub(bytes, Relaxed);
+        self.connection.share.release(bytes);
+    }
+
+    /// Returns whether a call that is waiting for its client must be aborted to free memory for others.
+    pub fn must_yield(&self) -> bool {
+        self.connection.share.is_greedy()
+    }
+
+    /// Returns the error for a call that exceeds the budget.
+    pub fn exhausted(&self) -> Error {
+        let memory = &self.connection.share.memory;
+        let (what, limit) = (memory.limit_name.to_owned(), memory.bytes_max as u64);
+        Error::Overloaded { what, limit, retry_after: RETRY_AFTER }
+    }
+}
+
+impl Drop for CallMemory {
+    fn drop(&mut self) {
+        self.connection.share.release(*self.held.get_mut());
+    }
+}
+
+/// Keeps a response and its call charged to the budget until it is dropped.
+pub struct Charge {
+    memory: Arc<CallMemory>,
+    bytes: usize,
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        if self.bytes > 0 {
+            self.memory.release(self.bytes);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    fn connections(memory: &Arc<Memory>, count: usize) -> Vec<Arc<Connection>> {
+        (0..count).map(|_| Arc::new(Connection::new(memory.clone(), None))).collect()
+    }
+
+    #[test]
+    fn a_connection_gets_at_most_half_the_budget_and_small_requests_always_fit() {
+        let memory = Arc::new(Memory::new("limits.test", 64 * MIB));
+        let connections = connections(&memory, 16);
+        let calls: Vec<_> = connections.iter().map(|one| CallMemory::new(one.clone())).collect();
+        assert!(calls[0].try_hold(31 * MIB).is_ok());
+        let refused = calls[0].try_hold(MIB).expect_err("more than half");
+        assert_eq!(refused.to_string(), "overloaded: limits.test is at its limit of 67108864");
+        assert!(calls[1].try_hold(16 * MIB).is_ok());
+        assert!(calls[2].try_hold(2 * MIB).is_err(), "three quarters are taken");
+        let small = calls[2..6].iter().map(|call| call.try_hold(MIB / 2));
+        assert!(small.into_iter().all(|held| held.is_ok()), "each connection has a reserved share");
+        assert!(calls[0].must_yield() && !calls[2].must_yield());
+        drop(calls);
+        assert_eq!(memory.held(), 0);
+    }
+
+    #[test]
+    fn calls_yield_only_while_that_helps_a_refused_call() {
+        let call = CallMemory::limited(16 * MIB);
+        call.hold(6 * MIB);
+        assert!(call.check(9 * MIB).is_err() && !call.must_yield());
+        assert!(call.check(3 * MIB).is_err() && call.must_yield());
+        call.release(2 * MIB);
+        assert!(!call.must_yield());
+    }
+
+    #[test]
+    fn the_total_stays_accurate_over_many_small_changes() {
+        let memory = Arc::new(Memory::new("limits.test", 64 * MIB));
+        let connections = connections(&memory, 2);
+        let calls: Vec<_> = (0..1000).map(|n| CallMemory::new(connections[n % 2].clone())).collect();
+        let counted = connections.iter().map(|one| one.share.held()).sum::<usize>();
+        assert_eq!(counted, 1000 * CALL_BYTES);
+        assert!(counted - memory.held() < 2 * BLOCK_BYTES);
+        drop(calls);
+        assert_eq!((memory.held(), connections[0].share.held()), (0, 0));
+    }
+}
