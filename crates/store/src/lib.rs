@@ -9,10 +9,11 @@
 #![allow(missing_docs, reason = "only this workspace uses the crate, and most names need no explanation")]
 
 pub mod atomic_file;
+mod file_lock;
 pub mod log;
 mod newer_format;
 mod sled_lock;
 pub mod state;
 pub mod storage;
 
-pub use self::newer_format::NewerFormat;
+pub use self::{file_lock::FileLock, newer_format::NewerFormat};

@@ -7,7 +7,7 @@
 use std::{
     collections::BTreeSet,
     fmt::Display,
-    fs::{self, File},
+    fs::{self, File, TryLockError},
     io,
     num::ParseIntError,
     ops,
@@ -18,11 +18,11 @@ use std::{
 use quorate_client::env::Env;
 use quorate_config::{Config, blame_data_dir};
 use quorate_store::{
+    FileLock,
     atomic_file::{self, ignore_not_found},
     log,
 };
 use quorate_types::{ClusterId, Error, LogId, NodeId};
-use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -156,7 +156,7 @@ impl Identity {
 pub struct DataDir {
     path: PathBuf,
     stores: Arc<dyn Stores>,
-    _lock: File,
+    _lock: FileLock,
 }
 
 impl DataDir {
@@ -180,8 +180,11 @@ impl DataDir {
             .write(true)
             .open(path.join(LOCK))
             .map_err(|e| fail("cannot write to data directory", e))?;
-        flock(&lock, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
-            Error::Invalid(format!("data directory {} is in use by another process", path.display()))
+        let lock = FileLock::new(lock).map_err(|error| match error {
+            TryLockError::WouldBlock => {
+                Error::Invalid(format!("data directory {} is in use by another process", path.display()))
+            }
+            TryLockError::Error(error) => fail("cannot lock data directory", error),
         })?;
         permissions::make_private(&path);
         Ok(DataDir { path, stores, _lock: lock })

@@ -46,6 +46,7 @@ use super::{
     queue::{Queue, QueuedLog},
     watermark::{Synced, Watermark},
 };
+use crate::FileLock;
 
 /// The sizes of segments. They start small, so that a short log takes little space. The maximum is large
 /// enough that new segments are rarely needed, and small enough that a purge frees space promptly.
@@ -102,18 +103,17 @@ fn open_wal(dir: &Path, owner: Owner, sizes: Sizes) -> io::Result<(Wal, LogState
     Ok((wal, state, first))
 }
 
-fn lock(dir: &Path) -> io::Result<File> {
+fn lock(dir: &Path) -> io::Result<FileLock> {
     let file = File::options().create(true).append(true).open(dir.join(LOCK_FILE))?;
-    file.try_lock().map_err(|error| match error {
+    FileLock::new(file).map_err(|error| match error {
         TryLockError::WouldBlock => io::Error::new(io::ErrorKind::WouldBlock, "another process has it open"),
         TryLockError::Error(error) => error,
-    })?;
-    Ok(file)
+    })
 }
 
 struct Wal {
     /// The writer, and the lock on the directory. `None` after `close`.
-    writer: Mutex<Option<(Writer, File)>>,
+    writer: Mutex<Option<(Writer, FileLock)>>,
     index: RwLock<Index>,
     /// The total size of all frames in bytes.
     bytes: AtomicU64,
