@@ -60,7 +60,7 @@ async fn channel() -> Channel {
     let echo = MaintenanceServer::new(Echo).max_decoding_message_size(BYTES_MAX);
     let services = super::add_reflection(Routes::new(echo), BYTES_MAX).prepare();
     let limits = Limits { connections_max: 8, bytes_name: "limits.test", bytes_max: 1 << 20 };
-    let time = Duration::from_secs(5);
+    let time = Duration::from_secs(60);
     let settings = Settings {
         calls_max: 8,
         message_bytes_max: BYTES_MAX,

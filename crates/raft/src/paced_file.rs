@@ -100,12 +100,12 @@ mod tests {
     #[test]
     fn a_pause_ends_when_the_file_is_sped_up() -> io::Result<()> {
         const STEP: Duration = Duration::from_secs(10);
-        let began = Instant::now();
-        let pace = || if began.elapsed() < 5 * PAUSE_CHECK_INTERVAL { Pace::Throttled } else { Pace::Full };
+        let checks = Cell::new(0);
+        let pace = || if checks.replace(checks.get() + 1) < 5 { Pace::Throttled } else { Pace::Full };
         let mut file = PacedFile::new(tempfile::tempfile()?, pace);
         file.step_began -= STEP;
         file.end_step()?;
-        assert!(began.elapsed() < STEP * PAUSE_FACTOR);
+        assert_eq!(checks.get(), 6, "the pause ends at the first check that finds the full pace");
         Ok(())
     }
 }

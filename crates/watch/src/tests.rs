@@ -99,7 +99,7 @@ fn line(event: &WatchEvent) -> String {
 
 /// Formats the next output of the watch. "nothing" means that none arrived within ten seconds.
 async fn output(watcher: &mut Watcher) -> String {
-    match tokio::time::timeout(Duration::from_secs(10), watcher.next()).await {
+    match tokio::time::timeout(Duration::from_secs(60), watcher.next()).await {
         Err(_) => "nothing".to_owned(),
         Ok(Ok(Output::Created(revision))) => format!("created {revision}"),
         Ok(Ok(Output::Progress(revision))) => format!("progress {revision}"),

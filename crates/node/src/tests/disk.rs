@@ -88,7 +88,7 @@ async fn running_out_of_inodes_counts_as_a_full_disk() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_with_a_full_disk_waits_and_catches_up() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     let follower = &others[0];
     cluster.disks[&follower.id()].set_free(mib(1));
@@ -109,7 +109,7 @@ async fn a_follower_with_a_full_disk_waits_and_catches_up() {
 /// A follower that rejected a delete which the leader had accepted would block every later entry.
 #[tokio::test(flavor = "multi_thread")]
 async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     write(&leader).await.expect("a write");
     for follower in &others {
@@ -123,7 +123,7 @@ async fn followers_low_on_space_still_store_a_delete_that_the_leader_accepted() 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_are_refused_before_a_quorum_runs_out_of_space() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     for follower in &others {
         cluster.disks[&follower.id()].set_free(mib(100));
@@ -137,7 +137,7 @@ async fn writes_are_refused_before_a_quorum_runs_out_of_space() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_with_a_full_disk_transfers_leadership() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     cluster.disks[&leader.id()].set_free(mib(1));
     let led = || others.iter().find(|node| node.inner.leads());
@@ -157,10 +157,10 @@ fn stable_leader(config: &mut Config) {
 async fn a_leader_just_above_its_reserve_transfers_leadership() {
     let cluster = Cluster::start(3, stable_leader).await;
     let (leader, others) = cluster.roles().await;
+    let short_since = tokio::time::Instant::now();
     cluster.disks[&leader.id()].set_free(mib(130));
-    tokio::time::sleep(Duration::from_secs(2)).await;
-    assert!(leader.inner.leads(), "a brief shortage is no reason to hand over");
     let successor = eventually("another leader", || others.iter().find(|node| node.inner.leads())).await;
+    assert!(short_since.elapsed() > Duration::from_secs(2), "a brief shortage is no reason to hand over");
     put_values(successor, 1, 1 << 20).await;
 }
 
@@ -266,10 +266,14 @@ async fn a_snapshot_of_deleted_data_is_replaced_when_space_is_low() {
     node.inner.open_snapshot(0).await.expect("a snapshot");
     let size = || node.inner.snapshots.newest().ok().flatten().map(|file| file.size());
     assert!(size() > Some(20 << 20), "control: the snapshot has all versions");
-    set_measured(&cluster, mib(100));
     delete(node).await.expect("deletes succeed");
     KvApi::compact(node, node.inner.state.view().revision, within(SOON)).await.expect("compaction succeeds");
-    eventually("a snapshot too small to replace", || size().filter(|size| *size < REWRITE_BYTES_MIN)).await;
+    // Space runs low only after the compaction, because a snapshot taken during it keeps some of the versions.
+    let is_small = |size: &u64| *size < 2 << 20;
+    eventually("the compaction ends", || node.inner.state.snapshot_size().ok().filter(is_small)).await;
+    assert!(size() > Some(20 << 20), "control: with enough space, the snapshot stays");
+    set_measured(&cluster, mib(100));
+    eventually("a small snapshot", || size().filter(is_small)).await;
 }
 
 #[tokio::test]

@@ -74,6 +74,12 @@ fn short_timeouts(config: &mut Config) {
     config.election_timeout_max = Duration::from_millis(400);
 }
 
+/// Makes the leader change only by a handover, however long the machine stalls.
+fn no_elections(config: &mut Config) {
+    config.election_timeout_min = Duration::from_hours(1);
+    config.election_timeout_max = Duration::from_hours(2);
+}
+
 impl Cluster {
     /// Starts `count` members, and waits until they are ready.
     async fn start(count: u64, change: impl Fn(&mut Config)) -> Cluster {
@@ -83,6 +89,7 @@ impl Cluster {
         let config = |id: &NodeId| {
             let data_dir = dir.path().join(id.to_string());
             let mut config = Config { id: *id, data_dir, members: members.clone(), ..Config::default() };
+            (config.default_timeout, config.shutdown_timeout) = (SOON, SOON);
             change(&mut config);
             config
         };
@@ -90,6 +97,8 @@ impl Cluster {
         let disks: BTreeMap<_, _> = members.keys().map(disk).collect();
         let start = |(id, disk): (_, &Arc<TestDisk>)| Node::start_on(disk.clone(), Env::real(), config(id));
         let nodes = futures::future::try_join_all(disks.iter().map(start)).await.expect("a new cluster");
+        // The founder's first campaign can come before its peers run, and its next only after an election timeout.
+        nodes[0].campaign_without_pre_vote().await;
         let cluster = Cluster { nodes, disks, dir };
         for node in &cluster.nodes {
             ready(node).await;
@@ -176,6 +185,8 @@ struct Captured(Arc<Mutex<Vec<u8>>>);
 impl Captured {
     /// Captures what this thread logs until the guard is dropped.
     fn start(&self) -> tracing::subscriber::DefaultGuard {
+        // With only one subscriber in the process, tracing disables any event that another thread reaches first.
+        let _ = tracing::subscriber::set_global_default(tracing::subscriber::NoSubscriber::new());
         let captured = self.clone();
         let format = tracing_subscriber::fmt().with_max_level(LevelFilter::DEBUG).with_ansi(false);
         tracing::subscriber::set_default(format.with_writer(move || captured.clone()).finish())
@@ -238,11 +249,7 @@ async fn silent_peer() -> (tokio::net::TcpListener, Peer) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_to_a_silent_leader_ends_when_the_leader_changes() {
     let (_listener, silent) = silent_peer().await;
-    let cluster = Cluster::start(3, |config| {
-        config.election_timeout_min = Duration::from_secs(8);
-        config.election_timeout_max = Duration::from_secs(10);
-    })
-    .await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     let (reader, successor) = (&others[0], &others[1]);
     // The reader still receives the leader's heartbeats, but no answer to its own request.
@@ -257,8 +264,8 @@ async fn a_request_to_a_silent_leader_ends_when_the_leader_changes() {
         reader.inner.leader_id().filter(|id| *id == successor.id())
     });
     known.await;
-    let ended = tokio::time::timeout(Duration::from_secs(2), asking).await;
-    assert_eq!(ended.expect("an answer before the 20 s timeout"), Err(Error::NoLeader));
+    let ended = tokio::time::timeout(SOON, asking).await;
+    assert_eq!(ended.expect("an answer before the election timeout"), Err(Error::NoLeader));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -292,8 +299,10 @@ async fn a_leader_that_fails_gives_up_leadership() {
     drop(cluster.dir);
 }
 
-/// Occupies all of the runtime's blocking threads until it is dropped.
+/// Occupies all of the runtime's blocking threads until it is dropped. Meanwhile, time passes only between the
+/// polls of tasks, so a stalled machine cannot end a [`SHORT`] deadline before the request has begun to wait.
 struct BlockedThreads {
+    clock: tokio::task::JoinHandle<()>,
     release: Arc<AtomicBool>,
 }
 
@@ -301,8 +310,8 @@ const BLOCKING_THREADS: usize = 4;
 
 /// Runs a test on a runtime with [`BLOCKING_THREADS`] blocking threads.
 fn with_few_threads(test: impl Future<Output = ()>) {
-    let mut runtime = tokio::runtime::Builder::new_multi_thread();
-    runtime.worker_threads(2).max_blocking_threads(BLOCKING_THREADS).enable_all();
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.event_interval(1).max_blocking_threads(BLOCKING_THREADS).enable_all();
     runtime.build().expect("a runtime").block_on(test);
 }
 
@@ -320,12 +329,22 @@ impl BlockedThreads {
         }
         let all = || (occupied.load(Ordering::SeqCst) == BLOCKING_THREADS).then_some(());
         eventually("all threads are occupied", all).await;
-        BlockedThreads { release }
+        tokio::time::pause();
+        let clock = tokio::spawn(async {
+            const TICK: Duration = Duration::from_millis(1);
+            loop {
+                std::thread::sleep(TICK);
+                tokio::time::advance(TICK).await;
+            }
+        });
+        BlockedThreads { clock, release }
     }
 }
 
 impl Drop for BlockedThreads {
     fn drop(&mut self) {
+        self.clock.abort();
+        tokio::time::resume();
         self.release.store(true, Ordering::SeqCst);
     }
 }
@@ -576,7 +595,7 @@ async fn a_lease_is_no_longer_than_the_shortest_promise() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_hands_over_and_keeps_running() {
-    let cluster = Cluster::start(3, short_timeouts).await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     let refused = others[0].transfer_leadership().await;
     assert!(matches!(refused, Err(Error::NotLeader { .. })), "{refused:?}");
@@ -588,11 +607,7 @@ async fn a_leader_hands_over_and_keeps_running() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_completes_a_quorum_needs_no_heartbeats() {
-    let cluster = Cluster::start(3, |config| {
-        config.election_timeout_min = Duration::from_secs(8);
-        config.election_timeout_max = Duration::from_secs(10);
-    })
-    .await;
+    let cluster = Cluster::start(3, no_elections).await;
     let (leader, others) = cluster.roles().await;
     let written = leader.put_with(put("k"), within(SOON)).await.expect("a write").write.log_index;
     // From here on, heartbeats go unanswered and no other leader can be elected.
@@ -601,18 +616,18 @@ async fn a_request_that_completes_a_quorum_needs_no_heartbeats() {
     }
     let (node, term, follower) = (&leader.inner, leader.inner.term(), others[0].id());
     let handler = NodeHandler(Arc::downgrade(node));
-    let ask = async |from, voted_term| {
+    let ask = async |from, voted_term, wait| {
         let request = ReadIndexRequest { voted_term, ..ReadIndexRequest::default() };
         let confirming = handler.confirm_read_index(from, request);
-        tokio::time::timeout(Duration::from_millis(200), confirming).await.ok().and_then(Result::ok)
+        tokio::time::timeout(wait, confirming).await.ok().and_then(Result::ok)
     };
-    let confirmed = ask(follower, term).await.expect("leadership is confirmed immediately");
+    let confirmed = ask(follower, term, SOON).await.expect("leadership is confirmed immediately");
     assert!(
         confirmed.term == term && confirmed.index >= written,
         "got {confirmed}, expected at least entry {written} in term {term}"
     );
     for (from, voted_term) in [(follower, 0), (follower, term + 1), (leader.id(), term), (99, term)] {
-        assert_eq!(ask(from, voted_term).await, None, "{from} in term {voted_term}");
+        assert_eq!(ask(from, voted_term, 4 * SHORT).await, None, "{from} in term {voted_term}");
     }
     drop(cluster.dir);
 }
