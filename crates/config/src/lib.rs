@@ -83,7 +83,7 @@ pub struct Config {
     /// that joins a cluster.
     pub members: BTreeMap<NodeId, MemberAddr>,
     /// Peer addresses of some members of the cluster to join: `host:port`, or `srv:NAME` (see
-    /// [`discover`](crate::discover)). Once this member has joined, it only checks that they do not belong to
+    /// [`discover`]). Once this member has joined, it only checks that they do not belong to
     /// another cluster.
     pub join: Vec<String>,
     /// Whether to join as a read replica, which never votes.
