@@ -1,17 +1,18 @@
 # All tasks of the project. `make` without a target lists them.
 
 CARGO   ?= cargo
+TARGET  := $(or $(CARGO_TARGET_DIR),target)
 ROUNDS  ?=
 NODES   ?= 3
 DIR     ?= .cluster
 # The last release: `make upgrade-test` starts from it, and `make record-release` records it.
-FROM    ?= d703110e
-OLD     := $(CURDIR)/target/upgrade/$(FROM)
+FROM    ?= 41c31bc5
+OLD     := target/upgrade/$(FROM)
 # A build of that release. It is built from the history unless this variable names one.
 QUORATE_OLD_BIN ?= $(OLD)/target/debug/quorate
 # `make deps` installs tools here.
 export PATH := $(CURDIR)/target/tools/bin:$(PATH)
-# As in the build of a wheel, so that `make check` and `make test` do not make each other compile PyO3 again.
+# As in the build of a wheel, so that PyO3 is compiled only once.
 export PYO3_NO_PYTHON := 1
 
 .DEFAULT_GOAL := help
@@ -24,14 +25,12 @@ help:
 ##@ Try Quorate
 .PHONY: demo playground cluster clean-cluster contrast examples
 
-demo: compiler ## Start three members, read at each level, kill the leader
+demo: ## Start three members, read at each level, kill the leader
+	@scripts/deps.sh --demo
 	@scripts/demo.sh
 
-QUICK_BIN := $(or $(CARGO_TARGET_DIR),target)/quick/quorate
-
 playground: compiler ## Break a cluster in a browser, and see which reads go stale: make playground [NODES=5]
-	$(CARGO) build --locked --profile quick --bin quorate
-	@$(QUICK_BIN) playground --nodes $(NODES) $(ARGS)
+	@program=$$(scripts/build.sh dev) && exec "$$program" playground --nodes $(NODES) $(ARGS)
 
 cluster: build ## Start a local cluster: make cluster NODES=3 DIR=.cluster
 	@scripts/cluster.sh start --nodes $(NODES) --dir $(DIR)
@@ -42,7 +41,7 @@ clean-cluster: ## Stop the local cluster and delete its data
 
 contrast: build ## Compare the read levels under faults, in an HTML report
 	rm -rf target/contrast
-	target/release/quorate torture --script contrast --workload register --duration 60s --seed 1 --out target/contrast
+	"$(TARGET)/release/quorate" torture --script contrast --workload register --duration 60s --seed 1 --out target/contrast
 	@echo "open target/contrast/report.html"
 
 examples: compiler ## Run the examples of locks and elections
@@ -62,7 +61,7 @@ optimized: compiler ## Build target/optimized/quorate, the binary of the package
 	CARGO="$(CARGO)" scripts/package/optimize.sh --features "$(FEATURES)"
 
 package: $(if $(QUORATE_BIN),,optimized) ## Build a Debian package and an archive in target/dist: make package [QUORATE_BIN=PROGRAM]
-	@QUORATE_BIN=$(or $(QUORATE_BIN),target/optimized/quorate) scripts/package/build.sh
+	@QUORATE_BIN="$(or $(QUORATE_BIN),$(TARGET)/optimized/quorate)" scripts/package/build.sh
 
 WHEEL := CARGO="$(CARGO)" python3 crates/python/backend/quorate_build.py target/dist $(PROFILE)
 
@@ -70,55 +69,51 @@ wheel: compiler ## Build the Python package in target/dist: make wheel [PROFILE=
 	@$(WHEEL)
 
 ##@ Develop
-.PHONY: test test-all test-python check lint check-macos fix proto deps compiler
+.PHONY: test test-all test-slow test-sim test-python test-browser check lint check-macos fix proto deps compiler
+.PHONY: all-tiers checked real-time-tests
 
-# The tests that `make test` leaves to `make test-all`: most of the simulator, and processes under long load.
-LONG := (binary(sim) - test(/^(seeds_001_|scenario::(h[0-9]|one_lock|read_))/)) \
-	+ (binary(it) & test(/^(raft::openraft_suite|process::(bench|chaos|leases|locks::(counter|ends|once)|overload|recency|runbook|slow_links|snapshot|torture|torture_client::(libraries|verdicts)|watch))::/))
-HAS_NEXTEST := $(CARGO) nextest --version >/dev/null 2>&1
-NEXTEST := $(CARGO) nextest run --locked --test-threads $$((2 * $$(getconf _NPROCESSORS_ONLN)))
+# Runs a command, and then lists the checks and tests that it has skipped.
+LIST_SKIPS := scripts/skips.sh
+# Makes two targets at once, so that one can use the cores that the other leaves idle.
+BOTH = $(MAKE) --no-print-directory --assume-old=deps --keep-going -j2
 
-test: deps ## Run the quick Rust, Python and browser tests
-	$(CARGO) test --locked -p quorate-model
-	@if $(HAS_NEXTEST); then \
-		$(CARGO) nextest run --locked --no-run && $(CARGO) test --locked --doc && scripts/test/browser.sh test && \
-		scripts/test/python.sh test && $(NEXTEST) -E 'not ($(LONG))'; \
-	else echo "note: cargo-nextest is not installed: all tests run, which takes longer"; \
-		$(CARGO) test --locked --no-run && scripts/test/browser.sh test && scripts/test/python.sh test && $(CARGO) test --locked; fi
+test: compiler ## Run the fast tests, which need only Rust and a C compiler
+	@$(LIST_SKIPS) scripts/test/rust.sh fast
 
-test-all: test ## Run `make test`, and then the rest of the tests
-	@if $(HAS_NEXTEST); then $(NEXTEST) -E '$(LONG)'; fi
+test-all: deps ## Run `make test` and the next four targets
+	@$(LIST_SKIPS) $(MAKE) --no-print-directory all-tiers
 
-test-python: deps ## Run only the tests of the Python package: make test-python [ARGS='-k fork']
-	@scripts/test/python.sh test $(ARGS)
+test-slow: deps ## Run the slow Rust tests, mostly on real processes
+	@$(LIST_SKIPS) scripts/test/rust.sh slow
 
-# The check for macOS has its own build directory, so it can use the cores that clippy leaves idle.
+test-sim: deps ## Run the tests of the model and the simulator
+	@scripts/test/rust.sh sim
+
+test-python: deps ## Run the tests of the Python package: make test-python [ARGS='-k fork']
+	@$(LIST_SKIPS) scripts/test/python.sh test $(ARGS)
+
+test-browser: deps ## Test the console and the playground in Chromium
+	@$(LIST_SKIPS) scripts/test/browser.sh test $(ARGS)
+
+all-tiers:
+	@$(BOTH) test checked
+	@$(BOTH) test-sim real-time-tests
+
+checked:
+	@CARGO_TERM_QUIET=true nice -n 19 scripts/build.sh checked >/dev/null
+
+real-time-tests:
+	@MAKEFLAGS= $(MAKE) --no-print-directory --assume-old=deps --keep-going test-browser test-python test-slow
+
 check: deps ## Run all format checks, linters and type checkers
-	@$(MAKE) --no-print-directory -j2 lint check-macos
-
-# Otherwise Cargo would inherit the limit of two jobs.
-lint check-macos: MAKEFLAGS :=
+	@$(LIST_SKIPS) $(BOTH) lint check-macos
 
 lint:
-	$(CARGO) fmt --all -- --check
-	$(CARGO) clippy --locked --workspace --all-targets --features cloud,otlp -- -D warnings
-	$(CARGO) clippy --locked --no-default-features --lib -- -D warnings
-	RUSTDOCFLAGS="-D warnings" $(CARGO) doc --locked --no-deps --workspace --exclude quorate-codegen --lib
-	if command -v shellcheck >/dev/null; then shellcheck scripts/*.sh scripts/*/*.sh deploy/debian/p* .ci/run; fi
-	if command -v ruff >/dev/null; then ruff check --no-cache scripts/failover; fi
-	if command -v mypy >/dev/null; then mypy --strict --cache-dir target/mypy scripts/failover; fi
-	@scripts/check/examples.sh
-	@scripts/test/python.sh check
-	@scripts/test/browser.sh check
-	@scripts/check/deploy.sh
-	@if ! $(CARGO) deny --version >/dev/null 2>&1; then \
-		echo "note: cargo-deny is not installed: dependencies are not checked"; \
-	elif $(CARGO) deny --locked fetch db 2>/dev/null; then \
-		$(CARGO) deny --locked check; \
-	else \
-		echo "note: the database of advisories cannot be reached: advisories are not checked"; \
-		$(CARGO) deny --locked check bans licenses sources; \
-	fi
+	scripts/check/rust.sh
+	scripts/check/scripts.sh
+	scripts/test/python.sh check
+	scripts/test/browser.sh check
+	scripts/check/deploy.sh
 
 check-macos: compiler ## Type-check the library and the binary for macOS
 	@nice scripts/check/macos.sh
@@ -128,7 +123,7 @@ fix: ## Format the code, and apply the fixes that clippy suggests
 	$(CARGO) fmt --all
 
 proto: ## Generate the Rust code of the protobuf files
-	$(CARGO) run --locked --profile quick -p quorate-codegen
+	$(CARGO) run --locked -p quorate-codegen
 
 deps: ## Install the tools for building and checking
 	@scripts/deps.sh
@@ -149,15 +144,15 @@ mutants: compiler ## Check that the simulator catches each planted bug
 	@scripts/test/sim.sh mutants $(ARGS)
 
 model: compiler ## Model-check leases and local reads, with large bounds
-	$(CARGO) test --locked -p quorate-model -- --include-ignored --nocapture --test-threads=1
+	$(CARGO) test --locked --profile checked -p quorate-model -- --include-ignored --nocapture --test-threads=1
 
 torture: build ## Inject faults into real processes, and check the history: make torture MINUTES=10 [SEED=7] [NODES=5] [OUT=target/torture/…]
-	target/release/quorate torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \
+	"$(TARGET)/release/quorate" torture --duration $(or $(MINUTES),1)m $(if $(SEED),--seed $(SEED)) --nodes $(NODES) \
 		--out $(or $(OUT),target/torture/$(shell date +%Y%m%d-%H%M%S)) $(ARGS)
 
 chaos: compiler ## Kill members under load, in a release build: make chaos ROUNDS=200
 	$(CARGO) build --release --locked --bin quorate
-	QUORATE_TEST_BIN=$(CURDIR)/target/release/quorate QUORATE_CHAOS_ROUNDS=$(or $(ROUNDS),200) \
+	QUORATE_TEST_BIN="$$(realpath "$(TARGET)/release/quorate")" QUORATE_CHAOS_ROUNDS=$(or $(ROUNDS),200) \
 		$(CARGO) test --locked --test it -- --nocapture --test-threads=1 process::chaos
 
 powercut: build ## Simulate power cuts; needs root: make powercut ROUNDS=20
@@ -190,35 +185,35 @@ backup-s3: compiler ## Test backups in S3 with a local server
 .PHONY: bench bench-etcd bench-python bench-check failover growth million large soak
 
 bench: build ## Run each workload briefly on three local members: make bench [ARGS='--clients 256']
-	@scripts/bench.sh $(ARGS)
+	@scripts/bench/run.sh workloads $(ARGS)
 
 bench-etcd: build ## Compare etcd and Quorate under the same load: make bench-etcd [ARGS=--quick]
-	@scripts/bench-etcd.sh $(ARGS)
+	@scripts/bench/run.sh etcd $(ARGS)
 
 bench-python: compiler ## Compare the Python package with aetcd and PySyncObj: make bench-python [ARGS='--seconds 5']
-	@wheel=$$($(WHEEL)) && scripts/test/python.sh bench "$$wheel" $(ARGS)
+	@wheel=$$($(WHEEL)) && scripts/bench/run.sh python "$$wheel" $(ARGS)
 
 bench-check: build ## Fail if the CPU time per operation has grown
-	scripts/measure.py check
+	scripts/bench/run.sh measure check
 
 failover: build ## Compare etcd and Quorate while one member has a fault: make failover [ARGS='--members leader']
-	@scripts/failover.sh $(ARGS)
+	@scripts/bench/run.sh failover $(ARGS)
 
 growth: build ## Measure the cost of more data, background work and startup
-	scripts/measure.py growth $(ARGS)
-	scripts/measure.py beside
-	scripts/measure.py cold
+	scripts/bench/run.sh measure growth $(ARGS)
+	scripts/bench/run.sh measure beside
+	scripts/bench/run.sh measure cold
 
 million: build ## Load a million keys, and restart a member
 	$(CARGO) build --release --locked --example bulk
-	scripts/million.sh
+	scripts/bench/run.sh million
 
 large: build ## List and delete a million keys, also on etcd; needs root
 	$(CARGO) build --release --locked --example large
-	scripts/large.sh $(ARGS)
+	scripts/bench/run.sh large $(ARGS)
 
 soak: build ## Run at full load with periodic compaction: make soak MINUTES=30
-	scripts/measure.py soak --minutes $(or $(MINUTES),30)
+	scripts/bench/run.sh measure soak --minutes $(or $(MINUTES),30)
 
 ##@ Prepare a release
 .PHONY: upgrade-test install-test record-release playground-picture
@@ -231,15 +226,16 @@ $(OLD)/target/debug/quorate: | $(OLD)/Cargo.toml compiler
 	cd $(OLD) && $(CARGO) build --locked --bin quorate --target-dir target
 
 upgrade-test: compiler $(QUORATE_OLD_BIN) ## Upgrade from the last release under load, and roll back: make upgrade-test [FROM=COMMIT]
-	QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) $(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
+	program=$$(scripts/build.sh checked) && QUORATE_TEST_BIN="$$program" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
+		$(CARGO) test --locked --test it -- --ignored --nocapture rolling_upgrade
 
 install-test: compiler ## Install and embed the last commit; needs root: make install-test [PROFILE=quick]
 	@scripts/test/install.sh $(or $(PROFILE),release)
 
-record-release: compiler $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT
-	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE=$(OLD) QUORATE_OLD_BIN=$(abspath $(QUORATE_OLD_BIN)) \
+record-release: deps $(OLD)/Cargo.toml $(QUORATE_OLD_BIN) ## Record the data and the names of a release for the tests: make record-release FROM=COMMIT
+	QUORATE_RELEASE=$(FROM) QUORATE_OLD_SOURCE="$(abspath $(OLD))" QUORATE_OLD_BIN="$(abspath $(QUORATE_OLD_BIN))" \
 		$(CARGO) test --locked --test it -- --ignored --nocapture record_a_release
 
 playground-picture: deps $(if $(QUORATE_BIN),,build) ## Take the picture of the playground in the README again
-	QUORATE_BIN=$(abspath $(or $(QUORATE_BIN),target/release/quorate)) CHROMIUM=$$(command -v $(or $(CHROMIUM),chromium)) \
+	QUORATE_BIN="$$(realpath "$(or $(QUORATE_BIN),$(TARGET)/release/quorate)")" CHROMIUM=$$(command -v $(or $(CHROMIUM),chromium)) \
 		node tests/browser/support/picture.js

@@ -3,7 +3,9 @@
 set -euo pipefail
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
-BIN=${QUORATE_BIN:-$ROOT/target/release/quorate}
+TARGET=${CARGO_TARGET_DIR:-target}
+case $TARGET in /*) ;; *) TARGET=$ROOT/$TARGET ;; esac
+BIN=${QUORATE_BIN:-$TARGET/release/quorate}
 DIR=.cluster
 NODES=3
 BASE_PORT=7400
@@ -53,7 +55,7 @@ need_binary() {
 find_launcher() {
     local program remembered=
     if [ -O "$DIR" ]; then remembered=$DIR/node-1/launcher; fi
-    for program in "$BIN" "$remembered" "$ROOT"/target/{release,quick,debug}/quorate quorate; do
+    for program in "$BIN" "$remembered" "$TARGET"/{release,quick,debug}/quorate quorate; do
         if "$program" cluster --help >/dev/null 2>&1; then
             command -v "$program"
             return

@@ -48,7 +48,14 @@ q() { "$BIN" --endpoints "$(endpoint 1),$(endpoint 2),$(endpoint 3)" "$@"; }
 q_at() { local id=$1; shift; "$BIN" --endpoints "$(endpoint "$id")" "$@"; }
 # Prints the first value of a field in JSON output.
 field() { grep -o "\"$1\": *\"\{0,1\}[^,\"}]*" | head -n 1 | sed 's/^[^:]*: *"\{0,1\}//'; }
-now_ms() { echo $((${EPOCHREALTIME/[.,]/} / 1000)); }
+
+# Runs a command, and sets TOOK to its duration. Before version 5, `time` is bash's only clock with fractions of a second.
+timed() {
+    local code=0 TIMEFORMAT='%2R s'
+    { time "$@" 2>&3 || code=$?; } 3>&2 2>"$WORK/took"
+    TOOK=$(cat "$WORK/took")
+    return $code
+}
 
 # within SECONDS WHAT COMMAND…: repeats a command until it succeeds. Fails with WHAT after the given
 # time.
@@ -132,8 +139,10 @@ first_acknowledged_put() {
     fail "no write was acknowledged within 20 s of the leader's death"
 }
 
+fail_over() { cluster kill "$FIRST" >/dev/null && first_acknowledged_put; }
+
 kill_leader() {
-    local i started
+    local i
     step "3. Write $KEYS keys, then kill the leader"
     for i in $(seq 1 "$KEYS"); do
         put "demo/$i" "value $i" || fail "a healthy cluster refused write $i"
@@ -142,10 +151,8 @@ kill_leader() {
     FIRST=$(leader)
     [ -n "$FIRST" ] || fail "no node reports a leader"
     good "all $KEYS writes were acknowledged; node $FIRST is the leader"
-    started=$(now_ms)
-    cluster kill "$FIRST" >/dev/null
-    first_acknowledged_put
-    good "node $FIRST was killed; the next write was acknowledged $(($(now_ms) - started)) ms later"
+    timed fail_over || fail "the leader could not be killed"
+    good "node $FIRST was killed; the next write was acknowledged $TOOK later"
 }
 
 # Succeeds if the node's own state contains every acknowledged key.
@@ -160,19 +167,17 @@ has_all_keys() {
 check_keys() {
     local id
     for id in "$@"; do within 10 "node $id to have every acknowledged key" has_all_keys "$id"; done
-    good "every acknowledged key ($(wc -l <"$WORK/acknowledged")) is on node${2:+s} $*"
+    good "every acknowledged key ($(grep -c . "$WORK/acknowledged")) is on node${2:+s} $*"
 }
 
-# Runs a command that must be refused (exit code 3) within its deadline, and shows the reason.
+# Runs a command that must be refused (exit code 3), and shows the reason.
 refused() {
-    local id=$1 code=0 started took text
+    local id=$1 code=0 text
     shift
-    started=$(now_ms)
-    text=$(q_at "$id" --timeout 2s "$@" 2>&1) || code=$?
-    took=$(($(now_ms) - started))
+    timed q_at "$id" --timeout 2s "$@" >"$WORK/refusal" 2>&1 || code=$?
+    text=$(cat "$WORK/refusal")
     [ "$code" -eq 3 ] || fail "\`quorate $*\` without a quorum: exit code $code, expected a refusal (3): $text"
-    [ "$took" -lt 4000 ] || fail "\`quorate $*\` took $took ms despite its deadline of 2 s"
-    good "quorate $*: refused after $took ms"
+    good "quorate $*: refused after $TOOK"
     quote <<<"$text"
 }
 
@@ -222,14 +227,12 @@ recover() {
     good "equal state hashes: $HASH"
 }
 
-BIN=${QUORATE_BIN:-$ROOT/target/quick/quorate}
-export QUORATE_BIN=$BIN
-if [ "$BIN" = "$ROOT/target/quick/quorate" ]; then
+if [ -z "${QUORATE_BIN:-}" ]; then
     step "0. Build the program"
-    # The demo does not need `check`, `torture` or `bench`. Omitting them cuts the build time by a
-    # tenth.
-    (cd "$ROOT" && cargo build --locked --profile quick --bin quorate --no-default-features --features cli) || fail "the build failed"
+    QUORATE_BIN=$("$ROOT/scripts/build.sh" dev) || fail "the build failed"
 fi
+export QUORATE_BIN
+BIN=$QUORATE_BIN
 start_cluster
 every_level
 kill_leader

@@ -85,7 +85,7 @@ spec:
             matchLabels: { app: quorate }
       containers:
         - name: quorate
-          image: quorate:0.1.1
+          image: quorate:0.1.2
           args: [serve]
           env:
             - name: QUORATE_ID

@@ -5,6 +5,7 @@
 # has it from conda-forge, or adds it with rustup. If neither works, it says so and skips the check.
 set -eu
 cd "$(dirname "$0")/../.."
+. scripts/lib.sh
 
 target=aarch64-apple-darwin
 dir=$PWD/target/macos
@@ -32,8 +33,7 @@ elif command -v rustup >/dev/null 2>&1; then
 fi
 
 if ! has_library "$rustc"; then
-    echo "note: Rust's library for macOS could not be installed: the code for macOS is not checked" \
-        "(try: rustup target add $target)"
+    skip "the code for macOS" "Rust's library for it (rustup target add $target)"
     exit 0
 fi
 

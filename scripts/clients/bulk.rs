@@ -2,7 +2,7 @@
 //! [VALUE_BYTES]`.
 //!
 //! The keys are `bulk/00000000`, `bulk/00000001` and so on. An interrupted load can be rerun, because
-//! existing keys are overwritten. `scripts/million.sh` uses this program.
+//! existing keys are overwritten. `scripts/bench/million.sh` uses this program.
 
 use std::{
     env,

@@ -1,5 +1,5 @@
 //! Measures large requests through the etcd API, so that it runs against etcd and Quorate alike:
-//! `large ENDPOINT KEYS STEP…`. `scripts/large.sh` uses this program.
+//! `large ENDPOINT KEYS STEP…`. `scripts/bench/large.sh` uses this program.
 //!
 //! The steps are `load`, `list`, `delete` and `refuse`. For each but `load`, it prints the milliseconds that the
 //! request took, the longest time that a small write took meanwhile, and the number of terms that began.

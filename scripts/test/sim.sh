@@ -15,8 +15,8 @@ cd "$(dirname "$0")/../.."
 cargo=${CARGO:-cargo}
 if [ "${1:-}" = test ]; then
     shift
-    exec "$cargo" test --locked --test sim -- "$@"
+    exec "$cargo" test --locked --profile "${PROFILE:-checked}" --test sim -- "$@"
 fi
-built=$("$cargo" test --locked --profile "${PROFILE:-test}" --test sim --no-run --message-format json-render-diagnostics)
+built=$("$cargo" test --locked --profile "${PROFILE:-checked}" --test sim --no-run --message-format json-render-diagnostics)
 program=$(grep -o '"executable":"[^"]*/sim-[^"]*"' <<<"$built" | tail -1 | cut -d'"' -f4)
 exec "$program" "$@"

@@ -15,5 +15,6 @@ mod node_and_client;
 mod process;
 mod raft;
 mod recipes;
+mod smoke;
 mod support;
 mod tidy;

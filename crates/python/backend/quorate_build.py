@@ -24,7 +24,7 @@ ROOT = PACKAGE.parent.parent
 CARGO = os.environ.get("CARGO", "cargo")
 
 # With the packages of `cargo test` and one of its tests, Cargo picks the same features, and reuses that build.
-LIKE_THE_TESTS = ["--workspace", "--exclude=quorate-codegen", "--exclude=quorate-model", "--test=it"]
+LIKE_THE_TESTS = ["--workspace", "--exclude=quorate-codegen", "--exclude=quorate-model", "--test=sim"]
 
 
 class UnsupportedOperation(Exception):
@@ -53,7 +53,7 @@ def build_wheel(
     files |= {"quorate/py.typed": b"", "quorate/_native.abi3.so": extension, f"{name}.data/scripts/quorate": program}
     files |= {f"{name}.dist-info/{path}": data for path, data in dist_info(crate, tag).items()}
     wheel = Path(wheel_directory, f"{name}-{tag}.whl")
-    write(wheel, files, f"{name}.dist-info/RECORD", ZIP_STORED if profile == "test" else ZIP_DEFLATED)
+    write(wheel, files, f"{name}.dist-info/RECORD", ZIP_STORED if profile == "checked" else ZIP_DEFLATED)
     return wheel.name
 
 
@@ -68,7 +68,7 @@ def run(*command: str) -> bytes:
 
 def compile_binaries(profile: str) -> tuple[bytes, bytes]:
     """Returns the extension and the program."""
-    packages = LIKE_THE_TESTS if profile == "test" else ["--package=quorate", "--package=quorate-python"]
+    packages = LIKE_THE_TESTS if profile == "checked" else ["--package=quorate", "--package=quorate-python"]
     options = ["--locked", f"--profile={profile}", "--message-format=json-render-diagnostics"]
     messages = map(json.loads, run(CARGO, "build", *options, *packages, "--lib", "--bin=quorate").splitlines())
     built = {

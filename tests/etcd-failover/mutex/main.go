@@ -1,4 +1,4 @@
-// Command mutex measures how often etcd's Go client can lock and unlock. scripts/bench-locks.sh runs it.
+// Command mutex measures how often etcd's Go client can lock and unlock. scripts/bench/locks.sh runs it.
 package main
 
 import (

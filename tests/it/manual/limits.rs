@@ -10,14 +10,13 @@ use super::{
     settings::{self, check_default},
     table::{Row, Table},
 };
-use crate::support::repository::{files, report, root};
+use crate::support::repository::{files, member_sources, report, root};
 
 const PAGE: &str = "docs/limits.md";
 const NAMES: &str = "name in the error";
 
-/// The code that can report a limit.
-const SOURCES: [&str; 5] =
-    ["src", "crates/types/src", "crates/store/src", "crates/client/src", "crates/commands/src"];
+/// The code outside of the member whose errors can name a limit.
+const SOURCES: [&str; 3] = ["crates/types/src", "crates/client/src", "crates/commands/src"];
 
 /// The errors that name a limit with a string, and what precedes that string in the code.
 const REFUSALS: [&str; 2] = ["Error::Overloaded {", "Rejection::TooMany {"];
@@ -98,13 +97,16 @@ fn constant_of(row: &Row) -> Result<Quantity, String> {
     constant::value(&source, name).map_err(|problem| format!("{file}: {problem}"))
 }
 
-/// Returns the files in [`SOURCES`] without their tests, which invent names.
+/// Returns the member's files and those in [`SOURCES`], without their tests, which invent names.
 fn sources() -> impl Iterator<Item = String> {
     let is_test = |path: &Path| {
         path.strip_prefix(root()).unwrap().iter().any(|part| part == "tests" || part == "tests.rs")
     };
-    let paths =
-        SOURCES.iter().flat_map(|dir| files(&root().join(dir), "rs")).filter(move |path| !is_test(path));
+    let paths = SOURCES
+        .iter()
+        .flat_map(|dir| files(&root().join(dir), "rs"))
+        .chain(member_sources())
+        .filter(move |path| !is_test(path));
     let texts = paths.map(|path| fs::read_to_string(path).expect("a source file"));
     texts.map(|text| text.split("\nmod tests {").next().unwrap_or_default().to_owned())
 }

@@ -30,6 +30,14 @@ pub fn files(dir: &Path, ext: &str) -> Vec<PathBuf> {
     found
 }
 
+/// The Rust files of the root crate, and of the crates that run only inside a member.
+pub fn member_sources() -> Vec<PathBuf> {
+    let crates =
+        ["api", "audit", "backup", "config", "node", "raft", "store", "telemetry", "transport", "watch"];
+    let dirs = crates.iter().map(|name| format!("crates/{name}/src")).chain(["src".into()]);
+    dirs.flat_map(|dir| files(&root().join(dir), "rs")).collect()
+}
+
 /// Fails with all findings, one per line.
 pub fn report(findings: Vec<String>) {
     assert!(findings.is_empty(), "{} findings:\n{}", findings.len(), findings.join("\n"));

@@ -12,7 +12,9 @@ use crate::support::{cluster::Cluster, http};
 
 /// Returns the strings in a release's source that could be paths.
 pub fn paths_in(source: &Path) -> Names {
-    let read = |file: &str| fs::read_to_string(source.join("src/api").join(file)).unwrap_or_default();
+    let dirs = ["crates/api/src", "src/api"].map(|dir| source.join(dir));
+    let api = dirs.iter().find(|dir| dir.exists()).expect("the source of the APIs");
+    let read = |file: &str| fs::read_to_string(api.join(file)).unwrap_or_default();
     let code = ["pages.rs", "probes/pages.rs", "etcd/gateway/health.rs", "etcd/gateway/routes.rs"]
         .map(read)
         .concat();

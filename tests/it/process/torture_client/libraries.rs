@@ -26,13 +26,13 @@ fn assert_no_fault_but_two_holders(client: &str) {
 }
 
 #[test]
-fn aetcd_has_two_holders() {
+fn aetcd_has_no_fault_but_two_holders() {
     needs::require!(python(), probed("the Python package aetcd", "python3 -c 'import aetcd'"));
     assert_no_fault_but_two_holders("python3 aetcd_client.py");
 }
 
 #[test]
-fn etcds_go_client_has_two_holders() {
+fn etcds_go_client_has_no_fault_but_two_holders() {
     let module = root().join("examples/torture/clientv3");
     needs::require!(go(&module));
     let program = concat!(env!("CARGO_TARGET_TMPDIR"), "/clientv3");

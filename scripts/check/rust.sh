@@ -1,0 +1,19 @@
+#!/bin/sh
+# Checks the format, the lints, the documentation and the dependencies of the Rust code.
+set -eu
+cd "$(dirname "$0")/../.."
+. scripts/lib.sh
+
+$CARGO fmt --all -- --check
+$CARGO clippy --locked --workspace --all-targets --test '*' --features cloud,otlp -- -D warnings
+$CARGO clippy --locked --no-default-features --lib -- -D warnings
+RUSTDOCFLAGS="-D warnings" $CARGO doc --locked --keep-going --no-deps --workspace --exclude quorate-codegen --lib
+
+if ! $CARGO deny --version >/dev/null 2>&1; then
+    skip "the dependencies" cargo-deny
+elif $CARGO deny --locked fetch db 2>/dev/null; then
+    $CARGO deny --locked check
+else
+    skip "the security advisories" "the internet"
+    $CARGO deny --locked check bans licenses sources
+fi

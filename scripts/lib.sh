@@ -1,0 +1,28 @@
+# shellcheck shell=sh
+# What the scripts for checks and tests share. They source this file from the root of the checkout.
+
+# `make deps` installs tools here.
+PATH=$PWD/target/tools/bin:$PATH
+CARGO=${CARGO:-cargo}
+# As in the build of a wheel, so that PyO3 is compiled only once.
+export PYO3_NO_PYTHON=1
+# Under `make -j2`, Cargo would inherit the limit of two jobs.
+unset MAKEFLAGS MFLAGS
+
+fail() {
+    echo "error: $*" >&2
+    exit 1
+}
+
+has() { command -v "$1" >/dev/null 2>&1; }
+
+# Prints the directory in which Cargo builds. CARGO_TARGET_DIR or Cargo's configuration may have moved it.
+target_dir() { $CARGO metadata --no-deps --format-version 1 | sed 's/.*"target_directory":"\([^"]*\)".*/\1/'; }
+
+# skip CHECK NEED: records that a check or test did not run, for scripts/skips.sh.
+skip() {
+    if [ -n "${SKIP_LOG:-}" ]; then echo "$1: needs $2" >>"$SKIP_LOG"; else echo "skipped $1: needs $2" >&2; fi
+}
+
+# can_check CHECK TOOL: succeeds if the tool is installed, and records a skip if not.
+can_check() { has "$2" || { skip "$1" "$2" && false; }; }

@@ -1,0 +1,69 @@
+#!/bin/sh
+# Runs one tier of the Rust tests (docs/testing.md).
+#   scripts/test/rust.sh fast    all but the simulator and the tests in tests/slow.txt
+#   scripts/test/rust.sh slow    the tests in tests/slow.txt, and the examples in the documentation
+#   scripts/test/rust.sh sim     the model and the simulator
+# shellcheck disable=SC2046,SC2086 # CARGO and the lists of names are split into words
+set -eu
+cd "$(dirname "$0")/../.."
+. scripts/lib.sh
+
+cores=$(getconf _NPROCESSORS_ONLN)
+slow_names() { grep '^[^#]' tests/slow.txt; }
+has_nextest() { $CARGO nextest --version >/dev/null 2>&1; }
+
+# Runs tests with Cargo alone. Most of them wait rather than compute, so there are more threads than cores.
+cargo_test() {
+    # Cargo has no time limit of its own for a test that hangs.
+    if timeout --foreground 1m true 2>/dev/null; then
+        set -- --config 'target."cfg(all())".runner="timeout --foreground 15m"' "$@"
+    fi
+    RUST_TEST_THREADS=${RUST_TEST_THREADS:-$((cores + 4))} $CARGO test --locked --no-fail-fast "$@"
+}
+
+fast() {
+    [ "$(uname)" = Linux ] || fail "the tests need Linux; \`make demo\` also runs on macOS"
+    $CARGO test --locked --tests --no-run
+    work=$(mktemp -d)
+    trap 'rm -rf "$work"' EXIT
+    trap 'exit 130' INT TERM HUP
+    {
+        result=ok
+        cargo_test --tests -- --quiet --skip smoke:: $(slow_names | sed 's/^/--skip /') || result=FAILED
+        # The tests on real processes come last, and are listed by name.
+        cargo_test --test it -- smoke:: || result=FAILED
+        echo $result >"$work/result"
+    } | tee "$work/log"
+    result=$(cat "$work/result")
+    awk -v result="$result" '/^test result:/ { passed += $4; failed += $6 }
+        END { printf "All fast tests: %s. %d passed; %d failed\n", result, passed, failed }' "$work/log"
+    [ "$result" = ok ]
+}
+
+slow() {
+    QUORATE_TEST_BIN=${QUORATE_TEST_BIN:-$(scripts/build.sh checked)}
+    export QUORATE_TEST_BIN
+    $CARGO test --locked --doc -- --quiet
+    if has_nextest; then
+        $CARGO nextest run --locked --test-threads $((cores + 2)) $(slow_names)
+    else
+        $CARGO test --locked --no-fail-fast --tests -- --test-threads 1 $(slow_names)
+    fi
+}
+
+# Simulated time does not depend on the machine, so these can give way to the tests that run beside them.
+sim() {
+    nice -n 19 $CARGO test --locked --profile checked --package quorate-model -- --quiet
+    if has_nextest; then
+        nice -n 19 $CARGO nextest run --locked --cargo-profile checked --test sim --show-progress counter
+    else
+        nice -n 19 $CARGO test --locked --profile checked --test sim
+    fi
+}
+
+case "${1:-}" in
+    fast) fast ;;
+    slow) slow ;;
+    sim) sim ;;
+    *) fail "usage: $0 fast | slow | sim" ;;
+esac
