@@ -5,31 +5,48 @@ on:
   push:
     branches: [main]
     tags: ["v*"]
+  schedule:
+    - cron: "17 2 * * *"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
-env:
-  # Each job builds once, so the compiler's cache for later builds would only cost time.
-  CARGO_INCREMENTAL: "0"
-  # Tests that are skipped here would run nowhere.
-  REQUIRE_BROWSER: "1"
-  REQUIRE_PYTHON: "1"
-  # `make deps` installs Chromium only as root on Debian. The runner has this browser.
-  CHROMIUM: google-chrome
-
 jobs:
-  quick:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 60
+  tests:
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    # No test may be skipped here, and some need root, mounts and network namespaces.
+    container:
+      image: rust:1-bookworm
+      options: --privileged --init
+    timeout-minutes: 90
     steps:
       - uses: actions/checkout@v5
-      - run: make check
-      - run: make test
+      - run: git config --global --add safe.directory "$PWD"
+      - run: apt-get update && apt-get install -y --no-install-recommends iproute2 systemd
+      - uses: actions/setup-go@v6
+        with:
+          go-version: stable
+          cache-dependency-path: "**/go.sum"
+      - uses: Swatinem/rust-cache@v2
+      - run: .ci/run
+      # The cache would keep only some of the tools' files.
+      - run: rm -rf target/tools
+
+  demo-on-macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+      - uses: Swatinem/rust-cache@v2
+      - run: make demo
 
   long:
     if: github.event_name == 'push'
@@ -40,24 +57,50 @@ jobs:
         with:
           # `make upgrade-test` builds the last release from the history.
           fetch-depth: 0
-      - run: make test-all
+      - uses: Swatinem/rust-cache@v2
       - run: make sweep
       - run: make model
       - run: make mutants
       - run: make upgrade-test
+      # The cache would keep only some of that release's files.
+      - run: rm -rf target/upgrade
+
+  new-seeds:
+    if: github.event_name == 'schedule'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 240
+    env:
+      # Each run has its own range of seeds, and a repeated run has the same range.
+      FIRST: ${{ github.run_number }}0000
+    steps:
+      - uses: actions/checkout@v5
+      - uses: Swatinem/rust-cache@v2
+      - run: make sweep SEEDS=4000
+      - run: make sweep SEEDS=1000 ARGS=--progress
 
   packages:
     if: github.ref_type == 'tag'
-    needs: [quick, long]
-    # The packages need a glibc at least as new as that of the system that builds them.
-    runs-on: ubuntu-22.04
+    needs: [tests, demo-on-macos, long]
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    # The packages need a glibc at least as new as that of the system that builds them. This image is Ubuntu 22.04.
+    container:
+      image: buildpack-deps:jammy
+      options: --init
     timeout-minutes: 150
     steps:
       - uses: actions/checkout@v5
+      - run: git config --global --add safe.directory "$PWD"
+      - uses: actions-rust-lang/setup-rust-toolchain@v1
+        with:
+          cache: false
+          rustflags: ""
       - run: make package
       - run: make wheel
       - uses: actions/upload-artifact@v4
         with:
-          name: packages-${{ github.ref_name }}
+          name: packages-${{ github.ref_name }}-${{ runner.arch }}
           path: target/dist
           if-no-files-found: error
