@@ -31,6 +31,8 @@ pub fn scenarios() -> Vec<Scenario> {
             .catches(Mutant::ExpiredByOldLeader, "leases: "),
         Scenario::new("keep_alive_and_the_end_of_its_lease", 3, |s| Box::pin(stalled_expiry(s)))
             .catches(Mutant::ExpiryOutcomeIgnored, "leases: "),
+        Scenario::new("an_expiry_whose_retry_fails", 3, |s| Box::pin(refused_retry(s)))
+            .catches(Mutant::ExpiryOutcomeIgnored, "leases: "),
         Scenario::new("leases_while_leaders_keep_changing", 3, |s| Box::pin(changing_leaders(s)))
             .catches(Mutant::LeaseRestartsWithLeader, "ended late"),
         Scenario::new("a_revocation_in_several_steps", 1, |s| {
@@ -92,22 +94,30 @@ async fn expired_by_an_old_leader(stage: Arc<Stage>) {
     tokio::time::sleep(ttl / 2).await;
 }
 
-/// One member is down, and the leader's disk is stalled. The expiry of a lease therefore reaches
-/// only the third member, and is not committed for a long time. The holder continues to send
-/// keep-alives.
+/// Stops a follower, and grants a lease. Returns the leader, that follower and the lease. The caller must then stall
+/// the leader's disk.
 ///
 /// The log would order a keep-alive after the expiry if the lease were marked as idle. To prevent the mark, the
 /// leader is kept busy with that of an older lease.
-async fn stalled_expiry(stage: Arc<Stage>) {
+async fn lease_that_stays_unmarked(stage: &Stage) -> (u64, u64, Leased) {
     let leader = stage.leader(None).await;
     let down = stage.others(leader)[0];
     let client = stage.client_of(&[leader]);
     stage.crash(down, Loss::Some, false).await;
-    grant(&stage, &client, TTL * 4).await;
+    grant(stage, &client, TTL * 4).await;
     tokio::time::sleep(TTL * 2 - ms(430)).await;
-    let leased = grant(&stage, &client, TTL).await;
+    let leased = grant(stage, &client, TTL).await;
     tokio::time::sleep(ms(100)).await;
-    // Just beyond the timeout of the expiry. A longer stall would make the leader give way.
+    (leader, down, leased)
+}
+
+/// One member is down, and the leader's disk is stalled. The expiry of a lease therefore reaches
+/// only the third member, and is not committed for a long time. The holder continues to send
+/// keep-alives.
+async fn stalled_expiry(stage: Arc<Stage>) {
+    let (leader, down, leased) = lease_that_stays_unmarked(&stage).await;
+    let client = stage.client_of(&[leader]);
+    // Just beyond the timeout of the expiry.
     stage.member(leader).disk.stall(ms(5750));
     tokio::time::sleep(TTL / 2).await;
     stage.member(leader).disk.stall(Duration::ZERO);
@@ -121,6 +131,27 @@ async fn stalled_expiry(stage: Arc<Stage>) {
         }
     });
     let kept = futures::future::join_all(keeping).await;
+    stage.start(down).await;
+    leave(&stage, leased, kept.into_iter().flatten());
+}
+
+/// As in [`stalled_expiry`], but the leader has no quorum for a moment when it proposes the expiry again. That retry
+/// is refused, while the first proposal is still in the log.
+async fn refused_retry(stage: Arc<Stage>) {
+    let (leader, down, leased) = lease_that_stays_unmarked(&stage).await;
+    let member = stage.member(leader);
+    member.disk.hang(true);
+    tokio::time::sleep(ms(5500)).await;
+    stage.hold(leader).await;
+    tokio::time::sleep(ms(570)).await;
+    let node = member.node().expect("the leader runs");
+    let keep_alive = async |number: u64| {
+        tokio::time::sleep(ms(number * 10)).await;
+        let (sent, options) = (now(), CallOptions { timeout: Some(ms(200)), ..CallOptions::default() });
+        node.keep_alive(leased.id, options).await.ok().map(|_| sent)
+    };
+    let (kept, ()) = tokio::join!(biased; futures::future::join_all((0..20).map(keep_alive)), stage.heal());
+    member.disk.hang(false);
     stage.start(down).await;
     leave(&stage, leased, kept.into_iter().flatten());
 }

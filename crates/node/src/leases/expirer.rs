@@ -165,12 +165,13 @@ impl Inner {
     /// leader in `term`.
     ///
     /// A proposal with an unknown outcome may still be committed at any time. Until the outcome is
-    /// known, the leases cannot be renewed and the proposal is retried.
+    /// known, the leases cannot be renewed and the proposal is retried. A retry that fails says nothing about it.
     async fn expire_leases(&self, leases: Vec<ExpiredLease>, term: u64) {
+        let mut may_be_in_log = false;
         while self.leading_term() == Some(term) {
             match self.propose_expiry(leases.clone(), term).await {
                 Ok(applied) => return debug!(outcome = ?applied.outcome, term, "leases expired"),
-                Err(Attempt::NotAppended(error)) => {
+                Err(Attempt::NotAppended(error)) if !may_be_in_log => {
                     debug!(%error, term, "cannot propose lease expiry");
                     self.deadlines.put_back(&leases);
                     return sleep(POLL_INTERVAL).await;
@@ -178,7 +179,10 @@ impl Inner {
                 Err(Attempt::Final(_)) if Mutant::ExpiryOutcomeIgnored.is_on() => {
                     return self.deadlines.put_back(&leases);
                 }
-                Err(Attempt::Final(error)) => debug!(%error, term, "the outcome of lease expiry is unknown"),
+                Err(attempt) => {
+                    may_be_in_log = true;
+                    debug!(error = %Error::from(attempt), term, "the outcome of lease expiry is unknown");
+                }
             }
             sleep(POLL_INTERVAL).await;
         }
