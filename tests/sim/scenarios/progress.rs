@@ -25,6 +25,8 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario::new("a_deaf_leader_of_five", 5, |s| Box::pin(deaf_leader(s)))
             .catches(Mutant::QuorumUnprobed, "progress: "),
         Scenario::new("all_disks_crawl", 3, |s| Box::pin(all_slow(s))),
+        Scenario::new("a_stalled_leader_among_slow_disks", 3, |s| Box::pin(stall_among_slow(s))),
+        Scenario::new("a_hung_leader_with_one_follower", 3, |s| Box::pin(hung_without_successor(s))),
         Scenario {
             local_reads: LocalReads::All,
             ..Scenario::new("a_local_reader_whose_disk_crawls", 3, |s| Box::pin(slow_borrower(s)))
@@ -110,6 +112,37 @@ async fn all_slow(stage: Arc<Stage>) {
             .trace
             .violation("progress: leadership has moved between equally slow members".to_owned());
     }
+}
+
+/// The followers are much faster than the stalled leader, but too slow for an election.
+async fn stall_among_slow(stage: Arc<Stage>) {
+    let leader = stage.leader(None).await;
+    stage.world().members.iter().for_each(|member| member.disk.stall(ms(170)));
+    let client = stage.client_for(&[1, 2, 3], TTL);
+    stage.put(&client, "k", 0).await;
+    stage.member(leader).disk.hang(true);
+    stage.put(&client, "k", 0).await;
+    stage.member(leader).disk.hang(false);
+    sleep(TTL).await;
+    if !stage.put(&client, "k", 0).await {
+        stage.world().trace.violation("progress: no write succeeds after the leader's stall");
+    }
+}
+
+/// No election can succeed without the leader's disk, but renewals do not need it.
+async fn hung_without_successor(stage: Arc<Stage>) {
+    let leader = stage.leader(None).await;
+    let client = stage.client_for(&[leader], TTL);
+    let down = stage.others(leader)[0];
+    stage.crash(down, Loss::Some, false).await;
+    let hanging = async {
+        sleep(ms(500)).await;
+        stage.member(leader).disk.hang(true);
+        stage.put(&stage.client_of(&[leader]), "k", 0).await;
+    };
+    tokio::join!(biased; hold_a_lease(stage.world(), &client, TTL, now() + TTL * 4), hanging);
+    stage.start(down).await;
+    stage.member(leader).disk.hang(false);
 }
 
 /// Between two writes, a slow follower catches up, and could borrow a lease for which the next write would wait.

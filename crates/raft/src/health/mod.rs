@@ -163,6 +163,11 @@ impl Health {
         self.recent(&known, member).is_some_and(|report| !report.is_sick && is_faster(report.delay_us))
     }
 
+    /// Whether a majority of the voters can store a vote within `timeout`.
+    pub fn can_elect_within(&self, timeout: Duration) -> bool {
+        self.majority_delay().is_some_and(|delay| delay < timeout)
+    }
+
     fn recent(&self, known: &Known, member: NodeId) -> Option<HealthReport> {
         let (report, at) = known.followers.get(&member)?;
         (at.elapsed() <= self.patience.report_age_max).then_some(*report)
