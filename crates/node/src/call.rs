@@ -57,6 +57,8 @@ pub struct Call {
     pub deadline: Instant,
     pub origin: Origin,
     pub caller: Caller,
+    /// Whether the caller would ask another member if this one refused a read.
+    pub can_move: bool,
     /// The write permit. Raft holds it until the write is done, even if the caller stops waiting.
     pub permit: Option<Permit>,
 }
@@ -70,6 +72,7 @@ impl Call {
             deadline: Instant::now() + timeout,
             origin,
             caller: Caller::Trusted,
+            can_move: false,
             permit: None,
         }
     }

@@ -153,6 +153,8 @@ pub struct Node {
     /// The sender of the requests that are made through this handle.
     origin: Origin,
     caller: Caller,
+    /// Whether the caller would ask another member if this one refused a read.
+    can_move: bool,
     /// The client's call, if the member has an audit log.
     audited: Option<Arc<AuditedCall>>,
 }
@@ -213,7 +215,7 @@ impl WeakNode {
 impl Node {
     /// Returns a handle for the embedding program or the member itself.
     fn trusted(inner: Arc<Inner>) -> Node {
-        Node { inner, origin: Origin::Program, caller: Caller::Trusted, audited: None }
+        Node { inner, origin: Origin::Program, caller: Caller::Trusted, can_move: false, audited: None }
     }
 
     pub fn downgrade(&self) -> WeakNode {
@@ -227,7 +229,7 @@ impl Node {
 
     /// Returns a handle for the requests of one client, which get its permissions and its fair share.
     pub fn on_behalf_of(&self, origin: Origin, caller: Caller) -> Node {
-        Node { inner: self.inner.clone(), origin, caller, audited: None }
+        Node { inner: self.inner.clone(), origin, caller, can_move: true, audited: None }
     }
 
     /// Makes the audit log attribute this handle's requests to a client's call.
@@ -241,7 +243,11 @@ impl Node {
     }
 
     fn begin(&self, options: CallOptions) -> Call {
-        Call { caller: self.caller.clone(), ..self.inner.begin(options, self.origin) }
+        Call {
+            caller: self.caller.clone(),
+            can_move: self.can_move,
+            ..self.inner.begin(options, self.origin)
+        }
     }
 
     /// This member's id.

@@ -1,9 +1,11 @@
-//! A member whose disk hangs gives way, says so everywhere, and comes back.
+//! A member whose disk hangs gives way, says so everywhere, and comes back. One that is only slow serves the callers
+//! that cannot move.
 
 use std::{fs, time::Duration};
 
 use quorate::{ClientBuilder, Error, Level};
 
+use super::locks::calls::{self, Api};
 use crate::support::{
     SOON,
     cluster::{Cluster, HANG_MS, Spec},
@@ -64,4 +66,45 @@ async fn a_leader_whose_disk_hangs_gives_way_and_recovers() {
     .await;
     assert_eq!(direct.get("k").await.unwrap().value().unwrap(), "once");
     assert_ne!(cluster.leader().await, sick);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_slow_follower_serves_lock_waiters_renewals_and_transactions() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_with_sync_delays(Spec::stable_leader(), dir.path()).await;
+    let leader = cluster.leader().await;
+    let (slow, client) = (leader % 3 + 1, calls::client_of(&cluster, leader));
+    let post = async |path: &str, body: &str| {
+        let (code, text) = http::send(cluster.client_addr(slow), "POST", path, body).await.unwrap();
+        assert_eq!(code, 200, "{path}: {text}");
+        serde_json::from_str::<serde_json::Value>(&text).unwrap()
+    };
+    let held = post("/v1/locks/renewed", r#"{"ttl_ms":600000}"#).await;
+    fs::write(dir.path().join(slow.to_string()), "300").unwrap();
+    client.put("k", "v").await.unwrap();
+    eventually("the follower refuses plain reads", SOON * 2, async || {
+        match cluster.node(slow).get("k", Level::Linearizable).await {
+            Err(Error::NotReady(_)) => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    })
+    .await;
+
+    for (lease, api) in [(1, Api::Etcd), (2, Api::Native)] {
+        let first = client.lock("job").await.unwrap();
+        calls::grant(&client, lease, Duration::from_secs(600)).await;
+        let waiter = calls::call(&cluster, slow, api, lease);
+        eventually("the waiter is in the queue", SOON, async || {
+            let (_, queue) = page(&cluster, leader, "/v1/locks/job").await;
+            if queue.matches("fencing_token").count() == 2 { Ok(()) } else { Err(queue) }
+        })
+        .await;
+        first.release().await.unwrap();
+        assert!(calls::is_granted(waiter).await, "{api:?}");
+        post("/v3/lease/revoke", &format!(r#"{{"ID":{lease}}}"#)).await;
+    }
+    client.put("k", "new").await.unwrap();
+    post("/v1/renew", &format!(r#"{{"grant":{}}}"#, held["grant"])).await;
+    let read = post("/v3/kv/txn", r#"{"success":[{"request_range":{"key":"aw=="}}]}"#).await;
+    assert_eq!(read["responses"][0]["response_range"]["kvs"][0]["value"], "bmV3");
 }

@@ -17,7 +17,8 @@ pub async fn gateway(addr: &str, path: &str, body: &str) -> io::Result<(u16, Str
     send(addr, "POST", &format!("/v3/{path}"), body).await
 }
 
-async fn send(addr: &str, method: &str, path: &str, body: &str) -> io::Result<(u16, String)> {
+/// Sends an HTTP request with a body.
+pub async fn send(addr: &str, method: &str, path: &str, body: &str) -> io::Result<(u16, String)> {
     let mut connection = TcpStream::connect(addr).await?;
     let headers = format!("host: member\r\nconnection: close\r\ncontent-length: {}", body.len());
     let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}");

@@ -3,7 +3,7 @@
 use futures::{StreamExt, TryStreamExt, stream};
 use prost::Message;
 use quorate_client::api::{KvApi, LeaseApi};
-use quorate_node::{Fetched, only_delete, only_put, only_range};
+use quorate_node::{Fetched, Node, only_delete, only_put, only_range};
 use quorate_store::state::{EtcdOp, EtcdTxn, Operation};
 use quorate_types::{
     CallOptions, Consistency, DeleteResult, Error, Header, KeyRange, KeyValue, Level, Range, RangeAnswer,
@@ -43,7 +43,7 @@ impl Etcd {
         let op = Operation::EtcdTxn(EtcdTxn::only(EtcdOp::Range(query)));
         let build = |at: &Header, result| Ok(range_response(at, only_range(result)?));
         // Boxed so that it does not inflate the future of every get.
-        Ok(Box::pin(self.evaluate(op, consistency, call, build)).await?)
+        Ok(Box::pin(Self::evaluate(self.node(call), op, consistency, call, build)).await?)
     }
 
     /// Reads a single key. This is the most common request, and usually needs no other thread.
@@ -62,13 +62,12 @@ impl Etcd {
 
     /// Runs a transaction that only reads. `build` makes the response of its results.
     async fn evaluate<M: Message + Default>(
-        &self,
+        node: Node,
         op: Operation,
         consistency: Consistency,
         call: &EtcdCall,
         build: impl FnOnce(&Header, TxnResult) -> Result<M, Error>,
     ) -> Result<Response<M>, Error> {
-        let node = self.node(call);
         let read = || async { node.transact(op.clone(), consistency, call.context.patient_options()?).await };
         let need = |(answer, _): &(WriteAnswer<Fetched>, _)| MemoryNeed::of(&answer.result);
         let (answer, evidence) =
@@ -223,7 +222,8 @@ impl Etcd {
         let build = |at: &Header, result| Ok(txn::response(result, header(at), at.revision));
         match op {
             Ok(op) if op.is_read_only() && options.guards.is_empty() && options.session.is_none() => {
-                Ok(self.evaluate(op, consistency, call, build).await?)
+                // etcd's clients retry a range at another member, but never a transaction.
+                Ok(Self::evaluate(self.node(call).without_failover(), op, consistency, call, build).await?)
             }
             op => Ok(self.commit(size.and(op)?, options, call, build).await?),
         }

@@ -129,7 +129,7 @@ impl Etcd {
 
     /// Waits until this member has applied everything that was committed when the call arrived.
     async fn catch_up(&self, call: &EtcdCall, options: CallOptions) -> Result<(), Error> {
-        let node = self.node(call);
+        let node = self.node(call).without_failover();
         node.read_auth(options).await?;
         node.check(Need::Identity)
     }

@@ -122,7 +122,7 @@ impl Entry {
         };
         let old = found_pair(answer.result);
         Ok(Entry {
-            node,
+            node: node.without_failover(),
             keys: keys(name),
             key,
             lease,

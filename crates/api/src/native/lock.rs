@@ -52,7 +52,7 @@ impl Handlers {
         call: &RpcContext,
     ) -> Result<Messages<v1::LockAcquireResponse>, Error> {
         let (acquire, options) = (request.try_into()?, call.options()?);
-        let (node, now) = (self.node(call), self.node(call));
+        let (node, now) = (self.node(call).without_failover(), self.node(call));
         let clean_up = clean_up(&node, &acquire);
         let queue = async move { lock::acquire_with(&node, acquire, clean_up, options).await };
         let progress = queue.map_ok(lock::Waiter::into_stream).try_flatten_stream().boxed();
@@ -77,7 +77,7 @@ impl v1::lock_server::Lock for Handlers {
     ) -> Reply<v1::LockTryAcquireResponse> {
         let (call, request) = RpcContext::split(request)?;
         let acquire = async {
-            let (node, acquire) = (self.node(&call), request.try_into()?);
+            let (node, acquire) = (self.node(&call).without_failover(), request.try_into()?);
             let clean_up = clean_up(&node, &acquire);
             lock::try_acquire_with(&node, acquire, clean_up, call.options()?).await
         };

@@ -417,6 +417,7 @@ mod tests {
             deadline: Instant::now() + Duration::from_secs(60),
             origin: Origin::Client(client),
             caller: quorate_store::state::Caller::Trusted,
+            can_move: true,
             permit: None,
         }
     }

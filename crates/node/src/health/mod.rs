@@ -1,7 +1,8 @@
 //! Examines this member, and keeps it out of the way while it is sick (`raft/health`).
 //!
 //! A sick member hands over leadership (`give_way`), does not campaign, borrows no read lease, and refuses reads
-//! that would wait for it. It still forwards writes and renewals, which do not need its disk.
+//! that would wait for it. It still forwards writes and renewals, which do not need its disk. Unless it is stuck, it
+//! also serves the callers that cannot move to another member.
 
 mod give_way;
 
@@ -60,6 +61,12 @@ impl Node {
     /// Subscribes to this member falling sick and recovering.
     pub fn sickness_changes(&self) -> watch::Receiver<Option<Sickness>> {
         self.inner.health.changes()
+    }
+
+    /// Returns a handle for a caller that cannot move to another member, such as one that waits in a lock's queue. A
+    /// slow member serves its reads instead of refusing them.
+    pub fn without_failover(self) -> Node {
+        Node { can_move: false, ..self }
     }
 
     /// Awaits a client's long wait, such as one for a lock. Fails once this member is stuck and another one leads.
@@ -146,10 +153,11 @@ impl Inner {
         self.health.sickness().filter(|_| !self.leads())
     }
 
-    /// Refuses a read that would wait for this member's state, unless the caller has no other member to ask.
+    /// Refuses a read that would wait for this member's state, if the caller is better off with an error.
     pub fn check_is_fit_to_read(&self, call: &Call) -> Result<(), Error> {
         match self.sickness_to_avoid() {
-            Some(_) if call.origin != Origin::Program => Err(self.sick_error()),
+            Some(_) if call.origin == Origin::Program => Ok(()),
+            Some(sickness) if call.can_move || sickness.is_stuck => Err(self.sick_error()),
             _ => Ok(()),
         }
     }

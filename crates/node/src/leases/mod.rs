@@ -121,7 +121,7 @@ impl Node {
         options: CallOptions,
     ) -> Result<KeptAlive, Error> {
         let node = &self.inner;
-        let call = self.enter(options).await?;
+        let call = Call { can_move: false, ..self.enter(options).await? };
         let permit = node.admission.keep_alive(&call)?;
         let LeaseTime { read_index, remaining } =
             node.lease_time(LeaseRequest { lease, renew: true }, &call).await?;

@@ -2,7 +2,7 @@
 //! lock, the command line, and the gRPC services.
 
 mod busy;
-mod calls;
+pub mod calls;
 mod candidate;
 mod command;
 mod counter;
