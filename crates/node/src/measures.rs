@@ -1,19 +1,14 @@
 //! What a member measures about itself for its metrics, besides its [status](super::status).
 
-use std::{convert::Infallible, mem::discriminant, sync::Arc, time::Duration};
+use std::{mem::discriminant, sync::Arc};
 
-use futures::future::join_all;
 use quorate_raft::{read_lease::ReadLeases, traffic::PeerTraffic};
 use quorate_telemetry::{measures::Measures, trace::Tracer};
 use quorate_transport::Connections;
 use quorate_types::{Evidence, Level, NodeId};
 use quorate_watch::WATCHES_BYTES_MAX;
-use tokio::time::{Instant, sleep, timeout};
 
 use super::{Inner, Node, QueueLoad, call::Call};
-
-/// How often the round trip to each voter is measured. It is also the timeout of a measurement.
-const ROUND_TRIP_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Node {
     pub fn measures(&self) -> &Measures {
@@ -78,28 +73,5 @@ impl Inner {
         span.set("quorate.level", proof.level_asked.name());
         span.set("quorate.waited_quorum_us", proof.waited.quorum.as_micros() as u64);
         span.set("quorate.waited_apply_us", proof.waited.apply.as_micros() as u64);
-    }
-
-    /// Times a call that the other member answers at once. A heartbeat would not do: it waits for the log.
-    async fn measure_round_trip(&self, member: NodeId, addr: &str) -> Option<()> {
-        let mut peer = self.peer_clients.to(member, addr).ok()?;
-        // The first call may have to connect.
-        peer.identify().await.ok()?;
-        let began = Instant::now();
-        peer.identify().await.ok()?;
-        peer.link.channel.traffic.round_trips.record_time(began.elapsed());
-        Some(())
-    }
-}
-
-/// Measures the round trip to each other voter. Read replicas are left out, because there can be many.
-pub async fn measure_round_trips(node: Arc<Inner>) -> Infallible {
-    loop {
-        sleep(ROUND_TRIP_INTERVAL).await;
-        let (mut peers, voters) = (node.peer_addrs(), node.voters());
-        peers.retain(|id, _| *id != node.config.id && voters.iter().any(|set| set.contains(id)));
-        let rounds = peers.iter().map(|(id, addr)| node.measure_round_trip(*id, addr));
-        // The failure of a call is counted by its channel.
-        let _ = timeout(ROUND_TRIP_INTERVAL, join_all(rounds)).await;
     }
 }

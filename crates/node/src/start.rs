@@ -71,7 +71,6 @@ use super::{
     lock_calls::{self, LockCalls},
     login::Logins,
     maintenance::{auto_compaction, disk::reclaim::Defragmenter},
-    measures::measure_round_trips,
     members,
     peers::NodeHandler,
     read::{
@@ -493,9 +492,9 @@ impl Inner {
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));
         lifecycle.spawn("lease clock", expirer::count_time(self.clone()));
         lifecycle.spawn("lock calls", lock_calls::withdraw_unneeded(self.clone()));
-        // Nothing reads the metrics of a simulation, and each message makes it slower.
+        // Nothing reads the metrics or the log of a simulation, and each message makes it slower.
         if !is_simulated() {
-            lifecycle.spawn("round trips", measure_round_trips(self.clone()));
+            lifecycle.spawn("peer probes", health::probe_peers(self.clone()));
         }
         // A simulated member has no operator who could leave it a file.
         if !is_simulated() {

@@ -62,6 +62,7 @@ impl Watchdog {
             exit: exit.clone(),
         };
         let runtime = Builder::new_current_thread().enable_all().build()?;
+        runtime.spawn(ignore(Signals::receive(|signal| signal == Signal::HUP)?));
         thread::Builder::new().name("watchdog".into()).spawn(move || {
             let code = runtime.block_on(watched.run());
             logs::flush();
@@ -75,6 +76,14 @@ impl Watchdog {
             process::exit(code);
         })?;
         Ok(Watchdog { shutdown, failure, exit: exit.drop_guard() })
+    }
+}
+
+/// Hooks that rotate logs or certificates send SIGHUP out of habit, and systemd would not restart the member.
+async fn ignore(mut signals: Signals) {
+    loop {
+        let signal = signals.next().await;
+        info!(signal, "ignoring a signal; to change the settings, restart the member");
     }
 }
 

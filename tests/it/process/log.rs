@@ -1,4 +1,4 @@
-//! Tests members that log to a full file, or to a pipe that is closed or never read.
+//! Tests what members log during an incident, and members that log to a full file, or to a pipe that is closed or never read.
 
 use std::{
     io::{Read, Seek, SeekFrom},
@@ -117,4 +117,36 @@ async fn a_member_serves_after_its_log_reaches_the_file_size_limit() {
     member.cluster.wait_ready(1).await;
     member.flood_log().await;
     assert_eq!(member.stop().await, Some(0));
+}
+
+/// Waits for a line with all of `words` after the first `from` bytes of member 1's log.
+async fn logged(cluster: &Cluster, from: usize, words: &[&str]) {
+    eventually(words[0], SOON, async || {
+        let log = cluster.log(1).split_off(from);
+        let is_logged = log.lines().any(|line| words.iter().all(|word| line.contains(word)));
+        if is_logged { Ok(()) } else { Err(log) }
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_loss_and_return_of_a_member_and_of_the_quorum_are_logged() {
+    let mut cluster = Cluster::three().await;
+    cluster.kill(2);
+    logged(&cluster, 0, &["a member is unreachable", cluster.peer_addr(2)]).await;
+    let from = cluster.log(1).len();
+    cluster.pause(3);
+    logged(&cluster, from, &["cannot reach a quorum"]).await;
+    cluster.launch(2, &[]);
+    logged(&cluster, from, &["a member is reachable again", cluster.peer_addr(2)]).await;
+    logged(&cluster, from, &["reaches a quorum again"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sighup_is_logged_and_ignored() {
+    let mut cluster = Cluster::start(Spec { members: 1, ..Spec::default() }).await;
+    signal(cluster.pid(1), Signal::HUP);
+    logged(&cluster, 0, &["ignoring a signal", "SIGHUP"]).await;
+    cluster.node(1).put("k", "v").await.unwrap();
+    assert_eq!(cluster.stop(1), Some(0));
 }

@@ -5,6 +5,7 @@
 //! also serves the callers that cannot move to another member.
 
 mod give_way;
+mod reachability;
 
 use std::{
     convert::Infallible,
@@ -24,7 +25,7 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-pub use self::give_way::give_way_when_sick;
+pub use self::{give_way::give_way_when_sick, reachability::probe_peers};
 use super::{Inner, Node, Origin, call::Call};
 
 /// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used

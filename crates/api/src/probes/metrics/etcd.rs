@@ -60,5 +60,5 @@ fn add_peers(samples: &mut Samples, node: &Node, status: &Status) {
     let failures = peers("To").map(|(to, traffic)| (to, traffic.failures.load(Relaxed)));
     samples.counters("etcd_network_peer_sent_failures_total", help, failures);
     let times = peers("To").map(|(to, traffic)| (to, traffic.round_trips.buckets()));
-    samples.histograms("etcd_network_peer_round_trip_time_seconds", "The round trip to a voter", times);
+    samples.histograms("etcd_network_peer_round_trip_time_seconds", "The round trip to a member", times);
 }

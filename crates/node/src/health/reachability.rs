@@ -1,0 +1,97 @@
+//! Probes the other members. Measures their round trips, and logs one line when a member or the quorum is lost, and
+//! one when it returns.
+
+use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+
+use futures::future::join_all;
+use quorate_telemetry::{info, warn};
+use quorate_types::{Error, NodeId};
+use tokio::time::{Instant, sleep};
+
+use crate::Inner;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// A single failed probe may be due to a pause of this process, or to a quick restart of the other.
+const FAILURES_UNTIL_LOST: u32 = 2;
+
+/// Probes the voters until the member stops. There can be many read replicas, so only the leader probes those.
+pub async fn probe_peers(node: Arc<Inner>) -> Infallible {
+    let (mut contacts, mut quorum) = (BTreeMap::<NodeId, Contact>::new(), Contact::default());
+    let timeout = INTERVAL.max(node.config.election_timeout_max) * 3;
+    loop {
+        sleep(INTERVAL).await;
+        let (mut peers, voters) = (node.peer_addrs(), node.voters());
+        peers.retain(|id, _| {
+            *id != node.config.id && (node.leads() || voters.iter().any(|set| set.contains(id)))
+        });
+        contacts.retain(|id, _| peers.contains_key(id));
+        let answers = join_all(peers.iter().map(|(id, addr)| node.probe(*id, addr, timeout))).await;
+        for ((member, addr), answer) in peers.iter().zip(answers) {
+            if contacts.entry(*member).or_default().record(answer.is_ok()) {
+                match answer {
+                    Ok(()) => info!(member, addr, "a member is reachable again"),
+                    Err(error) => {
+                        warn!(member, addr, %error, "a member is unreachable (docs/runbook.md#member-down)")
+                    }
+                }
+            }
+        }
+        let is_reachable = |id: &&NodeId| contacts.get(id).is_none_or(|contact| contact.failures == 0);
+        let reaches_quorum = voters.iter().all(|set| set.iter().filter(is_reachable).count() * 2 > set.len());
+        if quorum.record(reaches_quorum) {
+            match reaches_quorum {
+                true => info!("this member reaches a quorum again"),
+                false => warn!("this member cannot reach a quorum (docs/runbook.md#lost-quorum)"),
+            }
+        }
+    }
+}
+
+impl Inner {
+    /// Times a call that the other member answers at once. A heartbeat would not do: it waits for the log.
+    async fn probe(&self, member: NodeId, addr: &str, timeout: Duration) -> Result<(), Error> {
+        let mut peer = self.peer_clients.to(member, addr).map_err(Error::Protocol)?;
+        let call = self.begin_internal(timeout);
+        // The first call may have to connect.
+        if call.within("its answer", peer.identify()).await??.cluster_id != self.cluster_id {
+            return Err(Error::WrongCluster("the process at its address is not in this cluster".to_owned()));
+        }
+        let began = Instant::now();
+        call.within("its answer", peer.identify()).await??;
+        peer.link.channel.traffic.round_trips.record_time(began.elapsed());
+        Ok(())
+    }
+}
+
+/// The contact with one member, or with a quorum.
+#[derive(Default)]
+struct Contact {
+    /// The failed probes since the last success.
+    failures: u32,
+}
+
+impl Contact {
+    /// Records a probe. Returns whether the contact has just been lost, or has just returned.
+    fn record(&mut self, has_succeeded: bool) -> bool {
+        let was_lost = self.is_lost();
+        self.failures = if has_succeeded { 0 } else { self.failures.saturating_add(1) };
+        self.is_lost() != was_lost
+    }
+
+    fn is_lost(&self) -> bool {
+        self.failures >= FAILURES_UNTIL_LOST
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_is_reported_twice_and_a_single_failure_never() {
+        let mut contact = Contact::default();
+        let report = |probe| if contact.record(probe == '+') { '!' } else { '.' };
+        assert_eq!("+-+-----++".chars().map(report).collect::<String>(), "....!...!.");
+    }
+}
