@@ -76,6 +76,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used 80 % of its memory for keys"
           runbook: docs/runbook.md#full-index
+      - alert: QuorateMemberDiverged
+        expr: quorate_diverged_members > 0
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.instance }} and another member have different data"
+          runbook: docs/runbook.md#diverged-member
       - alert: QuorateMemberSick
         expr: quorate_sick == 1
         for: 30s

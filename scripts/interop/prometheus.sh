@@ -283,6 +283,37 @@ kill_the_other_follower() { stop "member${FOLLOWERS[1]}"; }
 kill_the_last_member() { stop "member$LEADER"; }
 write_without_a_quorum() { at "$LEADER" put greeting hello --timeout 1s || true; }
 
+# Runs the cluster from the copies of its data directories, and writes this value.
+run_copies_with() {
+    local id
+    for id in 1 2 3; do rm -rf "$DIR/data$id" && cp -a "$DIR/copy$id" "$DIR/data$id"; done
+    start_cluster
+    at 3 put balance "$1"
+    at 3 get balance
+}
+
+shut_down() {
+    local id
+    for id in "$@"; do kill "${PIDS[member$id]}" && wait "${PIDS[member$id]}" && unset "PIDS[member$id]"; done
+}
+
+use_the_state_of_another_run() {
+    local id
+    rm -rf "$DIR"/data[123]
+    start_cluster
+    shut_down 3 2 1
+    for id in 1 2 3; do mv "$DIR/data$id" "$DIR/copy$id"; done
+    run_copies_with 999
+    shut_down 3 2 1
+    mv "$DIR/data3/state" "$DIR/other-state"
+    run_copies_with 150
+    # The log must be at least as long as in the other run.
+    for _ in $(seq 10); do at 3 put greeting hello; done
+    shut_down 3
+    rm -rf "$DIR/data3/state" && mv "$DIR/other-state" "$DIR/data3/state"
+    serve 3 "$(member_flag 1)" "$(member_flag 2)" "$(member_flag 3)"
+}
+
 check_alerts() {
     expect QuorateDiskFull quorate-alone reserve_more_than_the_disk_has
     expect QuorateIndexNearlyFull quorate-alone fill_the_index
@@ -310,6 +341,7 @@ check_alerts() {
     expect QuorateNoQuorum quorate kill_the_other_follower
     expect QuorateCallsFail quorate write_without_a_quorum write_without_a_quorum
     expect QuorateClusterDown quorate kill_the_last_member
+    expect QuorateMemberDiverged quorate use_the_state_of_another_run
 }
 
 check_that_all_fired() {

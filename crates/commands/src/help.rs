@@ -250,8 +250,8 @@ Example:
   quorate upgrade";
 
 pub(super) const HASH: &str = "\
-Queries every endpoint. Members at the same revision must have the same hash. Exit code 1 if two \
-differ.
+Compares all endpoints at one revision. Exit code 1 if two members differ, and 3 if several \
+endpoints were asked but fewer than two members returned a hash.
 
 Examples:
   quorate hash

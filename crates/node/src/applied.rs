@@ -13,12 +13,13 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Inner, admission::Origin, call::Call, leases::deadlines::Deadlines};
+use super::{Inner, admission::Origin, call::Call, divergence::Divergence, leases::deadlines::Deadlines};
 
 /// Publishes the changes made by applied entries. It runs on the apply path, so it must be fast.
 pub struct Publisher {
     pub env: Env,
     pub deadlines: Arc<Deadlines>,
+    pub divergence: Arc<Divergence>,
     pub watches: Hub,
     /// Notified when the users or roles may have changed.
     pub auth_changed: Arc<Notify>,
@@ -31,11 +32,13 @@ impl CommitSink for Publisher {
         if committed.has_auth_changes {
             self.auth_changed.notify_one();
         }
+        self.divergence.record_position(view);
         self.watches.publish(committed.events, view.revision);
         self.stages.record(Stage::Apply, began.elapsed());
     }
 
     fn replaced(&self, view: &View) {
+        self.divergence.record_position(view);
         self.deadlines.forget_last_reading();
         self.auth_changed.notify_one();
         if !Mutant::SnapshotWithoutWatchEvent.is_on() {

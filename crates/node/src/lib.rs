@@ -52,6 +52,7 @@
 //! | logins and passwords | `login` |
 //! | backups, and their schedule | `backup` |
 //! | compaction, snapshots and disk space | `maintenance` |
+//! | comparing the members' states | `divergence` |
 //! | what the metrics report | `status` and `measures` |
 //! | shutdown | `shutdown` |
 #![warn(clippy::print_stdout, clippy::print_stderr)]
@@ -63,6 +64,7 @@ mod auth;
 mod backup;
 mod call;
 mod data_dir;
+mod divergence;
 mod etcd;
 mod health;
 mod kv;
@@ -176,6 +178,7 @@ struct Inner {
     members: Arc<Members>,
     state: StateReader,
     applied: ApplyProgress,
+    divergence: Arc<divergence::Divergence>,
     read_index: ReadIndex,
     read_leases: Arc<ReadLeases>,
     admission: Admission,

@@ -1,4 +1,4 @@
-//! Handles calls from followers to the leader. Read index requests are handled in `read::index`.
+//! Handles calls from other members. Read index requests are handled in `read::index`.
 
 use std::sync::{Arc, Weak};
 
@@ -11,7 +11,7 @@ use quorate_raft::{
     peer_clients::LeaseTime,
     service::LeaderHandler,
     types::RaftLogId,
-    wire::{JoinReply, JoinRequest, LeaseRequest, ProposeRequest},
+    wire::{CompareRequest, Fingerprint, JoinReply, JoinRequest, LeaseRequest, ProposeRequest},
 };
 use quorate_store::state::{Applied, Caller};
 use quorate_telemetry::{debug, warn};
@@ -72,6 +72,10 @@ impl LeaderHandler for NodeHandler {
         let (node, call) = self.begin(origin, options)?;
         debug!(request_id = %call.request_id, "received a forwarded write");
         node.propose_forwarded(request.command, call).await
+    }
+
+    async fn compare_state(&self, from: NodeId, request: CompareRequest) -> Result<Fingerprint, Error> {
+        self.node()?.answer_comparison(from, request).await
     }
 
     async fn join(&self, request: JoinRequest) -> Result<JoinReply, Error> {

@@ -64,6 +64,7 @@ use super::{
         stores::{Disks, Stores},
         wiped,
     },
+    divergence::{self, Divergence},
     health::{self, Vitals},
     leader::contact::LeaderContact,
     leases::{deadlines::Deadlines, expirer},
@@ -195,7 +196,10 @@ impl Starting {
         let deadlines = Arc::new(Deadlines::default());
         let watches = Hub::new(state.clone(), self.config.limits.watches_max);
         let auth_changed = Arc::new(Notify::new());
+        let divergence = Arc::new(Divergence::default());
+        divergence.record_position(&state.view());
         let publisher = Publisher {
+            divergence: divergence.clone(),
             auth_changed: auth_changed.clone(),
             env: self.env.clone(),
             deadlines: deadlines.clone(),
@@ -244,6 +248,7 @@ impl Starting {
         let (defragmenter, defragmentations) = Defragmenter::new();
         let inner = Arc::new(Inner {
             defragmenter,
+            divergence,
             health,
             vitals,
             admission: Admission::new(&self.config.limits),
@@ -488,6 +493,7 @@ impl Inner {
         lifecycle.spawn_finite("removal", members::stop_when_removed(self.clone()));
         lifecycle.spawn("peer calls", contradictions::call_peers(self.clone()));
         lifecycle.spawn_finite("former cluster", wiped::stop_when_called(self.clone()));
+        lifecycle.spawn("state comparison", divergence::compare_states(self.clone()));
         lifecycle.spawn("watches", dispatch_events(self.clone()));
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));
         lifecycle.spawn("lease clock", expirer::count_time(self.clone()));

@@ -228,6 +228,11 @@ impl PeerClient {
         Ok(LeaseTime { read_index, remaining: Duration::from_millis(reply.remaining_ms) })
     }
 
+    pub async fn compare_state(&self, request: pb::CompareRequest) -> Result<pb::Fingerprint, Error> {
+        let reply = self.paced().compare_state(self.request(request)).await;
+        self.answered(reply, RequestKind::Read).map(Response::into_inner)
+    }
+
     pub async fn identify(&mut self) -> Result<pb::IdentifyReply, Error> {
         let request = self.request(pb::IdentifyRequest {});
         let reply = self.grpc.identify(request).await;

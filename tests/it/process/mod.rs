@@ -9,6 +9,7 @@ mod cli;
 mod console;
 mod deploy;
 mod disk_space;
+mod divergence;
 mod end;
 mod exactly_once;
 mod leases;

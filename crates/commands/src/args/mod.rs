@@ -92,7 +92,7 @@ pub enum ClientCommand {
     /// Print a hash of each member's state, to compare replicas.
     #[command(after_help = help::HASH)]
     Hash {
-        /// Hash the state at this revision; 0 means each member's latest revision.
+        /// Hash the state at this revision; 0 means the latest that all members have.
         #[arg(long, default_value_t = 0, value_name = "REVISION")]
         revision: Revision,
     },

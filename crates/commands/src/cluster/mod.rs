@@ -1,5 +1,6 @@
 //! `status`, `members` and `hash`: query the members, and print each member's answer.
 
+mod hash;
 mod reach;
 
 use std::{
@@ -11,15 +12,15 @@ use std::{
 
 use futures::future::join_all;
 use quorate_client::{self as client, pb::v1};
-use quorate_types::{CallOptions, Error, Header, Revision};
+use quorate_types::{CallOptions, Error, Header};
 use serde::Serialize;
 
+pub(super) use self::hash::hash;
 use super::{
     Context, Failure,
     args::OutputForm,
     note,
-    output::{self, ErrorObject, HashObject, MemberObject, StatusObject, Unreachable, list_object},
-    success_if,
+    output::{self, ErrorObject, MemberObject, StatusObject, Unreachable, list_object},
 };
 
 /// How long `members` waits for the other endpoints to report their cluster.
@@ -258,35 +259,6 @@ fn kind(member: &v1::Member) -> String {
         v1::Member { replaces: 0, .. } => "catching up".to_owned(),
         v1::Member { replaces, .. } => format!("catching up, replaces {replaces}"),
     }
-}
-
-pub(super) async fn hash(context: &mut Context<'_>, revision: Revision) -> Result<ExitCode, Failure> {
-    let query = async |endpoint: &str, options| context.client.state_hash(endpoint, revision, options).await;
-    let answers = query_all(context, query).await;
-    print(context, &answers, HashObject::new, hash_table)?;
-    let agree = hashes_agree(&answers);
-    require_one(answers)?;
-    Ok(success_if(agree))
-}
-
-fn hash_table(answers: &Answers<v1::StateHashResponse>) -> String {
-    let row = |(endpoint, answer): &(String, Result<v1::StateHashResponse, Error>)| match answer {
-        Ok(answer) => {
-            let id = answer.header.as_ref().map_or(0, |header| header.member_id);
-            let (revision, keys) = (answer.revision.to_string(), answer.keys.to_string());
-            vec![endpoint.clone(), id.to_string(), revision, keys, answer.hash.clone()]
-        }
-        Err(error) => {
-            vec![endpoint.clone(), "-".into(), "-".into(), "-".into(), error.reason().into()]
-        }
-    };
-    output::table(&["ENDPOINT", "ID", "REVISION", "KEYS", "HASH"], answers.iter().map(row))
-}
-
-/// Returns false if two members have different hashes at the same revision.
-fn hashes_agree(answers: &Answers<v1::StateHashResponse>) -> bool {
-    let mut hashes = BTreeMap::new();
-    successes(answers).all(|answer| *hashes.entry(answer.revision).or_insert(&answer.hash) == &answer.hash)
 }
 
 /// Fails if the endpoints belong to different clusters, because the member list would describe only one of

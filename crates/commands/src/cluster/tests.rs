@@ -9,15 +9,6 @@ fn unreachable() -> Error {
     Error::Connection { endpoint: "c:1".into(), why: "refused".into(), maybe_committed: false }
 }
 
-fn hashes(answers: &[(u64, &str)]) -> Answers<v1::StateHashResponse> {
-    let answer = |(revision, hash): &(u64, &str)| v1::StateHashResponse {
-        revision: *revision,
-        hash: (*hash).to_owned(),
-        ..Default::default()
-    };
-    answers.iter().map(|each| ("a:1".to_owned(), Ok(answer(each)))).collect()
-}
-
 #[test]
 fn lag_comes_from_the_leader_of_the_newest_term() {
     let lag = |id, entries| v1::status_response::Lag { id, matched_index: None, entries };
@@ -41,12 +32,6 @@ fn an_unreachable_endpoint_has_a_row_and_an_error_line() {
     let mut out = Vec::new();
     print_errors(&mut out, &answers).expect("writing to a Vec cannot fail");
     assert_eq!(out, b"cannot reach c:1: refused\n", "the endpoint is named only once");
-}
-
-#[test]
-fn hashes_are_compared_at_equal_revisions_only() {
-    assert!(hashes_agree(&hashes(&[(5, "x"), (5, "x"), (6, "y")])));
-    assert!(!hashes_agree(&hashes(&[(5, "x"), (6, "y"), (5, "z")])));
 }
 
 #[test]

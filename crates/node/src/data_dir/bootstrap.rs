@@ -122,6 +122,11 @@ impl Bootstrap {
         self.update(|own| own.removed = true).map(drop)
     }
 
+    /// Records on disk that this member's state is wrong, so that it does not start again.
+    pub fn record_diverged(&self) -> Result<(), Error> {
+        self.update(|own| own.diverged = true).map(drop)
+    }
+
     /// Records on disk that older versions must not open the data directory.
     pub fn record_fence(&self) -> Result<(), Error> {
         self.update(Identity::fence).map(drop)

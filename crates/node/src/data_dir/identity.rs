@@ -90,6 +90,9 @@ pub struct Identity {
     /// Whether the member was removed from its cluster. It never starts again.
     #[serde(default, skip_serializing_if = "ops::Not::not")]
     pub removed: bool,
+    /// Whether the member's state has differed from that of a majority. It never starts again.
+    #[serde(default, skip_serializing_if = "ops::Not::not")]
+    pub diverged: bool,
     /// Whether this member founded its cluster alone and without data. It may have lost the data of another
     /// cluster.
     #[serde(default, skip_serializing_if = "ops::Not::not")]
@@ -124,6 +127,7 @@ impl Identity {
             promise_ms: config.promise().as_millis() as u64,
             lost_entry: None,
             removed: false,
+            diverged: false,
             founded_alone: false,
             awaits_data: !super::bootstrap::is_founder(config),
             founders: config.members.keys().copied().filter(|_| config.join.is_empty()).collect(),
@@ -140,6 +144,9 @@ impl Identity {
         let refuse = |why: String| Err(blame_data_dir(format!("data directory {}: {why}", path.display())));
         if self.removed {
             return Err(Error::Removed(self.node_id));
+        }
+        if self.diverged {
+            return refuse(crate::divergence::DIVERGED.to_owned());
         }
         // A member that joined a cluster has no configured id.
         if self.node_id != config.id && config.id != 0 {

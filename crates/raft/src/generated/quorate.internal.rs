@@ -787,6 +787,31 @@ pub struct FoundRequest {
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FoundReply {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompareRequest {
+    /// The last entry that the sender had applied, and its revision at that entry.
+    #[prost(uint64, tag = "1")]
+    pub index: u64,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// The key after which the hashed slice of pairs starts. Unset for the first slice.
+    #[prost(bytes = "bytes", optional, tag = "3")]
+    pub after: ::core::option::Option<::prost::bytes::Bytes>,
+    #[prost(message, optional, tag = "4")]
+    pub fingerprint: ::core::option::Option<Fingerprint>,
+}
+/// What must be equal on all members. A field is unset if the member can no longer tell.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Fingerprint {
+    /// The revision and the number of keys at the request's index.
+    #[prost(uint64, optional, tag = "1")]
+    pub revision: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "2")]
+    pub keys: ::core::option::Option<u64>,
+    /// The hash of the slice at the request's revision.
+    #[prost(fixed64, optional, tag = "3")]
+    pub slice_hash: ::core::option::Option<u64>,
+}
 /// Generated client implementations.
 pub mod peer_client {
     #![allow(
@@ -1104,6 +1129,29 @@ pub mod peer_client {
                 .insert(GrpcMethod::new("quorate.internal.Peer", "Lease"));
             self.inner.unary(req, path, codec).await
         }
+        /// Returns the receiver's fingerprint for the same position and keys as the sender's. Members before
+        /// 0.1.2 answer UNIMPLEMENTED.
+        pub async fn compare_state(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompareRequest>,
+        ) -> std::result::Result<tonic::Response<super::Fingerprint>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::PeerCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/quorate.internal.Peer/CompareState",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("quorate.internal.Peer", "CompareState"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Assigns an id to a new member. Only the leader handles this call; any other member returns the
         /// leader's address. The sender belongs to no cluster yet, so the ids in the metadata are 0. A
         /// member that has an id announces its addresses with this call.
@@ -1276,6 +1324,12 @@ pub mod peer_server {
             &self,
             request: tonic::Request<super::LeaseRequest>,
         ) -> std::result::Result<tonic::Response<super::LeaseReply>, tonic::Status>;
+        /// Returns the receiver's fingerprint for the same position and keys as the sender's. Members before
+        /// 0.1.2 answer UNIMPLEMENTED.
+        async fn compare_state(
+            &self,
+            request: tonic::Request<super::CompareRequest>,
+        ) -> std::result::Result<tonic::Response<super::Fingerprint>, tonic::Status>;
         /// Assigns an id to a new member. Only the leader handles this call; any other member returns the
         /// leader's address. The sender belongs to no cluster yet, so the ids in the metadata are 0. A
         /// member that has an id announces its addresses with this call.
@@ -1805,6 +1859,49 @@ pub mod peer_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = LeaseSvc(inner);
+                        let codec = crate::codec::PeerCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/quorate.internal.Peer/CompareState" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompareStateSvc<T: Peer>(pub Arc<T>);
+                    impl<T: Peer> tonic::server::UnaryService<super::CompareRequest>
+                    for CompareStateSvc<T> {
+                        type Response = super::Fingerprint;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompareRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as Peer>::compare_state(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompareStateSvc(inner);
                         let codec = crate::codec::PeerCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -86,13 +86,19 @@ pub trait ReadIndexHandler: Send + Sync + 'static {
     ) -> impl Future<Output = Result<LogId, Error>> + Send;
 }
 
-/// Handles the remaining calls that followers make to the leader, and a leader's report that this member has
-/// lost entries.
+/// Handles the remaining calls that followers make to the leader, and the calls that check this member's data.
 pub trait LeaderHandler: ReadIndexHandler {
     /// Handles a leader's claim that this member had acknowledged the entry `acknowledged`, which
     /// its log does not have. Permanently stops the member if it may have lost the entry. Returns
     /// the answer for the leader.
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error;
+
+    /// Compares this member's state with that of the member `from`.
+    fn compare_state(
+        &self,
+        from: NodeId,
+        request: pb::CompareRequest,
+    ) -> impl Future<Output = Result<pb::Fingerprint, Error>> + Send;
 
     /// Proposes an encoded command for the member `from`. Never forwards it again.
     fn propose(
@@ -473,6 +479,16 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         let LeaseTime { read_index, remaining } = answer.map_err(|error| to_status(&error, &id))?;
         let remaining_ms = remaining.as_millis() as u64;
         Ok(Response::new(pb::LeaseReply { read_index: Some(read_index.into()), remaining_ms }))
+    }
+
+    async fn compare_state(&self, request: Request<pb::CompareRequest>) -> Answer<pb::Fingerprint> {
+        let (context, caller) = self.admit(&request)?;
+        context
+            .leader
+            .compare_state(caller.from, request.into_inner())
+            .await
+            .map(Response::new)
+            .map_err(refuse)
     }
 
     async fn join(&self, request: Request<pb::JoinRequest>) -> Answer<pb::JoinReply> {

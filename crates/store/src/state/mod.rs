@@ -109,6 +109,7 @@ pub use self::{
     },
     machine::{Committed, LeaseChange, RetiredState, StateMachine},
     read::{
+        hash::SliceHash,
         history::{HistoryBounds, HistoryPage, HistoryPart, HistoryQuery},
         holds::Hold,
         listing::Listing,

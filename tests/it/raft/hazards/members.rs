@@ -273,6 +273,13 @@ impl Peer for Recorder {
         silent()
     }
 
+    async fn compare_state(
+        &self,
+        _: Request<pb::CompareRequest>,
+    ) -> Result<Response<pb::Fingerprint>, Status> {
+        silent()
+    }
+
     async fn join(&self, _: Request<pb::JoinRequest>) -> Result<Response<pb::JoinReply>, Status> {
         silent()
     }

@@ -22,8 +22,8 @@ use quorate::raft::{
     state_machine::Applier,
     types::{Peer, Proposal, Raft, RaftLogId, Snapshot, Vote},
     wire::{
-        IdentifyReply, JoinReply, JoinRequest, LeaseRequest, ProposeRequest, ReadIndexRequest,
-        peer_server::PeerServer,
+        CompareRequest, Fingerprint, IdentifyReply, JoinReply, JoinRequest, LeaseRequest, ProposeRequest,
+        ReadIndexRequest, peer_server::PeerServer,
     },
 };
 use quorate_client::{
@@ -164,6 +164,10 @@ impl LeaderHandler for UnusedNode {
 
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error {
         panic!("entry {acknowledged} was wrongly reported as lost")
+    }
+
+    async fn compare_state(&self, _: NodeId, _: CompareRequest) -> Result<Fingerprint, Error> {
+        Err(Error::NoLeader)
     }
 
     async fn join(&self, _: JoinRequest) -> Result<JoinReply, Error> {

@@ -20,6 +20,8 @@ pub fn add(samples: &mut Samples, node: &Node, status: &Status, commit: &str) {
     add_build(samples, status, commit);
     add_log(samples, status);
     add_read_leases(samples, node);
+    let help = "The members whose data differs from this member's";
+    samples.gauge("quorate_diverged_members", help, node.diverged_members() as f64);
     add_data(samples, status);
     add_memory(samples, node, status);
     add_backups(samples, status);

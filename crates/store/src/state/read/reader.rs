@@ -13,6 +13,7 @@ use quorate_types::{
 use xxhash_rust::xxh3::Xxh3;
 
 use super::{
+    hash::{self, SliceHash},
     history,
     range::{self, AnswerLimits},
 };
@@ -22,7 +23,7 @@ use crate::state::{
     apply::{budget::forecast, value_reads::ValueReads},
     auth::rules,
     core::{Core, SharedCore, Walk},
-    format::block::{Record, RecordId, RecordReader},
+    format::block::RecordReader,
     index::Deleted,
     leases::{
         LeaseRecord, LeaseTimes,
@@ -34,10 +35,6 @@ use crate::state::{
 
 /// How many times a read of the newest revision is retried when that revision is compacted during the read.
 const RETRIES_MAX: usize = 3;
-
-/// The number of keys whose records are hashed in one pass over the blocks. A pass takes about 10 MB of
-/// memory.
-const HASH_KEYS: usize = 1 << 18;
 
 /// Maximum number of keys in a [`LeaseKeys`]. The keys are copied under a lock that blocks apply.
 const LEASE_KEYS_MAX: usize = 10_000;
@@ -257,9 +254,14 @@ impl StateReader {
     /// that have applied the revision, regardless of their compaction progress.
     pub fn hash(&self, revision: Revision) -> Result<RevisionHash, ReadError> {
         self.at(revision, |core, revision, _| {
-            let (hash, keys) = hash(core, revision)?;
+            let (hash, keys) = hash::whole(core, revision)?;
             Ok(RevisionHash { hash, revision, keys })
         })
+    }
+
+    /// Hashes a bounded number of the pairs that exist at a revision (0 means the newest), starting after a key.
+    pub fn hash_slice(&self, revision: Revision, after: Option<&Bytes>) -> Result<SliceHash, ReadError> {
+        self.at(revision, |core, revision, _| hash::slice(core, revision, after.cloned()))
     }
 
     /// Reads the events for `keys`, starting at revision `from`, until a bound is reached. Reads at least one
@@ -468,50 +470,6 @@ fn select_one(core: &Core, range: &Range, key: &Bytes, revision: Revision) -> Re
         vec![core.load(version, revision)?.into_pair()]
     };
     Ok(RangeResult { kvs, count: 1, more: false })
-}
-
-/// Hashes all pairs at a revision, and counts them. Each record is hashed separately and the digests are
-/// combined in key order, so the records themselves can be read in storage order, which is faster.
-fn hash(core: &Core, revision: Revision) -> Result<(u128, u64), ReadError> {
-    let all = KeyRange::all();
-    let mut walk = Walk::new(core, &all, revision, None);
-    let (mut hasher, mut keys) = (Xxh3::new(), 0);
-    loop {
-        let ids = walk.by_ref().take(HASH_KEYS).map(|found| Ok(found?.meta.id()));
-        let ids: Vec<RecordId> = ids.collect::<Result<_, ReadError>>()?;
-        if ids.is_empty() {
-            return Ok((hasher.digest128(), keys));
-        }
-        keys += ids.len() as u64;
-        let digests = digests(core, &ids, revision)?;
-        digests.iter().for_each(|digest| hasher.update(&digest.to_le_bytes()));
-    }
-}
-
-/// Returns the digests of records, in the order of `ids`. Reads the records in storage order.
-fn digests(core: &Core, ids: &[RecordId], revision: Revision) -> Result<Vec<u128>, ReadError> {
-    let mut reader = RecordReader::new(&*core.engine);
-    let mut digests = vec![0; ids.len()];
-    let mut by_id: Vec<usize> = (0..ids.len()).collect();
-    by_id.sort_unstable_by_key(|index| ids[*index]);
-    for index in by_id {
-        digests[index] = digest(&core.stored(&mut reader, ids[index], revision)?);
-    }
-    Ok(digests)
-}
-
-/// Hashes a record. The lengths come first, so that different records never yield the same input.
-fn digest(Record { meta, key, value }: &Record) -> u128 {
-    let mut hasher = Xxh3::new();
-    for number in [key.len() as u64, value.len() as u64] {
-        hasher.update(&number.to_le_bytes());
-    }
-    hasher.update(key);
-    hasher.update(value);
-    for number in [meta.create, meta.modified, meta.version, meta.lease] {
-        hasher.update(&number.to_le_bytes());
-    }
-    hasher.digest128()
 }
 
 #[cfg(test)]

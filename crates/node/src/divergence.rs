@@ -1,0 +1,223 @@
+//! Notices when this member's state differs from that of the others (docs/adr/0031-comparing-states.md).
+//!
+//! Every few seconds, a member takes a *fingerprint* of its state: its revision, its number of keys, and a hash of the
+//! next slice of its pairs. It asks one voter for the fingerprint at the same position. If the two differ, it asks all
+//! voters, and stops for good if a majority of them agrees on something else.
+
+use std::{
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
+
+use futures::future::join_all;
+use parking_lot::Mutex;
+use quorate_client::env::blocking;
+use quorate_raft::{
+    members::MemberStatus,
+    space::VoterSets,
+    wire::{CompareRequest, Fingerprint},
+};
+use quorate_store::state::{SliceHash, View};
+use quorate_telemetry::{error, warn};
+use quorate_types::{Error, NodeId};
+use tokio::time::{Instant, sleep};
+
+use super::{Inner, Node};
+
+/// Why a member has stopped, and refuses to start.
+pub const DIVERGED: &str =
+    "its data differs from that of a majority: replace this member (docs/runbook.md#diverged-member)";
+
+/// The pause after a comparison is this many times as long as the hashing took. A member hashes about as much for the
+/// others as for itself, so it spends 0.5 % of one core.
+const PAUSE_FACTOR: u32 = 400;
+const PAUSE_MIN: Duration = Duration::from_secs(3);
+const PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// How long another member may take to reach the position and hash the slice.
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How many of its past positions a member remembers. For an older one, it can compare only the slice.
+const POSITIONS_MAX: usize = 1024;
+
+/// The fields of a fingerprint. Each is compared on its own, because any of them can be unknown.
+const FIELDS: [fn(&Fingerprint) -> Option<u64>; 3] = [|of| of.revision, |of| of.keys, |of| of.slice_hash];
+
+#[derive(Default)]
+pub struct Divergence {
+    /// The state after each of the last batches.
+    positions: Mutex<VecDeque<View>>,
+    /// The members whose state has differed from this one's.
+    differing: Mutex<BTreeSet<NodeId>>,
+}
+
+impl Divergence {
+    pub fn record_position(&self, view: &View) {
+        let mut positions = self.positions.lock();
+        if positions.len() == POSITIONS_MAX {
+            positions.pop_front();
+        }
+        positions.push_back(*view);
+    }
+
+    fn position_at(&self, index: u64) -> Option<View> {
+        self.positions.lock().iter().rfind(|view| view.applied.is_some_and(|at| at.index == index)).copied()
+    }
+
+    /// Returns whether the fingerprint of `member` contradicts the request's, and reports the first time that it does.
+    fn check(&self, member: NodeId, request: &CompareRequest, answer: &Fingerprint) -> bool {
+        let asked = request.fingerprint.unwrap_or_default();
+        let differs =
+            FIELDS.iter().any(|field| field(&asked).zip(field(answer)).is_some_and(|(a, b)| a != b));
+        if differs && self.differing.lock().insert(member) {
+            let CompareRequest { index, revision, .. } = *request;
+            error!(
+                member,
+                index, revision, "another member has different data (docs/runbook.md#diverged-member)"
+            );
+        }
+        differs
+    }
+}
+
+impl Node {
+    /// How many members have shown other data than this one since it started, and have not been removed.
+    pub fn diverged_members(&self) -> usize {
+        let differing = self.inner.divergence.differing.lock();
+        differing.iter().filter(|id| self.inner.members.status(**id) != MemberStatus::Removed).count()
+    }
+}
+
+/// Compares this member's state with that of the voters. Returns only if the member must stop.
+pub async fn compare_states(node: Arc<Inner>) -> &'static str {
+    let (mut after, mut pause, mut turn) = (None, PAUSE_MIN, 0);
+    loop {
+        sleep(pause).await;
+        let (view, mut others) = (node.state.view(), node.other_voters());
+        let Some(applied) = view.applied.filter(|_| !others.is_empty()) else { continue };
+        let mut request = CompareRequest {
+            index: applied.index,
+            revision: view.revision,
+            after: after.clone(),
+            fingerprint: None,
+        };
+        let began = Instant::now();
+        let slice = node.hash_slice(&request).await;
+        pause = (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        let own = fingerprint(Some(view), slice.as_ref());
+        request.fingerprint = Some(own);
+        turn = (turn + 1) % others.len();
+        others.rotate_left(turn);
+        let answers = node.collect_fingerprints(&others, &request).await;
+        if is_outvoted(&own, &answers, &node.voters()) {
+            if let Err(error) = node.bootstrap.record_diverged() {
+                warn!(%error, "cannot record that this member must not start again");
+            }
+            return DIVERGED;
+        }
+        // A slice is repeated until a voter has confirmed it.
+        if let Some(slice) = slice
+            && answers.values().any(|answer| answer.slice_hash == own.slice_hash)
+        {
+            after = slice.next;
+        }
+    }
+}
+
+impl Inner {
+    /// Returns this member's fingerprint for the position and the slice that the member `from` has hashed.
+    pub async fn answer_comparison(
+        &self,
+        from: NodeId,
+        request: CompareRequest,
+    ) -> Result<Fingerprint, Error> {
+        self.applied.wait_for(request.index, &self.begin_internal(TIMEOUT)).await?;
+        let position = self.divergence.position_at(request.index);
+        let own = fingerprint(position, self.hash_slice(&request).await.as_ref());
+        self.divergence.check(from, &request, &own);
+        Ok(own)
+    }
+
+    fn other_voters(&self) -> Vec<NodeId> {
+        self.membership().voter_ids().filter(|id| *id != self.config.id).collect()
+    }
+
+    /// Asks the first of `voters`, and the others too unless that one agrees.
+    async fn collect_fingerprints(
+        &self,
+        voters: &[NodeId],
+        request: &CompareRequest,
+    ) -> BTreeMap<NodeId, Fingerprint> {
+        let mut answers = BTreeMap::new();
+        for group in [&voters[..1], &voters[1..]] {
+            let asked = join_all(group.iter().map(|id| self.fingerprint_of(*id, request))).await;
+            let mut is_confirmed = false;
+            for (id, answer) in group.iter().zip(asked) {
+                let Some(answer) = answer else { continue };
+                is_confirmed = !self.divergence.check(*id, request, &answer);
+                answers.insert(*id, answer);
+            }
+            if is_confirmed {
+                break;
+            }
+        }
+        answers
+    }
+
+    async fn fingerprint_of(&self, member: NodeId, request: &CompareRequest) -> Option<Fingerprint> {
+        let peer = self.peer_clients.to(member, self.peer_addrs().get(&member)?).ok()?;
+        tokio::time::timeout(TIMEOUT, peer.compare_state(request.clone())).await.ok()?.ok()
+    }
+
+    /// Returns `None` if the revision cannot be read, usually because it was just compacted.
+    async fn hash_slice(&self, request: &CompareRequest) -> Option<SliceHash> {
+        // The state would take revision 0 to mean its newest.
+        let revision = Some(request.revision).filter(|revision| *revision != 0)?;
+        let (state, after) = (self.state.clone(), request.after.clone());
+        let hashed = blocking(move || state.hash_slice(revision, after.as_ref())).await.ok()?;
+        hashed.map_err(|error| self.unreadable(error)).ok()
+    }
+}
+
+fn fingerprint(position: Option<View>, slice: Option<&SliceHash>) -> Fingerprint {
+    Fingerprint {
+        revision: position.map(|view| view.revision),
+        keys: position.map(|view| view.keys),
+        slice_hash: slice.map(|slice| slice.hash),
+    }
+}
+
+/// Whether a majority of the voters agrees on a value that differs from this member's.
+fn is_outvoted(own: &Fingerprint, answers: &BTreeMap<NodeId, Fingerprint>, voters: &VoterSets) -> bool {
+    FIELDS.iter().any(|field| {
+        let has_majority = |value| {
+            let agrees = |id: &&NodeId| answers.get(id).and_then(field) == Some(value);
+            voters.iter().all(|set| set.iter().filter(agrees).count() * 2 > set.len())
+        };
+        field(own).is_some_and(|own| {
+            answers.values().filter_map(field).any(|value| value != own && has_majority(value))
+        })
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Whether member 1 must stop, given the hash of each voter.
+    fn must_stop(hashes: &[Option<u64>]) -> bool {
+        let of = |hash: &Option<u64>| Fingerprint { slice_hash: *hash, ..Fingerprint::default() };
+        let answers = (2..).zip(hashes[1..].iter().map(of)).collect();
+        is_outvoted(&of(&hashes[0]), &answers, &vec![(1..=hashes.len() as u64).collect()])
+    }
+
+    #[test]
+    fn a_member_stops_only_if_a_majority_agrees_on_something_else() {
+        let [a, b, c] = [1, 2, 3].map(Some);
+        assert!(must_stop(&[a, b, b]) && must_stop(&[a, a, b, b, b]));
+        assert!(!must_stop(&[a, a, a]) && !must_stop(&[a, a, b]));
+        assert!(!must_stop(&[a, b]) && !must_stop(&[a, b, c]) && !must_stop(&[a, b, b, None, None]));
+        assert!(!must_stop(&[a, None, None]) && !must_stop(&[None, b, b]), "unknown is not different");
+    }
+}

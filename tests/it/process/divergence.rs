@@ -1,0 +1,96 @@
+//! A member whose state differs from that of the others stops, and `quorate hash` passes only what it has compared.
+
+use std::{fs, process::Command};
+
+use quorate::{ClientBuilder, Config, Level, NodeId, Put};
+use quorate_node::{Disks, Stores};
+use quorate_store::state::{Operation, StateMachine};
+use quorate_types::LogId;
+
+use crate::support::{
+    SOON,
+    cluster::{Cluster, Spec},
+    eventually, http,
+};
+
+/// Puts `balance`, stops a follower, and makes its state look as if it had applied `wrong` instead. Returns its id.
+async fn misapply(cluster: &mut Cluster, wrong: Operation) -> NodeId {
+    let (id, dir) = (cluster.leader().await % 3 + 1, tempfile::tempdir().unwrap());
+    let (state, earlier) = (cluster.data_dir(id).join("state"), dir.path().join("state"));
+    cluster.stop(id);
+    assert!(Command::new("cp").arg("-a").args([&state, &earlier]).status().unwrap().success());
+    cluster.launch(id, &[]);
+    let client = ClientBuilder::new(cluster.endpoints()).sessions(false).timeout(SOON).build().unwrap();
+    let write = client.put("balance", "150").await.unwrap().write;
+    cluster.wait_ready(id).await;
+    cluster.stop(id);
+
+    fs::remove_dir_all(&state).unwrap();
+    fs::rename(earlier, &state).unwrap();
+    let engine = Disks.generations(&Config::default(), &state).open_current().unwrap();
+    let mut machine = StateMachine::open(engine).unwrap();
+    let (mut batch, at) = (machine.begin(), |index| LogId { term: write.log_term, index });
+    for index in machine.applied().unwrap().index + 1..write.log_index {
+        batch.apply_blank(at(index)).unwrap();
+    }
+    batch.apply(at(write.log_index), &wrong.into()).unwrap();
+    machine.commit(batch).unwrap();
+    machine.reader().flush().unwrap();
+    id
+}
+
+async fn reports_diverged(cluster: &Cluster, id: NodeId, members: usize) {
+    let sample = format!("quorate_diverged_members {members}");
+    eventually(&sample, SOON * 2, async || {
+        let (_, metrics) = http::request(cluster.client_addr(id), "GET", "/metrics").await.unwrap();
+        metrics.contains(&sample).then_some(()).ok_or("another value".to_owned())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_with_a_wrong_value_stops_until_it_is_replaced() {
+    let mut cluster = Cluster::start(Spec::stable_leader()).await;
+    let put = Put { key: "balance".into(), value: "999".into(), ..Put::default() };
+    let wrong = misapply(&mut cluster, Operation::Put(put)).await;
+    for refusals in 1..=2 {
+        let from = cluster.log(wrong).len();
+        cluster.launch(wrong, &[]);
+        assert_eq!(cluster.wait_exit(wrong), Some(3));
+        let log = cluster.log(wrong).split_off(from);
+        assert!(log.contains("its data differs from that of a majority"), "{log}");
+        assert_eq!(log.contains("member started"), refusals == 1, "{log}");
+    }
+    let right = wrong % 3 + 1;
+    reports_diverged(&cluster, right, 1).await;
+
+    cluster.join(4, right, &["--replace", &wrong.to_string()]).await;
+    reports_diverged(&cluster, right, 0).await;
+    let read = cluster.node(4).get("balance", Level::Linearizable).await.unwrap();
+    assert_eq!(read.result.kvs[0].value, "150");
+    cluster.cli(&["hash"]).expect(0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_write_is_reported_but_stops_no_member_without_a_majority() {
+    let mut cluster = Cluster::start(Spec::stable_leader()).await;
+    let wrong = misapply(&mut cluster, Operation::Marker).await;
+    let (down, right) = (wrong % 3 + 1, (wrong + 1) % 3 + 1);
+    cluster.stop(down);
+    assert!(cluster.cli(&["hash"]).expect(3).stderr.contains("nothing was compared"));
+
+    cluster.launch(wrong, &[]);
+    cluster.wait_ready(wrong).await;
+    for id in [right, wrong] {
+        reports_diverged(&cluster, id, 1).await;
+    }
+    eventually("`hash` finds both members at the same log index", SOON, async || {
+        let hashed = cluster.cli(&["hash"]);
+        if hashed.stderr.contains("different revisions") { Ok(hashed) } else { Err(hashed.stderr) }
+    })
+    .await
+    .expect(1);
+
+    cluster.launch(down, &[]);
+    assert_eq!(cluster.wait_exit(wrong), Some(3));
+}
