@@ -5,7 +5,9 @@ cd "$(dirname "$0")/../.."
 . scripts/lib.sh
 
 $CARGO fmt --all -- --check
-$CARGO clippy --locked --workspace --all-targets --test '*' --features cloud,otlp -- -D warnings
+$CARGO clippy --locked --workspace --all-targets --features cloud,otlp -- -D warnings
+# The simulator is not among all targets, because `cargo test` leaves it out.
+$CARGO clippy --locked --workspace --test sim --features cloud,otlp -- -D warnings
 $CARGO clippy --locked --no-default-features --lib -- -D warnings
 RUSTDOCFLAGS="-D warnings" $CARGO doc --locked --keep-going --no-deps --workspace --exclude quorate-codegen --lib
 
