@@ -49,10 +49,12 @@ impl Stopwatch {
         Lap(self.clone())
     }
 
-    /// The delay of the oldest operation in progress, if there is one.
+    /// The delay of the oldest operation in progress, if there is one. Its wait for earlier operations does not count,
+    /// or a slow part with a queue would seem to hang.
     pub fn running(&self) -> Option<Duration> {
-        let laps = self.0.lock();
-        laps.running.front().map(|oldest| laps.delay_of(oldest, Instant::now()))
+        let (laps, now) = (self.0.lock(), Instant::now());
+        let delay = laps.delay_of(laps.running.front()?, now);
+        Some(laps.last.map_or(delay, |last| delay.min(now - last.at)))
     }
 
     pub fn last(&self) -> Option<Ended> {
@@ -111,6 +113,16 @@ mod tests {
         assert_eq!(watch.recent_peak(), SECOND);
         advance(SECOND * 4).await;
         assert_eq!(watch.recent_peak(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_queue_that_moves_does_not_hang() {
+        let watch = Stopwatch::default();
+        let [first, _second] = [watch.begin(0), watch.begin(0)];
+        advance(SECOND).await;
+        drop(first);
+        advance(SECOND).await;
+        assert_eq!(watch.running(), Some(SECOND));
     }
 
     #[tokio::test(start_paused = true)]
