@@ -61,6 +61,8 @@ async fn a_member_with_a_wrong_value_stops_until_it_is_replaced() {
         assert!(log.contains("its data differs from that of a majority"), "{log}");
         assert_eq!(log.contains("member started"), refusals == 1, "{log}");
     }
+    let identity = fs::read_to_string(cluster.data_dir(wrong).join("identity.toml")).unwrap();
+    assert!(identity.contains("format = 3"), "0.1.1 would serve the wrong value: {identity}");
     let right = wrong % 3 + 1;
     reports_diverged(&cluster, right, 1).await;
 

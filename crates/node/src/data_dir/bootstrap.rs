@@ -124,7 +124,7 @@ impl Bootstrap {
 
     /// Records on disk that this member's state is wrong, so that it does not start again.
     pub fn record_diverged(&self) -> Result<(), Error> {
-        self.update(|own| own.diverged = true).map(drop)
+        self.update(Identity::mark_diverged).map(drop)
     }
 
     /// Records on disk that older versions must not open the data directory.

@@ -30,9 +30,13 @@ use super::{
     stores::{FreeSpace, Stores},
 };
 
-/// The newest format of the data directory that this version reads. Format 2 has the layout of format 1, and a
-/// log format above 2. It keeps out the versions that would not notice such a log format.
-const FORMAT: u32 = 2;
+/// The newest format of the data directory that this version reads. All formats have the same layout. A higher number
+/// keeps out the versions that would overlook something.
+const FORMAT: u32 = DIVERGED_FORMAT;
+/// The format of a data directory whose state has differed from that of a majority.
+const DIVERGED_FORMAT: u32 = 3;
+/// The format of a data directory whose log format is above 2.
+const UPGRADED_FORMAT: u32 = 2;
 /// The format of a data directory until its cluster has reached [`FENCED_FORMAT`](quorate_raft::format::FENCED_FORMAT).
 const FIRST_FORMAT: u32 = 1;
 /// The file that makes a directory a member's.
@@ -92,7 +96,7 @@ pub struct Identity {
     pub removed: bool,
     /// Whether the member's state has differed from that of a majority. It never starts again.
     #[serde(default, skip_serializing_if = "ops::Not::not")]
-    pub diverged: bool,
+    diverged: bool,
     /// Whether this member founded its cluster alone and without data. It may have lost the data of another
     /// cluster.
     #[serde(default, skip_serializing_if = "ops::Not::not")]
@@ -137,7 +141,12 @@ impl Identity {
 
     /// Makes older versions refuse the data directory.
     pub fn fence(&mut self) {
-        self.format = FORMAT;
+        self.format = self.format.max(UPGRADED_FORMAT);
+    }
+
+    /// Makes every version refuse to serve from the data directory.
+    pub fn mark_diverged(&mut self) {
+        (self.diverged, self.format) = (true, self.format.max(DIVERGED_FORMAT));
     }
 
     fn check(&self, config: &Config, path: &Path) -> Result<(), Error> {
