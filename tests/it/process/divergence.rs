@@ -9,7 +9,7 @@ use quorate_types::LogId;
 
 use crate::support::{
     SOON,
-    cluster::{Cluster, Spec},
+    cluster::{Cluster, HANG_MS, Spec},
     eventually, http,
 };
 
@@ -95,4 +95,18 @@ async fn a_lost_write_is_reported_but_stops_no_member_without_a_majority() {
 
     cluster.launch(down, &[]);
     assert_eq!(cluster.wait_exit(wrong), Some(3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hash_compares_the_others_if_one_member_lags_behind_a_compaction() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = Cluster::start_with_sync_delays(Spec::stable_leader(), dir.path()).await;
+    let leader = cluster.leader().await;
+    fs::write(dir.path().join((leader % 3 + 1).to_string()), HANG_MS).unwrap();
+    let revision = cluster.node(leader).put("k", "v").await.unwrap();
+    cluster.cli_at(leader, &["compact", &revision.to_string()]).expect(0);
+    cluster.wait_ready((leader + 1) % 3 + 1).await;
+    let hashes = cluster.cli(&["hash", "-o", "json"]).expect(0).json();
+    let compared = hashes.as_array().unwrap().iter().filter(|member| member["revision"] == revision);
+    assert_eq!(compared.count(), 2, "{hashes}");
 }

@@ -19,22 +19,24 @@ type Hashes = Answers<v1::StateHashResponse>;
 pub async fn hash(context: &mut Context<'_>, revision: Revision) -> Result<ExitCode, Failure> {
     let mut answers = hash_all(context, revision).await;
     let mut found = difference(&answers);
-    if found.is_none()
-        && let Some(common) = common_revision(&answers)
-    {
-        answers = hash_all(context, common).await;
+    for revision in revisions_to_try(&answers) {
+        if found.is_some() {
+            break;
+        }
+        answers = hash_all(context, revision).await;
         found = difference(&answers);
+        if members_in(&answers) >= 2 {
+            break;
+        }
     }
     print(context, &answers, HashObject::new, hash_table)?;
-    let members: BTreeSet<_> =
-        successes(&answers).filter_map(|answer| Some(answer.header.as_ref()?.member_id)).collect();
-    let endpoints = answers.len();
+    let (endpoints, members) = (answers.len(), members_in(&answers));
     require_one(answers)?;
     if let Some(difference) = found {
         note(format_args!("the members have {difference} (docs/runbook.md#diverged-member)"));
         return Ok(ExitCode::FAILURE);
     }
-    match (endpoints, members.len()) {
+    match (endpoints, members) {
         (1, _) => note("nothing was compared, because there is only one endpoint"),
         (_, ..2) => {
             return Err(Failure::new(3, "nothing was compared, because only one member returned a hash"));
@@ -49,10 +51,17 @@ async fn hash_all(context: &Context<'_>, revision: Revision) -> Hashes {
     query_all(context, query).await
 }
 
-/// If the members have hashed different revisions, returns the lowest one that can be asked for.
-fn common_revision(answers: &Hashes) -> Option<Revision> {
+/// If the members have hashed different revisions, returns those, lowest first. All members have reached the lowest,
+/// but if one lags far behind, the others may have compacted it.
+fn revisions_to_try(answers: &Hashes) -> Vec<Revision> {
     let revisions: BTreeSet<_> = successes(answers).map(|answer| answer.revision).collect();
-    revisions.range(1..).next().copied().filter(|_| revisions.len() > 1)
+    revisions.range(1..).copied().filter(|_| revisions.len() > 1).collect()
+}
+
+/// Counts the members that have returned a hash. Two endpoints can lead to the same member.
+fn members_in(answers: &Hashes) -> usize {
+    let ids = successes(answers).filter_map(|answer| Some(answer.header.as_ref()?.member_id));
+    ids.collect::<BTreeSet<_>>().len()
 }
 
 /// Describes how two members differ at the same revision or log index, if they do.
@@ -112,6 +121,6 @@ mod tests {
         assert_eq!(found((9, 6, "b", "x")).unwrap(), "different revisions at log index 9");
         assert_eq!(found((9, 5, "a", "y")).unwrap(), "different leases, users or roles at log index 9");
         let lagging = (8, 4, "b", "y");
-        assert_eq!((found(lagging), common_revision(&beside(lagging))), (None, Some(4)));
+        assert_eq!((found(lagging), revisions_to_try(&beside(lagging))), (None, vec![4, 5]));
     }
 }
