@@ -93,7 +93,8 @@ node_packages() (
         missing tests/browser/node_modules
 )
 
-compilers
+# The demo builds nothing if it is given a binary.
+if [ "${1:-}" != --demo ] || [ -z "${QUORATE_BIN:-}" ]; then compilers; fi
 case "${1:-}" in
     --build) ;;
     --demo) has bash || system_package bash || fail "the demo needs bash 3.2 or later" ;;

@@ -1,7 +1,7 @@
 #!/bin/sh
 # Runs a command, and then lists the checks and tests that it has skipped: scripts/skips.sh COMMAND…
 #
-# A skip is a line `NAME: needs WHAT` in the file that SKIP_LOG names. If REQUIRE_ALL is set, a skip is an error,
+# A skip is a line `NAME: needs WHAT` in the file that SKIP_LOG names. With REQUIRE_ALL=1, a skip is an error,
 # unless what it needs is "the internet".
 set -eu
 # Only the outermost call prints the list.
@@ -18,7 +18,7 @@ if [ -s "$SKIP_LOG" ]; then
     printf '\nSkipped on this machine:\n'
     sort -u "$SKIP_LOG" | sed 's/^/  /'
 fi
-if [ -n "${REQUIRE_ALL:-}" ] && grep -qv ': needs the internet$' "$SKIP_LOG"; then
+if [ "${REQUIRE_ALL:-0}" != 0 ] && grep -qv ': needs the internet$' "$SKIP_LOG"; then
     echo "error: REQUIRE_ALL is set, so every check and test must run" >&2
     exit 1
 fi

@@ -39,9 +39,9 @@ fi
 
 # The build scripts of ring and mimalloc compile C, which needs Apple's SDK. Cargo skips a build script if the
 # configuration has a table with the name of its native library. ring's name contains its version.
-ring=$(cargo pkgid --locked ring | sed 's/.*@//' | tr . _)
+ring=$($CARGO pkgid --locked ring | sed 's/.*@//' | tr . _)
 RUSTC=$rustc RUSTFLAGS="-D warnings" CARGO_INCREMENTAL=0 \
-    cargo check --locked --target "$target" --target-dir "$dir" --package quorate --lib --bin quorate \
+    $CARGO check --locked --target "$target" --target-dir "$dir" --package quorate --lib --bin quorate \
     --config "target.$target.ring_core_${ring}_.rustc-link-lib=[]" \
     --config "target.$target.mimalloc.rustc-link-lib=[]"
 echo "the library and the program type-check for $target"

@@ -13,7 +13,7 @@ RUSTDOCFLAGS="-D warnings" $CARGO doc --locked --keep-going --no-deps --workspac
 
 if ! $CARGO deny --version >/dev/null 2>&1; then
     skip "the dependencies" cargo-deny
-elif $CARGO deny --locked fetch db 2>/dev/null; then
+elif $CARGO deny --locked fetch db; then
     $CARGO deny --locked check
 else
     skip "the security advisories" "the internet"

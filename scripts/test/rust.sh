@@ -37,6 +37,7 @@ fast() {
     result=$(cat "$work/result")
     awk -v result="$result" '/^test result:/ { passed += $4; failed += $6 }
         END { printf "All fast tests: %s. %d passed; %d failed\n", result, passed, failed }' "$work/log"
+    grep -q '^test smoke::' "$work/log" || fail "the tests on real processes did not run"
     [ "$result" = ok ]
 }
 
