@@ -148,7 +148,8 @@ async fn the_workloads_for_etcd_hold_on_quorates_etcd_api() {
 fn an_isolated_member_of_etcd_serves_stale_serializable_reads() {
     let program = std::env::var("ETCD_BIN").unwrap_or("etcd".to_owned());
     needs::require!(tool(&program));
-    let arguments = ["--nemesis", "partition", "--workload", "register", "--duration", "12s", "--seed", "4"];
+    // A random partition may leave every member connected to the leader. The script isolates the leader itself.
+    let arguments = ["--script", "contrast", "--workload", "register", "--duration", "24s", "--seed", "4"];
     let (done, answer, _) =
         torture(&[&["--store", "etcd", "--program", &program, "--rate", "200"], &arguments[..]].concat());
     done.expect(0);
