@@ -104,7 +104,7 @@ pub use quorate_types::{
 #[doc(inline)]
 pub use self::{
     metrics::Metrics,
-    node::{Node, ScheduledBackups, Sickness, SicknessCause, StateHash, Status},
+    node::{Node, ScheduledBackups, Sickness, SicknessCause, StateHash, Status, TimeoutAdvice},
     server::{Server, ServerError, run as serve},
 };
 

@@ -4,7 +4,7 @@
 # PROFILE is the Cargo profile of the program: release (default), or quick. The parts are, in this order:
 #   git       installs the program from the repository's URL, and tries it
 #   debian    packs that program, installs the package, tries it, and removes it; needs root
-#   embed     runs the README's example, with the README's dependencies, and again with the optional [patch]
+#   embed     runs the README's example, with the README's dependencies, and again with the [patch] of earlier releases
 #   crates    runs `cargo package --workspace`, and the example on these crates
 # All builds share target/install-test. The program remains as target/install-test/root/bin/quorate.
 # CARGO_TARGET_DIR, if set, replaces the directory target.

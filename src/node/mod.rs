@@ -15,8 +15,8 @@ use quorate_client::env::Env;
 use quorate_config::Config;
 pub use quorate_node::{
     Disks, FreeSpace, LOG_FORMAT, Load, Origin, QueueLoad, RestorePoint, RestoredCluster, RevisionLimit,
-    ScheduledBackups, Sickness, SicknessCause, StateHash, Status, Stores, Survivor, WatchOutputs,
-    inspect_backup, reset_root_password, restore,
+    ScheduledBackups, Sickness, SicknessCause, StateHash, Status, Stores, Survivor, TimeoutAdvice,
+    WatchOutputs, inspect_backup, reset_root_password, restore,
 };
 use quorate_types::{Error, Header, Limits, NodeId};
 use tokio::sync::watch;

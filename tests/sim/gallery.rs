@@ -19,10 +19,9 @@ use crate::{
 };
 
 /// All known bugs.
-const ALL: [Mutant; 59] = [
+const ALL: [Mutant; 57] = [
     Mutant::LeaderRestored,
     Mutant::VoteUnguarded,
-    Mutant::SnapshotBeforeDurable,
     Mutant::ApplyBeforeDurable,
     Mutant::CommittedPositionForgotten,
     Mutant::ReadWithoutRound,
@@ -36,7 +35,6 @@ const ALL: [Mutant; 59] = [
     Mutant::SuspensionIgnored,
     Mutant::QuorumUnprobed,
     Mutant::SnapshotWithoutWatchEvent,
-    Mutant::LongerLogReplaced,
     Mutant::ExpiryOutcomeIgnored,
     Mutant::LeaseWithoutMargin,
     Mutant::VoteNotPersisted,
@@ -107,9 +105,6 @@ const RANDOM: [(Mutant, &str, Parts); 10] = [
     (Mutant::StaleFollower, "checker: stale-read", REGISTERS),
     (Mutant::RetriedWithoutSession, "checker: ", REGISTERS),
 ];
-
-/// Bugs that random faults have found only once. No test is required to catch them.
-const RARE: [Mutant; 1] = [Mutant::LongerLogReplaced];
 
 /// A bug, and the runs that must catch it.
 struct MutantCase {
@@ -229,7 +224,7 @@ fn survives(scenario: &Scenario) -> Result<(), Failed> {
 
 fn every_mutant_has_a_test() -> Result<(), Failed> {
     let required: BTreeSet<_> = all().iter().map(|case| case.twin.mutant).collect();
-    let missing = |mutant: &&Mutant| !required.contains(mutant) && !RARE.contains(mutant);
+    let missing = |mutant: &&Mutant| !required.contains(mutant);
     match ALL.iter().find(missing) {
         None => Ok(()),
         Some(mutant) => Err(format!("no test covers the mutant {}", name_of(*mutant)).into()),
@@ -251,8 +246,6 @@ pub fn show(names: &[String]) -> ExitCode {
     let cases: Vec<_> = all().into_iter().filter(|case| wanted(case.twin.mutant)).collect();
     println!("| mutant | caught by | as | after seeds | s |\n|---|---|---|---|---|");
     let caught: Vec<_> = cases.iter().map(|case| (case, row(case))).collect();
-    let rare = RARE.into_iter().filter(|rare| wanted(*rare));
-    rare.for_each(|rare| println!("| `{}` | rare, not required | | | |", name_of(rare)));
     let (began, mut seeds, mut fine) = (Instant::now(), 0, true);
     for (case, caught) in caught {
         let ran = caught.unwrap_or(case.seeds);

@@ -15,7 +15,7 @@ use turmoil::Sim;
 
 use crate::{
     invariants,
-    nemesis::{CLIENTS, Nemesis, Operator, Scope, WIPE, Wipe},
+    nemesis::{CLIENTS, Lag, Nemesis, Operator, Scope, WIPE, Wipe},
     workload::{self, Clients, LIVENESS, Parts, Plan},
     world::{BANDWIDTH_MIN, Layout, LocalReads, Member, WireHash, World, host, ms},
 };
@@ -168,7 +168,8 @@ fn random(setup: &Setup) -> Report {
     if setup.exit_on_panic {
         world.trace.print_on_panic();
     }
-    let length = Duration::from_secs(setup.seconds);
+    let lag = if setup.progress { Lag::draw(setup.seed) } else { Lag::default() };
+    let length = Duration::from_secs(setup.seconds) + lag.allowance() * 3;
     let plan = Plan { seed: setup.seed, length, parts: setup.parts, clocks: setup.clocks, auth: setup.auth };
     let clients = Clients::new(world.clone(), plan);
     let mut sim = build(&world, setup.seed);
@@ -177,14 +178,15 @@ fn random(setup: &Setup) -> Report {
     let mut without: Vec<_> =
         setup.without.iter().cloned().chain((!setup.faults).then(|| WIPE.to_owned())).collect();
     if setup.progress {
+        world.trace.event_at(Duration::ZERO, "nemesis", format!("{lag:?}"));
         without.extend(["lying", "flip-log", "flip-engine", "flip-snapshot"].map(str::to_owned));
         let clients = clients.clone();
         sim.client("progress", async move {
-            workload::progress::work(clients, healed).await;
+            workload::progress::work(clients, lag, healed).await;
             Ok(())
         });
     }
-    let scope = Scope { ends: healed, without, clocks: setup.clocks, lasting: setup.progress };
+    let scope = Scope { ends: healed, without, clocks: setup.clocks, lasting: setup.progress, lag };
     let mut nemesis = Nemesis::new(world.clone(), setup.seed, scope);
     let mut operator = Operator::new(world.clone(), setup.seed);
     let mut wipe = Wipe::new(world.clone(), setup.seed, setup.nodes);

@@ -1,9 +1,6 @@
-//! A stub that replaces the `base2histogram` crate, which openraft uses for its internal statistics.
+//! A stub for the `base2histogram` crate, on which openraft depends. Its histograms record nothing.
 //!
-//! The original allocates 27 MiB of tables per process: one for each of its sixteen bucket scales, although
-//! openraft uses only one scale. Quorate never reads these statistics (openraft's `runtime-stats` feature),
-//! so these histograms record nothing. `[patch.crates-io]` in the root manifest applies only when this
-//! workspace is built: a program that embeds Quorate gets the original, unless it has the same patch.
+//! Quorate does not need it. It stays because programs written for earlier releases name it in `[patch.crates-io]`.
 #![allow(missing_docs)]
 
 use std::{fmt, marker::PhantomData};

@@ -133,9 +133,8 @@ pub struct Config {
     /// created. Default: `Wal`.
     pub log_store: log::Kind,
 
-    /// Interval between a leader's heartbeats. Must exceed the round-trip time between members, because
-    /// a heartbeat not answered within this interval counts as lost. Should also be at least twice the
-    /// slowest log sync, because heartbeats wait for syncs. Default: 50 ms.
+    /// Interval between a leader's heartbeats. Reads are fastest if it exceeds the round trip between members
+    /// (docs/sizing.md, "Distance and timeouts"). Default: 50 ms.
     #[serde(with = "humantime_serde")]
     pub heartbeat: Duration,
     /// Lower bound of the random election timeout. Before it campaigns, a follower waits for

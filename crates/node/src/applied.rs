@@ -99,7 +99,7 @@ impl Inner {
     /// Whether this member may answer from its own state without asking the leader.
     ///
     /// The state must be at least as new as anything that the member served before it restarted (hazard H9
-    /// in docs/adr/0002-openraft-alpha.md). This holds once the log has been replayed or a quorum has
+    /// in docs/adr/0002-openraft.md). This holds once the log has been replayed or a quorum has
     /// confirmed a position. The second condition is needed because part of the old log may never commit.
     pub fn is_recovered(&self) -> bool {
         let has_replayed = || self.applied.is_recovered() || Mutant::CommittedPositionForgotten.is_on();

@@ -126,6 +126,7 @@ pub use self::data_dir::identity::IDENTITY;
 pub use self::data_dir::restore_backup::{RestorePoint, RestoredCluster, inspect_backup, restore};
 pub use self::data_dir::settings::admit;
 pub use self::data_dir::stores::{Disks, FreeSpace, Stores};
+pub use self::leader::distance::TimeoutAdvice;
 pub use self::leases::Renewal;
 pub use self::read::pairs::{Fetched, PairReader};
 pub use self::status::{StateHash, Status};
@@ -196,6 +197,9 @@ struct Inner {
     defragmenter: maintenance::disk::reclaim::Defragmenter,
     health: Arc<quorate_raft::health::Health>,
     vitals: health::Vitals,
+    restraint: leader::campaign::Restraint,
+    /// The queue of writes that wait for an answer from a distant quorum.
+    quorum_waiters: tokio::sync::Mutex<()>,
     lifecycle: Lifecycle,
     contact: LeaderContact,
     stages: Arc<Stages>,

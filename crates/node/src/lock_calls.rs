@@ -199,7 +199,7 @@ impl Inner {
     /// also returns those of silent members.
     fn orphaned_calls(&self, led_for: Option<Duration>) -> Vec<LockCall> {
         let mut calls = self.state.waiting_calls();
-        let silence_max = self.config.election_timeout_max * SILENT_TIMEOUTS;
+        let silence_max = self.answer_timeout() * SILENT_TIMEOUTS;
         let is_silent = |member: NodeId| {
             led_for.is_some_and(|led_for| led_for >= silence_max)
                 && !has_answered(&self.raft.metrics().borrow_watched(), member, silence_max)

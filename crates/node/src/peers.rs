@@ -44,6 +44,12 @@ impl NodeHandler {
 }
 
 impl LeaderHandler for NodeHandler {
+    fn expect_successor(&self) {
+        if let Ok(node) = self.node() {
+            node.postpone_campaign(node.handover_time());
+        }
+    }
+
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error {
         let node = match self.node() {
             Ok(node) => node,

@@ -234,7 +234,7 @@ impl Starting {
             promises: promises.clone(),
             read_leases: read_leases.clone(),
             followers: followers.clone(),
-            append_timeout: self.config.election_timeout_max,
+            answer_timeout: self.config.election_timeout_max,
         };
         // The promise must be on disk before Raft starts and sends it to a leader.
         let promise = self.bootstrap.record_promise()?;
@@ -251,6 +251,8 @@ impl Starting {
             divergence,
             health,
             vitals,
+            restraint: Default::default(),
+            quorum_waiters: Default::default(),
             admission: Admission::new(&self.config.limits),
             deadlines,
             logins: Logins::default(),
@@ -498,10 +500,7 @@ impl Inner {
         lifecycle.spawn("lease expiry", expirer::run(self.clone()));
         lifecycle.spawn("lease clock", expirer::count_time(self.clone()));
         lifecycle.spawn("lock calls", lock_calls::withdraw_unneeded(self.clone()));
-        // Nothing reads the metrics or the log of a simulation, and each message makes it slower.
-        if !is_simulated() {
-            lifecycle.spawn("peer probes", health::probe_peers(self.clone()));
-        }
+        lifecycle.spawn("peer probes", health::probe_peers(self.clone()));
         // A simulated member has no operator who could leave it a file.
         if !is_simulated() {
             lifecycle.spawn("root password", auth::root_reset::serve(self.clone()));
@@ -532,12 +531,19 @@ fn as_flags(members: &BTreeMap<NodeId, Peer>) -> String {
     members.iter().map(flag).collect::<Vec<_>>().join(" ")
 }
 
+/// Changes the identity on a blocking thread, so that heartbeats go on. A shutdown waits for the change.
+async fn record(node: &Inner, change: fn(&Bootstrap) -> Result<(), Error>) -> Result<(), Error> {
+    let (bootstrap, (done, result)) = (node.bootstrap.clone(), tokio::sync::oneshot::channel());
+    node.lifecycle.spawn_last("identity", blocking(move || done.send(change(&bootstrap))).map(|_| None));
+    result.await.unwrap_or(Err(Error::ShuttingDown))
+}
+
 /// Lets this member campaign once the promises that it made before the restart have expired
-/// (hazard H2 in docs/adr/0002-openraft-alpha.md).
+/// (hazard H2 in docs/adr/0002-openraft.md).
 async fn allow_elections(node: Arc<Inner>, guard: Duration) {
     sleep(guard).await;
     node.end_vote_guard();
-    if let Err(error) = node.bootstrap.clear_former_promises() {
+    if let Err(error) = record(&node, Bootstrap::clear_former_promises).await {
         // This is harmless: the next start merely waits longer than necessary before voting.
         warn!(%error, "cannot record that the promises of earlier runs have expired");
     }
@@ -547,7 +553,7 @@ async fn allow_elections(node: Arc<Inner>, guard: Duration) {
 async fn fence_older_versions(node: Arc<Inner>) {
     let mut applied = node.applied.progress.clone();
     let is_upgraded = applied.wait_for(|_| node.members.log_format() >= FENCED_FORMAT).await.is_ok();
-    if is_upgraded && let Err(error) = node.bootstrap.record_fence() {
+    if is_upgraded && let Err(error) = record(&node, Bootstrap::record_fence).await {
         // Older versions still refuse the membership, with a less helpful message.
         warn!(%error, "cannot record the new format of the data directory");
     }
@@ -599,7 +605,7 @@ async fn become_ready(node: Arc<Inner>) {
     loop {
         if let Ok(LogId { index, .. }) = node.read_index.by_quorum.join("").await {
             if node.applied.reaches(index).await {
-                if let Err(error) = node.bootstrap.record_caught_up() {
+                if let Err(error) = record(&node, Bootstrap::record_caught_up).await {
                     // This is harmless: after the next start, local reads wait for a quorum again.
                     warn!(%error, "cannot record that this member has caught up");
                 }

@@ -20,7 +20,7 @@ use quorate_transport::Acceptor;
 use quorate_types::{CallOptions, Error, Header, MemberRole, NodeId, Revision, input::Address};
 
 use super::{
-    Inner, Node, ScheduledBackups,
+    Inner, Node, ScheduledBackups, TimeoutAdvice,
     admission::{Load, ReadQueue},
     call::cooperate,
 };
@@ -79,6 +79,8 @@ pub struct Status {
     pub ready: bool,
     /// Set while the member is stuck, or much slower than a majority of the voters.
     pub sickness: Option<Sickness>,
+    /// Set while this voter is too far from a majority to serve `lease` reads as the leader.
+    pub timeout_advice: Option<TimeoutAdvice>,
     /// The time since the member started.
     pub uptime: Duration,
     /// The time since the last message from the leader. On the leader, this is the time since a quorum
@@ -130,7 +132,9 @@ impl Node {
         let node = &self.inner;
         let metrics = node.raft.metrics().borrow_watched().clone();
         let view = node.state.view();
-        let committed = metrics.cluster_committed.map_or(0, |at| at.index());
+        // A snapshot from the leader may be ahead of the last commit that it has announced.
+        let committed =
+            metrics.cluster_committed.map_or(0, |at| at.index()).max(view.applied.map_or(0, |at| at.index));
         let first = metrics.purged.map_or(0, |at| at.index() + 1);
         let sickness = node.health.sickness();
         let is_in_contact = node.leads() || !self.lacks_leader();
@@ -159,6 +163,7 @@ impl Node {
             low_space: node.low_space(),
             ready: self.has_recovered_and_a_quorum() && is_in_contact && sickness.is_none(),
             sickness,
+            timeout_advice: *node.vitals.timeout_advice.lock(),
             uptime: node.env.now().since(node.contact.started),
             leader_contact_age: node.leader_contact_age(),
             lag: lag(&metrics),
@@ -171,7 +176,7 @@ impl Node {
     /// Whether the member has recovered and, if it is the leader, still reaches a quorum.
     pub fn has_recovered_and_a_quorum(&self) -> bool {
         let node = &self.inner;
-        node.lifecycle.is_ready() && !node.is_cut_off_for(node.config.election_timeout_max)
+        node.lifecycle.is_ready() && !node.is_cut_off_for(node.answer_timeout())
     }
 
     /// Returns the estimated memory use of the key index, in bytes.

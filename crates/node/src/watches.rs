@@ -198,8 +198,7 @@ impl Node {
     }
 
     fn unconfirmed_time_max(&self) -> Duration {
-        let config = &self.inner.config;
-        config.election_timeout_max.max(config.staleness_interval) * OUT_OF_TOUCH_ELECTIONS
+        self.inner.answer_timeout().max(self.inner.config.staleness_interval) * OUT_OF_TOUCH_ELECTIONS
     }
 
     /// Completes when this member is [out of touch](Node::is_out_of_touch).

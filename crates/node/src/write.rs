@@ -247,6 +247,9 @@ impl Inner {
         responder: Responder<Written>,
         call: &Call,
     ) -> Result<(), Attempt> {
+        if self.is_far_from_quorum() {
+            Box::pin(self.await_recent_quorum(call)).await;
+        }
         let sent =
             call.within("Raft to accept the write", self.raft.client_write_ff(proposal, Some(responder)));
         sent.await.map_err(Attempt::Final)?.map_err(unknown)
@@ -294,7 +297,7 @@ impl Inner {
             proposal.size() <= SMALL_WRITE_BYTES && !self.state.is_expensive(&proposal.command().op);
         // A leader that hands over still answers the writes that it has. One that is paused or cut off does not.
         let abandoned = async {
-            sleep(self.config.election_timeout_max * 2).await;
+            sleep(self.answer_timeout() * 2).await;
             self.not_led_by(id).await;
             sleep(self.config.heartbeat).await;
         };

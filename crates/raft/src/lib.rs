@@ -61,7 +61,7 @@
 //! | A removed member must not return under its old id. | [`members`] |
 //! | The simulator must control election timeouts. | [`runtime`] |
 //!
-//! Comments refer to openraft's *hazards* by number. `docs/adr/0002-openraft-alpha.md` lists each with its protection
+//! Comments refer to openraft's *hazards* by number. `docs/adr/0002-openraft.md` lists each with its protection
 //! and its test. Read it before you change [`settings`].
 #![warn(clippy::print_stdout, clippy::print_stderr)]
 #![allow(missing_docs, reason = "most items are public only for the other crates of a member")]
@@ -73,11 +73,13 @@ pub mod health;
 pub mod link;
 pub mod log_store;
 pub mod members;
+pub mod membership_steps;
 pub mod network;
 mod paced_file;
 pub mod peer_clients;
 pub mod promises;
 pub mod read_lease;
+pub mod request_stream;
 pub mod rewrite;
 pub mod runtime;
 pub mod service;

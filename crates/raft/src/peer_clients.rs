@@ -12,18 +12,15 @@ use quorate_client::{
 };
 use quorate_store::state::{Applied, Caller};
 use quorate_types::{ClusterId, Error, LogId, NodeId, input::Address};
-use tokio::{
-    sync::{mpsc, watch},
-    time::Instant,
-};
-use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tokio::{sync::watch, time::Instant};
+use tonic::{Request, Response, Status};
 
 use crate::{
     codec,
     envelope::{Envelope, with_client, with_request_id, with_timeout, with_trace},
     link::{Link, PacedChannel, Pacing},
     members::Members,
+    request_stream::RequestStream,
     traffic::{PeerChannel, PeerTraffic, Traffic},
     types::{Peer, RaftLogId},
     wire::{self as pb, peer_client::PeerClient as GrpcClient},
@@ -305,71 +302,6 @@ pub struct LeaseTime {
 
 /// A stream of read index requests to one leader.
 pub type ReadIndexStream = RequestStream<pb::ReadIndexRequest, pb::ReadIndexReply>;
-
-/// A stream of requests to one peer, with at most one request in flight.
-///
-/// A separate call per request would add headers and double the number of messages and wake-ups on both
-/// sides. That overhead would dominate the cost of a heartbeat. The stream opens with the first request, and
-/// reopens after a failure.
-pub struct RequestStream<Q, A> {
-    open: Option<Open<Q, A>>,
-}
-
-struct Open<Q, A> {
-    requests: mpsc::Sender<Q>,
-    answers: Streaming<A>,
-}
-
-impl<Q, A> Default for RequestStream<Q, A> {
-    fn default() -> Self {
-        RequestStream { open: None }
-    }
-}
-
-impl<Q: Clone, A> RequestStream<Q, A> {
-    /// Sends a request and waits for its answer. `open` opens the stream if there is none. Dropping
-    /// this future drops the stream, so no later request can receive the answer.
-    ///
-    /// An idle stream can break unnoticed, for example when the peer restarts. A request that fails on an
-    /// existing stream is therefore retried once on a new one, and must be idempotent. `InvalidArgument` and
-    /// errors with details come from the peer itself and are not retried.
-    ///
-    /// # Errors
-    /// Fails if the member cannot be reached, or refuses the request. Either failure closes the stream.
-    pub async fn send(
-        &mut self,
-        request: Q,
-        open: impl AsyncFnOnce(ReceiverStream<Q>) -> Result<Response<Streaming<A>>, Status>,
-    ) -> Result<A, Status> {
-        if let Some(open) = self.open.take() {
-            match self.send_through(open, request.clone()).await {
-                Err(status) if status.code() != Code::InvalidArgument && status.details().is_empty() => {}
-                answered => return answered,
-            }
-        }
-        let (requests, stream) = mpsc::channel(1);
-        // The server does not respond to a new stream until it receives the first request.
-        requests.try_send(request).map_err(|_| broken())?;
-        let opened = open(ReceiverStream::new(stream)).await?;
-        self.receive(Open { requests, answers: opened.into_inner() }).await
-    }
-
-    async fn send_through(&mut self, open: Open<Q, A>, request: Q) -> Result<A, Status> {
-        open.requests.send(request).await.map_err(|_| broken())?;
-        self.receive(open).await
-    }
-
-    /// Waits for the answer. The stream is kept for reuse only on success.
-    async fn receive(&mut self, mut open: Open<Q, A>) -> Result<A, Status> {
-        let answer = open.answers.message().await?.ok_or_else(broken)?;
-        self.open = Some(open);
-        Ok(answer)
-    }
-}
-
-fn broken() -> Status {
-    Status::unavailable("the stream has ended")
-}
 
 #[cfg(test)]
 mod tests {

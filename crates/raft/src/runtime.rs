@@ -76,6 +76,14 @@ impl openraft_rt::Instant for RaftInstant {
     fn now() -> RaftInstant {
         RaftInstant(skewed(Instant::now()))
     }
+
+    fn checked_add(&self, time: Duration) -> Option<RaftInstant> {
+        self.0.checked_add(time).map(RaftInstant)
+    }
+
+    fn checked_sub(&self, time: Duration) -> Option<RaftInstant> {
+        self.0.checked_sub(time).map(RaftInstant)
+    }
 }
 
 impl Add<Duration> for RaftInstant {

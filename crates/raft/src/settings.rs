@@ -1,5 +1,5 @@
 //! openraft's settings. Some are derived from the member's configuration. The others are fixed,
-//! because they protect against known openraft hazards (docs/adr/0002-openraft-alpha.md).
+//! because they protect against known openraft hazards (docs/adr/0002-openraft.md).
 
 use std::time::Duration;
 
@@ -25,9 +25,8 @@ pub fn settings(config: &Config) -> Result<openraft::Config, Error> {
         heartbeat_interval: millis(config.heartbeat),
         election_timeout_min: millis(config.election_timeout_min),
         election_timeout_max: millis(config.election_timeout_max),
-        // By default, a restarted leader continues its term without an election. If it has lost the
-        // unsynced tail of its log, it would reuse those log positions for different entries
-        // (hazard H1 in ADR 0002).
+        // By default, a restarted leader campaigns at once, although the read leases that it has granted may still
+        // be valid (hazard H1 in ADR 0002).
         enable_leader_restore: Some(Mutant::LeaderRestored.is_on()),
         // `PeerNetwork::pre_vote` asks the peer. openraft's default implementation grants every
         // pre-vote (hazard H4 in ADR 0002).

@@ -308,11 +308,12 @@ impl RaftStateMachine<TypeConfig> for Applier {
             let mut chunk = Chunk::new();
             let mut bytes = 0;
             for item in ready {
-                let item = item?;
-                if let EntryPayload::Normal(proposal) = &item.0.payload {
+                let (entry, responder) = item?;
+                let entry = self.log.load(entry)?;
+                if let EntryPayload::Normal(proposal) = &entry.payload {
                     bytes += proposal.size();
                 }
-                chunk.push(item);
+                chunk.push((entry, responder));
                 if bytes >= CHUNK_BYTES {
                     self.apply_chunk(mem::take(&mut chunk)).await?;
                     bytes = 0;

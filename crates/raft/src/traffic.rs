@@ -72,30 +72,6 @@ impl PeerTraffic {
     pub fn receiving(self: Arc<Self>, body: Body) -> Body {
         counted(body, move |bytes| self.received_bytes.fetch_add(bytes, Relaxed))
     }
-
-    /// Returns a guard that counts a failure when it is dropped, unless the answer has arrived. openraft gives
-    /// up on a heartbeat by dropping it.
-    pub fn await_answer(&self) -> Unanswered<'_> {
-        Unanswered(Some(self))
-    }
-}
-
-/// A message whose answer has not arrived.
-pub struct Unanswered<'a>(Option<&'a PeerTraffic>);
-
-impl Unanswered<'_> {
-    /// Records that the wait has ended in time.
-    pub fn answered(mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for Unanswered<'_> {
-    fn drop(&mut self) {
-        if let Some(traffic) = self.0 {
-            traffic.failures.fetch_add(1, Relaxed);
-        }
-    }
 }
 
 fn counted(body: Body, add: impl Fn(u64) -> u64 + Send + 'static) -> Body {

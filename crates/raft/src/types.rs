@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 
 use super::{
     codec::{self, CodecError},
+    membership_steps::Step,
     runtime::Runtime,
     space::InFlight,
 };
@@ -34,8 +35,10 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = leader_id_std::LeaderId<u64, NodeId>;
     type Vote = impls::Vote<Self::LeaderId>;
-    type Payload = openraft::EntryPayload<Proposal, NodeId, Peer>;
-    type Entry = openraft::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
+    type Membership = Membership;
+    type MembershipEdit = Step;
+    type Payload = impls::EntryPayload<Proposal, Membership>;
+    type Entry = impls::Entry<<Self::LeaderId as RaftLeaderId>::Committed, Self::Payload>;
     type AsyncRuntime = Runtime;
     type Responder<T>
         = Responder<T>
@@ -56,14 +59,15 @@ pub type RaftLogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 /// A vote: the term, the candidate, and whether a quorum has elected it.
 pub type Vote = openraft::type_config::alias::VoteOf<TypeConfig>;
 /// The voters and learners of a cluster. There are two sets of voters during joint consensus.
-pub type Membership = openraft::Membership<NodeId, Peer>;
+pub type Membership = impls::Membership<NodeId, Peer>;
 /// A membership, with the position of its log entry.
 pub type StoredMembership = openraft::type_config::alias::StoredMembershipOf<TypeConfig>;
 /// The last entry and the membership that a snapshot covers.
 pub type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
 pub type Snapshot<D> = openraft::type_config::alias::SnapshotOf<TypeConfig, D>;
 pub type AppendEntriesRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
-pub type AppendEntriesResponse = openraft::raft::AppendEntriesResponse<TypeConfig>;
+/// The last entry that a follower has stored, or the reason for its refusal.
+pub type AppendResult = openraft::raft::AppendResult<TypeConfig>;
 /// A request for a vote or a pre-vote.
 pub type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
 pub type VoteResponse = openraft::raft::VoteResponse<TypeConfig>;

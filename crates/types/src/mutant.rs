@@ -12,14 +12,11 @@ static CHOSEN: AtomicU8 = AtomicU8::new(0);
 /// A known bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mutant {
-    /// A restarted leader remains the leader in its old term, although it may have lost the unsynced tail of
-    /// its log.
+    /// A restarted leader campaigns at once, although the read leases that it has granted may still be valid.
     LeaderRestored,
     /// A restarted voter votes immediately, although it may have promised a lease to the leader before the
     /// restart.
     VoteUnguarded,
-    /// A follower acknowledges a snapshot before its log is durable up to the snapshot's position.
-    SnapshotBeforeDurable,
     /// A member applies entries that its own log has not synced yet.
     ApplyBeforeDurable,
     /// A restarted member forgets its committed position and serves reads from a state that is older than the
@@ -49,8 +46,6 @@ pub enum Mutant {
     QuorumUnprobed,
     /// Watches are not notified when a snapshot replaces the state.
     SnapshotWithoutWatchEvent,
-    /// A snapshot replaces a log that extends beyond the snapshot.
-    LongerLogReplaced,
     /// The leader stops waiting for a proposed lease expiry whose outcome is unknown, although the
     /// expiry may still be committed.
     ExpiryOutcomeIgnored,

@@ -209,6 +209,17 @@ async fn one_message_to_a_peer_is_bounded_but_never_empty() {
     assert_eq!(all.len(), 9, "the stream must continue after each chunk");
 }
 
+#[tokio::test]
+async fn large_entries_wait_for_their_turn_on_disk() {
+    let (mut store, _log, driver) = store(0);
+    let entries = [put(0, 100), put(1, 1 << 20), blank(1, 2)];
+    append(&mut store, entries.clone()).await;
+    driver.pump(usize::MAX);
+    let waiting: Vec<Entry> = store.entries_stream(0..3).await.try_collect().await.unwrap();
+    assert!(waiting == [put(0, 100), blank(1, 1), blank(1, 2)], "the large entry is in memory");
+    assert!(waiting.into_iter().map(|entry| store.load(entry).unwrap()).eq(entries));
+}
+
 /// openraft stops the member if a replication task gets an error, even one that belongs to an earlier term.
 #[tokio::test]
 async fn a_deposed_leader_that_reads_removed_entries_for_replication_gets_no_error() {

@@ -17,6 +17,8 @@ struct Link {
     held: bool,
     /// Maximum latency of a segment.
     most: Duration,
+    /// Added to the latency of each segment.
+    distance: Duration,
     lossy: bool,
     /// Whether messages are dropped from the first host to the second, and from the second to the
     /// first.
@@ -25,7 +27,7 @@ struct Link {
 
 impl Default for Link {
     fn default() -> Link {
-        Link { held: false, most: LATENCY_MAX, lossy: false, cut: [false; 2] }
+        Link { held: false, most: LATENCY_MAX, distance: Duration::ZERO, lossy: false, cut: [false; 2] }
     }
 }
 
@@ -34,14 +36,21 @@ impl Default for Link {
 pub struct Links(BTreeMap<(String, String), Link>);
 
 impl Links {
-    /// Updates every link whose faults have changed.
-    pub fn set<'a>(&mut self, sim: &mut Sim<'_>, names: &[String], faults: impl Iterator<Item = &'a Kind>) {
+    /// Updates every link whose faults have changed. `distance` is the latency between members.
+    pub fn set<'a>(
+        &mut self,
+        sim: &mut Sim<'_>,
+        names: &[String],
+        distance: Duration,
+        faults: impl Iterator<Item = &'a Kind>,
+    ) {
         let mut hosts = names.to_vec();
         hosts.push(CLIENTS.to_owned());
         let faults: Vec<&Kind> = faults.collect();
         for (at, a) in hosts.iter().enumerate() {
             for b in &hosts[at + 1..] {
-                let wanted = wanted(&faults, a, b);
+                let distance = if b == CLIENTS { Duration::ZERO } else { distance };
+                let wanted = Link { distance, ..wanted(&faults, a, b) };
                 let present = self.0.entry((a.clone(), b.clone())).or_default();
                 if *present != wanted {
                     wanted.apply(sim, a, b);
@@ -81,8 +90,8 @@ impl Link {
             sim.repair(a, b);
         }
         sim.set_link_fail_rate(a, b, if self.lossy { 0.01 } else { 0.0 });
-        sim.set_link_latency(a, b, ms(1));
-        sim.set_link_max_message_latency(a, b, self.most);
+        sim.set_link_latency(a, b, self.distance + ms(1));
+        sim.set_link_max_message_latency(a, b, self.distance + self.most);
         if self.cut[0] {
             sim.partition_oneway(a, b);
         }

@@ -5,6 +5,7 @@
 //! followed by a crash, which loses many writes, and an immediate restart.
 
 mod kind;
+mod lag;
 mod links;
 mod operator;
 mod wipe;
@@ -23,6 +24,7 @@ use self::{
     links::Links,
 };
 pub use self::{
+    lag::Lag,
     operator::Operator,
     wipe::{WIPE, Wipe},
 };
@@ -47,6 +49,8 @@ pub struct Scope {
     pub clocks: bool,
     /// Whether the random faults end at [`CALM_FROM`], while a minority stays broken until the end.
     pub lasting: bool,
+    /// Applies from the first fault on.
+    pub lag: Lag,
 }
 
 /// An active fault.
@@ -102,6 +106,7 @@ impl Nemesis {
             return;
         }
         if now >= self.scope.ends {
+            self.scope.lag = Lag::default();
             self.end_all(sim);
             self.healed = true;
             return self.note(sim, "all faults are healed");
@@ -177,7 +182,11 @@ impl Nemesis {
         }
         ids.truncate((names.len() - 1) / 2);
         for id in ids {
-            let kind = draw_lasting(&mut self.rng, &names, id);
+            let mut kind = draw_lasting(&mut self.rng, &names, id);
+            if let Kind::Stalled { by, .. } = &mut kind {
+                // A disk counts as broken only if it is much slower than the others.
+                *by += self.scope.lag.sync * 10;
+            }
             self.world.cover(format!("lasting {}", kind.name()));
             self.world.member(id).break_for_good();
             self.activate(sim, kind, self.scope.ends - sim.elapsed());
@@ -188,7 +197,7 @@ impl Nemesis {
         self.note(sim, &format!("{kind:?} for {lasts:?}"));
         self.inject(sim, &kind, lasts);
         self.active.push(Fault { kind, ends: sim.elapsed() + lasts });
-        self.set_links(sim);
+        self.set_delays(sim);
         self.publish_faults();
     }
 
@@ -272,7 +281,7 @@ impl Nemesis {
             self.note(sim, &format!("{} ends", fault.kind.name()));
             self.undo(sim, &fault.kind);
         }
-        self.set_links(sim);
+        self.set_delays(sim);
         self.publish_faults();
     }
 
@@ -335,9 +344,15 @@ impl Nemesis {
         }
     }
 
-    /// Sets every link according to the active faults.
-    fn set_links(&mut self, sim: &mut Sim<'_>) {
+    /// Sets every link according to the active faults, and adds the lag to links and disks.
+    fn set_delays(&mut self, sim: &mut Sim<'_>) {
+        self.world.members.iter().for_each(|member| member.disk.lag(self.scope.lag.sync));
         let names = self.names();
-        self.links.set(sim, &names, self.active.iter().map(|fault| &fault.kind));
+        self.links.set(
+            sim,
+            &names,
+            self.scope.lag.round_trip / 2,
+            self.active.iter().map(|fault| &fault.kind),
+        );
     }
 }

@@ -20,6 +20,7 @@ pub fn scenarios() -> Vec<Scenario> {
         joint("joint_lease_promises", |s| Box::pin(lease_promises(s)))
             .catches(Mutant::PromisesIgnored, "lease: read lease"),
         joint("joint_vote_guard", |s| Box::pin(vote_guard(s)))
+            .promising(Duration::from_secs(3))
             .catches(Mutant::VoteUnguarded, "lease: read lease"),
         joint("joint_shared_round", |s| Box::pin(shared_round(s)))
             .catches(Mutant::RoundShared, "linearizable: read linearizable"),
@@ -62,12 +63,13 @@ async fn lease_promises(stage: Arc<Stage>) {
     read_from_lease(&stage, leader).await;
 }
 
-/// The leader is isolated during joint consensus. All other voters, old and new, restart immediately and
-/// elect a new leader while the old leader's lease is still valid.
+/// The leader is isolated during joint consensus. All other voters, old and new, restart immediately with
+/// shorter timeouts, and elect a new leader while the old leader's lease is still valid.
 async fn vote_guard(stage: Arc<Stage>) {
     let leader = add_replica(&stage).await;
     isolate_in_joint_consensus(&stage, leader).await;
     for id in stage.others(leader) {
+        stage.member(id).set_promise(None);
         stage.crash(id, Loss::Some, true).await;
     }
     read_from_lease(&stage, leader).await;
@@ -117,7 +119,7 @@ async fn add_replica(stage: &Stage) -> u64 {
 /// before they acknowledge it, so it cannot move on to the final configuration.
 async fn isolate_in_joint_consensus(stage: &Stage, leader: u64) {
     stage.put_until_acked(&stage.client_of(&[leader]), "k").await;
-    // Let the followers acknowledge the last append. The leader sends them no more entries until they do.
+    // Let the followers acknowledge the last append.
     sleep(ms(200)).await;
     let others = stage.others(leader);
     stage.member(leader).change(MemberChange::Promote(NEW), true);

@@ -6,7 +6,7 @@ use quorate_types::{Level, MemberChange, Route, mutant::Mutant};
 use tokio::time::sleep;
 
 use super::{Scenario, Script, Stage, reads::contend};
-use crate::world::{LocalReads, ms, now};
+use crate::world::{LocalReads, Loss, ms, now};
 
 /// Long enough for an election and a few writes within one lease.
 const PROMISE: Duration = Duration::from_secs(3);
@@ -37,6 +37,8 @@ pub fn scenarios() -> Vec<Scenario> {
             .catches(Mutant::VoteDuringGrants, STALE),
         local("local_follower_of_a_leader_that_is_elected_again", 3, |s| Box::pin(lender_returns(s)))
             .catches(Mutant::GrantsForgotten, STALE),
+        local("local_follower_of_a_leader_that_restarts", 3, |s| Box::pin(lender_restarts(s)))
+            .catches(Mutant::LeaderRestored, STALE),
         local("local_follower_that_misses_a_transfer", 5, |s| Box::pin(missed_transfer(s)))
             .catches(Mutant::TransferWithoutRecall, STALE),
         local("local_follower_that_is_demoted", 2, |s| Box::pin(demoted(s)))
@@ -123,10 +125,12 @@ struct Challenge {
 impl Challenge {
     async fn arrange(stage: &Stage) -> Challenge {
         let [leader, candidate, follower] = settled(stage).await;
+        // A new cluster writes an entry of its own after a few seconds. The candidate must not miss it.
+        sleep(Duration::from_secs(6)).await;
         stage.hold(candidate).await;
         campaign(stage, candidate);
         // The candidate gives up on these votes, so that it does not win when they arrive.
-        sleep(Duration::from_secs(1)).await;
+        sleep(PROMISE + Duration::from_secs(4)).await;
         Challenge { leader, candidate, follower }
     }
 
@@ -171,6 +175,18 @@ async fn lender_returns(stage: Arc<Stage>) {
     let challenge = Challenge::arrange(&stage).await;
     challenge.elect(&stage, challenge.leader).await;
     read_and_write(&stage, challenge.follower, challenge.leader).await;
+}
+
+/// The leader forgets its grants in a crash. A member whose promise has ended would elect it again at once.
+async fn lender_restarts(stage: Arc<Stage>) {
+    let [leader, voter, follower] = settled(&stage).await;
+    stage.isolate(voter).await;
+    sleep(PROMISE + ms(500)).await;
+    stage.crash(leader, Loss::Some, false).await;
+    stage.join(voter).await;
+    stage.isolate(follower).await;
+    stage.start(leader).await;
+    read_and_write(&stage, follower, leader).await;
 }
 
 async fn cut_off(stage: Arc<Stage>) {

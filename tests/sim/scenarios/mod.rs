@@ -6,6 +6,7 @@
 //! driver) executes between steps.
 
 mod bandwidth;
+mod distance;
 mod joint;
 mod leases;
 mod local_reads;
@@ -82,6 +83,7 @@ pub fn all() -> Vec<Scenario> {
         local_reads::scenarios(),
         leases::scenarios(),
         progress::scenarios(),
+        distance::scenarios(),
         locks::scenarios(),
         lock_calls::scenarios(),
         members::scenarios(),
@@ -282,6 +284,11 @@ impl Stage {
             sim.set_link_max_message_latency(a.as_str(), b.as_str(), ms(40));
         })
         .await;
+    }
+
+    /// Sets the round trip between a member and each of the others.
+    pub async fn move_away(&self, id: u64, round_trip: Duration) {
+        self.links(id, move |sim, one, other| sim.set_link_latency(one, other, round_trip / 2)).await;
     }
 
     /// Cuts the link between two members.

@@ -8,6 +8,7 @@ use tokio::time::sleep;
 
 use super::{Scenario, Stage};
 use crate::{
+    nemesis::Lag,
     workload::progress::{RECOVERY_MAX, expect_service, grant, hold_a_lease},
     world::{LocalReads, Loss, client_addr, ms, now},
 };
@@ -27,6 +28,7 @@ pub fn scenarios() -> Vec<Scenario> {
         Scenario::new("all_disks_crawl", 3, |s| Box::pin(all_slow(s))),
         Scenario::new("a_stalled_leader_among_slow_disks", 3, |s| Box::pin(stall_among_slow(s))),
         Scenario::new("a_hung_leader_with_one_follower", 3, |s| Box::pin(hung_without_successor(s))),
+        Scenario::new("a_hung_leader_between_divided_followers", 3, |s| Box::pin(hung_between(s))),
         Scenario {
             local_reads: LocalReads::All,
             ..Scenario::new("a_local_reader_whose_disk_crawls", 3, |s| Box::pin(slow_borrower(s)))
@@ -78,7 +80,7 @@ async fn sick_leader(stage: Arc<Stage>, how: Sick) {
             Sick::Starved => member.node().expect("the leader runs").simulate_starvation(ms(100)),
         }
         write_until(&stage, leader, now() + RECOVERY_MAX / 2).await;
-        expect_service(stage.world(), &client, until).await;
+        expect_service(stage.world(), &client, Lag::default(), until).await;
     };
     tokio::join!(biased; hold_a_lease(stage.world(), &client, TTL, until), falling_sick);
     let status = member.node().expect("the member runs").status().await;
@@ -97,7 +99,7 @@ async fn deaf_leader(stage: Arc<Stage>) {
         stage.cut_one_way(*id, leader).await;
     }
     write_until(&stage, leader, now() + RECOVERY_MAX / 2).await;
-    expect_service(stage.world(), &stage.client_for(&others[1..], TTL), now() + TTL).await;
+    expect_service(stage.world(), &stage.client_for(&others[1..], TTL), Lag::default(), now() + TTL).await;
 }
 
 /// No member is better than the leader.
@@ -114,7 +116,7 @@ async fn all_slow(stage: Arc<Stage>) {
     }
 }
 
-/// The followers are much faster than the stalled leader, but too slow for an election.
+/// The followers are much faster than the stalled leader, but their election takes several timeouts.
 async fn stall_among_slow(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     stage.world().members.iter().for_each(|member| member.disk.stall(ms(170)));
@@ -142,6 +144,20 @@ async fn hung_without_successor(stage: Arc<Stage>) {
     };
     tokio::join!(biased; hold_a_lease(stage.world(), &client, TTL, now() + TTL * 4), hanging);
     stage.start(down).await;
+    stage.member(leader).disk.hang(false);
+}
+
+/// Both followers are healthy, but neither can get the other's vote.
+async fn hung_between(stage: Arc<Stage>) {
+    let leader = stage.leader(None).await;
+    let (client, others) = (stage.client_for(&[leader], TTL), stage.others(leader));
+    stage.cut(others[0], others[1]).await;
+    let hanging = async {
+        sleep(TTL * 2).await;
+        stage.member(leader).disk.hang(true);
+        stage.put(&stage.client_of(&[leader]), "k", 0).await;
+    };
+    tokio::join!(biased; hold_a_lease(stage.world(), &client, TTL, now() + TTL * 5), hanging);
     stage.member(leader).disk.hang(false);
 }
 

@@ -19,12 +19,14 @@ const LONG_PROMISE: Duration = Duration::from_secs(10);
 pub fn scenarios() -> Vec<Scenario> {
     vec![
         Scenario::new("h2_voters_forget_a_lease", 3, |s| Box::pin(voters_forget(s)))
+            .promising(Duration::from_secs(3))
             .catches(Mutant::VoteUnguarded, "lease: read lease"),
         Scenario::new("read_without_a_round", 3, |s| Box::pin(old_leader(s, Level::Linearizable)))
             .catches(Mutant::ReadWithoutRound, "linearizable: read linearizable"),
         Scenario::new("question_to_a_leader_in_a_minority_of_five", 5, |s| Box::pin(minority(s)))
             .catches(Mutant::RequestCountsAsQuorum, "linearizable: read linearizable"),
         Scenario::new("voters_of_a_grown_cluster_forget_a_lease", 1, |s| Box::pin(voters_forget(s)))
+            .promising(Duration::from_secs(3))
             .growing_by(2)
             .catches(Mutant::FoundersCounted, "lease: read lease"),
         Scenario::new("question_to_a_leader_in_a_minority_of_a_grown_cluster", 3, |s| Box::pin(minority(s)))
@@ -134,8 +136,8 @@ async fn apart(stage: Arc<Stage>) {
     tokio::join!(campaign, contend(&stage, leader, Level::Lease, &old, &new));
 }
 
-/// The followers of an isolated leader restart immediately and elect a new leader while the old
-/// leader's lease is still valid.
+/// The followers of an isolated leader restart immediately with shorter timeouts, and elect a new leader while the
+/// old leader's lease is still valid.
 async fn voters_forget(stage: Arc<Stage>) {
     let leader = stage.leader(None).await;
     let others = stage.others(leader);
@@ -143,6 +145,7 @@ async fn voters_forget(stage: Arc<Stage>) {
     stage.put_until_acked(&old, "k").await;
     stage.isolate(leader).await;
     for id in &others {
+        stage.member(*id).set_promise(None);
         stage.crash(*id, Loss::Some, true).await;
     }
     contend(&stage, leader, Level::Lease, &old, &new).await;

@@ -11,8 +11,7 @@ use crate::world::{Loss, ms, now};
 
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        Scenario::new("snapshot_over_a_log_that_is_lost", 3, |s| Box::pin(over_a_lost_log(s)))
-            .catches(Mutant::SnapshotBeforeDurable, "durable quorum"),
+        Scenario::new("snapshot_over_a_log_that_is_lost", 3, |s| Box::pin(over_a_lost_log(s))),
         Scenario::new("snapshot_over_a_longer_log", 3, |s| Box::pin(over_a_longer_log(s))),
         Scenario::new("follower_behind_a_purged_log", 3, |s| Box::pin(behind_a_purged_log(s)))
             .catches(Mutant::SessionsForgotten, "states differ"),
@@ -145,7 +144,7 @@ async fn two_snapshots(stage: Arc<Stage>) {
 }
 
 /// While a follower with a slow disk is still installing a snapshot, a new leader sends it entries and the
-/// next snapshot. All the while, clients write as fast as they can (hazard S3 in ADR 0002).
+/// next snapshot. All the while, clients write as fast as they can.
 async fn new_leaders(stage: Arc<Stage>) {
     for _ in 0..4 {
         let leader = stage.leader(None).await;

@@ -10,8 +10,7 @@ use crate::world::{Loss, ms, now};
 
 pub fn scenarios() -> Vec<Scenario> {
     vec![
-        Scenario::new("h1_leader_loses_its_end", 3, |s| Box::pin(leader_loses_its_end(s)))
-            .catches(Mutant::LeaderRestored, "state machine safety"),
+        Scenario::new("h1_leader_loses_its_end", 3, |s| Box::pin(leader_loses_its_end(s))),
         Scenario::new("acknowledged_before_durable", 5, |s| Box::pin(acknowledged_before_durable(s)))
             .catches(Mutant::AcknowledgedBeforeDurable, "durable quorum"),
         Scenario::new("h3_applied_before_durable", 3, |s| Box::pin(applied_before_durable(s)))
@@ -82,7 +81,7 @@ async fn applied_before_durable(stage: Arc<Stage>) {
         stage.put(&client, "k", 0).await;
     }
     // The leader retries unanswered appends, which is how the follower learns the commit index.
-    tokio::time::sleep(ms(1000)).await;
+    tokio::time::sleep(ms(5000)).await;
     stage.read(&reader, Level::Eventual, follower).await;
     stage.crash(follower, Loss::Log, true).await;
     stage.isolate(follower).await;

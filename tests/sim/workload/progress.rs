@@ -8,14 +8,14 @@ use tokio::time::sleep;
 
 use super::{Clients, Outcome};
 use crate::{
-    nemesis::{BROKEN_BY, CALM_FROM},
+    nemesis::{BROKEN_BY, CALM_FROM, Lag},
     world::{World, client_addr, ms, now},
 };
 
 /// How long a cluster may take to recover from a fault.
 pub const RECOVERY_MAX: Duration = Duration::from_secs(6);
 
-/// Half of the default time to live of a lock. With the timeouts of a wide-area network, the holder gets all of it.
+/// Half of the default time to live of a lock. With long timeouts, links or syncs, the holder gets all of it.
 const HOLDER_TTL: Duration = Duration::from_secs(5);
 
 /// A healthy cluster answers a put and a linearizable get in less than half of this time.
@@ -24,29 +24,29 @@ const ROUND_MAX: Duration = Duration::from_millis(250);
 const CALL_MAX: Duration = Duration::from_secs(4);
 
 /// Runs a holder from the time when the majority is healed, and judges the service once the minority is broken.
-pub async fn work(clients: Arc<Clients>, until: Duration) {
+pub async fn work(clients: Arc<Clients>, lag: Lag, until: Duration) {
     let world = &clients.world;
     let holding = async {
-        sleep(CALM_FROM + RECOVERY_MAX / 2).await;
-        let ttl = if world.members[0].wide { HOLDER_TTL * 2 } else { HOLDER_TTL };
-        hold_a_lease(world, &client_of(world, true), ttl, until).await;
+        sleep(CALM_FROM + RECOVERY_MAX / 2 + lag.allowance()).await;
+        let ttl = if world.members[0].wide || lag != Lag::default() { HOLDER_TTL * 2 } else { HOLDER_TTL };
+        hold_a_lease(world, &client_of(world, lag, true), ttl, until).await;
     };
     let using = async {
-        sleep(BROKEN_BY + RECOVERY_MAX).await;
-        expect_service(world, &client_of(world, !clients.plan.seed.is_multiple_of(3)), until).await;
+        sleep(BROKEN_BY + RECOVERY_MAX + lag.allowance()).await;
+        expect_service(world, &client_of(world, lag, !clients.plan.seed.is_multiple_of(3)), lag, until).await;
     };
     tokio::join!(biased; holding, using);
 }
 
 /// A client of the healthy members, or with `all` of the broken ones too.
-fn client_of(world: &World, all: bool) -> Client {
+fn client_of(world: &World, lag: Lag, all: bool) -> Client {
     let members = world.members.iter().filter(|member| all || !member.is_broken_for_good());
     let builder = ClientBuilder::new(members.map(|member| client_addr(member.id))).env(world.client_env());
-    builder.timeout(CALL_MAX).connect_timeout(ms(300)).build().expect("endpoints are valid")
+    builder.timeout(CALL_MAX + lag.allowance()).connect_timeout(ms(300)).build().expect("endpoints are valid")
 }
 
 /// Reports a violation unless every call succeeds, and most are as fast as in a healthy cluster.
-pub async fn expect_service(world: &World, client: &Client, until: Duration) {
+pub async fn expect_service(world: &World, client: &Client, lag: Lag, until: Duration) {
     let mut rounds = Vec::new();
     while now() < until {
         let began = now();
@@ -65,7 +65,7 @@ pub async fn expect_service(world: &World, client: &Client, until: Duration) {
     }
     rounds.sort();
     match rounds[rounds.len() / 2] {
-        median if median > ROUND_MAX => {
+        median if median > ROUND_MAX + lag.allowance() => {
             world
                 .trace
                 .violation(format!("progress: a healthy majority takes {median:?} for a put and a get"));

@@ -86,6 +86,7 @@ pub struct SimDisk {
 struct State {
     driver: Option<Arc<Queue>>,
     stall: Duration,
+    lag: Duration,
     hangs: bool,
     /// Replaces the random duration of a sync.
     sync_time: Option<Duration>,
@@ -106,6 +107,7 @@ impl SimDisk {
         let state = State {
             driver: None,
             stall: Duration::ZERO,
+            lag: Duration::ZERO,
             hangs: false,
             sync_time: None,
             rng: SmallRng::seed_from_u64(seed),
@@ -150,6 +152,11 @@ impl SimDisk {
     /// Adds `by` to the duration of each sync.
     pub fn stall(&self, by: Duration) {
         self.state().stall = by;
+    }
+
+    /// Makes this a slow disk. Stalls come on top.
+    pub fn lag(&self, by: Duration) {
+        self.state().lag = by;
     }
 
     /// Keeps syncs from returning, or lets them return again.
@@ -302,7 +309,7 @@ impl SimDisk {
             let (queued, takes) = {
                 let mut state = self.state();
                 let queued = state.driver.as_ref().map_or(0, |driver| driver.queued_sizes().len());
-                let takes = ms(state.rng.random_range(0..=SYNC_MAX)) + state.stall;
+                let takes = ms(state.rng.random_range(0..=SYNC_MAX)) + state.stall + state.lag;
                 (queued, sync_time.unwrap_or(takes))
             };
             if queued > 0 && !takes.is_zero() {

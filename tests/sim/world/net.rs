@@ -54,8 +54,8 @@ impl Net for SimNet {
     }
 
     /// turmoil does not retransmit. A connection with a lost segment hangs until a keep-alive
-    /// detects it.
+    /// detects it. The interval is just above the longest lasting round trip.
     fn keepalive(&self) -> Duration {
-        Duration::from_millis(300)
+        Duration::from_millis(400)
     }
 }

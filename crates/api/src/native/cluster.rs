@@ -55,6 +55,13 @@ fn response(
             delay_ms: sickness.delay.as_millis() as u64,
             description: sickness.to_string(),
         }),
+        timeout_advice: status.timeout_advice.map(|advice| v1::status_response::TimeoutAdvice {
+            round_trip_ms: advice.round_trip.as_millis() as u64,
+            heartbeat_ms: advice.heartbeat.as_millis() as u64,
+            election_timeout_min_ms: advice.election_timeout_min.as_millis() as u64,
+            election_timeout_max_ms: advice.election_timeout_max.as_millis() as u64,
+            description: advice.to_string(),
+        }),
         low_space: status.low_space.map_or(String::new(), |why| why.to_string()),
         backups: Some(backups(status.backups)),
     }

@@ -92,6 +92,7 @@ pub(super) async fn status(context: &mut Context<'_>, stages: bool) -> Result<Ex
     if context.global.output != OutputForm::Json {
         print_outage(context.out, &answers)?;
         print_sickness(context.out, &answers)?;
+        print_timeout_advice(context.out, &answers)?;
         print_low_space(context.out, &answers)?;
         print_failed_backups(context.out, &answers)?;
     }
@@ -105,6 +106,13 @@ fn print_outage(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> i
         writeln!(out, "none of these members is ready: the cluster may have no quorum")?;
     }
     Ok(())
+}
+
+/// All members need the same timeouts, so only the most distant one is shown.
+fn print_timeout_advice(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {
+    let advice = successes(answers).filter_map(|status| Some((status.id, status.timeout_advice.as_ref()?)));
+    let farthest = advice.max_by_key(|(_, advice)| advice.round_trip_ms);
+    farthest.map_or(Ok(()), |(id, advice)| writeln!(out, "member {id}: {}", advice.description))
 }
 
 fn print_sickness(out: &mut dyn Write, answers: &Answers<v1::StatusResponse>) -> io::Result<()> {

@@ -133,6 +133,16 @@ impl Serialize for StatusObject<'_> {
             serde_json::json!({ "cause": cause, "delay_ms": delay_ms, "description": description })
         });
         object.serialize_entry("sickness", &sickness)?;
+        let advice = status.timeout_advice.as_ref().map(|advice| {
+            serde_json::json!({
+                "round_trip_ms": advice.round_trip_ms,
+                "heartbeat_ms": advice.heartbeat_ms,
+                "election_timeout_min_ms": advice.election_timeout_min_ms,
+                "election_timeout_max_ms": advice.election_timeout_max_ms,
+                "description": advice.description,
+            })
+        });
+        object.serialize_entry("timeout_advice", &advice)?;
         object.serialize_entry("backups", &status.backups.as_ref().map(BackupsObject::new))?;
         object.serialize_entry("client_connections", &status.client_connections)?;
         object.serialize_entry("client_bytes", &status.client_bytes)?;

@@ -124,6 +124,7 @@ impl Status {
     fn new(status: &v1::StatusResponse, leader: Option<&v1::StatusResponse>) -> Status {
         let header = status.header.clone().unwrap_or_default();
         let lag = leader.and_then(|leader| leader.lag.iter().find(|lag| lag.id == status.id));
+        let advice = status.timeout_advice.as_ref().map(|advice| advice.description.clone());
         let sickness = status.sickness.as_ref().map(|why| format!("sick: {}", why.description));
         let low_space = Some(status.low_space.clone()).filter(|why| !why.is_empty());
         let backups = status.backups.as_ref().filter(|backups| !backups.error.is_empty());
@@ -143,7 +144,7 @@ impl Status {
             client_connections: status.client_connections,
             uptime_ms: status.uptime_ms,
             version: status.version.clone(),
-            warnings: sickness.into_iter().chain(low_space).chain(failed_backup).collect(),
+            warnings: sickness.into_iter().chain(low_space).chain(failed_backup).chain(advice).collect(),
         }
     }
 }

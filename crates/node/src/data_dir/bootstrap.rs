@@ -49,6 +49,8 @@ pub struct Bootstrap {
     config: Config,
     dir: Arc<DataDir>,
     identity: Mutex<Option<Identity>>,
+    /// Held while a change of the identity is written. Readers do not wait for the disk.
+    updating: Mutex<()>,
     cluster_id: Arc<OnceLock<ClusterId>>,
     /// Signalled when this member joins a cluster.
     joined: Notify,
@@ -74,6 +76,7 @@ impl Bootstrap {
             config: config.clone(),
             dir,
             identity: Mutex::new(identity),
+            updating: Mutex::default(),
             cluster_id: Arc::new(cluster_id),
             joined: Notify::new(),
             process: random(),
@@ -107,6 +110,10 @@ impl Bootstrap {
     /// Records on disk that Raft has started here. From then on, an empty log means that the log
     /// was lost.
     pub fn record_initialized(&self) -> Result<(), Error> {
+        // Each vote passes here, and must not wait for another change.
+        if self.identity().is_some_and(|own| own.initialized) {
+            return Ok(());
+        }
         self.update(|own| own.initialized = true).map(drop)
     }
 
@@ -163,15 +170,15 @@ impl Bootstrap {
 
     /// Changes the identity, first on disk and then in memory.
     fn update(&self, change: impl FnOnce(&mut Identity)) -> Result<Identity, Error> {
-        let mut identity = self.identity.lock();
-        let own = identity.as_mut().ok_or_else(|| Error::NotReady("it has no identity".to_owned()))?;
+        let _updating = self.updating.lock();
+        let own = self.identity().ok_or_else(|| Error::NotReady("it has no identity".to_owned()))?;
         let mut changed = own.clone();
         change(&mut changed);
-        if *own != changed {
+        if own != changed {
             self.dir.save_identity(&changed)?;
-            *own = changed;
+            *self.identity.lock() = Some(changed.clone());
         }
-        Ok(own.clone())
+        Ok(changed)
     }
 
     /// Returns the id of this member's cluster. Waits until the cluster exists, and bootstraps it if this

@@ -25,10 +25,10 @@ pub async fn give_way_when_sick(node: Arc<Inner>) -> Infallible {
         }
         // A leader that is stuck serves nobody, so it does not wait.
         let sickness = node.health.sickness().filter(|sickness| sickness.is_stuck || pauses.is_over());
+        // A transfer cannot be undone.
+        let is_better = |id| node.can_win(id) && node.health.would_lead_better(id);
         if let Some(why) = sickness
-            // A transfer cannot be undone, and Raft ignores a vote that takes longer than this.
-            && node.health.can_elect_within(node.config.election_timeout_min)
-            && let Some(successor) = node.successor(None).ok().filter(|id| node.health.is_much_faster(*id))
+            && let Ok(successor) = node.successor_among(is_better)
         {
             warn!(%why, successor, "this leader is sick, and gives way");
             // A starved leader sees every follower as behind. If the successor really is, the others elect another.

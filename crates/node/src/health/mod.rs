@@ -11,11 +11,12 @@ use std::{
     convert::Infallible,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
+use parking_lot::Mutex;
 use quorate_client::env::is_simulated;
 use quorate_raft::health::{Delays, Diagnosis, Sickness, Stopwatch};
 use quorate_telemetry::{info, warn};
@@ -26,7 +27,7 @@ use tokio::{
 };
 
 pub use self::{give_way::give_way_when_sick, reachability::probe_peers};
-use super::{Inner, Node, Origin, call::Call};
+use super::{Inner, Node, Origin, TimeoutAdvice, call::Call};
 
 /// A timer that is late counts as starved only beyond this multiple of the CPU time that the process has used
 /// meanwhile. A leader that is merely busy would be just as busy on another machine.
@@ -42,14 +43,14 @@ const FATAL_AFTER: Duration = Duration::from_secs(20);
 pub struct Vitals {
     /// Times the batches that are applied.
     applying: Stopwatch,
-    /// Whether the promises from before the restart have expired (hazard H2 in ADR 0002).
-    is_past_vote_guard: AtomicBool,
+    /// Set while the timeouts are too short for this member's distance from the others.
+    pub timeout_advice: Mutex<Option<TimeoutAdvice>>,
     simulated_lateness_us: AtomicU64,
 }
 
 impl Vitals {
     pub fn new(applying: Stopwatch) -> Vitals {
-        Vitals { applying, is_past_vote_guard: false.into(), simulated_lateness_us: 0.into() }
+        Vitals { applying, timeout_advice: Mutex::default(), simulated_lateness_us: 0.into() }
     }
 }
 
@@ -132,21 +133,10 @@ impl Inner {
         let (syncs, delay_min) = (self.log.syncs(), self.health.patience.delay_min);
         let is_due =
             syncs.last().is_some_and(|last| last.delay >= delay_min && last.at.elapsed() >= PROBE_INTERVAL);
-        if is_due && syncs.running().is_none() {
+        // During an election, the probe would delay a vote.
+        if is_due && syncs.running().is_none() && self.leader_id().is_some() {
             self.log.probe();
         }
-    }
-
-    pub fn end_vote_guard(&self) {
-        self.vitals.is_past_vote_guard.store(true, Relaxed);
-        self.update_campaigning();
-    }
-
-    /// A member that hears of no healthy majority soon stops being sick, so it campaigns if nobody else wins.
-    fn update_campaigning(&self) {
-        self.raft
-            .runtime_config()
-            .elect(self.vitals.is_past_vote_guard.load(Relaxed) && !self.health.is_sick());
     }
 
     /// Returns the member's sickness, if its clients are better off elsewhere.

@@ -1,6 +1,8 @@
 //! Tracks the current leader and waits for leader changes.
 
+pub mod campaign;
 pub mod contact;
+pub mod distance;
 pub mod transfer;
 
 use std::{future::pending, time::Duration};
@@ -218,7 +220,7 @@ impl Inner {
     /// Starts a search for a leader on behalf of `call`. It lasts for a few elections, if the
     /// call's deadline allows.
     pub fn search_leader<'a>(&self, call: &'a Call) -> LeaderSearch<'a> {
-        let elections = (self.config.election_timeout_max * 3).max(LEADER_WAIT_MIN);
+        let elections = (self.answer_timeout() * 3).max(LEADER_WAIT_MIN);
         let give_up = call.deadline.min(Instant::now() + elections);
         LeaderSearch { changes: self.leadership_changes(), give_up, request_id: &call.request_id }
     }

@@ -1,16 +1,14 @@
 //! Hands leadership to another voter (Raft thesis, section 3.10).
 //!
 //! During a transfer, openraft's leader refuses requests, which the node then retries, and sends no
-//! heartbeats. openraft has no timeout for this state (hazard H7 in docs/adr/0002-openraft-alpha.md), so this
-//! module adds one.
+//! heartbeats. It never resumes its term. If nobody takes over, it campaigns again.
 
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use quorate_raft::types::{RaftLogId, Vote, VoteRequest};
 use quorate_telemetry::{info, warn};
 use quorate_types::{Error, NodeId};
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::Leader;
 use crate::{
@@ -41,7 +39,14 @@ impl Node {
 impl Inner {
     /// How long to wait for a new leader.
     pub fn handover_timeout(&self) -> Duration {
-        self.config.election_timeout_max.max(HANDOVER_MIN)
+        self.config.election_timeout_max.max(HANDOVER_MIN) + self.handover_time()
+    }
+
+    /// How long a handover should take, with the measured round trips and syncs.
+    pub fn handover_time(&self) -> Duration {
+        // The successor syncs its log and two votes, and a voter syncs two votes.
+        let syncs = self.health.majority_delay().unwrap_or_default().min(HANDOVER_MIN) * 5;
+        self.round_trip() * 3 + syncs
     }
 
     /// Hands leadership to the voter `to`, or to the best successor, and waits until another member takes
@@ -55,8 +60,7 @@ impl Inner {
         info!(successor, "handing over leadership");
         // The transfer itself also waits for the grants, but gives up before that of a dead member has ended.
         let _ = timeout_at(deadline, self.read_leases.recall(&self.peer_clients)).await;
-        // The timeout has its own task, so that it also applies if this call is cancelled.
-        self.lifecycle.spawn_finite("handover timeout", self.step_down_after_timeout(successor));
+        self.postpone_campaign(self.handover_timeout());
         let handed = self.raft.trigger().transfer_leader(successor).await;
         handed.map_err(|error| Error::Stopped(error.to_string()))?;
         let until = deadline.min(Instant::now() + self.handover_timeout());
@@ -70,58 +74,40 @@ impl Inner {
         Ok(())
     }
 
-    /// Returns a task that makes this member step down if the transfer to `successor` times out.
-    /// The member can then campaign again, which matters if no other member can win an election.
-    ///
-    /// Resuming the current term would be unsafe: a delayed transfer message could still trigger an election
-    /// in which the followers ignore this leader's lease. Instead, this member steps down by voting for the
-    /// successor in the next term. The vote is only recorded locally: the successor must still request it and
-    /// pass the log check.
-    fn step_down_after_timeout(&self, successor: NodeId) -> impl Future<Output = ()> + use<> {
-        let (raft, timeout, term) = (self.raft.clone(), self.handover_timeout(), self.term());
-        async move {
-            sleep(timeout).await;
-            if raft.server_metrics().borrow_watched().vote.leader_id.term == term {
-                // Claim a log position in the next term. It is ahead of this member's log, so Raft grants the
-                // vote.
-                let last_log_id = Some(RaftLogId::new_term_index(term + 1, 0));
-                let vote = Vote::new(term + 1, successor);
-                // This fails only if Raft has stopped.
-                let _ = raft.vote(VoteRequest { vote, last_log_id, leadership_transfer: true }).await;
-            }
-        }
-    }
-
     /// Chooses the next leader: `to` if given, provided that it has caught up, or else the best voter.
-    /// Voters are ranked by whether they have caught up, then by health, disk space and the length of their log.
-    /// Only voters that answered within the last election timeout qualify. Fails if this member is not the
-    /// leader.
+    /// Fails if this member is not the leader.
     pub fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Error> {
+        let Some(to) = to else { return self.successor_among(|_| true) };
         self.check_is_leader()?;
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let mut voters: Vec<NodeId> = metrics.membership_config.membership().voter_ids().collect();
-        if let Some(to) = to {
-            voters.retain(|id| *id == to);
-            if voters.is_empty() {
-                return Err(Error::Invalid(format!("member {to} is not a voter and cannot be leader")));
-            }
-            // Raft refuses all requests until a new leader is elected, and a lagging candidate would lose the
-            // election.
-            if !self.is_caught_up(&metrics, to, self.config.election_timeout_max) {
-                return Err(lagging_error(to));
-            }
-            if self.health.is_known_sick(to) {
-                return Err(Error::ChangeRefused(format!("member {to} is sick: see `quorate status`")));
-            }
+        if metrics.membership_config.membership().voter_ids().all(|id| id != to) {
+            return Err(Error::Invalid(format!("member {to} is not a voter and cannot be leader")));
         }
-        let is_reachable = |id: &NodeId| has_answered(&metrics, *id, self.config.election_timeout_max);
-        let others = metrics.replication.iter().flatten();
-        let others = others.filter(|(id, _)| **id != metrics.id && voters.contains(id) && is_reachable(id));
-        let is_caught_up = |id| self.is_caught_up(&metrics, id, self.config.election_timeout_max);
+        // Raft refuses all requests until a new leader is elected, and a lagging candidate would lose the election.
+        if !self.is_caught_up(&metrics, to, self.answer_timeout()) {
+            return Err(lagging_error(to));
+        }
+        if self.health.is_known_sick(to) {
+            return Err(Error::ChangeRefused(format!("member {to} is sick: see `quorate status`")));
+        }
+        self.successor_among(|id| id == to)
+    }
+
+    /// Chooses the best of the voters that qualify and have answered recently. They are ranked by whether they have
+    /// caught up, then by health, disk space and the length of their log.
+    pub fn successor_among(&self, qualifies: impl Fn(NodeId) -> bool) -> Result<NodeId, Error> {
+        self.check_is_leader()?;
+        let (metrics, silence_max) = (self.raft.metrics().borrow_watched().clone(), self.answer_timeout());
+        let voters: Vec<NodeId> = metrics.membership_config.membership().voter_ids().collect();
+        let is_eligible =
+            |id| id != metrics.id && voters.contains(&id) && has_answered(&metrics, id, silence_max);
+        let others =
+            metrics.replication.iter().flatten().filter(|(id, _)| is_eligible(**id) && qualifies(**id));
+        let is_caught_up = |id| self.is_caught_up(&metrics, id, silence_max);
         let fitness = |id| (is_caught_up(id), !self.health.is_known_sick(id), self.followers.headroom(id));
         match others.max_by_key(|(id, matched)| (fitness(**id), matched.as_ref().map(|at| at.index()))) {
             Some((id, _)) => Ok(*id),
-            None if to.is_none() && voters.len() < 2 => {
+            None if voters.len() < 2 => {
                 Err(Error::Invalid("there is no other voter to take over".to_owned()))
             }
             None => Err(Error::NoQuorum),

@@ -71,7 +71,7 @@ impl Inner {
 
     /// If this member leads but refuses renewals, returns how long it may have failed to notice.
     fn unserved_for(&self) -> Option<Duration> {
-        let (term, silence_max) = (self.leading_term()?, self.config.election_timeout_max * 2);
+        let (term, silence_max) = (self.leading_term()?, self.answer_timeout() * 2);
         match self.deadlines.term() == Some(term) {
             true => self.is_cut_off_for(silence_max).then_some(silence_max),
             false => Some(Duration::ZERO),

@@ -23,16 +23,17 @@ use futures::future::join_all;
 use openraft::{
     RaftMetrics,
     async_runtime::{Instant as _, WatchReceiver},
-    errors::{ChangeMembershipError, ClientWriteError, RaftError},
-    raft::Precondition,
+    errors::{ChangeMembershipError, ClientWriteError, ForwardReason, RaftError},
+    raft::{ClientWriteResponse, Precondition},
 };
 use quorate_audit::AuditedCall;
 use quorate_client::pb::v1::{ChangeMembersRequest, ChangeMembersResponse as ChangedMembers};
 use quorate_raft::{
     format::LOG_FORMAT,
+    membership_steps::{Step, steps},
     peer_clients::PeerClient,
     space::Purpose,
-    types::{Membership, StoredMembership, TypeConfig},
+    types::{Membership, RaftLogId, StoredMembership, TypeConfig},
     wire::{JoinReply, JoinRequest},
 };
 use quorate_telemetry::info;
@@ -221,23 +222,41 @@ impl Inner {
         metrics.borrow_watched().membership_config.membership().clone()
     }
 
-    /// Submits the planned step to Raft and waits until it is committed.
+    /// Submits the planned change to Raft and waits until it is committed.
     async fn execute_plan(&self, plan: Plan, call: &Call) -> Result<ChangedMembers, Error> {
         let Some(change) = plan.change else { return Ok(self.changed(plan.id)) };
-        // The plan is stale if another leader has since changed the membership.
-        let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: plan.based_on };
-        let changing = self.raft.change_membership_if(change, plan.keeps_demoted, [unchanged]);
-        let is_stale = || {
-            let metrics = self.raft.server_metrics();
-            *metrics.borrow_watched().membership_config.log_id() != plan.based_on
-        };
-        match call.outcome("the membership change", changing).await? {
-            Ok(_) => Ok(self.changed(plan.id)),
-            // The joint membership may already be in the log, in which case the next leader completes the
-            // change.
-            Err(RaftError::APIError(error)) if is_stale() => Err(Error::UnknownOutcome(error.to_string())),
-            Err(RaftError::APIError(error)) => Err(refused(error)),
-            Err(RaftError::Fatal(fatal)) => Err(Error::UnknownOutcome(fatal.to_string())),
+        let stored = || self.raft.server_metrics().borrow_watched().membership_config.clone();
+        let steps = steps(stored().membership(), change, plan.keeps_demoted);
+        let mut last = plan.based_on;
+        for step in steps.map_err(|error| Error::ChangeRefused(error.to_string()))? {
+            match call.outcome("the membership change", self.append_step(step, last, call)).await? {
+                Ok(written) => last = Some(written.log_id),
+                Err(RaftError::APIError(error)) if last == plan.based_on && *stored().log_id() == last => {
+                    return Err(refused(error));
+                }
+                // The joint membership may already be in the log, in which case the next leader completes the change.
+                Err(error) => return Err(Error::UnknownOutcome(error.to_string())),
+            }
+        }
+        Ok(self.changed(plan.id))
+    }
+
+    /// Appends a membership, unless another leader has changed it since the one at `last`.
+    async fn append_step(
+        &self,
+        step: Step,
+        last: Option<RaftLogId>,
+        call: &Call,
+    ) -> Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+        loop {
+            let unchanged = Precondition::LastMembershipLogId { last_membership_log_id: last };
+            match self.raft.change_membership_if(step.clone(), true, [unchanged]).await {
+                // A distant quorum's next answer is on its way.
+                Err(RaftError::APIError(ClientWriteError::ForwardToLeader(refusal)))
+                    if refusal.reason == ForwardReason::LeaseExpired
+                        && self.await_recent_quorum(call).await => {}
+                appended => return appended,
+            }
         }
     }
 
@@ -281,7 +300,7 @@ impl Inner {
     async fn check_votes(&self, plan: &Plan, promotes: bool) -> Result<(), Error> {
         let began = Instant::now();
         let mut lagging = plan.voters.clone();
-        while !lagging.is_empty() && began.elapsed() < self.config.election_timeout_max {
+        while !lagging.is_empty() && began.elapsed() < self.answer_timeout() {
             // This fails only if Raft has stopped.
             let _ = self.raft.trigger().heartbeat().await;
             sleep(HEARTBEAT_POLL).await;
@@ -350,6 +369,10 @@ fn refused(error: ClientWriteError<TypeConfig>) -> Error {
     match error {
         ClientWriteError::PreconditionFailed(_)
         | ClientWriteError::ChangeMembershipError(ChangeMembershipError::InProgress(_)) => in_progress(),
+        // The leader is new, and the caller tries again in a moment.
+        ClientWriteError::ChangeMembershipError(ChangeMembershipError::UncommittedLeaderLog(_)) => {
+            Error::NoLeader
+        }
         ClientWriteError::ChangeMembershipError(error) => Error::ChangeRefused(error.to_string()),
         error => write::refused(error).into(),
     }

@@ -64,7 +64,7 @@ impl Inner {
         }
         // A member that is elected during its own demotion completes the demotion, and openraft lets it remain
         // the leader. As a learner it cannot serve lease reads, so it hands over.
-        if membership.learner_ids().any(|id| id == self.config.id) {
+        if membership.non_write_voter_ids().any(|id| id == self.config.id) {
             return self.hand_over(None, call.deadline).await;
         }
         let metrics = self.raft.metrics().borrow_watched().clone();
@@ -73,10 +73,10 @@ impl Inner {
             let matched = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?);
             !is_replica
                 && matched.map(|at| at.index()) >= committed
-                && self.is_caught_up(&metrics, *id, self.config.election_timeout_max)
+                && self.is_caught_up(&metrics, *id, self.answer_timeout())
         };
         let mut refused = Ok(());
-        for id in membership.learner_ids().filter(is_promotable) {
+        for id in membership.non_write_voter_ids().filter(is_promotable) {
             match self.change_members_here(&MemberChange::Promote(id), false, &call).await {
                 Ok(_) => {
                     info!(id, "a new member has caught up and is now a voter");

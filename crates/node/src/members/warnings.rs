@@ -54,7 +54,8 @@ fn problems(node: &Inner) -> Vec<Problem> {
     let membership = metrics.membership_config.membership();
     let mut problems = Vec::new();
     if node.leads() {
-        let learners = membership.learner_ids().filter_map(|id| Some((id, membership.get_node(&id)?)));
+        let learners =
+            membership.non_write_voter_ids().filter_map(|id| Some((id, membership.get_node(&id)?)));
         let started = learners.filter(|(id, peer)| peer.joined != Joined::Expected && *id != node.config.id);
         let silent = started.filter(|(id, _)| !has_answered(&metrics, *id, PATIENCE));
         problems.extend(silent.map(|(id, peer)| Problem::Unreachable(id, peer.peer_addr.clone())));
@@ -65,7 +66,7 @@ fn problems(node: &Inner) -> Vec<Problem> {
         problems.push(Problem::NotCalled(node.config.advertised().peer));
     }
     let is_growing =
-        membership.learner_ids().any(|id| membership.get_node(&id).is_some_and(|it| !it.is_replica));
+        membership.non_write_voter_ids().any(|id| membership.get_node(&id).is_some_and(|it| !it.is_replica));
     if membership.voter_ids().count() == 2 && !is_growing {
         problems.push(Problem::TwoVoters);
     }

@@ -42,7 +42,11 @@ async fn a_leader_that_completed_its_own_demotion_hands_over() {
         ChangeMembers::SetNodes([(leader.id(), peer)].into()),
         ChangeMembers::RemoveVoters([leader.id()].into()),
     ]);
-    leader.inner.raft.change_membership(demotion, true).await.expect("a demotion");
+    for step in quorate_raft::membership_steps::steps(&leader.inner.membership(), demotion, true)
+        .expect("a valid change")
+    {
+        leader.inner.raft.change_membership(step, true).await.expect("a demotion");
+    }
     eventually("a voter is the leader", || others.iter().find(|node| node.inner.leads())).await;
 }
 

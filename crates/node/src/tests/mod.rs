@@ -225,11 +225,12 @@ async fn without_a_leader_a_call_retries_once_per_heartbeat() {
 
     let captured = Captured::default();
     let capturing = captured.start();
-    let written = survivor.put_with(put("k"), within(SOON)).await.expect_err("there is no leader");
-    let by_write = captured.count("waiting for a leader");
     let level = Consistency::from(Level::Lease);
     let read = survivor.range_with(get("k"), level, within(SOON)).await.expect_err("there is no leader");
-    let by_read = captured.count("waiting for a leader") - by_write;
+    let by_read = captured.count("waiting for a leader");
+    // By now the old connection is closed. A write that was sent on it would not be retried.
+    let written = survivor.put_with(put("k"), within(SOON)).await.expect_err("there is no leader");
+    let by_write = captured.count("waiting for a leader") - by_read;
     drop(capturing);
 
     for attempts in [by_write, by_read] {

@@ -91,6 +91,9 @@ pub fn nodes_from_pb(listed: Vec<pb::Node>) -> Result<BTreeMap<NodeId, Peer>, Co
 
 fn voters(set: pb::VoterSet) -> Result<BTreeSet<NodeId>, CodecError> {
     let listed = set.ids.len();
+    if listed == 0 {
+        return Err(CodecError::Membership("a set of voters is empty".into()));
+    }
     let ids: BTreeSet<NodeId> = set.ids.into_iter().collect();
     if ids.len() == listed { Ok(ids) } else { Err(CodecError::Membership("a voter is listed twice".into())) }
 }

@@ -30,8 +30,8 @@ pub use self::membership::{
 pub use self::parts::PeerCodec;
 pub use self::position::{log_id, log_vote, raft_log_id, raft_vote};
 pub use self::rpc::{
-    TERM_MAX, append_reply, append_request, snapshot_head, snapshot_head_from_pb, transfer_reply,
-    transfer_reply_to_pb, transfer_request, vote, vote_reply, vote_request,
+    TERM_MAX, append_reply, append_reply_to_pb, append_request, snapshot_head, snapshot_head_from_pb,
+    transfer_reply, transfer_reply_to_pb, transfer_request, vote, vote_reply, vote_request,
 };
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -1,10 +1,10 @@
 //! Encoding of openraft's requests and responses for the peer protocol.
 
-use openraft::raft::TransferLeaderError;
+use openraft::raft::{AppendError, TransferLeaderError};
 
 use super::{
     super::types::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotMeta, StoredMembership, TransferLeaderRequest,
+        AppendEntriesRequest, AppendResult, SnapshotMeta, StoredMembership, TransferLeaderRequest,
         TransferLeaderResponse, Vote, VoteRequest, VoteResponse,
     },
     CodecError,
@@ -46,29 +46,32 @@ pub fn append_request(request: pb::AppendRequest) -> Result<AppendEntriesRequest
     })
 }
 
-impl From<AppendEntriesResponse> for pb::AppendReply {
-    fn from(response: AppendEntriesResponse) -> Self {
-        use append_reply::Result as Reply;
-        let result = match response {
-            AppendEntriesResponse::Success => Reply::Success(true),
-            AppendEntriesResponse::PartialSuccess(Some(upto)) => Reply::Partial(upto.into()),
-            AppendEntriesResponse::PartialSuccess(None) => Reply::PartialNone(true),
-            AppendEntriesResponse::Conflict => Reply::Conflict(true),
-            AppendEntriesResponse::HigherVote(vote) => Reply::HigherVote(vote.into()),
-        };
-        // `PeerService` fills in the other fields.
-        pb::AppendReply { result: Some(result), ..Default::default() }
-    }
+pub fn append_reply_to_pb(result: AppendResult) -> pb::AppendReply {
+    use append_reply::Result as Reply;
+    let result = match result {
+        Ok(_) => Reply::Success(true),
+        Err(AppendError::Conflict { .. }) => Reply::Conflict(true),
+        Err(AppendError::HigherVote(vote)) => Reply::HigherVote(vote.into()),
+    };
+    // `PeerService` fills in the other fields.
+    pb::AppendReply { result: Some(result), ..Default::default() }
 }
 
-pub fn append_reply(reply: pb::AppendReply) -> Result<AppendEntriesResponse, CodecError> {
+/// Decodes the reply to an append of the entries after `prev`, up to `last`.
+pub fn append_reply(
+    reply: pb::AppendReply,
+    prev: Option<pb::LogId>,
+    last: Option<pb::LogId>,
+) -> Result<AppendResult, CodecError> {
     use append_reply::Result as Reply;
     Ok(match reply.result.ok_or(CodecError::Newer("AppendReply"))? {
-        Reply::Success(_) => AppendEntriesResponse::Success,
-        Reply::Partial(upto) => AppendEntriesResponse::PartialSuccess(Some(upto.into())),
-        Reply::PartialNone(_) => AppendEntriesResponse::PartialSuccess(None),
-        Reply::Conflict(_) => AppendEntriesResponse::Conflict,
-        Reply::HigherVote(higher) => AppendEntriesResponse::HigherVote(vote(Some(higher))?),
+        Reply::Success(_) => Ok(last.map(Into::into)),
+        Reply::Partial(upto) => Ok(Some(upto.into())),
+        Reply::PartialNone(_) => Ok(None),
+        Reply::Conflict(_) => {
+            Err(AppendError::Conflict { log_id: prev.ok_or(CodecError::Missing("prev"))?.into(), hint: None })
+        }
+        Reply::HigherVote(higher) => Err(AppendError::HigherVote(vote(Some(higher))?)),
     })
 }
 
@@ -77,15 +80,14 @@ impl From<VoteRequest> for pb::VoteRequest {
         pb::VoteRequest {
             vote: Some(request.vote.into()),
             last: request.last_log_id.map(Into::into),
-            leadership_transfer: request.leadership_transfer,
+            leadership_transfer: request.leadership_transfer_from.is_some(),
         }
     }
 }
 
+/// Leaves out `leadership_transfer`, which the receiver has to compare with its own vote.
 pub fn vote_request(request: pb::VoteRequest) -> Result<VoteRequest, CodecError> {
-    let mut decoded = VoteRequest::new(vote(request.vote)?, request.last.map(Into::into));
-    decoded.leadership_transfer = request.leadership_transfer;
-    Ok(decoded)
+    Ok(VoteRequest::new(vote(request.vote)?, request.last.map(Into::into)))
 }
 
 impl From<VoteResponse> for pb::VoteReply {

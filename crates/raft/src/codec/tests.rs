@@ -434,11 +434,12 @@ proptest! {
 fn answers_with_an_impossible_term_are_refused() {
     use pb::append_reply::Result as Reply;
     let greater = |term| pb::AppendReply {
+        takes_pipelines: true,
         health: None,
         result: Some(Reply::HigherVote(pb::Vote { term, node_id: 1, committed: false })),
         promise_ms: 0,
         low_space: None,
     };
-    append_reply(greater(TERM_MAX)).expect("control: a possible term");
-    assert_eq!(append_reply(greater(u64::MAX)).unwrap_err(), CodecError::TermTooLarge(u64::MAX));
+    append_reply(greater(TERM_MAX), None, None).expect("control: a possible term").unwrap_err();
+    assert_eq!(append_reply(greater(u64::MAX), None, None).unwrap_err(), CodecError::TermTooLarge(u64::MAX));
 }

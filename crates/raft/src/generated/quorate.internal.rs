@@ -520,6 +520,9 @@ pub struct AppendReply {
     /// Unset by releases that do not measure it.
     #[prost(message, optional, tag = "8")]
     pub health: ::core::option::Option<HealthReport>,
+    /// Whether the member reads the next append while it syncs this one. Otherwise a pipeline would cost a sync each.
+    #[prost(bool, tag = "9")]
+    pub takes_pipelines: bool,
     #[prost(oneof = "append_reply::Result", tags = "1, 2, 3, 4, 5")]
     pub result: ::core::option::Option<append_reply::Result>,
 }
@@ -546,6 +549,10 @@ pub struct HealthReport {
     pub delay_us: u64,
     #[prost(bool, tag = "2")]
     pub is_sick: bool,
+    /// The round trip in which the member reaches a majority without the leader. 0 if it is unknown, and the largest
+    /// value if the member reaches none.
+    #[prost(uint64, tag = "3")]
+    pub quorum_round_trip_us: u64,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LowSpace {

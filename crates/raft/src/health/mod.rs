@@ -6,6 +6,7 @@
 //! [`Diagnosis`] compares the two. `node/health` drives this, and acts on the result.
 
 mod diagnosis;
+mod distances;
 mod hearing;
 mod sickness;
 mod stopwatch;
@@ -24,12 +25,12 @@ use tokio::{
     time::Instant,
 };
 
-use self::hearing::Hearing;
 pub use self::{
     diagnosis::{Delays, Diagnosis, Patience},
     sickness::{Sickness, SicknessCause},
     stopwatch::Stopwatch,
 };
+use self::{distances::Distances, hearing::Hearing};
 use super::{space::VoterSets, wire::HealthReport};
 
 /// A member lags if its delay is this many times that of the majority.
@@ -39,6 +40,7 @@ const SLOWER_BY: u32 = 4;
 pub struct Health {
     pub patience: Patience,
     pub hearing: Hearing,
+    pub distances: Distances,
     sickness: watch::Sender<Option<Sickness>>,
     /// Spares each request the lock of `sickness`.
     is_sick: AtomicBool,
@@ -61,6 +63,7 @@ impl Health {
         Health {
             patience: Patience::new(config),
             hearing: Hearing::default(),
+            distances: Distances::default(),
             sickness: watch::Sender::new(None),
             is_sick: AtomicBool::new(false),
             gave_up: Notify::new(),
@@ -115,7 +118,13 @@ impl Health {
     }
 
     pub fn report(&self) -> HealthReport {
-        HealthReport { delay_us: self.known.lock().own_delay.as_micros() as u64, is_sick: self.is_sick() }
+        let Known { own_delay, leader: (_, leader), .. } = *self.known.lock();
+        let round_trip = self.distances.to_quorum_without(leader);
+        HealthReport {
+            delay_us: own_delay.as_micros() as u64,
+            is_sick: self.is_sick(),
+            quorum_round_trip_us: round_trip.map_or(u64::MAX, |time| time.as_micros() as u64),
+        }
     }
 
     /// The delay that a majority of the voters stays within, unless that is unknown or out of date.
@@ -156,16 +165,23 @@ impl Health {
         self.recent(&self.known.lock(), member).is_some_and(|report| report.is_sick)
     }
 
-    /// Whether a follower is healthy, and would lead much better than this member.
-    pub fn is_much_faster(&self, member: NodeId) -> bool {
+    /// Whether a follower and a majority are much faster than this leader, and would commit writes sooner.
+    pub fn would_lead_better(&self, member: NodeId) -> bool {
+        let Some(majority) = self.majority_delay() else { return false };
         let known = self.known.lock();
-        let is_faster = |delay_us| Duration::from_micros(delay_us) * SLOWER_BY <= known.own_delay;
-        self.recent(&known, member).is_some_and(|report| !report.is_sick && is_faster(report.delay_us))
+        let Some(report) = self.recent(&known, member) else { return false };
+        let delay = majority.max(Duration::from_micros(report.delay_us));
+        let round_trip = Duration::from_micros(report.quorum_round_trip_us);
+        delay * SLOWER_BY <= known.own_delay
+            && delay + round_trip < known.own_delay + self.distances.to_quorum()
     }
 
-    /// Whether a majority of the voters can store a vote within `timeout`.
-    pub fn can_elect_within(&self, timeout: Duration) -> bool {
-        self.majority_delay().is_some_and(|delay| delay < timeout)
+    /// Whether a healthy follower reaches a majority without this leader, in less than `round_trip_max`.
+    pub fn can_win(&self, member: NodeId, round_trip_max: Duration) -> bool {
+        let report = self.recent(&self.known.lock(), member);
+        report.is_some_and(|report| {
+            !report.is_sick && Duration::from_micros(report.quorum_round_trip_us) < round_trip_max
+        })
     }
 
     fn recent(&self, known: &Known, member: NodeId) -> Option<HealthReport> {
@@ -197,9 +213,9 @@ mod tests {
         };
         health.record_own(Duration::from_micros(900), None);
         assert_eq!((majority(&[&[1]]), majority(&[&[1, 2, 3]])), (Some(900), None));
-        health.record_report(2, Some(HealthReport { delay_us: 5, is_sick: false }));
+        health.record_report(2, Some(HealthReport { delay_us: 5, ..HealthReport::default() }));
         assert_eq!(majority(&[&[1, 2, 3]]), Some(900), "the third member is down");
-        health.record_report(3, Some(HealthReport { delay_us: 7, is_sick: false }));
+        health.record_report(3, Some(HealthReport { delay_us: 7, ..HealthReport::default() }));
         assert_eq!((majority(&[&[1, 2, 3]]), majority(&[&[1, 2, 3], &[1, 2]])), (Some(7), Some(900)));
         tokio::time::advance(Duration::from_secs(1)).await;
         assert_eq!(majority(&[&[1, 2, 3]]), None, "the reports are too old");

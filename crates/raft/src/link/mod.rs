@@ -6,7 +6,7 @@
 //! how many are on their way.
 //!
 //! The receiver takes no part in this. Its answer to any call shows that the earlier bytes of the same
-//! connection have arrived, so `Identify` serves as the probe (docs/adr/0002-openraft-alpha.md, hazard H11).
+//! connection have arrived, so `Identify` serves as the probe (docs/adr/0002-openraft.md, hazard H11).
 
 mod body;
 mod window;
@@ -33,7 +33,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The settings that all links of a member share.
 #[derive(Clone, Copy)]
 pub struct Pacing {
-    /// The heartbeat interval, which a round trip must not exceed.
+    /// The heartbeat interval, which limits the wait in the network's queues.
     pub heartbeat: Duration,
     /// When the member's links were set up.
     pub origin: Instant,
@@ -65,10 +65,15 @@ impl Link {
     }
 
     /// Awaits `call` for as long as data keeps arriving at the peer. Returns `None` after `idle_max` without
-    /// progress.
-    pub async fn unless_idle<T>(&self, idle_max: Duration, call: impl Future<Output = T>) -> Option<T> {
+    /// progress, counted from `since` at the earliest.
+    pub async fn unless_idle<T>(
+        &self,
+        since: Instant,
+        idle_max: Duration,
+        call: impl Future<Output = T>,
+    ) -> Option<T> {
         let mut call = pin!(call);
-        let mut deadline = Instant::now() + idle_max;
+        let mut deadline = since + idle_max;
         loop {
             if let Ok(answer) = timeout_at(deadline, &mut call).await {
                 return Some(answer);

@@ -1,7 +1,7 @@
 //! Decides how many bytes may be on their way to a peer. Nothing here waits or reads a clock.
 //!
 //! Bytes count as in flight until a *probe* that was sent after them is answered. The probe's round trip
-//! shows how long the queue in the network is. The window is sized so that a round trip stays well below the
+//! shows how long the queue in the network is. The window is sized so that the wait in it stays below the
 //! heartbeat interval. This is delay-based congestion control, as in TCP Vegas.
 
 use std::time::Duration;
@@ -14,6 +14,10 @@ const BYTES_MIN: usize = 8 << 10;
 
 /// The largest window. HTTP/2's flow control lets a call send no more than this at once.
 const BYTES_MAX: usize = 512 << 10;
+
+/// After a pause, a window starts at the size that has last worked, but at most with a round trip's worth at this
+/// rate. Starting small is safer, and costs little on a short link.
+const RESUME_BYTES_PER_SEC: f64 = 8e6;
 
 /// A window is sent in this many pieces, so that the link stays busy while a probe returns.
 const PIECES: usize = 4;
@@ -37,6 +41,8 @@ pub struct Window {
     sized_at: Instant,
     /// The best measurement since `sized_at`. It becomes the size when the current one is too old.
     next_size: usize,
+    /// The size with which the window starts after a pause.
+    resume_size: usize,
     /// Positions in the sequence of all bytes: how far it was sent, followed by a probe, and confirmed.
     sent: u64,
     probed: u64,
@@ -66,6 +72,7 @@ impl Window {
             size: BYTES_MIN,
             sized_at: origin,
             next_size: 0,
+            resume_size: BYTES_MIN,
             sent: 0,
             probed: 0,
             confirmed: 0,
@@ -111,6 +118,12 @@ impl Window {
         let base = self.round_trip_min.map_or(round_trip, |shortest| shortest.min(round_trip));
         self.round_trip_min = Some(base);
         let size = self.fitting_size(probe, base, round_trip).clamp(BYTES_MIN, BYTES_MAX);
+        // A probe with few bytes ahead of it yields a small size, but only a long queue disproves a larger one.
+        let proven =
+            if round_trip - base > self.queue_max(base) { self.resume_size / 2 } else { self.resume_size };
+        self.resume_size =
+            proven.max(size).min((base.as_secs_f64() * RESUME_BYTES_PER_SEC) as usize).max(BYTES_MIN);
+        let size = size.max(self.resume_size);
         self.next_size = self.next_size.max(size);
         if size >= self.size || now - self.sized_at > MEMORY {
             self.resize(self.next_size, now);
@@ -124,8 +137,7 @@ impl Window {
     /// Returns the size at which the queue would be as long as is tolerable. `base` is the round trip
     /// without a queue.
     fn fitting_size(&self, probe: &Probe, base: Duration, round_trip: Duration) -> usize {
-        // The rest of the heartbeat interval is left for the follower's sync and for other senders.
-        let queue_max = (self.heartbeat.saturating_sub(base) * 2 / 5).max(base / 4);
+        let queue_max = self.queue_max(base);
         let target = base + queue_max;
         let growth = match round_trip - base < queue_max / 4 {
             true => 2.0,
@@ -136,17 +148,23 @@ impl Window {
         (probe.ahead as f64 * growth * density) as usize
     }
 
-    /// Returns to the smallest size in a new epoch and after a pause, because the link may have changed.
+    /// The longest tolerable wait in the queue. TCP itself may spread a burst over one round trip. But on the longest
+    /// links, the answer to a heartbeat has little time to spare.
+    fn queue_max(&self, base: Duration) -> Duration {
+        base.min((self.heartbeat * 6).saturating_sub(base)).clamp(self.heartbeat * 2 / 5, self.heartbeat)
+    }
+
+    /// Shrinks the window after a pause, because the link may have changed. A new epoch begins with an empty queue.
     fn forget_outdated(&mut self, now: Instant) {
         let awaits_probe = self.probed > self.confirmed;
         if !awaits_probe && now - self.sized_at > MEMORY * 2 {
-            self.resize(BYTES_MIN, now);
+            self.resize(self.resume_size, now);
             (self.probed, self.confirmed, self.in_flight_since) = (self.sent, self.sent, now);
         }
         let epoch = (now - self.origin).as_secs() / EPOCH.as_secs();
         if epoch != self.epoch {
             (self.epoch, self.round_trip_min) = (epoch, None);
-            self.resize(BYTES_MIN, now);
+            self.resize(if awaits_probe { BYTES_MIN } else { self.resume_size }, now);
         }
     }
 }
@@ -182,7 +200,7 @@ mod tests {
             let (began, mut free_at, mut queue_max) = (self.now, self.now, Duration::ZERO);
             let mut probes = VecDeque::new();
             while bytes > 0 || !probes.is_empty() {
-                let taken = self.window.take(bytes, self.now);
+                let taken = if bytes > 0 { self.window.take(bytes, self.now) } else { 0 };
                 bytes -= taken;
                 free_at = free_at.max(self.now) + Duration::from_secs_f64(taken as f64 / bytes_per_sec);
                 queue_max = queue_max.max(free_at - self.now);
@@ -212,6 +230,16 @@ mod tests {
         for base_ms in [1, 30, 150, 300] {
             let round_trips = Model::new(base_ms).send(20 * BYTES_MAX, 1e10).seconds * 1e3 / base_ms as f64;
             assert!(round_trips < 35.0, "{round_trips} round trips of {base_ms} ms");
+        }
+    }
+
+    #[test]
+    fn occasional_large_values_cross_a_long_link_in_one_round_trip() {
+        let mut model = Model::new(30);
+        for nth in 0..30 {
+            let seconds = model.send(100_000, 1e8).seconds;
+            assert!(nth < 2 || seconds < 0.035, "value {nth} took {seconds} s");
+            model.now += Duration::from_secs(1);
         }
     }
 

@@ -1,9 +1,7 @@
 //! openraft's log storage on top of a [`RaftLog`].
 //!
 //! This layer encodes and decodes entries, caches recent ones in decoded form, and tracks which
-//! entries are durable. Two safety rules rely on that tracking: the state must never be ahead of
-//! the log on disk (hazard H3 in ADR 0002), and a follower must not acknowledge a snapshot before
-//! its log is durable (hazard S1 in ADR 0002).
+//! entries are durable, because the state must never be ahead of the log on disk (hazard H3 in ADR 0002).
 //!
 //! Old entries are read from disk on the calling task, at most [`READ_BYTES_MAX`] at a time. There
 //! are no retries or fallbacks: a read error or a gap in the log is returned as an error, never as a
@@ -49,6 +47,9 @@ use super::{
 /// loaded from disk to be applied.
 pub const READ_BYTES_MAX: usize = 1 << 20;
 
+/// The largest entry that waits in memory to be applied.
+const READ_AHEAD_ENTRY_BYTES: usize = 8 << 10;
+
 /// Adapts the log to openraft's storage traits. All clones share it. Only openraft's core writes to it.
 #[derive(Clone)]
 pub struct LogStore {
@@ -59,6 +60,7 @@ pub struct LogStore {
     read_leases: Option<Arc<ReadLeases>>,
     stages: Arc<Stages>,
     syncs: Stopwatch,
+    votes: Stopwatch,
     tracer: Tracer,
 }
 
@@ -90,6 +92,7 @@ impl LogStore {
             read_leases: None,
             stages: Arc::default(),
             syncs: Stopwatch::default(),
+            votes: Stopwatch::default(),
             tracer: Tracer::default(),
         }
     }
@@ -164,6 +167,11 @@ impl LogStore {
         &self.syncs
     }
 
+    /// Times the writes of votes alone.
+    pub fn votes(&self) -> &Stopwatch {
+        &self.votes
+    }
+
     /// Starts a sync that changes nothing, to measure the disk.
     pub fn probe(&self) {
         let lap = self.syncs.begin(0);
@@ -212,6 +220,11 @@ impl LogStore {
         (vote.node_id == candidate).then_some(vote.term)
     }
 
+    /// The last vote, which may not be on disk yet.
+    pub fn vote(&self) -> Option<Vote> {
+        self.log.state().vote.map(raft_vote)
+    }
+
     /// The term of the last vote, or 0.
     pub fn term(&self) -> u64 {
         self.log.state().vote.map_or(0, |vote| vote.term)
@@ -250,6 +263,13 @@ impl LogStore {
     /// Syncs and closes the log. This call blocks.
     pub fn close(&self) -> io::Result<()> {
         self.log.close()
+    }
+
+    /// Returns the whole entry for one from `entries_stream`, where a blank entry may stand in for a large one.
+    pub fn load(&self, entry: Entry) -> io::Result<Entry> {
+        let Entry { log_id: id, payload: EntryPayload::Blank } = entry else { return Ok(entry) };
+        let stored = self.read(id.index()..id.index() + 1, 0)?.pop().filter(|stored| stored.log_id == id);
+        stored.ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, format!("{id} is not in the log")))
     }
 
     /// Reads the entries of `range`, up to the last one in the log. Stops after `bytes_max`, but
@@ -297,6 +317,8 @@ impl RaftLogReader<TypeConfig> for LogStore {
         }
     }
 
+    /// Reads entries to be applied. openraft keeps up to 2,048 of them in memory, whatever their size (hazard H17 in
+    /// ADR 0002). A blank entry therefore stands in for each large one, until [`LogStore::load`] replaces it.
     async fn entries_stream<RB>(&mut self, range: RB) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
@@ -306,12 +328,22 @@ impl RaftLogReader<TypeConfig> for LogStore {
             let next = next_chunk(&reader, range);
             async move { next }
         });
-        Box::pin(chunks.map_ok(|entries| stream::iter(entries.into_iter().map(Ok))).try_flatten())
+        Box::pin(
+            chunks
+                .map_ok(|entries| stream::iter(entries.into_iter().map(blank_if_large).map(Ok)))
+                .try_flatten(),
+        )
     }
 
     async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
-        Ok(self.log.state().vote.map(raft_vote))
+        Ok(self.vote())
     }
+}
+
+fn blank_if_large(entry: Entry) -> Entry {
+    let is_large =
+        matches!(&entry.payload, EntryPayload::Normal(proposal) if proposal.size() > READ_AHEAD_ENTRY_BYTES);
+    if is_large { Entry { payload: EntryPayload::Blank, ..entry } } else { entry }
 }
 
 /// Reads the next entries of a range, and returns them with the rest of the range. `None` at the
@@ -343,7 +375,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.void_lease(Cause::Vote);
-        let _lap = self.syncs.begin(0);
+        let _laps = (self.syncs.begin(0), self.votes.begin(0));
         match Mutant::VoteNotPersisted.is_on() {
             true => self.log.save_vote(log_vote(*vote), Box::new(drop))?,
             false => completed(|done| self.log.save_vote(log_vote(*vote), done)).await?,

@@ -1,17 +1,20 @@
-//! Sends appends and heartbeats to one follower.
+//! Sends one append or heartbeat to a follower, and handles its reply.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use openraft::network::RPCTypes;
+use futures::StreamExt;
+use openraft::{network::RPCTypes, raft::AppendError};
 use prost::Message;
 use quorate_types::mutant::Mutant;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Status;
 
-use super::{PeerNetwork, garbled};
+use super::{PeerNetwork, SYNC_ALLOWANCE, garbled};
 use crate::{
     codec,
     read_lease::Position,
-    types::{AppendEntriesRequest, AppendEntriesResponse, RPCError},
+    types::{AppendEntriesRequest, AppendResult, RPCError},
     wire as pb,
 };
 
@@ -20,31 +23,37 @@ const ASK_FIRST_BYTES: usize = 16 << 10;
 /// A rate at which even a slow follower stores an append that it has received.
 const APPEND_STORE_BYTES_PER_SEC: f64 = 1e6;
 
+/// An append that awaits its reply.
+#[derive(Clone, Copy)]
+pub struct Sent {
+    pub at: Instant,
+    pub bytes: usize,
+    term: u64,
+    prev: Option<pb::LogId>,
+    last: Option<pb::LogId>,
+}
+
 impl PeerNetwork {
     /// Makes the follower store the entries of an append, unless it has them already or cannot accept them.
-    pub(super) async fn replicate(
-        &mut self,
-        rpc: AppendEntriesRequest,
-    ) -> Result<AppendEntriesResponse, RPCError> {
-        self.check_may_speak()?;
+    pub(super) async fn replicate(&mut self, rpc: AppendEntriesRequest) -> Result<AppendResult, RPCError> {
         let is_in_sequence = self.sent_upto.take().is_some_and(|upto| Some(upto) == rpc.prev_log_id);
-        let acknowledged = self.network.peer_clients.last_acknowledged(self.target, rpc.vote.leader_id.term);
-        let request = pb::AppendRequest {
-            acknowledged: acknowledged.map(Into::into),
-            majority_delay_us: self.network.health.majority_delay().map(|delay| delay.as_micros() as u64),
-            ..rpc.into()
-        };
+        let request = self.encode(rpc)?;
         if !is_in_sequence
             && request.encoded_len() >= ASK_FIRST_BYTES
             && !Mutant::AppendDeadlineFixed.is_on()
-            && let Some(response) = self.ask_first(&request).await?
+            && let Some(result) = self.ask_first(&request).await?
         {
-            return Ok(response);
+            return Ok(result);
         }
-        let last = end_of(&request);
-        let response = self.append(request).await?;
-        self.sent_upto = last.filter(|_| response.is_success()).map(Into::into);
-        Ok(response)
+        let result = self.append(request).await?;
+        self.sent_upto = result.clone().ok().flatten();
+        Ok(result)
+    }
+
+    pub(super) fn encode(&self, rpc: AppendEntriesRequest) -> Result<pb::AppendRequest, RPCError> {
+        self.check_may_speak()?;
+        let majority_delay_us = self.network.health.majority_delay().map(|delay| delay.as_micros() as u64);
+        Ok(pb::AppendRequest { majority_delay_us, ..rpc.into() })
     }
 
     /// Tries to answer an append without sending its entries. Returns `None` if the follower needs them.
@@ -52,63 +61,92 @@ impl PeerNetwork {
     /// A new leader searches for the end of a follower's log with full appends, and an append whose answer
     /// was lost is repeated. On a slow link, each of them would take seconds. An empty append that follows an
     /// entry shows at once whether the follower has that entry.
-    async fn ask_first(
-        &mut self,
-        request: &pb::AppendRequest,
-    ) -> Result<Option<AppendEntriesResponse>, RPCError> {
+    async fn ask_first(&mut self, request: &pb::AppendRequest) -> Result<Option<AppendResult>, RPCError> {
         let after = |prev| pb::AppendRequest { prev, entries: Vec::new(), ..*request };
         let has_all = self.append(after(end_of(request))).await?;
-        if !matches!(has_all, AppendEntriesResponse::Conflict) {
+        if !matches!(has_all, Err(AppendError::Conflict { .. })) {
             return Ok(Some(has_all));
         }
-        let can_append = self.append(after(request.prev)).await?;
-        Ok(Some(can_append).filter(|response| !response.is_success()))
+        Ok(self.append(after(request.prev)).await?.err().map(Err))
     }
 
-    /// Sends an append, and records what the reply says about the follower. An acknowledgement waits for the
-    /// members that read locally.
-    async fn append(&mut self, request: pb::AppendRequest) -> Result<AppendEntriesResponse, RPCError> {
-        let (term, last) = (request.vote.map_or(0, |vote| vote.term), end_of(&request));
+    /// Sends an append while no other is in flight, and opens the stream if necessary.
+    async fn append(&mut self, request: pb::AppendRequest) -> Result<AppendResult, RPCError> {
+        let (client, clients, target) = (self.client()?, self.network.peer_clients.clone(), self.target);
+        // Filled in as the append leaves: while it waits for a connection, the follower may restart.
+        let with_acknowledged = move |request: pb::AppendRequest| pb::AppendRequest {
+            acknowledged: clients.last_acknowledged(target, term_of(&request)).map(Into::into),
+            ..request
+        };
+        let open = async |requests: ReceiverStream<_>| {
+            client.paced().append(client.request(requests.map(with_acknowledged))).await
+        };
+        // After a timeout the stream is dropped, so a later append cannot mistake the late reply for its own.
+        let (mut stream, sent) = (std::mem::take(&mut self.appends), self.begin(&request));
+        let reply = self.await_reply(sent, sent.at, stream.send(request, open)).await?;
+        self.appends = stream;
+        self.accept_reply(sent, reply).await
+    }
+
+    /// Call this just before an append is sent.
+    pub(super) fn begin(&self, request: &pb::AppendRequest) -> Sent {
+        let term = term_of(request);
         if let Some(commit) = request.commit {
             self.network.read_leases.disclose(Position { term, index: commit.index });
         }
-        let sent = Instant::now();
-        let reply = self.exchange(request).await?;
-        self.record_promise(reply.promise_ms, sent);
-        self.network.followers.record(self.target, reply.low_space.map(Into::into));
-        self.network.health.record_report(self.target, reply.health);
-        let response = codec::append_reply(reply).map_err(garbled)?;
-        let stored = match &response {
-            AppendEntriesResponse::Success => last.map(Into::into),
-            AppendEntriesResponse::PartialSuccess(upto) => *upto,
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => None,
-        };
-        if let Some(entry) = stored {
-            self.network.peer_clients.record_acknowledged(self.target, term, entry);
-            self.network.read_leases.pass_gate(self.target, Position { term, index: entry.index() }).await;
+        Sent {
+            at: Instant::now(),
+            bytes: request.encoded_len(),
+            term,
+            prev: request.prev,
+            last: end_of(request),
         }
-        Ok(response)
     }
 
-    /// Sends an append over the stream, and waits for the reply for as long as the transfer makes progress.
-    async fn exchange(&mut self, request: pb::AppendRequest) -> Result<pb::AppendReply, RPCError> {
-        let client = self.client()?;
-        let storing = Duration::from_secs_f64(request.encoded_len() as f64 / APPEND_STORE_BYTES_PER_SEC);
-        let idle_max = self.network.append_timeout + storing;
-        let open = async |requests| client.paced().append(client.request(requests)).await;
-        // If this call times out, the stream is dropped with it, so a later append cannot mistake the late
-        // answer for its own.
-        let sending = self.appends.send(request, open);
-        let waiting = client.link.channel.traffic.await_answer();
-        let outcome = match Mutant::AppendDeadlineFixed.is_on() {
-            true => tokio::time::timeout(self.network.append_timeout, sending).await.ok(),
-            false => client.link.unless_idle(idle_max, sending).await,
+    /// Waits for a reply for as long as the transfer makes progress. The reply has been the next one due `since`.
+    pub(super) async fn await_reply(
+        &self,
+        sent: Sent,
+        since: Instant,
+        reply: impl Future<Output = Result<pb::AppendReply, Status>>,
+    ) -> Result<pb::AppendReply, RPCError> {
+        let storing = match sent.last == sent.prev {
+            true => Duration::ZERO,
+            false => SYNC_ALLOWANCE + Duration::from_secs_f64(sent.bytes as f64 / APPEND_STORE_BYTES_PER_SEC),
         };
-        if outcome.is_some() {
-            waiting.answered();
+        let (link, idle_max) = (self.client()?.link, self.answer_timeout() + storing);
+        let outcome = match Mutant::AppendDeadlineFixed.is_on() {
+            true => timeout_at(since + self.answer_timeout(), reply).await.ok(),
+            false => link.unless_idle(since, idle_max, reply).await,
+        };
+        if outcome.is_none() {
+            link.channel.traffic.failures.fetch_add(1, Relaxed);
         }
         self.answered(RPCTypes::AppendEntries, idle_max, outcome)
     }
+
+    /// Records what a reply says about the follower. An acknowledgement waits for the members that read locally.
+    pub(super) async fn accept_reply(
+        &mut self,
+        sent: Sent,
+        reply: pb::AppendReply,
+    ) -> Result<AppendResult, RPCError> {
+        let Sent { at, term, prev, last, .. } = sent;
+        self.record_promise(reply.promise_ms, at);
+        self.takes_pipelines = reply.takes_pipelines;
+        self.network.followers.record(self.target, reply.low_space.map(Into::into));
+        self.network.health.record_report(self.target, reply.health);
+        let result = codec::append_reply(reply, prev, last).map_err(garbled)?;
+        if let Ok(Some(entry)) = result {
+            self.network.peer_clients.record_acknowledged(self.target, term, entry);
+            self.network.read_leases.pass_gate(self.target, Position { term, index: entry.index() }).await;
+        }
+        Ok(result)
+    }
+}
+
+fn term_of(request: &pb::AppendRequest) -> u64 {
+    request.vote.map_or(0, |vote| vote.term)
 }
 
 /// Returns the position of the last entry of an append, or the position that an empty append follows.

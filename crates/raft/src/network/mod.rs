@@ -1,19 +1,21 @@
 //! Sends openraft's messages to the other members.
 //!
-//! openraft retries failed messages. Appends to one follower are sent one at a time over a
-//! [`RequestStream`]; openraft batches the entries in the meantime. Appends and snapshots are paced (`link`),
-//! and time out only when they stop making progress.
+//! openraft retries failed messages. Appends to one follower share a [`RequestStream`], and several are on their way
+//! at once if it is distant (`pipeline`). Appends and snapshots are paced (`link`), and time out only when they stop
+//! making progress.
 
 mod append;
+mod pipeline;
 mod snapshot;
 
 use std::{future::Future, pin::pin, sync::Arc, time::Duration};
 
+use futures::{Stream, future::BoxFuture, stream::BoxStream};
 use openraft::{
     OptionalSend,
     errors::{NetworkError, ReplicationClosed, StreamingError, Timeout, Unreachable},
     network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2},
-    raft::SnapshotResponse,
+    raft::{SnapshotResponse, TransferLeaderError},
 };
 use quorate_client::pb::convert::RequestKind;
 use quorate_types::NodeId;
@@ -24,17 +26,21 @@ use self::snapshot::{check_rejected, send_snapshot};
 use super::{
     codec::{self, CodecError},
     health::Health,
-    peer_clients::{PeerClient, PeerClients, RequestStream},
+    peer_clients::{PeerClient, PeerClients},
     promises::Promises,
     read_lease::{Cause, ReadLeases},
+    request_stream::RequestStream,
     snapshots::{SnapshotFile, SnapshotStore},
     space::FollowerSpace,
     types::{
-        AppendEntriesRequest, AppendEntriesResponse, Peer, RPCError, RaftLogId, Snapshot,
-        TransferLeaderRequest, TransferLeaderResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, Peer, RPCError, RaftLogId, Snapshot, TransferLeaderRequest,
+        TransferLeaderResponse, TypeConfig, Vote, VoteRequest, VoteResponse,
     },
     wire as pb,
 };
+
+/// How much longer an answer may take if the member has to sync first (hazard H6 in ADR 0002).
+const SYNC_ALLOWANCE: Duration = Duration::from_secs(3);
 
 /// Creates a [`PeerNetwork`] for each member that openraft sends messages to.
 #[derive(Clone)]
@@ -50,10 +56,8 @@ pub struct Network {
     /// The disk space reported by other members.
     pub followers: Arc<FollowerSpace>,
     pub health: Arc<Health>,
-    /// How long a small append may go without progress. openraft suggests one heartbeat interval, but the
-    /// follower replies only after syncing, which can take longer (hazard H6 in ADR 0002). Heartbeats still
-    /// time out after one heartbeat interval, because openraft enforces that limit itself.
-    pub append_timeout: Duration,
+    /// How long a nearby member may take to answer a message that does not need its disk.
+    pub answer_timeout: Duration,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -67,6 +71,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             addr,
             appends: RequestStream::default(),
             sent_upto: None,
+            takes_pipelines: false,
         }
     }
 }
@@ -80,11 +85,22 @@ pub struct PeerNetwork {
     appends: RequestStream<pb::AppendRequest, pb::AppendReply>,
     /// The position after the last append that was sent in full and accepted.
     sent_upto: Option<RaftLogId>,
+    /// From the member's last reply.
+    takes_pipelines: bool,
 }
 
 impl PeerNetwork {
     fn client(&self) -> Result<PeerClient, RPCError> {
         self.network.peer_clients.to(self.target, &self.addr).map_err(|why| unreachable(&why))
+    }
+
+    fn round_trip(&self) -> Duration {
+        self.network.health.distances.to(self.target)
+    }
+
+    /// How long this member may take to answer a message that does not need its disk.
+    fn answer_timeout(&self) -> Duration {
+        self.network.answer_timeout + self.round_trip() * 2
     }
 
     /// Fails while this leader is silent. An append or a snapshot would keep its receiver from voting for another.
@@ -149,38 +165,55 @@ impl RaftNetworkV2<TypeConfig> for PeerNetwork {
         &mut self,
         rpc: AppendEntriesRequest,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse, RPCError> {
+    ) -> Result<AppendResult, RPCError> {
         self.replicate(rpc).await
     }
 
-    async fn vote(&mut self, rpc: VoteRequest, option: RPCOption) -> Result<VoteResponse, RPCError> {
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        _option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult, RPCError>>, RPCError>>
+    where
+        S: Stream<Item = AppendEntriesRequest> + Send + Unpin + 'static,
+    {
+        Box::pin(async { Ok(pipeline::replicate(self, appends)) })
+    }
+
+    async fn vote(&mut self, rpc: VoteRequest, _option: RPCOption) -> Result<VoteResponse, RPCError> {
         let mut client = self.client()?;
         let call = client.grpc.vote(client.request(rpc.into()));
-        let reply = self.within(RPCTypes::Vote, option.hard_ttl(), call).await?;
+        let reply = self.within(RPCTypes::Vote, self.answer_timeout() + SYNC_ALLOWANCE, call).await?;
         codec::vote_reply(reply.into_inner()).map_err(garbled)
     }
 
     /// Asks the peer whether it would vote for this member. openraft's default implementation
     /// grants every pre-vote without asking (hazard H4 in ADR 0002).
-    async fn pre_vote(&mut self, rpc: VoteRequest, option: RPCOption) -> Result<VoteResponse, RPCError> {
+    async fn pre_vote(&mut self, rpc: VoteRequest, _option: RPCOption) -> Result<VoteResponse, RPCError> {
         let mut client = self.client()?;
         let call = client.grpc.pre_vote(client.request(rpc.into()));
-        let reply = self.within(RPCTypes::Vote, option.hard_ttl(), call).await?;
+        let reply = self.within(RPCTypes::Vote, self.answer_timeout(), call).await?;
         codec::vote_reply(reply.into_inner()).map_err(garbled)
     }
 
     async fn transfer_leader(
         &mut self,
         rpc: TransferLeaderRequest,
-        option: RPCOption,
+        _option: RPCOption,
     ) -> Result<TransferLeaderResponse, RPCError> {
         // Every transfer passes here, including the one that openraft starts when its leader is removed.
         self.network.read_leases.recall(&self.network.peer_clients).await;
         self.network.read_leases.outwait_grants(Cause::Transfer).await;
-        let mut client = self.client()?;
-        let call = client.grpc.transfer_leader(client.request(rpc.into()));
-        let reply = self.within(RPCTypes::TransferLeader, option.hard_ttl(), call).await?;
-        codec::transfer_reply(reply.into_inner()).map_err(garbled)
+        let (mut client, request, began) = (self.client()?, pb::TransferRequest::from(rpc), Instant::now());
+        loop {
+            let call = client.grpc.transfer_leader(client.request(request));
+            let reply = self.within(RPCTypes::TransferLeader, self.answer_timeout(), call).await?;
+            match codec::transfer_reply(reply.into_inner()).map_err(garbled)? {
+                // The successor waits only one `election_timeout_min` for its disk.
+                Err(TransferLeaderError::LogNotFlushed { .. }) if began.elapsed() < SYNC_ALLOWANCE => {}
+                response => return Ok(response),
+            }
+        }
     }
 
     async fn full_snapshot(

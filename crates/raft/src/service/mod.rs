@@ -27,6 +27,7 @@ use quorate_store::state::{Applied, Caller};
 use quorate_telemetry::trace;
 use quorate_transport::{Acceptor, Connections, Limits, Settings};
 use quorate_types::{CallOptions, ClusterId, Error, LogId, NodeId};
+use tokio::task::unconstrained;
 use tokio_util::sync::CancellationToken;
 use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt;
@@ -42,10 +43,11 @@ use super::{
     members::{MemberStatus, Members},
     peer_clients::{LeaseTime, MESSAGE_BYTES_MAX, PeerClients},
     read_lease::{Cause, Position, ReadLeases},
+    request_stream::IN_FLIGHT_MAX,
     snapshots::SnapshotStore,
     space::{DiskSpace, Purpose},
     state_machine::Applier,
-    types::{AppendEntriesResponse, Peer, Raft, RaftLogId, VoteRequest},
+    types::{Peer, Raft, RaftLogId, VoteRequest},
     wire::{self as pb, peer_server},
 };
 
@@ -93,6 +95,9 @@ pub trait LeaderHandler: ReadIndexHandler {
     /// the answer for the leader.
     fn has_forgotten(&self, acknowledged: RaftLogId) -> Error;
 
+    /// Notes that the leader is handing over, so that this member does not compete with its successor.
+    fn expect_successor(&self);
+
     /// Compares this member's state with that of the member `from`.
     fn compare_state(
         &self,
@@ -133,7 +138,6 @@ pub trait LeaderHandler: ReadIndexHandler {
 /// The parts of a running member needed to serve peer calls.
 pub struct PeerContext<L> {
     pub raft: Raft<Applier>,
-    /// The log, which must be synced before a snapshot is acknowledged (hazard S1 in ADR 0002).
     pub log: LogStore,
     /// The store for received snapshots.
     pub snapshots: Arc<SnapshotStore>,
@@ -284,20 +288,25 @@ impl<F: BootstrapHandler, L: LeaderHandler> PeerService<F, L> {
     /// Decodes a request for a vote or a pre-vote.
     ///
     /// Refuses to vote for one lease period after a restart, because this member may have promised its leader
-    /// not to vote just before it stopped (hazard H2 in docs/adr/0002-openraft-alpha.md). Leadership
+    /// not to vote just before it stopped (hazard H2 in docs/adr/0002-openraft.md). Leadership
     /// transfers are exempt, because the old leader has given up its lease.
     fn vote_request(
         &self,
         request: Request<pb::VoteRequest>,
     ) -> Result<(&PeerContext<L>, VoteRequest), Status> {
         let (context, caller) = self.admit(&request)?;
+        let is_transfer = request.get_ref().leadership_transfer;
         let request = context.validator(caller.from).vote_request(request.into_inner());
-        let request = request.map_err(|why| self.refusals.refuse(Some(caller), Error::Invalid(why)))?;
+        let mut request = request.map_err(|why| self.refusals.refuse(Some(caller), Error::Invalid(why)))?;
         context
             .check_candidate(caller.from, &request)
             .map_err(|why| self.refusals.refuse(Some(caller), why))?;
         context.health.hearing.record(caller.from);
-        if !request.leadership_transfer && self.env.now() < context.vote_guard_until {
+        // A successor campaigns in the term after its leader's. Its request frees nobody from a promise to another.
+        let term = request.vote.leader_id.term;
+        request.leadership_transfer_from =
+            context.log.vote().filter(|own| is_transfer && own.leader_id.term + 1 == term);
+        if request.leadership_transfer_from.is_none() && self.env.now() < context.vote_guard_until {
             return Err(Status::unavailable(format!(
                 "member {} restarted less than one lease period ago and cannot vote yet",
                 self.me
@@ -336,14 +345,18 @@ async fn append<L: LeaderHandler>(
     let last = append.entries.last().map(|entry| entry.log_id).or(append.prev_log_id);
     let last = Position { term: append.vote.leader_id.term, index: last.map_or(0, |id| id.index()) };
     let response = context.raft.append_entries(append).await.map_err(fatal)?;
-    if matches!(response, AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_)) {
+    if response.is_ok() {
         context.read_leases.acknowledge(last);
-    }
-    if response.is_success() {
         (context.leader_contact)();
     }
     let (low_space, health) = (context.space.report().map(Into::into), Some(context.health.report()));
-    Ok(pb::AppendReply { promise_ms: context.promise_ms(), low_space, health, ..response.into() })
+    Ok(pb::AppendReply {
+        promise_ms: context.promise_ms(),
+        low_space,
+        health,
+        takes_pipelines: true,
+        ..codec::append_reply_to_pb(response)
+    })
 }
 
 /// Returns the client's request id, and call options with this id and the remaining time.
@@ -370,7 +383,7 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     type AppendStream = BoxStream<'static, Result<pb::AppendReply, Status>>;
     type ReadIndexStream = BoxStream<'static, Result<pb::ReadIndexReply, Status>>;
 
-    /// Handles appends one at a time. The first failure closes the stream.
+    /// Passes appends to Raft in order, without waiting for the earlier ones to be synced. The first failure closes the stream.
     async fn append(&self, request: Request<Streaming<pb::AppendRequest>>) -> Answer<Self::AppendStream> {
         if let Some(call) = Envelope::open(request.metadata()).ok().filter(|call| self.is_from_stranger(call))
         {
@@ -379,7 +392,10 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
         let (_, caller) = self.admit(&request)?;
         let (me, context, refusals) = (self.me, self.context.clone(), self.refusals.clone());
         let answers = request.into_inner();
-        let answers = answers.and_then(move |request| append(context.clone(), me, caller.from, request));
+        // If tokio could make an append yield before Raft has it, a later one might overtake it.
+        let answers =
+            answers.map_ok(move |request| unconstrained(append(context.clone(), me, caller.from, request)));
+        let answers = answers.try_buffered(IN_FLIGHT_MAX);
         let answers = answers.inspect_err(move |status| {
             if status.code() == Code::InvalidArgument {
                 refusals.log(Some(caller), status.message());
@@ -390,6 +406,14 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Answer<pb::VoteReply> {
         let (context, request) = self.vote_request(request)?;
+        // Raft would let its own leader's new campaign end a promise, on which the leader's grants still rely (hazard
+        // H14 in ADR 0002). A pre-vote applies the same rules without that exception.
+        if request.leadership_transfer_from.is_none() {
+            let trial = context.raft.pre_vote(request.clone()).await.map_err(fatal)?;
+            if !trial.vote_granted {
+                return Ok(Response::new(trial.into()));
+            }
+        }
         let response = context.raft.vote(request).await.map_err(fatal)?;
         // A check before Raft's decision could miss a grant that is made in between.
         if response.vote_granted {
@@ -406,14 +430,14 @@ impl<F: BootstrapHandler, L: LeaderHandler> peer_server::Peer for PeerService<F,
     async fn snapshot(&self, request: Request<Streaming<pb::SnapshotChunk>>) -> Answer<pb::SnapshotReply> {
         let (context, caller) = self.admit(&request)?;
         let validator = context.validator(caller.from);
-        let reply = snapshot::receive(context, self.me, validator, request.into_inner()).await?;
-        Ok(Response::new(pb::SnapshotReply { promise_ms: context.promise_ms(), ..reply }))
+        snapshot::receive(context, self.me, validator, request.into_inner()).await.map(Response::new)
     }
 
     async fn transfer_leader(&self, request: Request<pb::TransferRequest>) -> Answer<pb::TransferReply> {
         let (context, caller) = self.admit(&request)?;
         let transfer = context.validator(caller.from).transfer(request.into_inner());
         let transfer = transfer.map_err(|why| self.refusals.refuse(Some(caller), Error::Invalid(why)))?;
+        context.leader.expect_successor();
         let response = context.raft.handle_transfer_leader(transfer).await.map_err(fatal)?;
         Ok(Response::new(codec::transfer_reply_to_pb(response)))
     }

@@ -10,16 +10,14 @@ use std::{
 
 use openraft::async_runtime::WatchReceiver;
 use quorate_client::env::blocking;
-use quorate_types::{NodeId, mutant::Mutant};
+use quorate_types::NodeId;
 use tonic::{Status, Streaming};
 
 use super::{LeaderHandler, PeerContext, fatal, refuse, validate::Validator};
 use crate::{
-    log_store::LogStore,
     runtime::on_disk,
     snapshots::SnapshotFile,
-    state_machine::Applier,
-    types::{AppendEntriesRequest, Raft, RaftLogId, Snapshot, SnapshotMeta, Vote},
+    types::{Snapshot, SnapshotMeta},
     wire::{self as pb, snapshot_chunk::Part},
 };
 
@@ -50,14 +48,15 @@ pub async fn receive<L: LeaderHandler>(
     let file = TemporaryFile(context.snapshots.temporary_path());
     store(&file.0, size, &mut chunks).await?;
     let snapshot = verify(&file, &meta).await?;
-    let (raft, log) = (context.raft.clone(), context.log.clone());
+    let raft = context.raft.clone();
     // This call is dropped if the sender hangs up, for example when the leader steps down. Raft would carry
     // on with the installation and fail if the file had been deleted, so a separate task owns the file.
     let installing = tokio::spawn(async move {
         let _file = file;
-        install(&raft, &log, vote, Snapshot { meta, snapshot }).await
+        raft.install_full_snapshot(vote, Snapshot { meta, snapshot }).await
     });
-    installing.await.map_err(fatal)?
+    let response = installing.await.map_err(fatal)?.map_err(fatal)?;
+    Ok(pb::SnapshotReply { vote: Some(response.vote.into()), promise_ms: context.promise_ms() })
 }
 
 /// A file that is removed when this is dropped, unless it was published.
@@ -108,46 +107,4 @@ async fn verify(file: &TemporaryFile, meta: &SnapshotMeta) -> Result<SnapshotFil
         Ok(_) => Err(Status::data_loss("the snapshot file does not match the announced metadata")),
         Err(error) => Err(Status::data_loss(format!("damaged snapshot: {error}"))),
     }
-}
-
-/// Installs a snapshot, and acknowledges it once the log is durable.
-///
-/// openraft itself may answer immediately if this member's log already has the entries in memory.
-/// The leader would then rely on entries that a crash of this member can still lose (hazard S1 in
-/// ADR 0002).
-async fn install(
-    raft: &Raft<Applier>,
-    log: &LogStore,
-    vote: Vote,
-    snapshot: Snapshot<SnapshotFile>,
-) -> Result<pb::SnapshotReply, Status> {
-    if let Some(last) = snapshot.meta.last_log_id {
-        commit_existing(raft, vote, last).await?;
-    }
-    let response = raft.install_full_snapshot(vote, snapshot).await.map_err(fatal)?;
-    if !Mutant::SnapshotBeforeDurable.is_on() {
-        log.barrier().await.map_err(fatal)?;
-    }
-    Ok(pb::SnapshotReply { vote: Some(response.vote.into()), promise_ms: 0 })
-}
-
-/// Commits the entries that a snapshot covers, if the log already has them.
-///
-/// A snapshot covers only committed entries, so this passes Raft an empty append that marks them as
-/// committed. Raft then skips the installation. If it installed a snapshot that ends before the log does,
-/// openraft's view of the log would go backwards (hazard S2 in ADR 0002): a debug build panics, and a release
-/// build keeps the incorrect view until the next append.
-async fn commit_existing(raft: &Raft<Applier>, vote: Vote, last: RaftLogId) -> Result<(), Status> {
-    if Mutant::LongerLogReplaced.is_on() || Mutant::SnapshotBeforeDurable.is_on() {
-        return Ok(());
-    }
-    let append = AppendEntriesRequest {
-        vote,
-        prev_log_id: Some(last),
-        entries: Vec::new(),
-        leader_commit: Some(last),
-    };
-    // If the log has another entry at this position, it is truncated, and the snapshot is
-    // installed.
-    raft.append_entries(append).await.map(drop).map_err(fatal)
 }

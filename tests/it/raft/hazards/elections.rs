@@ -1,5 +1,5 @@
-//! Hazards H1 and H4 in `docs/adr/0002-openraft-alpha.md`: a restarted leader must not resume its old term,
-//! and an isolated member must not raise its term.
+//! Hazards H1, H4 and H14 in `docs/adr/0002-openraft.md`: a restarted leader must not campaign at once,
+//! an isolated member must not raise its term, and a follower must keep its promise.
 
 use std::{future::Future, sync::Arc};
 
@@ -8,7 +8,7 @@ use openraft::{
     async_runtime::WatchReceiver,
     errors::{RPCError, ReplicationClosed, StreamingError},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
 };
 use quorate::{
     config::Config,
@@ -26,7 +26,9 @@ use tempfile::TempDir;
 
 use super::fixture::{
     AgreeingPeers, Machine, config, disk_with, followers, log_store, promises, protected, read_leases,
+    while_syncing,
 };
+use super::unsynced::{Follower, TERM};
 use crate::{
     raft::openraft_suite::Machine as Toy,
     support::{SOON, eventually},
@@ -42,13 +44,13 @@ async fn state_after_restart(config: &Config, settings: openraft::Config) -> Ser
 }
 
 #[tokio::test]
-async fn h1_a_leader_that_restarts_does_not_resume_its_term() {
+async fn h1_a_leader_that_restarts_does_not_campaign_at_once() {
     let config = config();
     assert_eq!(state_after_restart(&config, protected(&config)).await, ServerState::Follower);
 
     let unprotected = openraft::Config { enable_leader_restore: None, ..protected(&config) };
     let control = state_after_restart(&config, unprotected).await;
-    assert_eq!(control, ServerState::Leader, "control: openraft's default resumes the old term");
+    assert_ne!(control, ServerState::Follower, "control: openraft's default campaigns");
 }
 
 /// Quorate's network, but with openraft's default pre-vote implementation, which counts a pre-vote as granted
@@ -70,7 +72,7 @@ impl RaftNetworkV2<TypeConfig> for DefaultPreVote<PeerNetwork> {
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
         RaftNetworkV2::append_entries(&mut self.0, rpc, option).await
     }
 
@@ -130,7 +132,7 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
             read_leases,
             followers,
             health: super::fixture::health(&config),
-            append_timeout: SOON,
+            answer_timeout: SOON,
         }
     };
     let (protected, _dir) = start_isolated(&config, network()).await;
@@ -149,4 +151,18 @@ async fn h4_an_isolated_member_does_not_raise_its_term() {
         .metrics(|m| m.vote.leader_id.term > 3, "a vote without pre-vote")
         .await
         .expect("a vote");
+}
+
+#[tokio::test]
+async fn h14_only_a_transfer_by_its_own_leader_frees_a_follower_from_its_promise() {
+    let follower = Follower::start().await;
+    let is_granted = async |candidate, term, is_transfer| {
+        let caller = follower.peer(candidate);
+        let asking = caller.ask_for_vote_in(term, false, is_transfer);
+        while_syncing(&follower.disk, asking).await.expect("an answer").granted
+    };
+    assert!(!is_granted(2, TERM + 1, false).await, "the leader's new campaign has ended the promise");
+    assert!(!is_granted(3, TERM + 2, false).await, "another candidate has ended the promise");
+    assert!(!is_granted(3, TERM + 2, true).await, "another leader's transfer has ended the promise");
+    assert!(is_granted(3, TERM + 1, true).await, "the leader's successor was refused");
 }

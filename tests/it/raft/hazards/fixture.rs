@@ -7,7 +7,7 @@ use openraft::{
     OptionalSend,
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
     network::{RPCOption, RaftNetworkFactory, RaftNetworkV2},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    raft::{AppendEntriesRequest, AppendResult, SnapshotResponse, VoteRequest, VoteResponse},
     storage::{IOFlushed, RaftLogStorage},
 };
 use quorate::{
@@ -178,10 +178,10 @@ impl<S: OptionalSend + 'static> RaftNetworkV2<TypeConfig> for AgreeingPeers<S> {
 
     async fn append_entries(
         &mut self,
-        _rpc: AppendEntriesRequest<TypeConfig>,
+        rpc: AppendEntriesRequest<TypeConfig>,
         _option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        Ok(AppendEntriesResponse::Success)
+    ) -> Result<AppendResult<TypeConfig>, RPCError<TypeConfig>> {
+        Ok(Ok(rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id)))
     }
 
     async fn vote(

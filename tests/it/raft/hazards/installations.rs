@@ -1,7 +1,4 @@
-//! Hazard S3 in `docs/adr/0002-openraft-alpha.md`: openraft's core panics if it is about to apply entries
-//! that were purged for a snapshot it has accepted but not yet installed.
-
-use std::pin::pin;
+//! A snapshot that waits behind another must not purge entries that are about to be applied.
 
 use openraft::raft::AppendEntriesRequest;
 use quorate::raft::types::{Entry, RaftLogId, TypeConfig, Vote};
@@ -71,7 +68,7 @@ impl Follower {
 }
 
 #[tokio::test]
-async fn s3_a_second_snapshot_waits_until_the_entries_before_it_are_applied() {
+async fn a_second_snapshot_waits_until_the_entries_before_it_are_applied() {
     let follower = Follower::start().await;
     let (first, second) = (follower.peer(2), follower.peer(3));
     let first = tokio::spawn(async move { first.send(&image(TERM, FIRST), |_| ()).await });
@@ -83,19 +80,4 @@ async fn s3_a_second_snapshot_waits_until_the_entries_before_it_are_applied() {
     answers.1.expect("no panic").expect("the second snapshot is installed");
     let wait = follower.raft.wait(Some(SOON));
     wait.applied_index_at_least(Some(SECOND), "the second snapshot").await.expect("Raft is running");
-}
-
-#[tokio::test]
-async fn s3_control_openraft_panics_when_a_snapshot_purges_entries_that_it_has_not_applied() {
-    let follower = Follower::start().await;
-    let images = [image(TERM, FIRST), image(TERM + 1, SECOND)];
-    let mut first = pin!(follower.install_unprotected(leader(TERM), &images[0]));
-    assert!(futures::poll!(first.as_mut()).is_pending(), "the installation must wait for the disk");
-    follower.append_during_the_first_installation().await;
-    let mut second = pin!(follower.install_unprotected(leader(TERM + 1), &images[1]));
-    assert!(futures::poll!(second.as_mut()).is_pending(), "the second snapshot must wait for the first");
-    follower.wait_for_snapshot(SECOND).await;
-    let installed = while_syncing(&follower.disk, second).await;
-    let why = installed.expect_err("openraft has fixed issue 2116: review hazard S3");
-    assert!(why.contains("panicked"), "{why}");
 }

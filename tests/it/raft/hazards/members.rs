@@ -1,4 +1,4 @@
-//! Hazards H2, H5 and H7 in `docs/adr/0002-openraft-alpha.md`: forgotten lease promises, lost data, and slow
+//! Hazards H2, H5 and H7 in `docs/adr/0002-openraft.md`: forgotten lease promises, lost data, and slow
 //! shutdowns. The members in these tests run in the test process.
 
 use std::{
@@ -173,7 +173,8 @@ async fn h2_a_restarted_voter_votes_only_for_a_leadership_transfer() {
         assert_eq!(refused.code(), Code::Unavailable, "{refused:?}");
         assert!(refused.message().contains("cannot vote yet"), "{refused:?}");
     }
-    let transferred = caller.ask_for_vote(false, true).await.expect("an answer");
+    let transferred =
+        caller.ask_for_vote_in(members.node(3).header("").term + 1, false, true).await.expect("an answer");
     assert!(
         transferred.granted,
         "a transfer must be exempt, because the leader gave up its lease: {transferred:?}"

@@ -1,4 +1,4 @@
-//! Tests for the known hazards of using openraft. `docs/adr/0002-openraft-alpha.md` lists them under the
+//! Tests for the known hazards of using openraft. `docs/adr/0002-openraft.md` lists them under the
 //! labels used here, such as H1 and S1. Each has a test that fails without Quorate's protection. Where
 //! possible, a *control* runs the same scenario without the protection, to show that the hazard is real.
 //!

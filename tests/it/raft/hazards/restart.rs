@@ -1,4 +1,4 @@
-//! Hazard H9 in `docs/adr/0002-openraft-alpha.md`: a restarted member never serves a state older than one it
+//! Hazard H9 in `docs/adr/0002-openraft.md`: a restarted member never serves a state older than one it
 //! served before the crash, and is not ready until a quorum has confirmed its position.
 
 use quorate_types::{Error, Level, Revision};

@@ -72,7 +72,7 @@ impl Sender {
             promises,
             read_leases: read_leases(&config()),
             followers: followers(&config()),
-            append_timeout: SOON,
+            answer_timeout: SOON,
         };
         let peer = Peer { peer_addr: addr.to_owned(), ..Peer::default() };
         let mut peer = network.new_client(2, &peer).await;

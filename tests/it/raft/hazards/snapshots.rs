@@ -1,4 +1,4 @@
-//! Hazard H8 in `docs/adr/0002-openraft-alpha.md`: a snapshot that is corrupt, truncated or oversized, or has
+//! Hazard H8 in `docs/adr/0002-openraft.md`: a snapshot that is corrupt, truncated or oversized, or has
 //! incorrect metadata, is rejected with a descriptive error. It must never reach Raft, which would stop the
 //! member.
 
@@ -90,8 +90,17 @@ impl PeerCaller {
     /// Requests a vote in a much later term, claiming a log so long that no voter can reject it as
     /// out of date.
     pub async fn ask_for_vote(&self, pre: bool, transfer: bool) -> Result<pb::VoteReply, Status> {
-        let vote = pb::Vote { term: 1_000, node_id: self.envelope.from, committed: false };
-        let last = pb::LogId { term: 999, index: 1_000_000 };
+        self.ask_for_vote_in(1_000, pre, transfer).await
+    }
+
+    pub async fn ask_for_vote_in(
+        &self,
+        term: u64,
+        pre: bool,
+        transfer: bool,
+    ) -> Result<pb::VoteReply, Status> {
+        let vote = pb::Vote { term, node_id: self.envelope.from, committed: false };
+        let last = pb::LogId { term: term - 1, index: 1_000_000 };
         let request = pb::VoteRequest { vote: Some(vote), last: Some(last), leadership_transfer: transfer };
         let request = self.envelope.wrap(request);
         let mut client = self.client.clone();
@@ -252,9 +261,6 @@ async fn a_sender_that_disconnects_during_installation_does_not_stop_the_member(
     eventually("the snapshot's state is served", SOON, async || local_value(&members).await).await;
 }
 
-/// If openraft installed a snapshot that ends before the log does, its view of the log would move backwards
-/// and trip one of its assertions. Instead, Quorate commits the entries that the snapshot covers and keeps
-/// the log.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_shorter_than_the_log_only_commits_the_entries_it_covers() {
     let Isolated { members, peer, last_log_index: last } = isolated_member().await;

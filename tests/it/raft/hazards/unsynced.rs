@@ -1,4 +1,4 @@
-//! Hazards H3 and S1 in `docs/adr/0002-openraft-alpha.md`: entries that are committed in memory are neither
+//! Hazard H3 in `docs/adr/0002-openraft.md`: entries that are committed in memory are neither
 //! served nor acknowledged before they are on this member's disk.
 
 use std::{
@@ -20,7 +20,7 @@ use quorate::raft::{
     snapshots::SnapshotFile,
     space::{DiskSpace, FreeSpace},
     state_machine::Applier,
-    types::{Peer, Proposal, Raft, RaftLogId, Snapshot, Vote},
+    types::{Peer, Proposal, Raft, RaftLogId, Vote},
     wire::{
         CompareRequest, Fingerprint, IdentifyReply, JoinReply, JoinRequest, LeaseRequest, ProposeRequest,
         ReadIndexRequest, peer_server::PeerServer,
@@ -158,6 +158,8 @@ impl ReadIndexHandler for UnusedNode {
 }
 
 impl LeaderHandler for UnusedNode {
+    fn expect_successor(&self) {}
+
     async fn propose(&self, _: NodeId, _: ProposeRequest, _: CallOptions) -> Result<Applied, Error> {
         Err(Error::NoLeader)
     }
@@ -195,7 +197,7 @@ pub const TERM: u64 = 5;
 /// Member 1, following member 2 through the peer service. Its disk syncs only when the test triggers it.
 pub struct Follower {
     pub raft: Raft<Applier>,
-    machine_dir: tempfile::TempDir,
+    _machine_dir: tempfile::TempDir,
     pub disk: Arc<Queue>,
     addr: String,
 }
@@ -210,16 +212,17 @@ async fn append(raft: &Raft<Applier>, upto: u64) {
         entries: std::iter::once(bootstrap(&config)).chain(entries).collect(),
     };
     let answer = raft.append_entries(request).await;
-    assert!(answer.expect("Raft is running").is_success());
+    assert!(answer.expect("Raft is running").is_ok());
 }
 
 impl Follower {
     /// A follower that has the first entry on its disk.
     pub async fn start() -> Follower {
-        let config = config();
+        // Its promise to the leader outlasts any test.
+        let config = quorate::Config { election_timeout_max: SOON * 10, ..config() };
         let (log, disk) = Disk::default().open();
         let log = log_store(log);
-        let Machine { applier, snapshots, dir: machine_dir, .. } = Machine::new(&log);
+        let Machine { applier, snapshots, dir: _machine_dir, .. } = Machine::new(&log);
         let members = applier.members().expect("an empty state");
         let peer_clients = PeerClients::new(1, CLUSTER, Env::real().net(), BTreeMap::new());
         let network = Network {
@@ -230,7 +233,7 @@ impl Follower {
             promises: promises(&config),
             read_leases: read_leases(&config),
             followers: followers(&config),
-            append_timeout: SOON,
+            answer_timeout: SOON,
         };
         let settings = openraft::Config { enable_elect: false, ..protected(&config) };
         let raft = Raft::new(1, Arc::new(settings), network, log.clone(), applier).await.expect("raft");
@@ -249,7 +252,7 @@ impl Follower {
             leader_contact: Box::new(|| ()),
             leader: UnusedNode,
         };
-        Follower { raft, machine_dir, disk, addr: serve(context) }
+        Follower { raft, _machine_dir, disk, addr: serve(context) }
     }
 
     /// Starts a follower that has committed entries 1 to 4 in memory, but has not synced them to disk.
@@ -266,16 +269,6 @@ impl Follower {
     /// Sends requests to the follower as the member `from`.
     pub fn peer(&self, from: u64) -> PeerCaller {
         PeerCaller::between(&self.addr, Envelope { cluster_id: CLUSTER, from, to: 1 })
-    }
-
-    /// Hands a snapshot directly to Raft, bypassing the peer service.
-    pub async fn install_unprotected(&self, vote: Vote, image: &Image) -> Result<(), String> {
-        let last = image.meta().last_log_id.expect("a position").index();
-        let path = self.machine_dir.path().join(format!("received-{last}"));
-        std::fs::write(&path, &image.bytes).expect("a file");
-        let snapshot =
-            Snapshot { meta: image.meta(), snapshot: SnapshotFile::open(path).expect("a snapshot file") };
-        self.raft.install_full_snapshot(vote, snapshot).await.map(drop).map_err(|fatal| fatal.to_string())
     }
 }
 
@@ -303,7 +296,7 @@ fn serve(context: PeerContext<UnusedNode>) -> String {
 }
 
 #[tokio::test]
-async fn s1_a_snapshot_is_acknowledged_only_when_the_log_is_durable() {
+async fn a_snapshot_is_acknowledged_only_when_the_log_is_durable() {
     let follower = Follower::start_unsynced().await;
     let peer = follower.peer(2);
     let mut sending = tokio::spawn(async move { peer.send(&image(), |_| ()).await });
@@ -312,16 +305,4 @@ async fn s1_a_snapshot_is_acknowledged_only_when_the_log_is_durable() {
         .expect_err("answered while the log was only in memory");
     let answer = while_syncing(&follower.disk, &mut sending).await.expect("no panic");
     assert!(answer.expect("an answer").vote.is_some_and(|vote| vote.term == TERM));
-}
-
-#[tokio::test]
-async fn s1_control_openraft_acknowledges_a_snapshot_whose_entries_are_only_in_memory() {
-    let follower = Follower::start_unsynced().await;
-    let image = image();
-    let installing = follower.install_unprotected(Vote::new_committed(TERM, 2), &image);
-    tokio::time::timeout(SOON, installing)
-        .await
-        .expect("an answer without a disk sync")
-        .expect("Raft is running");
-    assert!(!follower.disk.queued_sizes().is_empty(), "the entries must not be on disk yet");
 }

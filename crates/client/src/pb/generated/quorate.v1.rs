@@ -3379,12 +3379,33 @@ pub struct StatusResponse {
     /// Set while the member is sick: it is stuck, or much slower than a majority of the voters.
     #[prost(message, optional, tag = "31")]
     pub sickness: ::core::option::Option<status_response::Sickness>,
+    /// Set while this voter is too far from a majority to keep a leader's lease with its timeouts.
+    #[prost(message, optional, tag = "32")]
+    pub timeout_advice: ::core::option::Option<status_response::TimeoutAdvice>,
     /// The periodic backups that this member has taken since it started.
     #[prost(message, optional, tag = "40")]
     pub backups: ::core::option::Option<status_response::Backups>,
 }
 /// Nested message and enum types in `StatusResponse`.
 pub mod status_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct TimeoutAdvice {
+        /// The round trip in which the member reaches a majority.
+        #[prost(uint64, tag = "1")]
+        pub round_trip_ms: u64,
+        /// The value to set for `heartbeat` on all members.
+        #[prost(uint64, tag = "2")]
+        pub heartbeat_ms: u64,
+        /// The value to set for `election_timeout_min`.
+        #[prost(uint64, tag = "3")]
+        pub election_timeout_min_ms: u64,
+        /// The value to set for `election_timeout_max`.
+        #[prost(uint64, tag = "4")]
+        pub election_timeout_max_ms: u64,
+        /// The same in a sentence.
+        #[prost(string, tag = "5")]
+        pub description: ::prost::alloc::string::String,
+    }
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Sickness {
         /// What is slow: "disk", "state" or "processor".

@@ -105,7 +105,7 @@ impl Inner {
             .ok()
             .filter(|id| self.followers.headroom(*id) > own && !self.health.is_known_sick(*id))?;
         let metrics = self.raft.metrics().borrow_watched().clone();
-        let is_caught_up = self.is_caught_up(&metrics, successor, self.config.election_timeout_max);
+        let is_caught_up = self.is_caught_up(&metrics, successor, self.answer_timeout());
         let has_space = self.space.check(Purpose::Follow).is_ok();
         (is_caught_up && self.followers.can_follow_successor(&self.voters(), has_space)).then_some(successor)
     }

@@ -194,7 +194,7 @@ impl Inner {
             voted_term: self.log.term_of_vote_for(leader).unwrap_or(0),
             request_id: request_id.to_owned(),
         };
-        let call = self.begin_internal(self.config.election_timeout_max * 2);
+        let call = self.begin_internal(self.answer_timeout() * 2);
         let asked = call.within("the leader's read index", client.read_index(stream, request));
         match self.await_leader(leader, asked).await {
             // The peer is unreachable, starting or stopping, so treat it as no longer being the leader.
@@ -213,10 +213,11 @@ impl Inner {
     /// Confirms leadership with a round of heartbeats to a quorum.
     pub async fn confirm_by_quorum(&self) -> Result<LogId, Error> {
         // Without this, every read on a partitioned leader would wait until its deadline.
-        if self.is_cut_off_for(self.config.election_timeout_max * 2) {
+        if self.is_cut_off_for(self.answer_timeout() * 2) {
             return Err(Error::NoQuorum);
         }
-        self.ask_raft(ReadPolicy::ReadIndex.into(), Error::NoQuorum).await
+        let round = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(self.answer_timeout());
+        self.ask_raft(round, Error::NoQuorum).await
     }
 
     /// Confirms leadership from the lease, without sending any messages.

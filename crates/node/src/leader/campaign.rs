@@ -1,0 +1,79 @@
+//! Decides when this member may campaign.
+//!
+//! openraft starts the next election after a fixed time, even if the last one is still running. With slow disks or
+//! long links, each election would then be cut short by the next. So after each vote, a member pauses for as long as the
+//! rest of that election should take. Among fast members, the pause ends long before openraft's timer.
+
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use quorate_client::env::random;
+use tokio::time::Instant;
+
+use crate::Inner;
+
+/// A longer sync was a stall, which says nothing about the next one.
+const SYNC_MAX: Duration = Duration::from_secs(1);
+
+/// A split vote is common, so the pause grows only after this many elections without a commit.
+const QUICK_ELECTIONS: u64 = 3;
+/// With each further election, the pause grows by up to one election timeout, and at most by this many.
+const BACKOFF_MAX: u64 = 8;
+
+/// What keeps a member from campaigning.
+#[derive(Default)]
+pub struct Restraint(Mutex<Reasons>);
+
+#[derive(Default)]
+struct Reasons {
+    /// Whether the promises from before the restart have expired (hazard H2 in ADR 0002).
+    is_past_vote_guard: bool,
+    /// Until when the campaign is postponed, unless this term ends sooner.
+    postponed: Option<(Instant, u64)>,
+    /// A random number between 0 and 1 that keeps candidates apart, and the term for which it was drawn.
+    jitter: (f64, u64),
+}
+
+impl Inner {
+    pub fn end_vote_guard(&self) {
+        self.restraint.0.lock().is_past_vote_guard = true;
+        self.update_campaigning();
+    }
+
+    /// Leaves the next election to others for this long.
+    pub fn postpone_campaign(&self, time: Duration) {
+        self.restraint.0.lock().postponed = Some((Instant::now() + time, self.log.term()));
+        self.update_campaigning();
+    }
+
+    /// A member that hears of no healthy majority soon stops being sick, so it campaigns if nobody else wins.
+    pub fn update_campaigning(&self) {
+        let (mut reasons, term) = (self.restraint.0.lock(), self.log.term());
+        if reasons.jitter.1 != term {
+            reasons.jitter = (random() as f64 / u64::MAX as f64, term);
+        }
+        let may_campaign = reasons.is_past_vote_guard
+            && reasons.postponed.is_none_or(|(until, in_term)| in_term != term || Instant::now() >= until)
+            && !self.health.is_sick()
+            && !self.awaits_election(term, reasons.jitter.0);
+        let switches = self.raft.runtime_config();
+        // Setting the switch wakes Raft's task.
+        if switches.is_elect_enabled() != may_campaign {
+            switches.elect(may_campaign);
+        }
+    }
+
+    /// Whether the election in which this member has last voted may still succeed.
+    fn awaits_election(&self, term: u64, jitter: f64) -> bool {
+        let elections = term.saturating_sub(self.state.view().applied.map_or(0, |at| at.term));
+        let backoff = self.config.election_timeout_max
+            * elections.saturating_sub(QUICK_ELECTIONS).min(BACKOFF_MAX) as u32;
+        let round_trip = self.health.distances.to_quorum().min(self.round_trip());
+        // A voter and the winner each have a vote to sync, which may wait for a sync that is in progress.
+        let pause =
+            |sync: Duration| sync * 4 + round_trip + (sync + round_trip * 3 + backoff).mul_f64(jitter);
+        let votes = self.log.votes();
+        votes.running().is_some()
+            || votes.last().is_some_and(|vote| vote.at.elapsed() < pause(vote.delay.min(SYNC_MAX)))
+    }
+}

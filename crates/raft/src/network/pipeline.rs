@@ -1,0 +1,142 @@
+//! Keeps several appends on their way to a distant follower, so that a write does not wait for the previous one.
+//!
+//! A nearby follower gets one append at a time. Entries gather meanwhile, and large batches cost less CPU. After a
+//! failure, a distant follower also gets single appends, until one of them has succeeded.
+
+use std::{collections::VecDeque, time::Duration};
+
+use futures::{
+    Stream, StreamExt,
+    stream::{self, BoxStream, Fuse},
+};
+use openraft::{errors::NetworkError, raft::AppendError};
+use tokio::time::{Instant, sleep_until};
+
+use super::{PeerNetwork, append::Sent};
+use crate::{
+    request_stream::{IN_FLIGHT_MAX, Open},
+    types::{AppendEntriesRequest, AppendResult, RPCError},
+    wire as pb,
+};
+
+/// One append may be in flight for each such part of the round trip.
+const ROUND_TRIP_PER_APPEND: Duration = Duration::from_millis(1);
+
+/// No further append is sent while this much awaits its reply. It keeps the largest window of `link` full.
+const BYTES_MAX: usize = 2 << 20;
+
+/// Sends `appends` to a follower, and returns its replies in order. Ends after the first one that is no success.
+pub fn replicate<'a>(
+    peer: &'a mut PeerNetwork,
+    appends: impl Stream<Item = AppendEntriesRequest> + Send + Unpin + 'a,
+) -> BoxStream<'a, Result<AppendResult, RPCError>> {
+    let pipeline = Pipeline { peer, appends: appends.fuse(), in_flight: VecDeque::new(), stream: None };
+    let replies = stream::unfold(Some(pipeline), |pipeline| async {
+        let mut pipeline = pipeline?;
+        let reply = pipeline.next_reply().await?;
+        let rest = matches!(reply, Ok(Ok(_))).then_some(pipeline);
+        Some((reply, rest))
+    });
+    replies.boxed()
+}
+
+type AppendStream = Open<pb::AppendRequest, pb::AppendReply>;
+
+struct Pipeline<'a, S> {
+    peer: &'a mut PeerNetwork,
+    appends: Fuse<S>,
+    in_flight: VecDeque<Sent>,
+    /// Taken from `peer` while appends are in flight. If the pipeline is dropped, their replies are dropped too.
+    stream: Option<AppendStream>,
+}
+
+impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
+    async fn next_reply(&mut self) -> Option<Result<AppendResult, RPCError>> {
+        let (stream, first) = match self.stream.take() {
+            Some(stream) => (stream, None),
+            None => {
+                let append = self.appends.next().await?;
+                match self.take_stream_for(&append) {
+                    Some(stream) => (stream, Some(append)),
+                    None => return Some(self.peer.replicate(append).await),
+                }
+            }
+        };
+        // After a network error, Raft retries at once, with a single append on a new stream. That finds the cause.
+        // A conflict must not reach Raft: it would conclude that the follower has lost what it has just acknowledged.
+        Some(match self.exchange(stream, first).await {
+            Err(error) => Err(interrupted(error)),
+            Ok(Err(conflict @ AppendError::Conflict { .. })) => Err(interrupted(conflict)),
+            reply => reply,
+        })
+    }
+
+    /// Returns the stream if further appends may follow this one before it is answered.
+    fn take_stream_for(&mut self, append: &AppendEntriesRequest) -> Option<AppendStream> {
+        if !self.peer.takes_pipelines || self.peer.sent_upto != append.prev_log_id || self.depth() < 2 {
+            return None;
+        }
+        self.peer.sent_upto.take()?;
+        self.peer.appends.open.take()
+    }
+
+    /// Sends `next`, and the appends that follow it, until the oldest one in flight is answered.
+    async fn exchange(
+        &mut self,
+        mut stream: AppendStream,
+        mut next: Option<AppendEntriesRequest>,
+    ) -> Result<AppendResult, RPCError> {
+        let since = Instant::now();
+        let (sent, reply) = loop {
+            if let Some(append) = next {
+                let request = self.peer.encode(append)?;
+                self.in_flight.push_back(self.peer.begin(&request));
+                stream.push(request).map_err(interrupted)?;
+            }
+            let (oldest, turn) = (self.in_flight[0], self.next_turn());
+            let next_append = async {
+                if turn? > Instant::now() {
+                    sleep_until(turn?).await;
+                }
+                self.appends.next().await
+            };
+            tokio::select! {
+                biased;
+                Some(append) = next_append => next = Some(append),
+                reply = self.peer.await_reply(oldest, since, stream.answer()) => break (oldest, reply?),
+            }
+        };
+        self.in_flight.pop_front();
+        let result = self.peer.accept_reply(sent, reply).await?;
+        match result {
+            Ok(stored) if self.in_flight.is_empty() => {
+                (self.peer.appends.open, self.peer.sent_upto) = (Some(stream), stored)
+            }
+            _ => self.stream = Some(stream),
+        }
+        Ok(result)
+    }
+
+    /// How many appends may be in flight.
+    fn depth(&self) -> usize {
+        IN_FLIGHT_MAX.min(self.peer.round_trip().div_duration_f64(ROUND_TRIP_PER_APPEND) as usize)
+    }
+
+    /// When the next append may be sent, or `None` if it must wait for a reply.
+    ///
+    /// Half of the appends may leave at once. The others are spread over the round trip, or else a burst would fill the
+    /// pipeline, and the next write would wait for a whole round trip.
+    fn next_turn(&self) -> Option<Instant> {
+        let (count, depth) = (self.in_flight.len(), self.depth());
+        if count >= depth || self.in_flight.iter().map(|sent| sent.bytes).sum::<usize>() >= BYTES_MAX {
+            return None;
+        }
+        let pause =
+            if count * 2 <= depth { Duration::ZERO } else { self.peer.round_trip() * 2 / depth as u32 };
+        Some(self.in_flight.back()?.at + pause)
+    }
+}
+
+fn interrupted(cause: impl ToString) -> RPCError {
+    RPCError::Network(NetworkError::from_string(cause))
+}
