@@ -10,7 +10,6 @@ use super::{Scenario, Stage};
 use crate::world::{Loss, ms, now};
 
 const CALL_MAX: Duration = Duration::from_secs(5);
-const ELECTION_MAX: Duration = Duration::from_secs(12);
 
 pub fn scenarios() -> Vec<Scenario> {
     vec![
@@ -48,9 +47,11 @@ async fn fail_over(stage: Arc<Stage>, round_trip: Duration, sync: Duration) {
     stage.put_until_acked(&stage.client_for(&[second], CALL_MAX), "k").await;
 
     stage.crash(second, Loss::Some, false).await;
+    // This leaves time for a few split votes.
+    let elections = CALL_MAX + (round_trip + sync) * 25;
     let (rest, crashed) = (stage.others(second), now());
     while !stage.put(&stage.client_for(&rest, CALL_MAX), "k", 0).await {
-        assert!(now() < crashed + ELECTION_MAX, "progress: the majority finds no leader");
+        assert!(now() < crashed + elections, "progress: the majority finds no leader");
     }
     expect_stable_service(&stage, &rest).await;
     stage.start(second).await;

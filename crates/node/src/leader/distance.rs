@@ -21,7 +21,7 @@ const SUBMISSION_TIME: Duration = Duration::from_millis(5);
 /// Timeouts that fit the network, for a member whose own are too short for `lease` reads.
 ///
 /// ```
-/// # use quorate_node as quorate;
+/// # mod quorate { pub use {quorate_config::Config, quorate_node::TimeoutAdvice}; }
 /// use quorate::{Config, TimeoutAdvice};
 ///
 /// fn follow(advice: TimeoutAdvice, config: &mut Config) {
