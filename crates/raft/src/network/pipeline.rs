@@ -19,6 +19,9 @@ use crate::{
     wire as pb,
 };
 
+/// A follower is distant from this round trip on. Busy processors alone can cause a shorter one.
+const ROUND_TRIP_MIN: Duration = Duration::from_millis(5);
+
 /// One append may be in flight for each such part of the round trip.
 const ROUND_TRIP_PER_APPEND: Duration = Duration::from_millis(1);
 
@@ -73,7 +76,10 @@ impl<S: Stream<Item = AppendEntriesRequest> + Unpin> Pipeline<'_, S> {
 
     /// Returns the stream if further appends may follow this one before it is answered.
     fn take_stream_for(&mut self, append: &AppendEntriesRequest) -> Option<AppendStream> {
-        if !self.peer.takes_pipelines || self.peer.sent_upto != append.prev_log_id || self.depth() < 2 {
+        if !self.peer.takes_pipelines
+            || self.peer.sent_upto != append.prev_log_id
+            || self.peer.round_trip() < ROUND_TRIP_MIN
+        {
             return None;
         }
         self.peer.sent_upto.take()?;
