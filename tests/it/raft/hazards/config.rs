@@ -1,4 +1,4 @@
-//! Hazard H6 in `docs/adr/0002-openraft.md`: heartbeats can be delayed by a disk sync, so the
+//! Hazard H6 in `docs/adr/0002-openraft.md`: heartbeats can be delayed, so the
 //! configured timings must satisfy minimum ratios. Also covers the vote guard of hazard H2.
 
 use std::time::Duration;
